@@ -20,7 +20,7 @@ import Synchronization
 final class FixedSource: NodeState, NodeQueue, NodeOperations, RecordService, PeerTransport {
     struct State {
         var status = FixedSource.healthy
-        var facts: NodeFacts
+        var facts: NodeProcessFacts
         var messages: [MessageStatus] = []
         var commands: [Command] = []
         var records: [String: [UInt8]] = [:]
@@ -31,7 +31,7 @@ final class FixedSource: NodeState, NodeQueue, NodeOperations, RecordService, Pe
         var givenUp: [ReplicaID] = []
         var undecided: [MessageID] = []
         var imported: [ImportedMessage] = []
-        var events: [EventsAnswer.Event] = []
+        var events: [ClusterEventsAnswer.Event] = []
         var resets: [String] = []
         /// The other nodes; who is missing here does not answer.
         var peers: [String: FixedSource] = [:]
@@ -45,8 +45,8 @@ final class FixedSource: NodeState, NodeQueue, NodeOperations, RecordService, Pe
     private let idempotencyLog = IdempotencyLog(path: ":memory:", log: FixedSource.log)
     private static let log = LogWriter(level: .error, format: .text, node: "test")
 
-    var features: Features {
-        Features(NodeServices(self, self, audit: audit, idempotencyLog: idempotencyLog), node: self)
+    var features: NodeSubsystems {
+        NodeSubsystems(NodeServices(self, self, audit: audit, idempotencyLog: idempotencyLog), node: self)
     }
 
     var runtime: any NodeRuntime { preconditionFailure("this needs a running node, as in LiveNodeTests") }
@@ -58,9 +58,9 @@ final class FixedSource: NodeState, NodeQueue, NodeOperations, RecordService, Pe
     init(_ name: String = "a", messages: [MessageStatus] = [], auditFile: String = ":memory:") {
         self.name = name
         audit = AuditStore(path: auditFile, log: FixedSource.log)
-        var facts = NodeFacts(name: name, cluster: "mail", uptime: .hours(219))
-        facts.syncTime.record(.milliseconds(2))
-        facts.refusals[.init(code: 550, reason: "relaying \"denied\"")] = 3
+        var facts = NodeProcessFacts(name: name, cluster: "mail", uptime: .hours(219))
+        facts.diskSyncTimes.record(.milliseconds(2))
+        facts.refusalCounts[.init(code: 550, reason: "relaying \"denied\"")] = 3
         facts.disk = FixedSource.replica(name).disk
         state = Mutex(State(facts: facts, messages: messages))
     }
@@ -73,12 +73,12 @@ final class FixedSource: NodeState, NodeQueue, NodeOperations, RecordService, Pe
 
     func eventServices() async -> EventServices? { nil }
 
-    func notes(on id: MessageID) async -> [MailNote.WithSubject] { [] }
+    func notes(on id: MessageID) async -> [MailNote.WithRecipientKey] { [] }
 
     func time() async -> WallTime { state.withLock { $0.status.time } }
     func systemTime() async -> WallTime { await time() }
 
-    func facts() async -> NodeFacts { state.withLock { $0.facts } }
+    func processFacts() async -> NodeProcessFacts { state.withLock { $0.facts } }
 
     func list(_ filter: QueueFilter, limit: Int) async -> (messages: [MessageStatus], matched: Int) {
         let all = state.withLock { $0.messages }.filter { message in
@@ -101,25 +101,25 @@ final class FixedSource: NodeState, NodeQueue, NodeOperations, RecordService, Pe
     }
 
     /// Two upstreams of 70 and 30; mail over 5 MiB takes the second one only.
-    func explain(_ subject: RouteSubject) async -> RouteExplanation {
+    func explainRoute(_ subject: RouteMatchInput) async -> RouteExplanation {
         let router = FixedSource.router
         let route = router.route(for: subject)
         let now = Instant(nanoseconds: 0)
-        let mail = MailKey(sender: 1, domain: 1, provider: .other)
+        let mail = SenderDestinationKey(senderHash: 1, domainHash: 1, provider: .other)
         let request = RoutingRequest(route: route, mail: mail, isNullSender: subject.sender == nil)
         return RouteExplanation(
             matched: .configured(route), provider: "other",
             upstreams: router.explain(request, at: now).map {
-                RouteExplanation.Upstream(name: router.upstreams[$0.upstream].name, why: $0)
-            }, next: route == 1 ? "ses" : "own", now: now)
+                RouteExplanation.Upstream(name: router.upstreams[$0.upstream].name, explanation: $0)
+            }, chosenUpstream: route == 1 ? "ses" : "own", now: now)
     }
 
     func trust(of upstream: String, at provider: String?) async -> UpstreamTrust? {
         guard ["ses", "own"].contains(upstream), provider == nil || provider == "google" else { return nil }
-        var trust = Trust()
+        var trust = ReputationStatus()
         if upstream == "ses", !state.withLock({ $0.resets.contains("ses at google") }) {
             trust.state = .blocked
-            trust.trust = 0
+            trust.score = 0
             trust.nextProbe = Instant(nanoseconds: 24_000_000_000)
             trust.lastReply = "421 4.7.28 unusual rate"
         }
@@ -131,7 +131,7 @@ final class FixedSource: NodeState, NodeQueue, NodeOperations, RecordService, Pe
             now: Instant(nanoseconds: 0))
     }
 
-    func resetTrust(of upstream: String?, at provider: String?) async {
+    func resetReputation(of upstream: String?, at provider: String?) async {
         state.withLock { $0.resets.append("\(upstream ?? "all") at \(provider ?? "all")") }
     }
 
@@ -157,7 +157,7 @@ final class FixedSource: NodeState, NodeQueue, NodeOperations, RecordService, Pe
         return await other.features.answer(peer: what)
     }
 
-    func answerPeers(with answer: @escaping @Sendable ([UInt8]) async -> [UInt8]) async {}
+    func setPeerRequestHandler(with answer: @escaping @Sendable ([UInt8]) async -> [UInt8]) async {}
 
     func writeRecord(_ key: String, _ value: [UInt8]?) async -> RecordOutcome {
         state.withLock {
@@ -183,7 +183,7 @@ final class FixedSource: NodeState, NodeQueue, NodeOperations, RecordService, Pe
         state.withLock { $0.written.values.filter { $0.key.hasPrefix(prefix) } }
     }
 
-    func forget(_ node: String, acceptsLoss: Bool) async -> RecordOutcome {
+    func forgetNode(_ node: String, acceptsLoss: Bool) async -> RecordOutcome {
         state.withLock {
             $0.forgotten.append(node)
             return $0.recorded
@@ -199,7 +199,7 @@ final class FixedSource: NodeState, NodeQueue, NodeOperations, RecordService, Pe
         }
     }
 
-    func undecidedMessages(in journals: Set<JournalID>) async -> [MessageID] {
+    func messagesWithoutOutcome(in journals: Set<JournalID>) async -> [MessageID] {
         journals.isEmpty ? [] : state.withLock { $0.undecided }
     }
 
@@ -210,24 +210,24 @@ final class FixedSource: NodeState, NodeQueue, NodeOperations, RecordService, Pe
         }
     }
 
-    func finalize(_ version: UInt32, reason: [UInt8]) async -> RecordOutcome {
+    func finalizeClusterVersion(_ version: UInt32, reason: [UInt8]) async -> RecordOutcome {
         state.withLock {
             $0.finalized.append(version)
             return $0.recorded
         }
     }
 
-    func events(after sequence: UInt64) async -> [EventsAnswer.Event] {
+    func events(after sequence: UInt64) async -> [ClusterEventsAnswer.Event] {
         state.withLock { $0.events.filter { $0.sequence > sequence } }
     }
 
-    func sendingSetup(of domain: String) async -> SendingAnswer.Node? { nil }
+    func sendingSetup(of domain: String) async -> SendingSetupAnswer.Node? { nil }
 
-    func dialogues(of id: MessageID) async -> [Dialogue] { [] }
+    func dialogues(of id: MessageID) async -> [SMTPDialogue] { [] }
 
-    func rewriteDescription(of subject: RouteSubject) async -> String? { nil }
+    func rewriteDescription(of subject: RouteMatchInput) async -> String? { nil }
 
-    func examine() async -> [ExaminationAnswer.Line] { [.init(name, .pass, "sync", "4 KiB: median 1 ms")] }
+    func runDoctorChecks() async -> [ExaminationAnswer.Line] { [.init(name, .pass, "sync", "4 KiB: median 1 ms")] }
 }
 
 // MARK: - What they say
@@ -266,15 +266,16 @@ extension FixedSource {
         queue.oldestDueSeconds = 0.4
         var status = NodeStatus(
             state: .serving, isReady: true, time: time, queue: queue, recent: RecentTotals(),
-            upstreams: [upstream("ses", .up), upstream("own", .up)], trust: [],
-            destinations: [
+            upstreams: [upstream("ses", .up), upstream("own", .up)], reducedTrustScores: [],
+            backedOffDestinations: [
                 NodeStatus.DestinationStatus(
                     domain: "example.net", state: .closed, parked: 2, failures: 9, since: time,
                     nextProbe: .seconds(40), lastReply: "451 4.4.1 no answer")
             ], destinationsDeferred: 1, parked: 2, journals: [], peers: [], takeovers: [],
-            drainedNodes: [], disabledUpstreams: [], replicas: 1, diskFree: .gibibytes(70), diskTotal: .gibibytes(100),
+            drainedNodes: [], disabledUpstreams: [], newJournalReplicaCount: 1, diskFree: .gibibytes(70),
+            diskTotal: .gibibytes(100),
             problems: [], counters: counters)
-        status.versions = VersionGate(readable: 1...1)
+        status.versions = VersionGate(readableVersions: 1...1)
         return status
     }
 
@@ -309,7 +310,8 @@ extension FixedSource {
                     address: address, state: state.rawValue, tries: 2, due: nil, lastReply: "451 4.7.1 greylisted",
                     upstream: "ses")
             ], size: ByteCount(bytes: 4096), messageIDField: "<8f1c@shop.example>", attempts: 2, isUncertain: false,
-            due: nil, content: ContentReference(journal: journal, frame: nil, frameOffset: 0, byteRanges: []))
+            due: nil,
+            content: ContentReference(journal: journal, cachedSegment: nil, cachedSegmentOffset: 0, byteRanges: []))
     }
 
     /// A journal with a copy on each of the nodes; `role` is that of whoever tells.
@@ -324,9 +326,9 @@ extension FixedSource {
             copies: members.map { member in
                 let whole = ByteCount.mebibytes(50).bytes
                 return .init(
-                    replica: member, acknowledged: role == .owner ? whole - (behind[member.node] ?? 0) : nil,
+                    replica: member, acknowledgedOffset: role == .owner ? whole - (behind[member.node] ?? 0) : nil,
                     isAlive: live.contains(member.node))
-            }, isWhole: true)
+            }, isCopyIntact: true)
     }
 
     static func peer(
@@ -356,7 +358,7 @@ final class FixedCluster: Sendable {
                 state.status.journals = replicas.enumerated().map { number, owner in
                     FixedSource.journal(UInt64(number), number == index ? .owner : .replica, owner: owner, on: replicas)
                 }
-                state.status.replicas = 3
+                state.status.newJournalReplicaCount = 3
                 state.status.queue.messages = 1
             }
         }
@@ -365,7 +367,7 @@ final class FixedCluster: Sendable {
 
     subscript(_ name: String) -> FixedSource { nodes[name] ?? FixedSource(name) }
 
-    func api(_ name: String) -> AdminAPI { AdminAPI(self[name].features, scope: .local) }
+    func api(_ name: String) -> AdminAPI { AdminAPI(self[name].features, requestOrigin: .unixSocket) }
 
     /// As if its process had been killed so long ago; its journal was claimed by a.
     func kill(_ name: String, silentFor: Duration = .seconds(8)) {

@@ -28,7 +28,7 @@ private func withNode(_ body: (NodeRunner, AdminServer, String) async throws -> 
     let runner = try NodeRunner(configuration, options: options)
     let admin: AdminServer
     do {
-        admin = try await AdminServer(configuration, features: Features(runner.handle))
+        admin = try await AdminServer(configuration, features: NodeSubsystems(runner.handle))
         try await body(runner, admin, configuration.adminSocketPath)
     } catch {
         runner.kill()
@@ -96,7 +96,7 @@ struct LiveNodeTests {
     @Test("a message that waits is listed, shown raw, traced, held, released and cancelled")
     func life() async throws {
         try await withNode { runner, admin, _ in
-            let api = AdminAPI(Features(runner.handle), scope: .local)
+            let api = AdminAPI(NodeSubsystems(runner.handle), requestOrigin: .unixSocket)
             func ask(_ path: String, _ body: String? = nil) async -> (Int, String) {
                 let parts = path.split(separator: "?")
                 var request = HTTPRequest(method: body == nil ? "GET" : "POST", path: String(parts[0]))
@@ -159,13 +159,13 @@ struct LiveNodeTests {
     @Test("a suppression that is written as a cluster record just after the move to the store is listed at once")
     func lateSuppression() async throws {
         try await withNode { runner, _, _ in
-            let features = Features(runner.handle)
+            let features = NodeSubsystems(runner.handle)
             while await runner.handle.suppressionStore() == nil { try await Task.sleep(for: .milliseconds(5)) }
             let entry = Suppression(
                 address: "ann@example.net", cause: .manual, reason: "", by: "test", upstream: "", at: Clock.wall(),
                 until: nil)
             #expect(await features.services.records.write([entry.write], by: "test") == .done)
-            let answer = await AdminAPI(features, scope: .local).answer(
+            let answer = await AdminAPI(features, requestOrigin: .unixSocket).answer(
                 HTTPRequest(method: "GET", path: "/api/v1/suppressions"))
             #expect(String(decoding: answer.body, as: UTF8.self).contains("\"matched\":1"))
         }

@@ -11,10 +11,10 @@ private func stored(_ user: String) -> StoredPassword { user == "ann" ? ann : de
 
 /// Runs a login between a client exchange and a server exchange.
 private func login(
-    _ mechanism: ServerExchange.Mechanism, as client: ClientExchange.Mechanism, user: String, password: String
-) throws -> (step: ServerExchange.Step, client: ClientExchange) {
-    let server = try #require(ServerExchange(mechanism, passwords: stored))
-    let client = try #require(ClientExchange(client, user: user, secret: password))
+    _ mechanism: SASLServerExchange.Mechanism, as client: SASLClientExchange.Mechanism, user: String, password: String
+) throws -> (step: SASLServerExchange.Step, client: SASLClientExchange) {
+    let server = try #require(SASLServerExchange(mechanism, passwords: stored))
+    let client = try #require(SASLClientExchange(client, user: user, secret: password))
     var answer = client.hasInitialResponse ? client.respond(nil) : nil
     for _ in 0..<5 {
         let step = server.step(answer)
@@ -28,16 +28,16 @@ private struct SessionError: Error {}
 
 @Suite("Logins", .timeLimited)
 struct ExchangeTests {
-    @Test("PLAIN and LOGIN bring name and password", arguments: [ClientExchange.Mechanism.plain, .login])
-    func passwords(mechanism: ClientExchange.Mechanism) throws {
-        let server = try #require(ServerExchange.Mechanism(rawValue: mechanism.rawValue))
+    @Test("PLAIN and LOGIN bring name and password", arguments: [SASLClientExchange.Mechanism.plain, .login])
+    func passwords(mechanism: SASLClientExchange.Mechanism) throws {
+        let server = try #require(SASLServerExchange.Mechanism(rawValue: mechanism.rawValue))
         let (step, _) = try login(server, as: mechanism, user: "ann", password: "pencil case")
-        #expect(step == .password("pencil case", user: "ann"))
+        #expect(step == .verifyPassword("pencil case", user: "ann"))
     }
 
     @Test("LOGIN answers a server that asks in plain text")
     func plainQuestions() throws {
-        let client = try #require(ClientExchange(.login, user: "ann", secret: "pencil case"))
+        let client = try #require(SASLClientExchange(.login, user: "ann", secret: "pencil case"))
         #expect(client.respond("Username:") == "YW5u")
         #expect(client.respond("Password:") == "cGVuY2lsIGNhc2U=")
         #expect(client.isComplete)
@@ -61,30 +61,30 @@ struct ExchangeTests {
     @Test("a client that would bind to TLS, and was not offered it, is refused: somebody stands between (RFC 5802 §6)")
     func downgrade() throws {
         let binding = (type: "tls-exporter", data: [UInt8](repeating: 7, count: 32))
-        let honest = try #require(ServerExchange(.scramSHA256, binding: binding, passwords: stored))
+        let honest = try #require(SASLServerExchange(.scramSHA256, binding: binding, passwords: stored))
         // n,,n=ann,r=abcdefgh
         guard case .challenge = honest.step("biwsbj1hbm4scj1hYmNkZWZnaA==") else { throw SessionError() }
-        let downgraded = try #require(ServerExchange(.scramSHA256, binding: binding, passwords: stored))
+        let downgraded = try #require(SASLServerExchange(.scramSHA256, binding: binding, passwords: stored))
         // y,,n=ann,r=abcdefgh
         guard case .refused = downgraded.step("eSwsbj1hbm4scj1hYmNkZWZnaA==") else { throw SessionError() }
     }
 
     @Test("an answer that is no base64, or none of the mechanism, is malformed", arguments: ["a", "%%%%", "YWJj"])
     func malformed(answer: String) throws {
-        let server = try #require(ServerExchange(.scramSHA256, passwords: stored))
+        let server = try #require(SASLServerExchange(.scramSHA256, passwords: stored))
         #expect(server.step(answer) == .malformed)
     }
 
     @Test("nobody logs in for somebody else")
     func authorization() throws {
-        let server = try #require(ServerExchange(.plain, passwords: stored))
+        let server = try #require(SASLServerExchange(.plain, passwords: stored))
         // bob NUL ann NUL pw
         #expect(server.step("Ym9iAGFubgBwdw==") == .refused(user: "ann"))
     }
 
     @Test("an upstream that wants a processor for hours gets no answer")
     func expensive() throws {
-        let client = try #require(ClientExchange(.scramSHA256, user: "ann", secret: "pw"))
+        let client = try #require(SASLClientExchange(.scramSHA256, user: "ann", secret: "pw"))
         _ = client.respond(nil)
         // r=x,s=c2FsdA==,i=2000000000
         #expect(client.respond("cj14LHM9YzJGc2RBPT0saT0yMDAwMDAwMDAw") == nil)

@@ -7,11 +7,11 @@ private let noon = WallTime(milliseconds: 1_800_000_000_000 / 3_600_000 * 3_600_
 
 @Suite("What a user may send in an hour", .timeLimited)
 struct HourlyUseTests {
-    private let ten = HourlyUse.Limits(messages: 10, recipients: 30)
+    private let ten = HourlyUserQuota.Limits(messages: 10, recipients: 30)
 
     @Test("the limit is of any sixty minutes, not of an hour of the clock")
     func sliding() {
-        var use = HourlyUse()
+        var use = HourlyUserQuota()
         for _ in 0..<10 { #expect(use.reserve("ann", recipients: 1, ten, at: noon + .minutes(59)) == .granted) }
         // The previous hour's ten messages fade out linearly, so one more fits after a tenth of this hour.
         #expect(use.reserve("ann", recipients: 1, ten, at: noon + .minutes(60)) == .wait(.minutes(6)))
@@ -23,23 +23,23 @@ struct HourlyUseTests {
 
     @Test("within one hour of the clock the wait reaches into the next")
     func wait() {
-        var use = HourlyUse()
+        var use = HourlyUserQuota()
         for _ in 0..<10 { _ = use.reserve("ann", recipients: 1, ten, at: noon) }
         #expect(use.checkLimits("ann", recipients: 1, ten, at: noon + .minutes(30)) == .wait(.minutes(36)))
     }
 
     @Test("recipients count too, and too many for a whole hour never go")
     func recipients() {
-        var use = HourlyUse()
-        #expect(use.reserve("ann", recipients: 31, ten, at: noon) == .never)
+        var use = HourlyUserQuota()
+        #expect(use.reserve("ann", recipients: 31, ten, at: noon) == .exceedsHourlyLimit)
         #expect(use.reserve("ann", recipients: 30, ten, at: noon) == .granted)
         #expect(use.reserve("ann", recipients: 1, ten, at: noon) != .granted)
-        #expect(use.reserve("bob", recipients: 1_000_000, HourlyUse.Limits(), at: noon) == .granted)
+        #expect(use.reserve("bob", recipients: 1_000_000, HourlyUserQuota.Limits(), at: noon) == .granted)
     }
 
     @Test("who counts next knows what was counted, whatever order it is heard in, and however often")
     func gossip() {
-        var (first, second, third) = (HourlyUse(), HourlyUse(), HourlyUse())
+        var (first, second, third) = (HourlyUserQuota(), HourlyUserQuota(), HourlyUserQuota())
         for _ in 0..<6 { _ = first.reserve("ann", recipients: 2, ten, at: noon) }
         let early = first.encodeForGossip(at: noon)
         for _ in 0..<3 { _ = first.reserve("ann", recipients: 2, ten, at: noon) }
@@ -55,10 +55,10 @@ struct HourlyUseTests {
     @Test("all nodes agree on who counts for a user, and share the users")
     func counter() {
         let users = (0..<300).map { "user\($0)" }
-        let counters = users.map { HourlyUse.countingNode(of: $0, among: ["c", "a", "b"]) }
-        #expect(counters == users.map { HourlyUse.countingNode(of: $0, among: ["a", "b", "c"]) })
+        let counters = users.map { HourlyUserQuota.countingNode(of: $0, among: ["c", "a", "b"]) }
+        #expect(counters == users.map { HourlyUserQuota.countingNode(of: $0, among: ["a", "b", "c"]) })
         for node in ["a", "b", "c"] { #expect(counters.count { $0 == node } > 50) }
-        #expect(HourlyUse.countingNode(of: "ann", among: [String]()) == nil)
+        #expect(HourlyUserQuota.countingNode(of: "ann", among: [String]()) == nil)
     }
 }
 
@@ -68,7 +68,7 @@ struct FailedLoginsTests {
 
     @Test("each failure is answered later, up to a bound, and the tenth guess bans")
     func growing() {
-        var failures = FailedLogins()
+        var failures = FailedLoginThrottle()
         let answers = (0..<10).map {
             failures.recordFailure(from: "192.0.2.1", guess: $0, at: start + .seconds(Int64($0)))
         }
@@ -78,7 +78,7 @@ struct FailedLoginsTests {
 
     @Test("a program with an old password is slowed down and never banned, nor is one who guesses seldom")
     func patient() {
-        var failures = FailedLogins()
+        var failures = FailedLoginThrottle()
         for _ in 0..<100 { #expect(!failures.recordFailure(from: "192.0.2.1", guess: 1, at: start).isBanned) }
         for minute in 0..<100 {
             let now = start + .minutes(Int64(minute) * 2)
@@ -88,10 +88,10 @@ struct FailedLoginsTests {
 
     @Test("more addresses than are remembered do not fill the memory")
     func bounded() {
-        var failures = FailedLogins()
+        var failures = FailedLoginThrottle()
         for address in 0..<25_000 {
             _ = failures.recordFailure(from: "\(address)", guess: 1, at: start)
-            guard failures.addressCount <= FailedLogins.maximumAddresses else {
+            guard failures.addressCount <= FailedLoginThrottle.maximumAddresses else {
                 Issue.record("\(failures.addressCount) are remembered")
                 return
             }

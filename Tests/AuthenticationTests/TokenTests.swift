@@ -23,11 +23,11 @@ struct TokenTests {
     func renewal() throws {
         var schedule = TokenSchedule(at: start)
         schedule.recordGrant(try grant(#"{"access_token": "t", "expires_in": 1000}"#), start: start)
-        #expect(schedule.nextRequest == start + .seconds(500))
+        #expect(schedule.nextRequestAt == start + .seconds(500))
         let pauses = (0..<7).map { _ in
-            let now = schedule.nextRequest
+            let now = schedule.nextRequestAt
             schedule.recordFailure(.init("down", isPermanent: false), at: now)
-            return schedule.nextRequest - now
+            return schedule.nextRequestAt - now
         }
         #expect(pauses == [1, 2, 4, 8, 16, 30, 30].map { .seconds($0) })
         #expect(schedule.token(at: start + .seconds(899))?.text == "t")
@@ -41,7 +41,7 @@ struct TokenTests {
         let isDue = [("old", 0), ("t", 1), ("t", 10), ("t", 11)].map { token, seconds in
             schedule.recordGrant(hour, start: start)
             schedule.recordTokenRejection(token, at: start + .seconds(seconds))
-            return schedule.nextRequest == start + .seconds(seconds)
+            return schedule.nextRequestAt == start + .seconds(seconds)
         }
         #expect(isDue == [false, true, false, true])
     }

@@ -24,16 +24,18 @@ func commands(in text: String) -> [[String]] {
 /// Why a command would be refused; nil when it is there, with its options.
 func complaint(_ words: [String]) -> String? {
     let words = CommandAliases.resolve(words)
-    let matching = Baton.commands.filter { words.starts(with: $0.path) }.max { $0.path.count < $1.path.count }
+    let matching = Baton.commands.filter { words.starts(with: $0.nameWords) }.max {
+        $0.nameWords.count < $1.nameWords.count
+    }
     // A group by itself lists what it has.
-    if words.count == 1, Baton.commands.contains(where: { $0.path[0] == words[0] }) { return nil }
+    if words.count == 1, Baton.commands.contains(where: { $0.nameWords[0] == words[0] }) { return nil }
     guard let command = matching else { return "baton \(words.joined(separator: " ")) is no command" }
     // `send` and `sink` read their own options.
-    if case .unparsed = command.action { return nil }
+    if case .withRawArguments = command.action { return nil }
     for word in words where word.hasPrefix("--") && word != "--help" {
         let name = String(word.dropFirst(2).prefix { $0 != "=" })
         guard command.options.contains(where: { $0.name == name }) else {
-            return "baton \(command.path.joined(separator: " ")) has no option \(word)"
+            return "baton \(command.nameWords.joined(separator: " ")) has no option \(word)"
         }
     }
     return nil

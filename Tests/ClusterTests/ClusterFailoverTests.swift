@@ -80,7 +80,7 @@ struct ClusterFailoverTests {
     func released() throws {
         for seed in 1...scaled(2, full: 10) {
             let (simulation, owner, journal) = try #require(Self.cluster(seed: UInt64(seed)))
-            simulation.give(owner.index, .mayClaim(false))
+            simulation.give(owner.index, .setClaimsEnabled(false))
             simulation.give(owner.index, .release(journal))
             let took = Self.untilActive(simulation, journal, but: owner)
             #expect(took <= 350, "seed \(seed): \(took) ms")

@@ -111,7 +111,8 @@ extension ClusterSimulation {
         if losesPower { poweredOff.insert(node.index) } else { poweredOff.remove(node.index) }
         for (peer, connection) in node.connections.sorted(by: { $0.key < $1.key }) {
             let isSilent = losesPower || network.isCut[node.index][peer]
-            let end: ProcessWatch.End = isSilent ? .timedOut : random.chance(0.5) ? .endOfFile : .reset
+            let end: PeerDeathDetector.DisconnectReason =
+                isSilent ? .timedOut : random.chance(0.5) ? .endOfFile : .reset
             schedule(
                 .ended(peer, peer: node.index, name: node.id, connection: connection, end),
                 after: isSilent ? 3_000_000_000 : Int64.random(in: 0...20_000_000, using: &random))
@@ -162,7 +163,9 @@ extension ClusterSimulation {
         stop(node, losesPower: false)
         for journal in node.disk.keys.sorted() where random.chance(0.7) {
             node.disk[journal]?.kill()
-            if node.disk[journal]?.flipBit(&random) == true { tell("a bit of \(journal.short) flips on \(node.name)") }
+            if node.disk[journal]?.flipBit(&random) == true {
+                tell("a bit of \(journal.abbreviation) flips on \(node.name)")
+            }
             node.disk[journal]?.scan(takesFlipsForTorn: plan.mutations.contains(.flipTakenForTorn))
             invariants.touched(journal)
         }

@@ -39,41 +39,41 @@ struct ClusterInvariants {
         // A promise that a power cut took before it was synced was never given.
         let before = node.disk[journal]?.cache.promise?.epoch ?? 0
         if promise.epoch < before {
-            fail("I2: \(node.name) promises epoch \(promise.epoch) of \(journal.short) after \(before)")
+            fail("I2: \(node.name) promises epoch \(promise.epoch) of \(journal.abbreviation) after \(before)")
         }
     }
 
     mutating func won(_ journal: JournalID, _ epoch: UInt64, by node: SimulatedClusterNode) {
         takeovers += 1
         if let other = ghosts[journal]?.owners[epoch] {
-            fail("I2: epoch \(epoch) of \(journal.short) is owned by \(other) and \(node.name)")
+            fail("I2: epoch \(epoch) of \(journal.abbreviation) is owned by \(other) and \(node.name)")
         }
         ghosts[journal]?.owners[epoch] = node.name
         if let last = node.core?.journals[journal]?.copy.lastEpoch, last >= epoch {
-            fail("I2: \(node.name) owns \(journal.short) at epoch \(epoch), and its copy is of epoch \(last)")
+            fail("I2: \(node.name) owns \(journal.abbreviation) at epoch \(epoch), and its copy is of epoch \(last)")
         }
         if let ghost = ghosts[journal], ghost.isRetired, epoch > ghost.committedEpoch,
-            node.core?.journals[journal]?.copy.retiredEnd == nil
+            node.core?.journals[journal]?.copy.retireFrameEnd == nil
         {
-            fail("I8: \(node.name) owns \(journal.short) at epoch \(epoch) without its retire frame")
+            fail("I8: \(node.name) owns \(journal.abbreviation) at epoch \(epoch) without its retire frame")
         }
     }
 
     mutating func committed(_ journal: JournalID, epoch: UInt64, upTo end: UInt64, by node: SimulatedClusterNode) {
         guard var ghost = ghosts[journal], let bytes = node.disk[journal]?.cache.bytes, bytes.count >= Int(end) else {
-            return fail("\(node.name) commits \(journal.short) up to \(end), which it does not hold")
+            return fail("\(node.name) commits \(journal.abbreviation) up to \(end), which it does not hold")
         }
         commits += 1
         dirty.insert(journal)
         let both = min(Int(end), ghost.committed.count)
         if commonPrefix(bytes, ghost.committed) < both {
-            return fail("I3: \(node.name) commits other bytes of \(journal.short) below \(end), epoch \(epoch)")
+            return fail("I3: \(node.name) commits other bytes of \(journal.abbreviation) below \(end), epoch \(epoch)")
         }
         guard Int(end) > ghost.committed.count else { return }
         let fresh = Array(bytes[ghost.committed.count..<Int(end)])
         for frame in walkFrames(fresh, of: journal, at: UInt64(ghost.committed.count)) {
             if ghost.isRetired, frame.kind != FrameKind.takeover.rawValue {
-                fail("I8: a frame of kind \(frame.kind) after retire in \(journal.short)")
+                fail("I8: a frame of kind \(frame.kind) after retire in \(journal.abbreviation)")
             }
             if frame.kind == FrameKind.retire.rawValue { ghost.isRetired = true }
         }
@@ -88,18 +88,22 @@ struct ClusterInvariants {
         // Two frames may begin alike: only whole ones are the same.
         let common = commonPrefix(bytes, ghost.committed)
         let held = walkFrames(Array(bytes[..<common]), of: journal, at: 0).last?.end ?? 0
-        if length < held { fail("I3: \(node.name) cuts \(journal.short) to \(length), \(held) bytes are committed") }
+        if length < held {
+            fail("I3: \(node.name) cuts \(journal.abbreviation) to \(length), \(held) bytes are committed")
+        }
     }
 
     mutating func entombed(_ journal: JournalID, by node: SimulatedClusterNode) {
-        if ghosts[journal]?.isRetired != true { fail("I4: \(node.name) buries \(journal.short), which is not retired") }
+        if ghosts[journal]?.isRetired != true {
+            fail("I4: \(node.name) buries \(journal.abbreviation), which is not retired")
+        }
         retirements += 1
     }
 
     mutating func answered(_ answers: ClaimAnswers, by node: SimulatedClusterNode) {
         for case .granted(let offer) in answers.items {
             if let ghost = ghosts[offer.journal], !ghost.replicas.contains(node.id) {
-                fail("I9: \(node.name) grants \(offer.journal.short), whose replica it is not")
+                fail("I9: \(node.name) grants \(offer.journal.abbreviation), whose replica it is not")
             }
         }
     }
@@ -117,7 +121,9 @@ struct ClusterInvariants {
             guard let ghost = ghosts[journal], !ghost.isRetired else { continue }
             let promised = node.disk[journal]?.cache.promise?.epoch ?? 0
             if promised < epoch {
-                fail("I2: \(node.name) starts at epoch \(promised) of \(journal.short), having answered for \(epoch)")
+                fail(
+                    "I2: \(node.name) starts at epoch \(promised) of \(journal.abbreviation), having answered for \(epoch)"
+                )
             }
         }
     }
@@ -132,7 +138,7 @@ struct ClusterInvariants {
                 let holders = nodes.filter { $0.holdsLease(journal, at: time) }
                 guard holders.count > 1 else { continue }
                 sawTwoLeases = true
-                if !allowsTwoLeases { fail("I1: \(holders.map(\.name)) hold the lease of \(journal.short)") }
+                if !allowsTwoLeases { fail("I1: \(holders.map(\.name)) hold the lease of \(journal.abbreviation)") }
             }
         }
         guard !dirty.isEmpty else { return }
@@ -141,7 +147,7 @@ struct ClusterInvariants {
             for node in nodes {
                 guard let copy = node.core?.journals[journal]?.copy, let files = node.disk[journal] else { continue }
                 if copy.end != files.cache.bytes.count {
-                    fail("I3: \(node.name)'s file of \(journal.short) goes on beyond the end of its copy")
+                    fail("I3: \(node.name)'s file of \(journal.abbreviation) goes on beyond the end of its copy")
                 }
             }
         }
@@ -163,7 +169,7 @@ struct ClusterInvariants {
             if let best, held[best] < ghost.committed.count {
                 let names = members.map { ghost.replicas[$0].node }
                 return fail(
-                    "I4: \(names) could win \(journal.short) with \(held[best]) of \(ghost.committed.count) committed bytes"
+                    "I4: \(names) could win \(journal.abbreviation) with \(held[best]) of \(ghost.committed.count) committed bytes"
                 )
             }
         }
@@ -185,7 +191,7 @@ struct ClusterInvariants {
                 // bring an empty copy back.
                 if allowsGhosts { continue }
                 if let holder = members.first(where: { $0.core?.journals[journal] != nil }) {
-                    fail("I10: \(holder.name) still holds \(journal.short), which is retired")
+                    fail("I10: \(holder.name) still holds \(journal.abbreviation), which is retired")
                 }
                 continue
             }
@@ -193,14 +199,16 @@ struct ClusterInvariants {
             guard whole > ghost.replicas.count / 2 || members.count == ghost.replicas.count else { continue }
             let owner = members.first { $0.core?.journals[journal]?.owner?.phase == .active }
             guard let owner, let replica = owner.core?.journals[journal] else {
-                fail("I10: nobody owns \(journal.short) after healing")
+                fail("I10: nobody owns \(journal.abbreviation) after healing")
                 continue
             }
-            if replica.owner?.acknowledged(by: owner.id) ?? 0 > 0, replica.copy.end > replica.committed + 400 {
-                fail("I10: \(owner.name) commits nothing in \(journal.short)")
+            if replica.owner?.offsetAcknowledged(by: owner.id) ?? 0 > 0,
+                replica.copy.end > replica.committedOffset + 400
+            {
+                fail("I10: \(owner.name) commits nothing in \(journal.abbreviation)")
             }
-            for member in members where member.core?.journals[journal]?.copy.isWhole != true {
-                fail("I10: \(member.name)'s copy of \(journal.short) is not whole after healing")
+            for member in members where member.core?.journals[journal]?.copy.isUndamaged != true {
+                fail("I10: \(member.name)'s copy of \(journal.abbreviation) is not whole after healing")
             }
         }
     }
@@ -223,7 +231,7 @@ extension Message {
     var promises: [(journal: JournalID, epoch: UInt64)] {
         switch self {
         case .durable(let durable): [(durable.journal, durable.epoch)]
-        case .pulseReply(let reply): reply.renewed.map { ($0.journal, $0.epoch) }
+        case .pulseReply(let reply): reply.renewedLeases.map { ($0.journal, $0.epoch) }
         case .claimAnswers(let answers):
             answers.items.compactMap { if case .granted(let offer) = $0 { (offer.journal, offer.epoch) } else { nil } }
         default: []

@@ -77,7 +77,7 @@ private final class RecordsSimulation {
             machine.records.recordAcknowledgement(by: from, digest)
             if let delta = machine.records.delta(for: digest) { send(.recordsDelta(delta), to, from) }
         case .recordsDelta(let delta):
-            if machine.records.merge(delta, from: from) == .wantsMore {
+            if machine.records.merge(delta, from: from) == .needsNextPart {
                 send(.recordsDigest(machine.records.digest(for: from)), to, from)
             }
         default: break
@@ -90,7 +90,7 @@ private final class RecordsSimulation {
             machine.records.markStored(through: writing.mark)
             tell(machine, withDelta: true)
         }
-        machine.writing = machine.records.fileToStore()
+        machine.writing = machine.records.takeNextFileWrite()
     }
 
     /// The file that was on its way is there, or is not.
@@ -152,7 +152,7 @@ private final class RecordsSimulation {
     func judge() {
         let known = machines.map(\.id)
         asked.removeAll { ask in
-            guard machines[ask.by].records.isHeld(ask.version, byMajorityOf: known) else { return false }
+            guard machines[ask.by].records.isStored(ask.version, byMajorityOf: known) else { return false }
             held[ask.key] = max(held[ask.key] ?? ask.version, ask.version)
             return true
         }

@@ -34,7 +34,7 @@ struct ClusterRecordsTests {
         to.recordAcknowledgement(by: from.me, from.digest(for: to.me))
         guard let delta = from.delta(for: to.digest(for: from.me)) else { return false }
         #expect((try? Wire.encode(.recordsDelta(delta)).count) ?? .max <= 70_000)
-        if to.merge(delta, from: from.me) != .wantsMore { to.store() }
+        if to.merge(delta, from: from.me) != .needsNextPart { to.store() }
         return true
     }
 
@@ -79,7 +79,7 @@ struct ClusterRecordsTests {
         _ = try a.set("ban", to: [1], expiry: Self.at(100), at: Self.at(50))
         #expect(a.value("ban", at: Self.at(99)) != nil && a.value("ban", at: Self.at(100)) == nil)
         #expect(a.records(prefix: "b", at: Self.at(99)).map(\.key) == ["ban"])
-        let later = Self.at(200) + ClusterRecords.retention
+        let later = Self.at(200) + ClusterRecords.expiredRecordRetention
         a.expire(at: later)
         #expect(a.count == 0)
         Self.exchange(&a, &c)
@@ -109,24 +109,24 @@ struct ClusterRecordsTests {
         let known = [Self.ids[1], Self.ids[2]]
         #expect(a.delta(for: b.digest(for: a.me)) == nil && a.digest(for: b.me).heads.isEmpty)
         a.store()
-        #expect(!a.isHeld(version, byMajorityOf: known))
+        #expect(!a.isStored(version, byMajorityOf: known))
         let delta = try #require(a.delta(forPeer: b.me))
         #expect(b.merge(delta, from: a.me) == .changed)
         a.recordAcknowledgement(by: b.me, b.digest(for: a.me))
-        #expect(!a.isHeld(version, byMajorityOf: known))
-        let stored = b.fileToStore()
+        #expect(!a.isStored(version, byMajorityOf: known))
+        let stored = b.takeNextFileWrite()
         let file = try #require(stored)
-        #expect(b.fileToStore() == nil)
+        #expect(b.takeNextFileWrite() == nil)
         a.recordAcknowledgement(by: b.me, b.digest(for: a.me))
-        #expect(!a.isHeld(version, byMajorityOf: known))
+        #expect(!a.isStored(version, byMajorityOf: known))
         b.markStored(through: file.mark)
         a.recordAcknowledgement(by: b.me, b.digest(for: a.me))
-        #expect(a.isHeld(version, byMajorityOf: known))
-        #expect(a.isHeld(version, byMajorityOf: known + [Self.ids[0]]))
-        #expect(!a.isHeld(version, byMajorityOf: known + [Self.ids[3]]))
+        #expect(a.isStored(version, byMajorityOf: known))
+        #expect(a.isStored(version, byMajorityOf: known + [Self.ids[0]]))
+        #expect(!a.isStored(version, byMajorityOf: known + [Self.ids[3]]))
         // A new disk of the same node is no other node.
         let again = ReplicaID(node: "n1", disk: DiskID(ULID(high: 9, low: 9)))
-        #expect(a.isHeld(version, byMajorityOf: known + [again]))
+        #expect(a.isStored(version, byMajorityOf: known + [again]))
         #expect(b.merge(delta, from: a.me) == .nothing)
     }
 
@@ -145,7 +145,7 @@ struct ClusterRecordsTests {
                 a.store()
             }
             old.append(delta)
-            if b.merge(delta, from: a.me) != .wantsMore { b.store() }
+            if b.merge(delta, from: a.me) != .needsNextPart { b.store() }
             #expect(old.count < 20)
         }
         #expect(old.count > 4 && b.value("key3", at: Self.at(1)) == [1] && b.count == 200)
@@ -155,7 +155,7 @@ struct ClusterRecordsTests {
         }
         a.store()
         let first = try #require(a.delta(for: b.digest(for: a.me)))
-        #expect(b.merge(first, from: a.me) == .wantsMore)
+        #expect(b.merge(first, from: a.me) == .needsNextPart)
         for part in old { _ = b.merge(part, from: a.me) }
         b.store()
         #expect(!b.digest(for: a.me).covers(a.digest(for: b.me)))
@@ -184,7 +184,7 @@ struct ClusterRecordsTests {
         #expect(throws: RecordsError.keyLength(0)) { try a.set("", to: [1], expiry: nil, at: Self.at(1)) }
         let long = String(repeating: "ü", count: 128)
         #expect(throws: RecordsError.keyLength(256)) { try a.set(long, to: [1], expiry: nil, at: Self.at(1)) }
-        let value = [UInt8](repeating: 1, count: ClusterRecords.maximumValue)
+        let value = [UInt8](repeating: 1, count: ClusterRecords.maximumValueBytes)
         #expect(throws: RecordsError.valueLength(4097)) { try a.set("k", to: value + [1], expiry: nil, at: Self.at(1)) }
         #expect(throws: RecordsError.clock) {
             try a.set("k", to: [1], expiry: nil, at: ClusterRecords.maximumWallTime + .days(1))
@@ -205,7 +205,7 @@ struct ClusterRecordsTests {
 
     /// Lets a disk do all that is asked of it.
     private func store(_ records: inout ClusterRecords, onto file: inout [UInt8]) {
-        while let writing = records.fileToStore() {
+        while let writing = records.takeNextFileWrite() {
             #expect(writing.offset == 0 || writing.offset == UInt64(file.count))
             file = writing.offset == 0 ? writing.bytes : file + writing.bytes
             records.markStored(through: writing.mark)
@@ -264,7 +264,7 @@ struct ClusterRecordsTests {
         // After a torn part everything is written anew.
         var again = try ClusterRecords(me: a.me, file: Array(bytes.dropLast()))
         _ = try again.set("b", to: [1], expiry: nil, at: Self.at(9))
-        #expect(again.fileToStore()?.offset == 0)
+        #expect(again.takeNextFileWrite()?.offset == 0)
     }
 
     @Test("a list of many is one version and one write, and what single changes write stays in proportion")
@@ -279,7 +279,7 @@ struct ClusterRecordsTests {
         var written = 0
         for index in 0..<50 {
             _ = try a.set("count/\(index)", to: [1], expiry: nil, at: Self.at(6000))
-            while let writing = a.fileToStore() {
+            while let writing = a.takeNextFileWrite() {
                 written += writing.bytes.count
                 a.markStored(through: writing.mark)
             }
@@ -327,6 +327,6 @@ struct ClusterRecordsTests {
 extension ClusterRecords {
     /// The disk does at once what it is asked.
     mutating func store() {
-        while let file = fileToStore() { markStored(through: file.mark) }
+        while let file = takeNextFileWrite() { markStored(through: file.mark) }
     }
 }

@@ -44,7 +44,7 @@ final class ClusterScenario {
 
     /// Nobody else does.
     func mayClaim(_ index: Int) {
-        for node in simulation.nodes { simulation.give(node.index, .mayClaim(node.index == index)) }
+        for node in simulation.nodes { simulation.give(node.index, .setClaimsEnabled(node.index == index)) }
     }
 
     func append(_ count: Int, at index: Int) {
@@ -77,7 +77,7 @@ final class ClusterScenario {
 
     func start(_ index: Int, mayClaim: Bool) {
         simulation.start(index)
-        simulation.give(index, .mayClaim(mayClaim))
+        simulation.give(index, .setClaimsEnabled(mayClaim))
     }
 
     /// `victim` lives; this node takes it for dead. They are connected anew at once.

@@ -229,7 +229,7 @@ struct ClusterScenarioTests {
         let scenario = ClusterScenario([], chunk: 1000)
         let journal = scenario.journal
         let node = scenario.simulation.nodes[2]
-        func isWhole() -> Bool { node.core?.journals[journal]?.copy.isWhole == true }
+        func isWhole() -> Bool { node.core?.journals[journal]?.copy.isUndamaged == true }
         scenario.end(2)
         if let count = node.disk[journal]?.durable.bytes.count {
             node.disk[journal]?.durable.bytes[count - 1] ^= 1

@@ -36,8 +36,8 @@ final class ClusterSimulation {
         case start(Int)
         case resume(Int)
         case connect(Int, Int)
-        case ended(Int, peer: Int, name: ReplicaID, connection: UInt64, ProcessWatch.End)
-        case knocked(Int, peer: ReplicaID, ProcessWatch.PortProbeResult, incarnation: UInt64)
+        case ended(Int, peer: Int, name: ReplicaID, connection: UInt64, PeerDeathDetector.DisconnectReason)
+        case knocked(Int, peer: ReplicaID, PeerDeathDetector.PortProbeResult, incarnation: UInt64)
         case read(Int, ReadRequest, incarnation: UInt64)
         case fate(Int)
         case fault
@@ -279,17 +279,17 @@ final class ClusterSimulation {
         }
         guard let replica = owned.randomElement(using: &random), let owner = replica.owner else { return }
         if isHealing || random.chance(0.75) {
-            guard replica.copy.retiredEnd == nil, replica.copy.end < 6000 else { return }
+            guard replica.copy.retireFrameEnd == nil, replica.copy.end < 6000 else { return }
             for _ in 0..<Int.random(in: 1...6, using: &random) {
                 append(.abort(StreamID(nextFrame())), to: replica.journal, of: node)
             }
             give(index, .flush)
-        } else if random.chance(0.04), replica.copy.retiredEnd == nil {
-            tell("\(node.name) retires \(replica.journal.short)")
+        } else if random.chance(0.04), replica.copy.retireFrameEnd == nil {
+            tell("\(node.name) retires \(replica.journal.abbreviation)")
             append(.retire, to: replica.journal, of: node)
             give(index, .flush)
         } else if random.chance(0.2) {
-            tell("\(node.name) releases \(replica.journal.short) epoch \(owner.epoch)")
+            tell("\(node.name) releases \(replica.journal.abbreviation) epoch \(owner.epoch)")
             give(index, .release(replica.journal))
         }
     }
@@ -319,7 +319,7 @@ final class ClusterSimulation {
         opened += 1
         let journal = JournalID(freshULID())
         invariants.opened(journal, replicas)
-        tell("\(node.name) opens \(journal.short) with \(replicas)")
+        tell("\(node.name) opens \(journal.abbreviation) with \(replicas)")
         give(node.index, .open(journal, replicas))
     }
 }

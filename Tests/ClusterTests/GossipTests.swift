@@ -60,7 +60,7 @@ struct GossipTests {
         #expect(!a.isAlive(Self.ids[1], within: .seconds(2), at: Self.at(2100)))
         b.advanceHeartbeat(at: Self.at(2000))
         a.merge(b.deltas(for: a.digest()), at: Self.at(2200))
-        #expect(a.live(within: .seconds(2), at: Self.at(2300)) == [Self.ids[0], Self.ids[1]])
+        #expect(a.liveNodes(within: .seconds(2), at: Self.at(2300)) == [Self.ids[0], Self.ids[1]])
         a.markDead(Self.ids[1])
         #expect(!a.isAlive(Self.ids[1], within: .seconds(2), at: Self.at(2300)))
     }

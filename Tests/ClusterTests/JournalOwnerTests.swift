@@ -42,7 +42,7 @@ struct JournalOwnerTests {
         let whole = owner.recordDurable(at: a, upTo: 150)
         #expect(whole)
         #expect(owner.phase == .active)
-        #expect(owner.committed == 150)
+        #expect(owner.committedOffset == 150)
     }
 
     @Test("nothing is committed by counting copies of frames of older epochs (Raft §5.4.2)")
@@ -53,13 +53,13 @@ struct JournalOwnerTests {
             owner.recordDurable(at: c, upTo: 100),
         ]
         #expect(old == [false, false, false])
-        #expect(owner.committed == 0)
+        #expect(owner.committedOffset == 0)
         _ = owner.append(count: 20)
         let first = owner.recordDurable(at: a, upTo: 120)
         #expect(!first)
         let second = owner.recordDurable(at: b, upTo: 120)
         #expect(second, "with the first own frame everything below it is committed too")
-        #expect(owner.committed == 120)
+        #expect(owner.committedOffset == 120)
     }
 
     @Test("committed is what a majority holds, whoever is behind")
@@ -68,13 +68,13 @@ struct JournalOwnerTests {
         #expect(owner.majority == 2)
         for _ in 0..<3 { _ = owner.append(count: 10) }
         _ = owner.recordDurable(at: a, upTo: 30)
-        #expect(owner.committed == 0)
+        #expect(owner.committedOffset == 0)
         _ = owner.recordDurable(at: c, upTo: 20)
-        #expect(owner.committed == 20)
+        #expect(owner.committedOffset == 20)
         _ = owner.recordDurable(at: b, upTo: 10)
-        #expect(owner.committed == 20)
+        #expect(owner.committedOffset == 20)
         _ = owner.recordDurable(at: b, upTo: 30)
-        #expect(owner.committed == 30)
+        #expect(owner.committedOffset == 30)
     }
 
     @Test("an acknowledgement that comes late or twice takes nothing back, a stranger's counts nothing")
@@ -87,8 +87,8 @@ struct JournalOwnerTests {
         let late = owner.recordDurable(at: b, upTo: 10)
         let stranger = owner.recordDurable(at: Self.replica("d"), upTo: 20)
         #expect(!late && !stranger)
-        #expect(owner.committed == 20)
-        #expect(owner.acknowledged(by: b) == 20)
+        #expect(owner.committedOffset == 20)
+        #expect(owner.offsetAcknowledged(by: b) == 20)
     }
 
     @Test("a frame counts for its place: offsets follow each other")

@@ -13,7 +13,7 @@ private struct Bench {
     var node: ClusterNode
     var milliseconds: Int64 = 0
     /// The last mark that the disk was asked for.
-    var mark = DiskMark(0)
+    var mark = DiskWriteSequence(0)
 
     init(
         _ index: Int = 0, promise: Promise? = nil, frames: Int = 0, epoch: UInt64 = 1, isWhole: Bool = true,
@@ -23,10 +23,10 @@ private struct Bench {
         node = ClusterNode(settings: settings, at: Instant(nanoseconds: 0))
         node.recover(acquainted: Self.ids)
         guard promise != nil || frames > 0 else { return }
-        var copy = JournalCopy()
+        var copy = JournalCopyIndex()
         let bytes = Self.log(frames, epoch: epoch, replicas: replicas)
         copy.append(walkFrames(bytes, of: Self.journal, at: 0), in: bytes, at: 0)
-        copy.isWhole = isWhole
+        copy.isUndamaged = isWhole
         node.recover(Self.journal, copy: copy, promise: promise, at: Instant(nanoseconds: 0))
     }
 
@@ -36,7 +36,9 @@ private struct Bench {
         for number in 0..<frames {
             let record: Record =
                 number == 0
-                ? .open(OpenRecord(cluster: "c", origin: ids[0], replicas: replicas, time: WallTime(milliseconds: 0)))
+                ? .open(
+                    JournalOpenRecord(cluster: "c", origin: ids[0], replicas: replicas, time: WallTime(milliseconds: 0))
+                )
                 : .abort(StreamID(UInt64(number)))
             #expect(throws: Never.self) {
                 try Frame.append(record, epoch: epoch, journal: journal, offset: UInt64(bytes.count), to: &bytes)
@@ -95,7 +97,7 @@ struct ReplicaTests {
         let before = bench.receive(.claim(request), from: 0)
         #expect(before.isEmpty)
         let after = bench.sync()
-        let offer = ClaimAnswers.Offer(journal: Bench.journal, epoch: 1, lastEpoch: 0, end: 0, isWhole: true)
+        let offer = ClaimAnswers.CopyState(journal: Bench.journal, epoch: 1, lastEpoch: 0, end: 0, isUndamaged: true)
         #expect(after == [.claimAnswers(ClaimAnswers(sentAt: Instant(nanoseconds: 5), items: [.granted(offer)]))])
     }
 
@@ -105,13 +107,14 @@ struct ReplicaTests {
             0, promise: Promise(epoch: 3, owner: Bench.ids[0], lease: .seconds(2)), frames: 3, epoch: 3, isWhole: false)
         let added = ReplicaID(node: "n3", disk: DiskID(ULID(high: 0, low: 4)))
         bench.node.recover(acquainted: [added])
-        for peer in Bench.ids.dropFirst() + [added] { _ = bench.handle(.greeted(peer, incarnation: 1)) }
+        for peer in Bench.ids.dropFirst() + [added] { _ = bench.handle(.peerConnected(peer, incarnation: 1)) }
         bench.milliseconds = 10
         let probes = bench.handle(.tick).messages
         let probe = try #require(
             probes.lazy.compactMap { if case .probe(let request) = $0 { request } else { nil } }.first)
         let epoch = try #require(probe.items.first?.epoch)
-        let offer = ClaimAnswers.Offer(journal: Bench.journal, epoch: epoch, lastEpoch: 1, end: 0, isWhole: false)
+        let offer = ClaimAnswers.CopyState(
+            journal: Bench.journal, epoch: epoch, lastEpoch: 1, end: 0, isUndamaged: false)
         func answer(_ item: ClaimAnswers.Item, to request: ClaimRequest) -> Message {
             .claimAnswers(ClaimAnswers(sentAt: request.sentAt, items: [item]))
         }
@@ -135,18 +138,19 @@ struct ReplicaTests {
             0, promise: Promise(epoch: 3, owner: Bench.ids[0], lease: .seconds(2)), frames: 3, epoch: 3,
             replicas: Array(Bench.ids.prefix(2)))
         let renewed = ReplicaID(node: "n1", disk: DiskID(ULID(high: 0, low: 5)))
-        _ = bench.handle(.greeted(renewed, incarnation: 2))
+        _ = bench.handle(.peerConnected(renewed, incarnation: 2))
         bench.milliseconds = 10
         let early = bench.handle(.tick).messages
         #expect(!early.contains { if case .probe = $0 { true } else { false } }, "a node is missing")
-        _ = bench.handle(.greeted(Bench.ids[2], incarnation: 1))
+        _ = bench.handle(.peerConnected(Bench.ids[2], incarnation: 1))
         bench.milliseconds = 20
         _ = bench.handle(.tick)
         let asked = bench.sync()
         let question = try #require(
             asked.lazy.compactMap { if case .probe(let request) = $0 { request } else { nil } }.first)
         let epoch = try #require(question.items.first?.epoch)
-        let offer = ClaimAnswers.Offer(journal: Bench.journal, epoch: epoch, lastEpoch: 0, end: 0, isWhole: true)
+        let offer = ClaimAnswers.CopyState(
+            journal: Bench.journal, epoch: epoch, lastEpoch: 0, end: 0, isUndamaged: true)
         let answer = Message.claimAnswers(ClaimAnswers(sentAt: question.sentAt, items: [.wouldGrant(offer)]))
         _ = bench.handle(.received(answer, from: renewed, incarnation: 2))
         _ = bench.sync()
@@ -195,7 +199,7 @@ struct ReplicaTests {
     @Test("an end and a refused knock free what was promised when the knock began, and not what came after")
     func death() {
         var bench = Bench(2, promise: Self.other, frames: 2, epoch: 3)
-        _ = bench.handle(.greeted(Bench.ids[1], incarnation: 1))
+        _ = bench.handle(.peerConnected(Bench.ids[1], incarnation: 1))
         let knocks = bench.handle(.disconnected(Bench.ids[1], .reset))
         #expect(knocks.contains { if case .request(.probePort(Bench.ids[1])) = $0 { true } else { false } })
         var later = bench
@@ -215,7 +219,8 @@ struct ReplicaTests {
         var bench = Bench(2)
         let log = Bench.log(3, epoch: 1)
         let append = Append(
-            journal: Bench.journal, epoch: 1, lease: .seconds(2), previousOffset: 0, previousEpoch: 0, committed: 0,
+            journal: Bench.journal, epoch: 1, lease: .seconds(2), previousOffset: 0, previousEpoch: 0,
+            committedOffset: 0,
             ownerEnd: UInt64(log.count), bytes: log)
         let before = bench.receive(.append(append), from: 0)
         let after = bench.sync()
@@ -234,14 +239,18 @@ struct ReplicaTests {
         var bench = Bench(2, promise: Self.other, frames: 3, epoch: 3)
         let end = bench.node.journals[Bench.journal]?.copy.end ?? 0
         var append = Append(
-            journal: Bench.journal, epoch: 2, lease: .seconds(2), previousOffset: end, previousEpoch: 2, committed: 0,
+            journal: Bench.journal, epoch: 2, lease: .seconds(2), previousOffset: end, previousEpoch: 2,
+            committedOffset: 0,
             ownerEnd: 0, bytes: [])
         let fenced = bench.receive(.append(append), from: 0)
-        #expect(fenced == [.fenced(Fenced(journal: Bench.journal, epoch: 2, promised: 3))])
+        #expect(fenced == [.fenced(Fenced(journal: Bench.journal, epoch: 2, promisedEpoch: 3))])
         append.epoch = 4
         _ = bench.receive(.append(append), from: 0)
         let mismatch = bench.sync()
-        #expect(mismatch == [.mismatch(Mismatch(journal: Bench.journal, epoch: 4, end: end, hint: 0, hintEpoch: 0))])
+        #expect(
+            mismatch == [
+                .mismatch(Mismatch(journal: Bench.journal, epoch: 4, end: end, retryOffset: 0, epochAtRetryOffset: 0))
+            ])
         append.bytes = [1, 2, 3]
         let nothing = bench.receive(.append(append), from: 0)
         #expect(nothing.isEmpty)
@@ -253,10 +262,13 @@ struct ReplicaTests {
         let opening = bench.handle(.open(Bench.journal, [Bench.ids[0]]))
         #expect(opening.messages.isEmpty)
         let won = bench.handle(.stored(Bench.journal, through: bench.mark))
-        #expect(won.contains { if case .won(Bench.journal, epoch: 1, isEmpty: true, _) = $0 { true } else { false } })
+        #expect(
+            won.contains {
+                if case .ownershipWon(Bench.journal, epoch: 1, isEmpty: true, _) = $0 { true } else { false }
+            })
         let open = try Frame.encode(
             .open(
-                OpenRecord(
+                JournalOpenRecord(
                     cluster: "c", origin: Bench.ids[0], replicas: [Bench.ids[0]], time: WallTime(milliseconds: 0))),
             epoch: 1, journal: Bench.journal, offset: 0)
         _ = bench.handle(.append(Bench.journal, open, hasClusterFrames: true))

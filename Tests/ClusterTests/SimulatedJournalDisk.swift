@@ -46,18 +46,18 @@ struct SimulatedJournalFiles {
     let journal: JournalID
     var cache = Contents()
     var durable = Contents()
-    var pending: [(mark: DiskMark, operation: Operation)] = []
+    var pending: [(mark: DiskWriteSequence, operation: Operation)] = []
     /// Which epochs stand in `durable.bytes`.
     private(set) var durableRuns = EpochRuns()
 
     init(journal: JournalID) { self.journal = journal }
 
-    mutating func ask(_ operation: Operation, _ mark: DiskMark) {
+    mutating func ask(_ operation: Operation, _ mark: DiskWriteSequence) {
         cache.apply(operation)
         pending.append((mark, operation))
     }
 
-    mutating func sync(through mark: DiskMark) {
+    mutating func sync(through mark: DiskWriteSequence) {
         while let first = pending.first, first.mark <= mark {
             makeDurable(pending.removeFirst().operation)
         }
@@ -99,7 +99,7 @@ struct SimulatedJournalFiles {
     }
 
     /// A mutant's start-up: what the killed process wrote is read, and is not on the disk yet. The next sync takes it along.
-    mutating func leaveUnsynced() { pending = pending.map { (DiskMark(0), $0.operation) } }
+    mutating func leaveUnsynced() { pending = pending.map { (DiskWriteSequence(0), $0.operation) } }
 
     mutating func flipBit(_ random: inout SeededRandom) -> Bool {
         guard !durable.bytes.isEmpty else { return false }
@@ -121,7 +121,7 @@ struct SimulatedJournalFiles {
             read: { offset, count in
                 Array(bytes[min(Int(offset), bytes.count)..<min(Int(offset) + count, bytes.count)])
             }, frame: { _ in })
-        let end = Int(result?.end ?? 0)
+        let end = Int(result?.intactPrefixEnd ?? 0)
         if result?.damage != nil || end < bytes.count {
             let isTail = !(end + 1..<max(bytes.count, end + 1)).contains { start in
                 !walkFrames(Array(bytes[start...]), of: journal, at: UInt64(start)).isEmpty
@@ -137,10 +137,10 @@ struct SimulatedJournalFiles {
     }
 
     /// What a node is told of it at start-up.
-    var copy: JournalCopy {
-        var copy = JournalCopy()
+    var copy: JournalCopyIndex {
+        var copy = JournalCopyIndex()
         copy.append(walkFrames(cache.bytes, of: journal, at: 0), in: cache.bytes, at: 0)
-        copy.isWhole = cache.isWhole
+        copy.isUndamaged = cache.isWhole
         return copy
     }
 }

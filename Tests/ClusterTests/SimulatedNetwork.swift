@@ -42,8 +42,8 @@ extension ClusterSimulation {
         for effect in effects {
             switch effect {
             case .request(let request): carryOut(request, of: node)
-            case .won(let journal, let epoch, let isEmpty, _):
-                tell("\(node.name) owns \(journal.short) at epoch \(epoch)")
+            case .ownershipWon(let journal, let epoch, let isEmpty, _):
+                tell("\(node.name) owns \(journal.abbreviation) at epoch \(epoch)")
                 invariants.won(journal, epoch, by: node)
                 guard invariants.violation == nil else { return }
                 tryFate(of: node, chance: 0.1)
@@ -51,7 +51,7 @@ extension ClusterSimulation {
                 if isEmpty {
                     let replicas = node.core?.journals[journal]?.replicas ?? []
                     append(
-                        .open(OpenRecord(cluster: "s", origin: node.id, replicas: replicas, time: wall)),
+                        .open(JournalOpenRecord(cluster: "s", origin: node.id, replicas: replicas, time: wall)),
                         to: journal, of: node)
                 } else {
                     append(.takeover(TakeoverRecord(owner: node.id, time: wall)), to: journal, of: node)
@@ -59,9 +59,11 @@ extension ClusterSimulation {
                 give(node.index, .flush)
             case .committed(let journal, let epoch, let end):
                 invariants.committed(journal, epoch: epoch, upTo: end, by: node)
-            case .lost(let journal, let epoch, let reason):
-                tell("\(node.name) loses \(journal.short) epoch \(epoch): \(reason)")
-            case .replicated, .truncated, .retired, .lateOutcome, .died, .reverted, .asked, .answered: break
+            case .ownershipLost(let journal, let epoch, let reason):
+                tell("\(node.name) loses \(journal.abbreviation) epoch \(epoch): \(reason)")
+            case .replicated, .truncated, .retired, .lateOutcome, .peerDied, .ownDiskReverted, .requestReceived,
+                .answerReceived:
+                break
             }
         }
     }
@@ -72,35 +74,35 @@ extension ClusterSimulation {
         case .disk(let request): carryOut(request, of: node)
         case .rememberPeerDisk(let peer): node.acquainted.insert(peer)
         case .probePort(let peer): knock(peer, by: node)
-        case .stop(let reason): invariants.fail("\(node.name) stops: \(reason)")
+        case .exitProcess(let reason): invariants.fail("\(node.name) stops: \(reason)")
         }
     }
 
     private func carryOut(_ request: DiskRequest, of node: SimulatedClusterNode) {
         switch request {
         case .storePromise(let journal, let promise, let mark):
-            tell("\(node.name) stores promise of \(journal.short): epoch \(promise.epoch) to \(promise.owner)")
+            tell("\(node.name) stores promise of \(journal.abbreviation): epoch \(promise.epoch) to \(promise.owner)")
             invariants.promised(promise, journal, by: node)
             tryFate(of: node, chance: 0.04)
             ask(.promise(promise), journal, mark, node)
         case .write(let journal, let offset, let bytes, let mark):
             ask(.write(offset: Int(offset), bytes), journal, mark, node)
         case .truncate(let journal, let length, let mark):
-            tell("\(node.name) cuts \(journal.short) to \(length)")
+            tell("\(node.name) cuts \(journal.abbreviation) to \(length)")
             invariants.cut(journal, to: length, by: node)
             ask(.cut(Int(length)), journal, mark, node)
         case .writeTombstone(let tombstone, let mark):
-            tell("\(node.name) entombs \(tombstone.journal.short)")
+            tell("\(node.name) entombs \(tombstone.journal.abbreviation)")
             invariants.entombed(tombstone.journal, by: node)
             ask(.writeTombstone(tombstone), tombstone.journal, mark, node)
         case .forgetTombstone(let journal): node.disk[journal] = nil
         case .markDamaged(let journal):
-            tell("\(node.name)'s copy of \(journal.short) is not whole")
+            tell("\(node.name)'s copy of \(journal.abbreviation) is not whole")
             node.disk[journal]?.cache.isWhole = false
             node.disk[journal]?.durable.isWhole = false
             invariants.touched(journal)
         case .clearDamagedMark(let journal):
-            tell("\(node.name)'s copy of \(journal.short) is whole again")
+            tell("\(node.name)'s copy of \(journal.abbreviation) is whole again")
             node.disk[journal]?.cache.isWhole = true
             node.disk[journal]?.durable.isWhole = true
             invariants.touched(journal)
@@ -108,13 +110,14 @@ extension ClusterSimulation {
             schedule(
                 .read(node.index, request, incarnation: node.incarnation),
                 after: Int64.random(in: 50_000...2_000_000, using: &random))
-        case .scan, .setAside, .storeRecords, .markDisk, .compact, .writeWithGaps, .rescue, .storeProgress:
+        case .scan, .setAsideAsDamaged, .storeRecords, .storeDiskVersion, .compact, .writeWithGaps, .setAsideForRequeue,
+            .storeProgress:
             invariants.fail("the core asks for \(request)")
         }
     }
 
     private func ask(
-        _ operation: SimulatedJournalFiles.Operation, _ journal: JournalID, _ mark: DiskMark,
+        _ operation: SimulatedJournalFiles.Operation, _ journal: JournalID, _ mark: DiskWriteSequence,
         _ node: SimulatedClusterNode
     ) {
         node.disk[journal, default: SimulatedJournalFiles(journal: journal)].ask(operation, mark)
@@ -151,8 +154,8 @@ extension ClusterSimulation {
         let connection = random.next()
         nodes[a].connections[b] = connection
         nodes[b].connections[a] = connection
-        give(a, .greeted(nodes[b].id, incarnation: nodes[b].incarnation))
-        give(b, .greeted(nodes[a].id, incarnation: nodes[a].incarnation))
+        give(a, .peerConnected(nodes[b].id, incarnation: nodes[b].incarnation))
+        give(b, .peerConnected(nodes[a].id, incarnation: nodes[a].incarnation))
     }
 
     func retryConnect(_ a: Int, _ b: Int) {
@@ -161,19 +164,19 @@ extension ClusterSimulation {
 
     /// A connect to where that process listened: refused only by a machine that is up and has no such process.
     private func knock(_ peer: ReplicaID, by node: SimulatedClusterNode) {
-        let result: ProcessWatch.PortProbeResult
+        let result: PeerDeathDetector.PortProbeResult
         var after = delay()
         if let other = nodes.first(where: { $0.name == peer.node }) {
             if !isReachable(node.index, other.index) || poweredOff.contains(other.index) || other.isPaused {
-                result = .hung
-                after += ProcessWatch.connectTimeout.nanoseconds
+                result = .inconclusive
+                after += PeerDeathDetector.connectTimeout.nanoseconds
             } else if other.isUp {
-                result = random.chance(0.2) ? .endedEarly : .greeted
+                result = random.chance(0.2) ? .closedBeforeHello : .helloReceived
             } else {
-                result = random.chance(0.2) ? .endedEarly : .refused
+                result = random.chance(0.2) ? .closedBeforeHello : .refused
             }
         } else {
-            result = .hung
+            result = .inconclusive
         }
         tell("\(node.name) knocks at \(peer): \(result)")
         schedule(.knocked(node.index, peer: peer, result, incarnation: node.incarnation), after: after)

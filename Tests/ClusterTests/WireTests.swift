@@ -16,16 +16,17 @@ struct WireTests {
         let digest = GossipDigest(node: a, incarnation: 9, version: 10)
         let delta = GossipDelta(
             node: b, incarnation: 1, version: 2, records: [GossipRecord(key: "zone", version: 2, value: [1, 2, 3])])
-        let offer = ClaimAnswers.Offer(journal: journal, epoch: 3, lastEpoch: 2, end: 1 << 40, isWhole: false)
+        let offer = ClaimAnswers.CopyState(journal: journal, epoch: 3, lastEpoch: 2, end: 1 << 40, isUndamaged: false)
         let request = ClaimRequest(
             sentAt: Instant(nanoseconds: -5),
             items: [ClaimRequest.Item(journal: journal, epoch: 4, lease: .seconds(2))])
-        var refusing = HeartbeatReply(sentAt: Instant(nanoseconds: 2), digest: [], deltas: [], renewed: [], lost: [])
+        var refusing = HeartbeatReply(
+            sentAt: Instant(nanoseconds: 2), digest: [], deltas: [], renewedLeases: [], lostLeases: [])
         var reporting = refusing
-        refusing.unwanted = [journal, journal]
+        refusing.unwantedCopies = [journal, journal]
         let mark = ProgressMark(incarnation: 1 << 41, step: .max)
         reporting.progress = ProgressReport(
-            runs: [.zero, mark], highestLostMark: mark,
+            lastMarksOfRuns: [.zero, mark], highestLostMark: mark,
             uncheckedVotes: [UncheckedVote(journal: journal, incarnation: 3, highestLostMark: mark)],
             lastSeenReceiverMark: mark)
         return [
@@ -33,15 +34,15 @@ struct WireTests {
             .pulseReply(refusing), .pulseReply(reporting),
             .pulseReply(
                 HeartbeatReply(
-                    sentAt: Instant(nanoseconds: 2), digest: [digest], deltas: [delta], renewed: [item],
-                    lost: [HeartbeatReply.Lost(journal: journal, epoch: 1, promised: 2)])),
+                    sentAt: Instant(nanoseconds: 2), digest: [digest], deltas: [delta], renewedLeases: [item],
+                    lostLeases: [HeartbeatReply.LostLease(journal: journal, epoch: 1, promisedEpoch: 2)])),
             .append(
                 Append(
                     journal: journal, epoch: 7, lease: .milliseconds(500), previousOffset: 10, previousEpoch: 6,
-                    committed: 9, ownerEnd: 200, bytes: Array(0...199))),
+                    committedOffset: 9, ownerEnd: 200, bytes: Array(0...199))),
             .durable(Durable(journal: journal, epoch: 1 << 62 - 1, end: 1 << 62 - 1)),
-            .mismatch(Mismatch(journal: journal, epoch: 1, end: 2, hint: 3, hintEpoch: 4)),
-            .fenced(Fenced(journal: journal, epoch: 1, promised: 2)),
+            .mismatch(Mismatch(journal: journal, epoch: 1, end: 2, retryOffset: 3, epochAtRetryOffset: 4)),
+            .fenced(Fenced(journal: journal, epoch: 1, promisedEpoch: 2)),
             .buried(journal),
             .probe(request),
             .claim(request),
@@ -55,19 +56,22 @@ struct WireTests {
             .fetch(Fetch(journal: journal, epoch: 1, previousOffset: 2, previousEpoch: 3)),
             .fetched(
                 Fetched(
-                    journal: journal, epoch: 1, offset: 2, lastEpoch: 3, end: 4, isWhole: true, bytes: [5, 6, 7])),
+                    journal: journal, epoch: 1, offset: 2, lastEpoch: 3, end: 4, isUndamaged: true, bytes: [5, 6, 7])),
             .release([item, item]),
             .bury(journal, [a, b]),
             .lateOutcome(
                 LateOutcome(
                     journal: journal, epoch: 1, message: MessageID(.zero), recipient: 2, outcome: [3])),
-            .possibleAccepts([Fingerprint(.key, high: 1, low: 2), Fingerprint(.content, high: 0, low: 0)], by: b),
-            .findKey(Fingerprint(.key, high: 3, low: .max)), .unknownKey(Fingerprint(.key, high: .max, low: 4)),
+            .possibleAccepts(
+                [MessageFingerprint(.key, high: 1, low: 2), MessageFingerprint(.content, high: 0, low: 0)], by: b),
+            .findKey(MessageFingerprint(.key, high: 3, low: .max)),
+            .unknownKey(MessageFingerprint(.key, high: .max, low: 4)),
             .taken(
                 journal,
                 [
                     ConfirmedAccept(
-                        fingerprint: Fingerprint(.content, high: 1, low: 2), id: MessageID(ULID(high: 3, low: 4)),
+                        fingerprint: MessageFingerprint(.content, high: 1, low: 2),
+                        id: MessageID(ULID(high: 3, low: 4)),
                         age: .milliseconds(5))
                 ]),
             .ask(Ask(id: ULID(high: 1, low: 1), timeout: .seconds(5), payload: [1])),
@@ -94,7 +98,7 @@ struct WireTests {
 
     static let hello = Hello(
         cluster: "c", from: a, toNode: "b", toDisk: b.disk, incarnation: 5, previousIncarnation: 4,
-        address: "127.0.0.1:2526", protocols: 1...3, formats: 1...1, wall: WallTime(milliseconds: 1))
+        address: "127.0.0.1:2526", protocols: 1...3, formats: 1...1, systemTime: WallTime(milliseconds: 1))
 
     @Test("every message comes back as it was sent, one byte at a time")
     func roundTrip() throws {
@@ -105,7 +109,7 @@ struct WireTests {
             while let item = try reader.next() { found.append(item) }
         }
         #expect(found == [.hello(Self.hello)] + Self.messages.map { .message($0) })
-        #expect(reader.buffered == 0)
+        #expect(reader.bufferedByteCount == 0)
     }
 
     @Test("a flipped bit anywhere ends the connection or waits, and never passes")
@@ -165,9 +169,12 @@ struct WireTests {
     @Test("an epoch or offset that would overflow is a protocol error", arguments: [1 << 62, UInt64.max])
     func counters(_ number: UInt64) throws {
         let append = Append(
-            journal: Self.journal, epoch: 1, lease: .seconds(2), previousOffset: number, previousEpoch: 1, committed: 0,
+            journal: Self.journal, epoch: 1, lease: .seconds(2), previousOffset: number, previousEpoch: 1,
+            committedOffset: 0,
             ownerEnd: 0, bytes: [])
-        for message in [Message.append(append), .fenced(Fenced(journal: Self.journal, epoch: 1, promised: number))] {
+        for message in [
+            Message.append(append), .fenced(Fenced(journal: Self.journal, epoch: 1, promisedEpoch: number)),
+        ] {
             var reader = WireReader()
             try Wire.encode(message).withUnsafeBytes { reader.push($0) }
             #expect(throws: MalformedBytes.self) { try reader.next() }

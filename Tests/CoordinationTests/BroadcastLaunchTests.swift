@@ -13,7 +13,8 @@ private struct Entries {
     var isFinished = false
 
     var status: BroadcastStatus {
-        BroadcastStatus(isStarted: isStarted, isCancelled: isCancelled, finalCount: isFinished ? publishedCount : nil)
+        BroadcastStatus(
+            isStarted: isStarted, isCancelled: isCancelled, finalMessageCount: isFinished ? publishedCount : nil)
     }
 
     func merging(_ other: Entries) -> Entries {
@@ -106,22 +107,22 @@ private final class Simulation {
         let others = stores[node].filter { $0.key != id }.sorted { $0.key < $1.key }
         let duplicates = others.map(\.value).filter { !$0.isCancelled || $0.publishedCount > 0 }
         func found(_ isIncluded: (Entries) -> Bool) -> Launch.Outcome {
-            .found(
+            .foundBroadcasts(
                 others.filter { isIncluded($0.value) }.map { .init($0.key, $0.value.status, conflictError: .duplicate) }
             )
         }
         func confirm(_ isConfirmed: Bool) { then(isConfirmed ? .done : .unconfirmed(.noMajority)) }
         switch step {
-        case .catchUp: catchUp(node) { then($0 ? .done : .failed(.noMajority)) }
+        case .catchUpStore: catchUp(node) { then($0 ? .done : .failed(.noMajority)) }
         case .listUnfinished: then(found { !$0.isFinished })
         case .cancelAbandoned(let other), .confirmCancellation(let other):
             write(Entries(isCancelled: true), of: other, at: node, then: confirm)
         case .readStatus(let other, let delay, _):
             cluster.after(delay, on: node) { then(.status(self.stores[node][other.id]?.status)) }
-        case .check(let includingUnstarted):
+        case .checkForDuplicate(let includingUnstarted):
             then(duplicates.contains { $0.isStarted || includingUnstarted } ? .failed(.duplicate) : .done)
-        case .store: write(Entries(), of: id, at: node, then: confirm)
-        case .recheck: then(duplicates.isEmpty ? found(\.isCancelled) : .failed(.duplicate))
+        case .storeBroadcast: write(Entries(), of: id, at: node, then: confirm)
+        case .recheckForDuplicate: then(duplicates.isEmpty ? found(\.isCancelled) : .failed(.duplicate))
         case .openJournal:
             // The journal can open although the request times out, and another node can take it over.
             let owner = cluster.anyNode()
@@ -137,7 +138,7 @@ private final class Simulation {
             }
         case .setStarted where cluster.hasFaults && cluster.random.chance(0.7): then(.failed(.diskFull))
         case .setStarted: write(Entries(isStarted: true), of: id, at: node, then: confirm)
-        case .cancelOwn: write(Entries(isCancelled: true), of: id, at: node, then: confirm)
+        case .cancelOwnBroadcast: write(Entries(isCancelled: true), of: id, at: node, then: confirm)
         }
     }
 
@@ -149,7 +150,7 @@ private final class Simulation {
         }
     }
 
-    private func produce(_ id: JournalID, at node: Int, _ announcement: StartAnnouncement) {
+    private func produce(_ id: JournalID, at node: Int, _ announcement: BroadcastStartStep) {
         func proceed(_ isConfirmed: Bool) {
             var next = announcement
             if isConfirmed { next.advance() }
@@ -158,7 +159,7 @@ private final class Simulation {
         let count = queued[id] ?? 0
         switch announcement {
         case .setStarted: write(Entries(isStarted: true), of: id, at: node, then: proceed)
-        case .catchUp: catchUp(node, then: proceed)
+        case .catchUpStore: catchUp(node, then: proceed)
         case .complete where stores[node][id]?.isCancelled == true || count == Simulation.audience:
             write(Entries(isStarted: true, publishedCount: count, isFinished: true), of: id, at: node) { isConfirmed in
                 if !isConfirmed { proceed(false) }

@@ -12,7 +12,7 @@ private struct Day {
         let journal: String
     }
 
-    var segments: [String: MailHistory.Position] = [:]
+    var segments: [String: MailHistory.SegmentPosition] = [:]
     var rows: Set<Row> = []
     var stamp = 0
 }
@@ -31,7 +31,7 @@ private final class Simulation {
     var files: [[Int: Day]]
     var quarantined: [[QuarantinedFile]]
     /// The segments as their journals define them.
-    var expected: [Int: [String: MailHistory.Position]] = [:]
+    var expected: [Int: [String: MailHistory.SegmentPosition]] = [:]
     var comparisons = 0
     /// The nodes that have exchanged erasures in their current round.
     private var knowErasures: Set<Int> = []
@@ -132,7 +132,7 @@ private final class Simulation {
         let quarantined = quarantined[node]
         knowErasures.remove(node)
         damaged.remove(node)
-        cluster.gather(live, from: node, needing: live.count) { peer -> ClusterHistoryOverview.Overview? in
+        cluster.gather(live, from: node, needing: live.count) { peer -> ClusterHistoryOverview.NodeOverview? in
             (self.files[peer].mapValues { "\($0.stamp)" }, [:])
         } receive: { [self] overviews in
             guard let overviews else { return scheduleRound(at: node) }

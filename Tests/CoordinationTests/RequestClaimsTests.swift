@@ -96,7 +96,7 @@ private final class Simulation {
             requests[id].state = .released
             perform(claims[request.node].release(claim), at: request.node)
         }
-        guard claim.response == nil, stored[request.node][request.name] == nil else {
+        guard claim.earlierResponse == nil, stored[request.node][request.name] == nil else {
             replays += 1
             return release()
         }

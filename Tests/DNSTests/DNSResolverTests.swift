@@ -39,7 +39,7 @@ struct DNSResolverTests {
                     .mailExchange(preference: 10, exchange: "mx.example"),
                     .mailExchange(preference: 20, exchange: "mx2.example.net"),
                 ])
-            #expect(exchanges.isSecure)
+            #expect(exchanges.isDNSSECValidated)
             #expect(exchanges.timeToLive > 0 && exchanges.timeToLive <= 300)
             #expect(try await dns.lookUp("null.example", .mx).records == [.mailExchange(preference: 0, exchange: ".")])
 
@@ -58,13 +58,13 @@ struct DNSResolverTests {
                     == [.tlsa(usage: 3, selector: 1, matching: 1, data: key + key)])
 
             let none = try await dns.lookUp("mx.example", .mx)
-            #expect(none.outcome == .noData && none.isSecure)
+            #expect(none.outcome == .noData && none.isDNSSECValidated)
             let noName = try await dns.lookUp("nobody.example", .mx)
-            #expect(noName.outcome == .noName && noName.isSecure)
+            #expect(noName.outcome == .noSuchDomain && noName.isDNSSECValidated)
 
             // An unsigned zone resolves too, but its response is not secure.
             let plain = try await dns.lookUp("plain", .mx)
-            #expect(plain.records.count == 2 && !plain.isSecure)
+            #expect(plain.records.count == 2 && !plain.isDNSSECValidated)
             // This zone is signed by a key that does not match the trust anchor.
             await #expect(throws: DNSError.self) { try await dns.lookUp("broken", .mx) }
             do throws(DNSError) {

@@ -25,17 +25,17 @@ struct TableDNS {
             default: []
             }
         let isKnown = texts[name] != nil || addresses[name] != nil || exchanges[name] != nil
-        return DNSAnswer(records.isEmpty ? (isKnown ? .noData : .noName) : .found, records: records)
+        return DNSAnswer(records.isEmpty ? (isKnown ? .noData : .noSuchDomain) : .found, records: records)
     }
 }
 
 private func judge(
     _ address: String, _ record: String, _ others: TableDNS = TableDNS(), sender: String? = nil
-) async throws -> SenderPolicy.Verdict {
+) async throws -> SPFEvaluator.Verdict {
     var dns = others
     dns.texts["example.net"] = record.isEmpty ? ["something else"] : [record]
     let table = dns
-    var policy = SenderPolicy { (name, type) async throws(DNSError) in try await table.lookUp(name, type) }
+    var policy = SPFEvaluator { (name, type) async throws(DNSError) in try await table.lookUp(name, type) }
     return await policy.check(try #require(IPAddress(address)), for: "example.net", sender: sender)
 }
 
@@ -56,7 +56,7 @@ struct SPFTests {
     @Test(
         "RFC 7208: each mechanism decides for the addresses that it names",
         arguments: [
-            ("192.0.2.7", "v=spf1 ip4:192.0.2.0/29 -all", SenderPolicy.Result.pass),
+            ("192.0.2.7", "v=spf1 ip4:192.0.2.0/29 -all", SPFEvaluator.Result.pass),
             ("192.0.2.8", "v=spf1 ip4:192.0.2.0/29 -all", .fail),
             ("192.0.2.8", "v=spf1 ip4:192.0.2.0/29 ~all", .softFail),
             ("192.0.2.8", "v=spf1 ?all", .neutral), ("192.0.2.8", "v=spf1", .neutral), ("192.0.2.8", "", .none),
@@ -77,7 +77,7 @@ struct SPFTests {
             ("192.0.2.7", "v=spf1 -ip4:192.0.2.7 +all", .fail), ("192.0.2.7", "v=spf1 ptr -all", .fail),
             ("192.0.2.7", "v=spf1 exp=why.%{d} moo=1 +all", .pass),
         ])
-    func mechanisms(address: String, record: String, result: SenderPolicy.Result) async throws {
+    func mechanisms(address: String, record: String, result: SPFEvaluator.Result) async throws {
         #expect(try await judge(address, record, others).result == result)
     }
 

@@ -29,8 +29,8 @@ struct ConnectionTests {
     func addresses() async throws {
         try await onLoop { loop in
             let pair = try await Pair(on: loop)
-            #expect(pair.client.local == pair.server.peer)
-            #expect(pair.server.local == pair.client.peer)
+            #expect(pair.client.localAddress == pair.server.peer)
+            #expect(pair.server.localAddress == pair.client.peer)
             #expect(pair.server.peer.address == IPAddress("127.0.0.1"))
             #expect(pair.client.tls == nil)
             pair.close()
@@ -116,13 +116,13 @@ struct ConnectionTests {
                 while sent < total {
                     client.write(piece)
                     sent += piece.count
-                    #expect(client.queuedByteCount <= Connection.lowWater + piece.count)
+                    #expect(client.queuedByteCount <= Connection.outputLowWaterMark + piece.count)
                     do { try await client.flush(deadline: soon(60)) } catch { break }
                 }
                 client.close()
             }
             // The kernel's buffers fill up, so the writer waits with much output still queued.
-            try await loop.turn { client.queuedByteCount > Connection.lowWater }
+            try await loop.turn { client.queuedByteCount > Connection.outputLowWaterMark }
             #expect(sent < total / 2)
             var received = 0
             var right = true
@@ -140,7 +140,7 @@ struct ConnectionTests {
             }
             await writing.value
             // `close` drops what the socket cannot accept at once, but flushed output must arrive.
-            #expect(received >= total - Connection.lowWater - piece.count)
+            #expect(received >= total - Connection.outputLowWaterMark - piece.count)
             #expect(right)
             pair.close()
         }
@@ -238,7 +238,7 @@ struct ConnectionTests {
             try await client.say(String(repeating: "x", count: 100_000))
             #expect(try await server.readMore(deadline: soon()))
             server.write(Array("421 4.3.2 closing\r\n".utf8))
-            let finishing = loop.spawnLocal { await server.finish(deadline: soon()) }
+            let finishing = loop.spawnLocal { await server.closeGracefully(deadline: soon()) }
             #expect(try await client.takeText(19) == "421 4.3.2 closing\r\n")
             #expect(try await client.readMore(deadline: soon()) == false)
             client.close()

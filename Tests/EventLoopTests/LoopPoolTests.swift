@@ -22,7 +22,7 @@ struct LoopPoolTests {
     /// The client's socket is in the pool.
     private func pooledPair(on loop: Loop, _ pool: LoopPool) async throws -> Pair {
         let pair = try await Pair(on: loop)
-        pair.client.pool = pool
+        pair.client.workerPool = pool
         try #require(pair.client.moveToPool() != nil)
         return pair
     }
@@ -31,7 +31,7 @@ struct LoopPoolTests {
     func moving() async throws {
         try await withPool { loop, pool in
             let pair = try await Pair(on: loop)
-            (pair.client.pool, pair.server.pool) = (pool, pool)
+            (pair.client.workerPool, pair.server.workerPool) = (pool, pool)
             try await pair.client.say("EHLO")
             #expect(try await pair.server.takeText(4) == "EHLO")
             #expect(pair.client.proxy == nil && pair.server.proxy == nil)
@@ -54,7 +54,7 @@ struct LoopPoolTests {
             var (tasks, echoed) = ([Task<Void, Never>](), 0)
             for number in 0..<24 {
                 let pair = try await Pair(on: loop)
-                (pair.client.pool, pair.server.pool) = (pool, pool)
+                (pair.client.workerPool, pair.server.workerPool) = (pool, pool)
                 let serving = loop.spawnLocal {
                     await #expect(throws: Never.self) {
                         try await pair.server.startTLS(server: server, deadline: soon())
@@ -72,7 +72,7 @@ struct LoopPoolTests {
                         }
                         let ends = try await (pair.client.channelBinding()?.data, pair.server.channelBinding()?.data)
                         #expect(ends.0 != nil && ends.0 == ends.1 && pair.client.tls?.verified == true)
-                        await pair.client.finish(deadline: soon())
+                        await pair.client.closeGracefully(deadline: soon())
                     }
                 }
                 tasks += [serving, asking]
@@ -88,7 +88,7 @@ struct LoopPoolTests {
         defer { certificates.remove() }
         try await withPool { loop, pool in
             let pair = try await Pair(on: loop)
-            pair.server.pool = pool
+            pair.server.workerPool = pool
             try await pair.client.say("EHLO in the clear\r\n")
             let error = await #expect(throws: ConnectionError.self) {
                 try await pair.server.startImplicitTLS(server: try certificates.server(), deadline: soon())
@@ -154,7 +154,7 @@ struct LoopPoolTests {
                 return loop.isCurrent
                     ? "" : socket.input.withUnreadBytes { String(decoding: $0.prefix(13), as: UTF8.self) }
             }
-            #expect(try await pair.client.withSocket(takeContent) == "first second ")
+            #expect(try await pair.client.runOnSocketLoop(takeContent) == "first second ")
             #expect(try await pair.client.takeText(4) == "QUIT")
             pair.close()
         }
@@ -170,7 +170,7 @@ struct LoopPoolTests {
 
             let stuck = try await pooledPair(on: loop, pool)
             stuck.client.write([UInt8](repeating: 0, count: 32 << 20))
-            loop.timer(at: Clock.instant() + .milliseconds(20)) { stuck.client.close() }
+            loop.scheduleTimer(at: Clock.instant() + .milliseconds(20)) { stuck.client.close() }
             await #expect(throws: ConnectionError.closed) { try await stuck.client.flush(deadline: soon()) }
 
             let deserted = try await pooledPair(on: loop, pool)

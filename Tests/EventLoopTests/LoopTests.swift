@@ -50,9 +50,9 @@ struct LoopTests {
             let start = Clock.instant()
             var fired: [Int] = []
             for number in [5, 1, 4, 2, 3] {
-                loop.timer(at: start + .milliseconds(Int64(number))) { fired.append(number) }
+                loop.scheduleTimer(at: start + .milliseconds(Int64(number))) { fired.append(number) }
             }
-            let cancelled = loop.timer(at: start + .milliseconds(2)) { fired.append(99) }
+            let cancelled = loop.scheduleTimer(at: start + .milliseconds(2)) { fired.append(99) }
             loop.cancel(cancelled)
             loop.cancel(cancelled)
             try await loop.sleep(until: start + .milliseconds(6))
@@ -72,7 +72,7 @@ struct LoopTests {
                 turns += 1
                 let end = Clock.instant() + .milliseconds(3)
                 while Clock.instant() < end {}
-                timer.fire(by: passed)
+                timer.scheduleToFire(by: passed)
                 await withUnsafeContinuation { loop.core.postpone($0) }
             }
             #expect(turns <= 2)
@@ -84,10 +84,10 @@ struct LoopTests {
         try await onLoop { loop in
             var fired = 0
             let timer = DeadlineTimer(on: loop) { fired += 1 }
-            timer.fire(by: soon(3600))
-            timer.fire(by: Clock.instant() + .milliseconds(2))
+            timer.scheduleToFire(by: soon(3600))
+            timer.scheduleToFire(by: Clock.instant() + .milliseconds(2))
             while fired == 0 { try await loop.sleep(until: Clock.instant() + .milliseconds(1)) }
-            timer.fire(by: Clock.instant())
+            timer.scheduleToFire(by: Clock.instant())
             timer.cancel()
             try await loop.sleep(until: Clock.instant() + .milliseconds(5))
             #expect(fired == 1)

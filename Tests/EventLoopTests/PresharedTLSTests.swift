@@ -77,7 +77,7 @@ struct PresharedTLSTests {
         try await onLoop { loop in
             let result = try await shake(
                 client: Self.context(Self.first), server: Self.context(Self.first, context: "other"), on: loop)
-            #expect(result.client == .otherContext && result.server == .otherContext)
+            #expect(result.client == .keyContextMismatch && result.server == .keyContextMismatch)
         }
         let here = try PresharedKey(secret: Self.first, context: "here")
         let there = try PresharedKey(secret: Self.first, context: "there")
@@ -123,7 +123,7 @@ struct PresharedTLSTests {
             let error = await #expect(throws: PresharedTLSError.self) {
                 try await pair.server.startTLS(preshared: context, as: .server, deadline: soon())
             }
-            guard case .otherProtocol? = error else { throw TLSConfigurationError(description: "\(error as Any)") }
+            guard case .protocolMismatch? = error else { throw TLSConfigurationError(description: "\(error as Any)") }
             pair.client.close()
         }
     }

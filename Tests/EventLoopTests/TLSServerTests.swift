@@ -81,7 +81,7 @@ struct TLSServerTests {
         ])
         let client = try TLSClientContext(authorityFile: certificates.authority)
         let shaken = try await shake(server: server, client: client, name: asked, verify: .none)
-        #expect(shaken[0].clientInfo?.peerCertificate?.names.first == shown)
+        #expect(shaken[0].clientInfo?.peerCertificate?.dnsNames.first == shown)
     }
 
     @Test("a client's certificate is vouched for, or proves nothing, or is required", .needs("openssl"))
@@ -114,7 +114,7 @@ struct TLSServerTests {
                     #expect((shaken.serverInfo != nil) == isServed, "\(name)")
                     #expect((shaken.serverInfo?.verified ?? false) == isVerified, "\(name)")
                     if isServed, check != nil, files != nil {
-                        #expect(shaken.serverInfo?.peerCertificate?.names == ["app.example"])
+                        #expect(shaken.serverInfo?.peerCertificate?.dnsNames == ["app.example"])
                     }
                 }
             }
@@ -152,18 +152,18 @@ struct TLSServerTests {
         let key = try #require(client.sessions.keys.first)
         var other = key
         other.verification = .none
-        #expect(client.sessions.remove(for: other) == nil)
-        let session = try #require(client.sessions.remove(for: key))
-        #expect(session.isForOneUse && client.sessions.remove(for: key) == nil)
-        for _ in 0..<20 { client.sessions.keep(session, for: key) }
-        #expect(client.sessions.count == TLSSessions.maximumSessionsPerServer)
-        for port in 0..<UInt16(TLSSessions.maximumServers + 10) {
+        #expect(client.sessions.takeSession(for: other) == nil)
+        let session = try #require(client.sessions.takeSession(for: key))
+        #expect(session.isSingleUse && client.sessions.takeSession(for: key) == nil)
+        for _ in 0..<20 { client.sessions.store(session, for: key) }
+        #expect(client.sessions.count == TLSSessionCache.maximumSessionsPerServer)
+        for port in 0..<UInt16(TLSSessionCache.maximumServers + 10) {
             other.peer = .ip(.v4(0x7F00_0001), port: port)
-            client.sessions.keep(session, for: other)
+            client.sessions.store(session, for: other)
         }
-        #expect(client.sessions.count == TLSSessions.maximumServers)
+        #expect(client.sessions.count == TLSSessionCache.maximumServers)
         client.sessions.forget(other)
-        #expect(client.sessions.remove(for: other) == nil)
+        #expect(client.sessions.takeSession(for: other) == nil)
     }
 
     @Test(
@@ -196,16 +196,16 @@ struct TLSServerTests {
         try await onLoop { loop in
             let core = loop.core
             let order = Box<[Int]>([])
-            #expect(core.handshakes.canStartHandshake)
-            core.handshakes.spend(HandshakeBudget.timePerTurn)
-            #expect(!core.handshakes.canStartHandshake)
+            #expect(core.handshakeBudget.canStartHandshake)
+            core.handshakeBudget.spend(HandshakeBudget.timePerTurn)
+            #expect(!core.handshakeBudget.canStartHandshake)
             let turn = core.turnNumber
             let tasks = (0..<5).map { number in
                 loop.spawnLocal {
-                    await withUnsafeContinuation { core.handshakes.wait($0) }
+                    await withUnsafeContinuation { core.handshakeBudget.enqueueWaiter($0) }
                     order.change { $0.append(number) }
                     // Two such handshakes use up a turn's budget.
-                    core.handshakes.spend(HandshakeBudget.timePerTurn / 2)
+                    core.handshakeBudget.spend(HandshakeBudget.timePerTurn / 2)
                 }
             }
             for task in tasks { await task.value }

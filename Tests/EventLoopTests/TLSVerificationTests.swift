@@ -39,10 +39,12 @@ struct TLSVerificationTests {
         defer { certificates.remove() }
         #expect(
             try await handshake(
-                certificates, name: "mx.example", TLSVerification(trust: .authorities, names: ["mail.example"])) == nil)
+                certificates, name: "mx.example",
+                TLSVerification(trust: .authorities, alternativeNames: ["mail.example"])) == nil)
         #expect(
             try await handshake(
-                certificates, name: "mx.example", TLSVerification(trust: .authorities, names: ["mail2.example"]))
+                certificates, name: "mx.example",
+                TLSVerification(trust: .authorities, alternativeNames: ["mail2.example"]))
                 == "TLS failed: the server's certificate is not trusted (hostname mismatch)")
     }
 
@@ -52,17 +54,19 @@ struct TLSVerificationTests {
         defer { certificates.remove() }
         let key = try certificates.digest(of: ["pkey", "-in", "key.pem", "-pubout"])
         let other = [UInt8](repeating: 7, count: 32)
-        for trust in [TLSVerification.Trust.anyone, .authorities] {
+        for trust in [TLSVerification.Trust.anyCertificate, .authorities] {
             #expect(
-                try await handshake(certificates, TLSVerification(trust: trust, publicKeys: [other, key])) == nil)
+                try await handshake(certificates, TLSVerification(trust: trust, pinnedPublicKeyDigests: [other, key]))
+                    == nil)
             #expect(
-                try await handshake(certificates, TLSVerification(trust: trust, publicKeys: [other]))
+                try await handshake(certificates, TLSVerification(trust: trust, pinnedPublicKeyDigests: [other]))
                     == "TLS failed: the server's public key matches none of the pinned keys; its hash is \(hexadecimal(key))"
             )
         }
         #expect(
             try await handshake(
-                certificates, name: "other.example", TLSVerification(trust: .authorities, publicKeys: [key]))
+                certificates, name: "other.example", TLSVerification(trust: .authorities, pinnedPublicKeyDigests: [key])
+            )
                 == "TLS failed: the server's certificate is not trusted (hostname mismatch)")
     }
 
@@ -79,7 +83,7 @@ struct TLSVerificationTests {
         func outcome(_ records: [TLSARecord], name: String = "mail.example") async throws -> String? {
             // DANE must work without the system's certificate authorities.
             try await handshake(
-                certificates, name: name, authority: others.authority, TLSVerification(trust: .records(records)))
+                certificates, name: name, authority: others.authority, TLSVerification(trust: .tlsaRecords(records)))
         }
         let byKey = TLSARecord(usage: 3, selector: 1, matchingType: 1, data: key)
         #expect(try await outcome([byKey]) == nil)

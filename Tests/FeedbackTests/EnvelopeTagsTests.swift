@@ -14,7 +14,7 @@ struct EnvelopeTagsTests {
     private var now: WallTime { message.ulid.time + .hours(1) }
 
     private func sender(_ upstream: String, _ recipient: Int? = 3) throws -> Address {
-        try #require(tags.sender(of: message, recipient: recipient, at: upstream))
+        try #require(tags.taggedSender(of: message, recipient: recipient, at: upstream))
     }
 
     @Test(
@@ -23,9 +23,9 @@ struct EnvelopeTagsTests {
         for recipient in [0, 3, 999, nil] {
             let made = try sender(upstream, recipient)
             let expected = EnvelopeTags.Tag(message: message, recipient: recipient, upstream: upstream)
-            #expect(tags.read(made, at: now) == .valid(expected))
+            #expect(tags.verify(made, at: now) == .valid(expected))
             let shouted = Address(parsed: Array(made.description.uppercased().utf8))
-            #expect(tags.read(shouted, at: now) == .valid(expected))
+            #expect(tags.verify(shouted, at: now) == .valid(expected))
             #expect(made.localPart.count <= Address.Limit.localPart)
             #expect(throws: Never.self) { try Address(path: made.bytes) }
         }
@@ -37,25 +37,25 @@ struct EnvelopeTagsTests {
         for position in 2..<50 {
             var bytes = made
             bytes[position] = bytes[position] == 0x37 ? 0x38 : 0x37
-            #expect(tags.read(Address(parsed: bytes), at: now) == .forged)
+            #expect(tags.verify(Address(parsed: bytes), at: now) == .forged)
         }
     }
 
     @Test("an upstream without a sender of its own, and addresses of other forms, have no tag")
     func none() throws {
-        #expect(tags.sender(of: message, recipient: 0, at: "plain") == nil)
+        #expect(tags.taggedSender(of: message, recipient: 0, at: "plain") == nil)
         for text in ["b+x@b.example.net", "postmaster@b.example.net", "b+@b.example.net", "x"] {
-            #expect(tags.read(Address(parsed: Array(text.utf8)), at: now) == nil)
+            #expect(tags.verify(Address(parsed: Array(text.utf8)), at: now) == nil)
         }
         let short = try sender("ses").description.replacing("b+", with: "c+")
-        #expect(tags.read(Address(parsed: Array(short.utf8)), at: now) == nil)
+        #expect(tags.verify(Address(parsed: Array(short.utf8)), at: now) == nil)
     }
 
     @Test("a tag ends after fourteen days")
     func old() throws {
         let made = try sender("ses")
-        #expect(tags.read(made, at: message.ulid.time + .days(13)) != .tooOld)
-        #expect(tags.read(made, at: message.ulid.time + .days(15)) == .tooOld)
+        #expect(tags.verify(made, at: message.ulid.time + .days(13)) != .tooOld)
+        #expect(tags.verify(made, at: message.ulid.time + .days(15)) == .tooOld)
     }
 
     @Test("the former secret is still taken after a change, and another cluster's is not")
@@ -63,8 +63,8 @@ struct EnvelopeTagsTests {
         let made = try sender("ses")
         let (new, old) = (Array("another secret altogether".utf8), Array("a secret of some length".utf8))
         let rotated = EnvelopeTags(secrets: [new, old], senders: [("ses", "b+{id}@b.example.net")])
-        #expect(rotated.read(made, at: now) != .forged)
+        #expect(rotated.verify(made, at: now) != .forged)
         let foreign = EnvelopeTags(secrets: [new], senders: [("ses", "b+{id}@b.example.net")])
-        #expect(foreign.read(made, at: now) == .forged)
+        #expect(foreign.verify(made, at: now) == .forged)
     }
 }

@@ -13,11 +13,11 @@ struct EventLimitsTests {
         (event.eventID, event.text, event.remoteHost) = (long, long, long)
         let record = FeedbackRecord(
             message: MessageID(.zero), recipient: Array(event.recipient.utf8), upstream: "ses", event: event,
-            receivedAt: WallTime(milliseconds: 0), source: "event")
+            receivedAt: WallTime(milliseconds: 0), arrivalChannel: "event")
         let sizes = [
             record.recipient.count, record.text.count, record.eventID.utf8.count, record.remoteHost.utf8.count,
         ]
-        #expect(sizes.allSatisfy { $0 <= ReportedEvent.textLimit })
+        #expect(sizes.allSatisfy { $0 <= ReportedEvent.maximumTextLength })
     }
 
     @Test("JSON is rejected beyond 32 levels, and beyond the number of values that the caller allows")

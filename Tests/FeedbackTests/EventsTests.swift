@@ -22,7 +22,7 @@ struct EventsTests {
     }
 
     private var certificate: PublicKey {
-        get throws { try #require(.certificate(pem: bytes(EventSamples.certificate))) }
+        get throws { try #require(.fromCertificate(pem: bytes(EventSamples.certificate))) }
     }
 
     // MARK: SES
@@ -43,7 +43,7 @@ struct EventsTests {
         #expect(event.messageID == "<8f1c@shop.example>")
         #expect((event.code, event.enhanced) == (550, EnhancedCode(5, 1, 1)))
         #expect(event.text == "<ann@example.com>... User unknown")
-        #expect(event.at?.rfc3339 == "2026-11-30T12:00:05.655Z")
+        #expect(event.occurredAt?.rfc3339 == "2026-11-30T12:00:05.655Z")
     }
 
     @Test("SES: complaint, delivery and delay")
@@ -256,8 +256,8 @@ struct EventsTests {
     @Test("Mailgun and Postmark return the message's id here")
     func sentID() throws {
         let id = MessageID(ULID(high: 7, low: 8))
-        #expect(PostmarkEvents.field(naming: id) == "X-PM-Metadata-baton-id: \(id)\r\n")
-        #expect(MailgunEvents.field(naming: id) == "X-Mailgun-Variables: {\"baton-id\": \"\(id)\"}\r\n")
+        #expect(PostmarkEvents.headerField(naming: id) == "X-PM-Metadata-baton-id: \(id)\r\n")
+        #expect(MailgunEvents.headerField(naming: id) == "X-Mailgun-Variables: {\"baton-id\": \"\(id)\"}\r\n")
         let returned = #""baton-id": "\#(id)""#
         let postmark = EventSamples.postmarkDelivery.replacing(#""Metadata": {"#, with: #""Metadata": {"# + returned)
         #expect(try events(self.postmark(postmark, "Basic dXNlcjpwYXNzIHdvcmQ=")).map(\.batonMessageID) == [id])
@@ -274,7 +274,7 @@ struct EventsTests {
         #expect((bounce.kind, bounce.code, bounce.enhanced) == (.bounced, 550, EnhancedCode(5, 1, 1)))
         #expect(bounce.remoteID == "883953f4-6105-42a2-a16a-77a8eac79483")
         #expect(bounce.recipient == "john@example.com" && bounce.cause == .address)
-        #expect(bounce.at?.rfc3339 == "2026-11-30T12:09:10.000Z")
+        #expect(bounce.occurredAt?.rfc3339 == "2026-11-30T12:09:10.000Z")
         #expect(try events(postmark(EventSamples.postmarkDelivery, basic)).map(\.kind) == [.delivered])
         #expect(try events(postmark(EventSamples.postmarkComplaint, basic)).map(\.kind) == [.complained])
         #expect(postmark(EventSamples.postmarkOutOfOffice, basic) == .events([], others: 1))
@@ -297,7 +297,7 @@ struct EventsTests {
         secrets: [Array("a secret of some length".utf8)], senders: [("own", "b+{id}@b.example.net")])
 
     private func plain(_ body: String, _ secret: String = "s3cret") -> EventsParseResult {
-        PlainEvents.read(
+        NativeFormatEvents.read(
             EventRequest(headers: [("authorization", "Bearer \(secret)")], body: bytes(body)), secret: bytes("s3cret"),
             tags: tags, at: now)
     }
@@ -305,7 +305,7 @@ struct EventsTests {
     @Test("plain: any of the three names will do")
     func plain() throws {
         let message = MessageID(ULID(high: UInt64(now.milliseconds - 5000) << 16, low: 9))
-        let sender = try #require(tags.sender(of: message, recipient: 2, at: "own"))
+        let sender = try #require(tags.taggedSender(of: message, recipient: 2, at: "own"))
         let found = try events(
             plain(
                 """

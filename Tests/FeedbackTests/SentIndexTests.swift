@@ -71,7 +71,7 @@ struct SentIndexTests {
         return FeedbackRecord(
             message: id(message), recipient: bytes(recipient), upstream: "ses", event: reported,
             receivedAt: heard ?? now,
-            source: "event")
+            arrivalChannel: "event")
     }
 
     @Test("the same outcome is heard once, by whichever name")

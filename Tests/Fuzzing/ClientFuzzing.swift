@@ -51,7 +51,7 @@ private struct FuzzedClient: ~Copyable {
     }
 
     private mutating func begin() throws(Broken) {
-        while begun < 2, session.mayBegin {
+        while begun < 2, session.mayBeginTransaction {
             begun += 1
             let id = UInt64(begun)
             let recipients = ["ann@b.example", "bob@b.example"].map { Address(parsed: Array($0.utf8)) }

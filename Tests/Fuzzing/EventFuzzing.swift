@@ -44,7 +44,7 @@ func fuzzEventBatch(_ bytes: [UInt8]) throws(Broken) {
     var webhook = Webhook(name: "app", id: "1", by: "", at: WallTime(milliseconds: 0))
     for format in Webhook.Format.allCases {
         webhook.format = format
-        for event in events.prefix(3) where webhook.wants(event) {
+        for event in events.prefix(3) where webhook.shouldReceive(event) {
             let body = WebhookRequest([event], for: webhook, at: event.time).body
             try expect(!body.isEmpty && body.allSatisfy { $0 >= 0x20 }, "a payload has a control character")
         }

@@ -15,7 +15,7 @@ func fuzzSenders(_ bytes: [UInt8]) throws(Broken) {
     let keys = [bytes, Array("Received: by a\r\n".utf8) + bytes].map { message in
         var sketch = ContentSketch(header: message)
         sketch.add(message)
-        return sketch.key
+        return sketch.contentHash
     }
     try expect(keys[0] == keys[1], "a trace field changes the sketch")
 }

@@ -9,7 +9,7 @@ func fuzzRepair(_ bytes: [UInt8]) throws(Broken) {
             byte == 0xfe ? Array(repeating: last, count: 400) : [byte]
         }
     }
-    var collector = ContentCollector(maximumSize: .max, malformed: .repair)
+    var collector = ContentCollector(maximumSize: .max, malformedMailPolicy: .repair)
     var content: [UInt8] = []
     let wire = pieces + [Array("\r\n.\r\n".utf8)]
     _ = wire.first { piece in piece.withUnsafeBytes { collector.feed($0, into: &content).isComplete } }
@@ -18,7 +18,8 @@ func fuzzRepair(_ bytes: [UInt8]) throws(Broken) {
     let stored = RawMessage(pieceCount: content.count / 97 + 1) { [content] in
         Array(content.dropFirst($0 * 97).prefix(97))
     }
-    let defaults = MessageRepair.Defaults(domain: "example.com", author: Address(parsed: Array("a@example.com".utf8)))
+    let defaults = MessageRepair.AddressDefaults(
+        domain: "example.com", author: Address(parsed: Array("a@example.com".utf8)))
     var repaired: [UInt8] = []
     MessageRepair.repair(ContentFraming.data(declaredSize: nil).unstuffed(stored), defaults: defaults) {
         repaired += $0
@@ -28,7 +29,7 @@ func fuzzRepair(_ bytes: [UInt8]) throws(Broken) {
     repaired.withUnsafeBytes { strict.feed(chunk: $0, into: &output) }
     strict.finish(into: &output)
     let summary = strict.result
-    guard summary.receivedCount < ContentCollector.maximumReceivedFields else { return }
+    guard summary.hopCount < ContentCollector.maximumReceivedFields else { return }
     // Parts within more than 32 multiparts keep their defects.
     if summary.refusal != nil, content.map({ $0 | 0x20 }).ranges(of: Array("multipart".utf8)).count > 32 { return }
     try expect(summary.refusal == nil, "the repaired message is rejected: \(summary.refusal?.description ?? "")")
@@ -41,10 +42,10 @@ private func relay(_ accepted: [UInt8]) throws(Broken) {
     var content = accepted
     let author = Address(parsed: Array("author@example.com".utf8))
     HeaderSection.replaceAuthors(inStuffed: &content) { _ in author }
-    for var converter in [SevenBitContent(), SevenBitContent(signing: content, isWhole: true)] {
-        var digest = MessageDigest(fuzzedKeys)
-        for start in stride(from: 0, to: content.count, by: SevenBitContent.lookaheadSize) {
-            digest.append(converter.append(content[start...].prefix(SevenBitContent.lookaheadSize)))
+    for var converter in [SevenBitConverter(), SevenBitConverter(signing: content, isWhole: true)] {
+        var digest = DKIMSigningInput(fuzzedKeys)
+        for start in stride(from: 0, to: content.count, by: SevenBitConverter.lookaheadSize) {
+            digest.append(converter.append(content[start...].prefix(SevenBitConverter.lookaheadSize)))
         }
         digest.append(converter.finish())
         _ = digest.end(behind: [])

@@ -26,7 +26,7 @@ func fuzzSignature(_ bytes: [UInt8]) throws(Broken) {
         headers: [
             (name: "Authorization", value: lines.first.map(String.init) ?? ""), (name: "Host", value: "x"),
             (name: "X-Amz-Date", value: lines.dropFirst().first.map(String.init) ?? ""),
-        ], time: WallTime(milliseconds: 1_797_860_000_000))
+        ], receivedAt: WallTime(milliseconds: 1_797_860_000_000))
     guard case .signature(let signature)? = try? Credentials(request) else { return }
     let isTaken = (try? signature.check(request, secret: "nobody knows it")) != nil
     try expect(!isTaken, "a signature without the secret is taken")
@@ -37,11 +37,11 @@ private func fuzzRequest(_ path: String, _ type: String, _ body: [UInt8]) throws
     let headers = [(name: "Content-Type", value: type), (name: "Authorization", value: "AWS4-HMAC-SHA256 x")]
     let request = MailAPIRequest(
         method: "POST", path: path, headers: headers, body: RequestBody(body),
-        time: WallTime(milliseconds: 1_797_860_000_000))
+        receivedAt: WallTime(milliseconds: 1_797_860_000_000))
     let api = MailAPIs.api(for: request).api
     let call: MailCall
     do throws(RequestError) { call = try api.read(request) } catch {
-        return try expect(api.answer(error, now: request.time).status >= 400, "\(error) is told as a success")
+        return try expect(api.answer(error, now: request.receivedAt).status >= 400, "\(error) is told as a success")
     }
     for mail in call.messages.compactMap({ try? $0.get() }) {
         try expect(mail.digest().count == 32 && !mail.recipients.isEmpty, "a message for nobody is taken")

@@ -22,7 +22,7 @@ private struct FuzzedServer: ~Copyable {
         policy.authentication = ServerPolicy.Authentication(
             isRequired: false, isOfferedWithoutTLS: true, mechanisms: ["PLAIN", "LOGIN"])
         policy.allowsXClient = choices & 4 == 0
-        policy.hold = HoldLimit(.days(1), now: WallTime(milliseconds: 0))
+        policy.futureReleaseLimit = FutureReleaseLimit(.days(1), now: WallTime(milliseconds: 0))
         session = ServerSession(policy: policy, client: ClientInfo(address: "192.0.2.1"))
         scanner = CommandLineScanner(maximumLength: policy.maximumLineLength)
     }
@@ -101,7 +101,7 @@ private struct FuzzedServer: ~Copyable {
         case .startOver(let override):
             var policy = session.policy
             policy.mayRelay = false
-            session.startOver(policy, ClientInfo(address: "192.0.2.9", name: override.name.value ?? []))
+            session.resetForProxiedClient(policy, ClientInfo(address: "192.0.2.9", name: override.name.value ?? []))
             try check(session.greeting)
         case .collectMessage(let envelope, let reply):
             try check(reply)
@@ -109,8 +109,8 @@ private struct FuzzedServer: ~Copyable {
             awaited = .content
         case .collectChunk(let envelope, let chunk):
             if self.envelope == nil { try begin(envelope) }
-            awaited = .chunk(chunk.count, isLast: chunk.isLast)
-            if chunk.count == 0 { try takeChunk(0, isLast: chunk.isLast) }
+            awaited = .chunk(chunk.byteCount, isLast: chunk.isLast)
+            if chunk.byteCount == 0 { try takeChunk(0, isLast: chunk.isLast) }
         case .skipChunk(let count, let reply):
             try check(reply)
             awaited = count > 0 ? .skipped(count) : .command
@@ -192,7 +192,7 @@ func checkContent(_ content: [UInt8]) throws(Broken) {
         guard byte == 0x0a else { continue }
         try expect(index > start && content[index - 1] == 0x0d, "a bare LF")
         try expect(index - start != 2 || content[start] != 0x2e, "a line that is the final dot")
-        try expect(index - start <= ContentCollector.maximumLine + 1, "a line of \(index - start) octets")
+        try expect(index - start <= ContentCollector.maximumLineLength + 1, "a line of \(index - start) octets")
         start = index + 1
     }
     try expect(start == content.count, "the last line does not end")

@@ -20,7 +20,7 @@ func fuzzFrames(_ bytes: [UInt8]) throws(Broken) {
             throw Broken("another understands something else: \(message)")
         }
     }
-    try expect(reader.buffered == 0, "\(reader.buffered) bytes are left over")
+    try expect(reader.bufferedByteCount == 0, "\(reader.bufferedByteCount) bytes are left over")
 }
 
 /// As `Wire` sends it.
@@ -60,7 +60,7 @@ func fuzzJournal(_ bytes: [UInt8]) throws(Broken) {
             file[place + index] ^= byte
         }
     }
-    for mode in [AfterDamage.stop, .resynchronize] {
+    for mode in [DamagePolicy.stop, .resynchronize] {
         let scans = try [64, 1 << 20].map { window throws(Broken) in
             try scan(file, journal, mode, window: window)
         }
@@ -71,7 +71,7 @@ func fuzzJournal(_ bytes: [UInt8]) throws(Broken) {
 }
 
 private func scan(
-    _ file: [UInt8], _ journal: JournalID, _ mode: AfterDamage, window: Int
+    _ file: [UInt8], _ journal: JournalID, _ mode: DamagePolicy, window: Int
 ) throws(Broken) -> [SalvageReport] {
     var salvages = [Salvage(), Salvage()]
     var end: UInt64 = 0
@@ -85,7 +85,9 @@ private func scan(
             for index in salvages.indices { salvages[index].add(frame) }
         })
     guard let result else { throw Broken("a scan of bytes in memory failed") }
-    try expect(isInOrder && result.end <= UInt64(file.count) && end <= UInt64(file.count), "frames beyond the file")
+    try expect(
+        isInOrder && result.intactPrefixEnd <= UInt64(file.count) && end <= UInt64(file.count), "frames beyond the file"
+    )
     return [salvages[0].finish(result, tail: .torn), salvages[1].finish(result, tail: .damaged)]
 }
 

@@ -9,7 +9,7 @@ func fuzzReply(_ bytes: [UInt8]) throws(Broken) {
     let cut = replies(in: Array(Reads([(bytes.first ?? 0) | 1] + bytes.dropFirst())))
     try expect(whole.replies == cut.replies && whole.failure == cut.failure, "\(whole), and in pieces \(cut)")
     for reply in whole.replies { _ = Capabilities(ehlo: reply) }
-    let quoted = QuotedCommands(addresses: [Address(parsed: Array("ann@a.example".utf8))], names: ["us.example"])
+    let quoted = EchoedCommandText(addresses: [Address(parsed: Array("ann@a.example".utf8))], names: ["us.example"])
     for reply in whole.replies.prefix(8) {
         _ = ReplyClassifier.standard.classify(reply, at: .rcpt, provider: nil, quoting: quoted)
     }
@@ -67,7 +67,7 @@ func fuzzReport(_ bytes: [UInt8]) throws(Broken) {
         id: MessageID(.zero), date: WallTime(milliseconds: 0), from: ann, to: ann, reportingHost: "relay.example",
         originalID: MessageID(.zero), arrival: WallTime(milliseconds: 0), recipients: [recipient],
         original: bytes.count % 2 == 0 ? .header(original) : .whole(original))
-    report.quote = received?.plain?.quote ?? ""
+    report.quotedExplanation = received?.plain?.explanationExcerpt ?? ""
     let content = report.content()
     try checkContent(content.bytes)
     try expect(ReceivedReport(message: content.bytes) != nil, "its own report is none")
@@ -75,7 +75,7 @@ func fuzzReport(_ bytes: [UInt8]) throws(Broken) {
 
 /// Bytes after a PROXY header must not change how it is parsed.
 func fuzzProxyHeader(_ bytes: [UInt8]) throws(Broken) {
-    func parse(_ bytes: some Collection<UInt8>) -> ProxyHeader.Outcome {
+    func parse(_ bytes: some Collection<UInt8>) -> ProxyHeader.ParseResult {
         Array(bytes).withUnsafeBytes { ProxyHeader.parse($0) }
     }
     let whole = parse(bytes)

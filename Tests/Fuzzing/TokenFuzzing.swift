@@ -5,9 +5,8 @@ internal import Primitives
 func fuzzTokenResponse(_ bytes: [UInt8]) throws(Broken) {
     let request = TokenRequest(clientID: "app", clientSecret: "hunter2", refreshToken: "1//r", scope: nil)
     for status in [200, 400] {
-        switch Result(catching: { () throws(TokenRequest.Failure) in try request.parseGrant(status: status, body: bytes)
-            })
-        {
+        let result = Result { () throws(TokenRequest.Failure) in try request.parseGrant(status: status, body: bytes) }
+        switch result {
         case .success(let grant):
             try expect(status == 200 && !grant.accessToken.utf8.contains { $0 < 0x20 }, "an unusable token is accepted")
             try expect(grant.lifetime >= .seconds(1), "the token would be renewed without a pause")

@@ -7,8 +7,8 @@ import Testing
 struct ForwardedClientTests {
     private func client(from peer: String, _ fields: String...) -> String {
         var request = HTTPRequest(method: "GET", path: "/")
-        (request.client, request.headers) = (peer, fields.map { ("x-forwarded-FOR", $0) })
-        return request.client(behind: ["10.0.0.0/24"].compactMap(AddressRange.init))
+        (request.clientAddress, request.headers) = (peer, fields.map { ("x-forwarded-FOR", $0) })
+        return request.clientAddress(behind: ["10.0.0.0/24"].compactMap(AddressRange.init))
     }
 
     @Test("the client is the last address that is not a proxy")

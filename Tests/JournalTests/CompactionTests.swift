@@ -24,7 +24,9 @@ struct CompactionTests {
                 case 2, 3: accepted.append(accept(&random))
                 default:
                     guard let (id, isKept) = accepted.randomElement(using: &random.random) else { continue }
-                    append(.hold(CommandRecord(message: id, time: WallTime(milliseconds: 1), by: "x")), isKept: isKept)
+                    append(
+                        .hold(CommandRecord(message: id, time: WallTime(milliseconds: 1), issuedBy: "x")),
+                        isKept: isKept)
                 }
             }
             append(.checkpoint(retained: retained), isKept: true)
@@ -37,7 +39,7 @@ struct CompactionTests {
             if random.random.chance(0.3) {
                 append(.body(StreamID(1), [1, 2, 3]), isKept: isKept)
                 accept.content = .pieces(
-                    StreamID(1), [ContentPiece(offset: UInt64(recorded.bytes.count - 3), count: 3)])
+                    StreamID(1), [ContentPiece(offset: UInt64(recorded.bytes.count - 3), byteCount: 3)])
             }
             if isKept { retained.append(accept.id) }
             append(.accept(accept), isKept: isKept)
@@ -86,13 +88,13 @@ struct CompactionTests {
         var random = RandomRecords(seed: 3)
         let (message, bounce) = (random.accept(inline: true), random.accept(inline: true))
         var outcome = OutcomeRecord(
-            message: message.id, attempt: 1, time: message.time, upstream: "", remote: "", results: [])
+            message: message.id, attempt: 1, time: message.time, upstream: "", remoteEndpoint: "", results: [])
         outcome.notice = bounce
         var sample = Sample(seed: 1)
         sample.recorded = RecordedJournal()
         sample.recorded.append(.accept(message))
         sample.recorded.append(.outcome(outcome))
-        sample.recorded.append(.cancel(CommandRecord(message: bounce.id, time: bounce.time, by: "x")))
+        sample.recorded.append(.cancel(CommandRecord(message: bounce.id, time: bounce.time, issuedBy: "x")))
         sample.recorded.append(.checkpoint(retained: [message.id]))
         #expect(try sample.plan(sample.recorded.bytes).gaps.isEmpty)
     }
@@ -116,7 +118,7 @@ struct CompactionTests {
         notice.id = MessageID(ULID(high: 7, low: 7))
         var warning = OutcomeRecord(
             message: MessageID(ULID(high: 8, low: 8)), attempt: 1, time: WallTime(milliseconds: 1), upstream: "",
-            remote: "", results: [RecipientResult(recipient: 0, status: .deferred)])
+            remoteEndpoint: "", results: [RecipientResult(recipientIndex: 0, status: .deferred)])
         warning.notice = notice
         var recorded = RecordedJournal()
         for record in [.accept(dropped), .outcome(warning), Record.checkpoint(retained: [notice.id])] {
@@ -126,7 +128,7 @@ struct CompactionTests {
         var salvage = Salvage()
         for frame in scanned.frames { salvage.add(frame) }
         let report = salvage.finish(scanned.result, tail: .torn)
-        #expect(report.lost.isEmpty && report.messages.map(\.accept.id) == [notice.id])
+        #expect(report.messagesWithLostAccept.isEmpty && report.messages.map(\.accept.id) == [notice.id])
     }
 
     @Test("a layout is read back from either table, and never from damaged ones")
@@ -136,18 +138,18 @@ struct CompactionTests {
             let sample = Sample(seed: seed)
             let layout = JournalLayout(
                 omitting: try sample.plan(sample.recorded.bytes).gaps, tail: sample.checkpoint.upperBound)
-            var file = [UInt8](repeating: 0, count: Int(layout.tailPosition))
+            var file = [UInt8](repeating: 0, count: Int(layout.uncompactedFilePosition))
             func read(as journal: JournalID = testJournal) -> JournalLayout {
                 JournalLayout(of: journal, size: UInt64(file.count)) { Array(file.dropFirst(Int($0)).prefix($1)) }
             }
             var places: [Range<Int>] = []
-            for position in layout.tablePositions {
-                let table = layout.table(of: testJournal, at: position)
+            for position in layout.extentTablePositions {
+                let table = layout.encodedExtentTable(of: testJournal, at: position)
                 places.append(Int(position)..<Int(position) + table.count)
                 file.replaceSubrange(places[places.count - 1], with: table)
             }
             #expect(read(as: JournalID(ULID(high: 9, low: 9))) == JournalLayout())
-            #expect(layout.end(ofFile: layout.tailPosition + 5) == layout.tail + 5)
+            #expect(layout.endOffset(ofFile: layout.uncompactedFilePosition + 5) == layout.compactedEndOffset + 5)
             for place in places.shuffled(using: &random) {
                 #expect(read() == layout, "seed \(seed)")
                 file[Int.random(in: place, using: &random)] ^= UInt8.random(in: 1...255, using: &random)

@@ -11,7 +11,7 @@ struct FrameTests {
     func longest(isAccept: Bool) throws {
         func record(_ count: Int) -> Record {
             let (bytes, time) = ([UInt8](repeating: 0x61, count: count), WallTime(milliseconds: 1))
-            guard isAccept else { return .cursor(CursorRecord(bytes)) }
+            guard isAccept else { return .cursor(ProducerCursorRecord(bytes)) }
             return .accept(
                 AcceptRecord(
                     id: MessageID(.zero), time: time, reversePath: bytes, recipients: [], content: .inline([]), size: 0)
@@ -58,7 +58,7 @@ struct FrameTests {
     func golden() throws {
         let id = MessageID(ULID(high: 0x0102_0304_0506_0708, low: 0x090a_0b0c_0d0e_0f10))
         let attempt = AttemptRecord(
-            message: id, number: 300, time: WallTime(milliseconds: 1), upstream: "up", recipients: [0, 200])
+            message: id, number: 300, time: WallTime(milliseconds: 1), upstream: "up", recipientIndices: [0, 200])
         let bytes = try Frame.encode(.attempt(attempt), epoch: 7, journal: testJournal, offset: 4096)
         let hexadecimal = bytes.map { String($0 >> 4, radix: 16) + String($0 & 15, radix: 16) }.joined()
         let expected =
@@ -97,7 +97,7 @@ struct FrameTests {
         var notice = random.accept(inline: true)
         notice.content = .inline([UInt8]("a bounce".utf8))
         var outcome = OutcomeRecord(
-            message: notice.id, attempt: 1, time: notice.time, upstream: "u", remote: "", results: [])
+            message: notice.id, attempt: 1, time: notice.time, upstream: "u", remoteEndpoint: "", results: [])
         outcome.notice = notice
         let bytes = try Frame.encode(.outcome(outcome), epoch: 1, journal: testJournal, offset: 1000)
         outcome.notice?.content = .range(offset: 1000 + UInt64(bytes.count) - 8, count: 8)

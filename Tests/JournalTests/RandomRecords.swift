@@ -15,7 +15,7 @@ struct RandomRecords {
         switch kind {
         case .open:
             return .open(
-                OpenRecord(cluster: text(), origin: replica(), replicas: many(3) { $0.replica() }, time: time()))
+                JournalOpenRecord(cluster: text(), origin: replica(), replicas: many(3) { $0.replica() }, time: time()))
         case .takeover: return .takeover(TakeoverRecord(owner: replica(), time: time()))
         case .replicas: return .replicas(many(5) { $0.replica() })
         case .seal: return .seal
@@ -25,20 +25,20 @@ struct RandomRecords {
         case .position: return .position(random.next() >> 2)
         case .body: return .body(stream(), bytes(600))
         case .abort: return .abort(stream())
-        case .cursor: return .cursor(CursorRecord(bytes(40), isPaused: random.chance(0.5)))
+        case .cursor: return .cursor(ProducerCursorRecord(bytes(40), isPaused: random.chance(0.5)))
         case .accept: return .accept(accept())
         case .acceptWithCursor:
             var accept = accept()
-            accept.cursor = [1] + bytes(40)
+            accept.producerCursor = [1] + bytes(40)
             return .accept(accept)
         case .attempt:
             return .attempt(
                 AttemptRecord(
                     message: id(), number: number32(), time: time(), upstream: text(),
-                    recipients: many(5) { $0.number32() }))
+                    recipientIndices: many(5) { $0.number32() }))
         case .outcome:
             var outcome = OutcomeRecord(
-                message: id(), attempt: number32(), time: time(), upstream: text(), remote: text(),
+                message: id(), attempt: number32(), time: time(), upstream: text(), remoteEndpoint: text(),
                 results: many(4) { $0.result() })
             if random.chance(0.3) { outcome.notice = accept() }
             return .outcome(outcome)
@@ -63,16 +63,16 @@ struct RandomRecords {
             recipients: many(4) { $0.bytes(40) },
             content: isInline
                 ? .inline(bytes(500))
-                : .pieces(stream(), many(4) { ContentPiece(offset: $0.number64() >> 2, count: $0.number32()) }),
+                : .pieces(stream(), many(4) { ContentPiece(offset: $0.number64() >> 2, byteCount: $0.number32()) }),
             size: number64())
         accept.prependedLength = number64()
         accept.isEightBit = random.chance(0.5)
         accept.isInternationalized = random.chance(0.5)
-        accept.isUncertain = random.chance(0.5)
+        accept.mayHaveBeenDelivered = random.chance(0.5)
         accept.repeatedContentHash = UInt32(truncatingIfNeeded: accept.size)
         accept.fingerprint =
             random.chance(0.5)
-            ? Fingerprint(random.chance(0.5) ? .content : .key, high: number64(), low: number64()) : nil
+            ? MessageFingerprint(random.chance(0.5) ? .content : .key, high: number64(), low: number64()) : nil
         accept.messageIDField = bytes(60)
         accept.headerFields = many(3) { $0.bytes(40) }
         accept.clientAddress = text()
@@ -88,7 +88,7 @@ struct RandomRecords {
     private mutating func options(of recipients: Int) -> EnvelopeOptions {
         var options = EnvelopeOptions()
         guard random.chance(0.5) else { return options }
-        options.returned = [nil, .whole, .header].randomElement(using: &random) ?? nil
+        options.returnedContent = [nil, .whole, .header].randomElement(using: &random) ?? nil
         options.envelopeID = bytes(100)
         options.tls = [nil, .required, .optional].randomElement(using: &random) ?? nil
         options.priority = random.chance(0.5) ? Int8.random(in: -9...9, using: &random) : nil
@@ -103,13 +103,14 @@ struct RandomRecords {
     private mutating func result() -> RecipientResult {
         let statuses: [RecipientResult.Status] = [.delivered, .deferred, .failed, .notSent, .unanswered, .expired]
         return RecipientResult(
-            recipient: number32(), status: statuses.randomElement(using: &random) ?? .delivered,
+            recipientIndex: number32(), status: statuses.randomElement(using: &random) ?? .delivered,
             code: UInt16(truncatingIfNeeded: random.next()), enhanced: text(), reply: bytes(80),
-            due: random.chance(0.5) ? time() : nil, tries: number32(), isHeld: random.chance(0.3))
+            retryAt: random.chance(0.5) ? time() : nil, attemptCount: number32(), isHeld: random.chance(0.3))
     }
 
     private mutating func command() -> CommandRecord {
-        CommandRecord(message: id(), recipients: many(4) { $0.number32() }, time: time(), by: text(), reason: text())
+        CommandRecord(
+            message: id(), recipientIndices: many(4) { $0.number32() }, time: time(), issuedBy: text(), reason: text())
     }
 
     private mutating func replica() -> ReplicaID {
@@ -188,7 +189,7 @@ struct Scanned: Equatable {
 }
 
 func scan(
-    _ bytes: [UInt8], journal: JournalID = testJournal, _ afterDamage: AfterDamage = .stop, window: Int = 1 << 20
+    _ bytes: [UInt8], journal: JournalID = testJournal, _ afterDamage: DamagePolicy = .stop, window: Int = 1 << 20
 ) throws -> Scanned {
     var frames: [ScannedFrame] = []
     let result = try scanJournal(

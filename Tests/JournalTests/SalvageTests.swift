@@ -20,7 +20,8 @@ struct SalvageTests {
 
     private func attempt(_ number: UInt64, _ attempt: UInt32, _ recipients: [UInt32] = [0]) -> Record {
         .attempt(
-            AttemptRecord(message: message(number), number: attempt, time: wall, upstream: "up", recipients: recipients)
+            AttemptRecord(
+                message: message(number), number: attempt, time: wall, upstream: "up", recipientIndices: recipients)
         )
     }
 
@@ -29,15 +30,16 @@ struct SalvageTests {
     ) -> Record {
         .outcome(
             OutcomeRecord(
-                message: message(number), attempt: attempt, time: wall, upstream: "up", remote: "",
+                message: message(number), attempt: attempt, time: wall, upstream: "up", remoteEndpoint: "",
                 results: recipients.map {
                     RecipientResult(
-                        recipient: $0, status: status, due: status.isFinal ? nil : wall + .minutes(5), tries: attempt)
+                        recipientIndex: $0, status: status, retryAt: status.isFinal ? nil : wall + .minutes(5),
+                        attemptCount: attempt)
                 }))
     }
 
     private func command(_ number: UInt64, _ recipients: [UInt32] = []) -> CommandRecord {
-        CommandRecord(message: message(number), recipients: recipients, time: wall, by: "operator")
+        CommandRecord(message: message(number), recipientIndices: recipients, time: wall, issuedBy: "operator")
     }
 
     @Test("a kept recipient is salvaged only if it was resent")
@@ -95,11 +97,13 @@ struct SalvageTests {
         #expect(
             report.messages.map(\.recipients) == [
                 [
-                    SalvagedRecipient(index: 0, tries: 1, due: wall + .minutes(5), redirect: "other"),
-                    SalvagedRecipient(index: 2, tries: 1, due: wall + .minutes(5), isHeld: true),
+                    SalvagedRecipient(
+                        index: 0, attemptCount: 1, retryAt: wall + .minutes(5), redirectUpstream: "other"),
+                    SalvagedRecipient(index: 2, attemptCount: 1, retryAt: wall + .minutes(5), isHeld: true),
                 ]
             ])
-        #expect(report.messages.first?.isUncertain == false && report.messages.first?.accept.recipients.count == 3)
+        #expect(
+            report.messages.first?.mayHaveBeenDelivered == false && report.messages.first?.accept.recipients.count == 3)
     }
 
     @Test("an attempt without an outcome, or one that was not answered, is uncertain without any gap")
@@ -111,8 +115,8 @@ struct SalvageTests {
         ]
         let report = try salvage(records)
         #expect(report.messages.map(\.accept.id) == [1, 2, 3].map(message))
-        #expect(report.messages.map(\.isUncertain) == [true, true, false])
-        #expect(report.messages.first?.recipients.map(\.isUncertain) == [false, true])
+        #expect(report.messages.map(\.mayHaveBeenDelivered) == [true, true, false])
+        #expect(report.messages.first?.recipients.map(\.mayHaveBeenDelivered) == [false, true])
     }
 
     @Test("a message before a gap is uncertain, one after it is not")
@@ -120,22 +124,24 @@ struct SalvageTests {
         let records = [accept(1), attempt(1, 1), accept(2), .seal]
         for harm in [Harm.header, .body, .zeros] {
             let report = try salvage(records, without: [1], harm)
-            #expect(report.messages.map(\.isUncertain) == [true, false], "\(harm)")
+            #expect(report.messages.map(\.mayHaveBeenDelivered) == [true, false], "\(harm)")
         }
     }
 
     @Test("a gap that is known to be one accept makes no other message uncertain")
     func knownGap() throws {
         let records = [accept(1), accept(2), .seal]
-        #expect(try salvage(records, without: [1], .body).messages.map(\.isUncertain) == [false])
-        #expect(try salvage(records, without: [1], .header).messages.map(\.isUncertain) == [true])
+        #expect(try salvage(records, without: [1], .body).messages.map(\.mayHaveBeenDelivered) == [false])
+        #expect(try salvage(records, without: [1], .header).messages.map(\.mayHaveBeenDelivered) == [true])
         #expect(try salvage(records, without: [1], .header).messages.map(\.accept.id) == [message(1)])
     }
 
     @Test("a gap that is too short for an attempt makes nothing uncertain")
     func shortGap() throws {
         #expect(
-            try salvage([accept(1), .seal, .abort(StreamID(1))], without: [1]).messages.map(\.isUncertain) == [false])
+            try salvage([accept(1), .seal, .abort(StreamID(1))], without: [1]).messages.map(\.mayHaveBeenDelivered) == [
+                false
+            ])
     }
 
     @Test("later attempts show that no attempt lay in the gap")
@@ -153,15 +159,15 @@ struct SalvageTests {
         ]
         for (records, isUncertain) in more {
             let report = try salvage(first + records, without: [3])
-            #expect(report.messages.map(\.isUncertain) == [isUncertain], "\(records)")
+            #expect(report.messages.map(\.mayHaveBeenDelivered) == [isUncertain], "\(records)")
         }
     }
 
     @Test("the damaged tail counts only when it may have been committed")
     func tail() throws {
         let records = [accept(1), attempt(1, 1)]
-        #expect(try salvage(records, without: [1], tail: .damaged).messages.map(\.isUncertain) == [true])
-        #expect(try salvage(records, without: [1], tail: .torn).messages.map(\.isUncertain) == [false])
+        #expect(try salvage(records, without: [1], tail: .damaged).messages.map(\.mayHaveBeenDelivered) == [true])
+        #expect(try salvage(records, without: [1], tail: .torn).messages.map(\.mayHaveBeenDelivered) == [false])
     }
 
     @Test("messages whose accept is gone are named when later frames name them, unless those finished them")
@@ -170,7 +176,7 @@ struct SalvageTests {
             accept(1), accept(2), attempt(1, 1), outcome(1, 1, .deferred), attempt(2, 1), outcome(2, 1, .delivered),
         ]
         let report = try salvage(records, without: [0, 1])
-        #expect(report.lost == [message(1)] && report.messages.isEmpty)
+        #expect(report.messagesWithLostAccept == [message(1)] && report.messages.isEmpty)
     }
 
     @Test("a long message is accepted again only when all its pieces are intact")
@@ -179,14 +185,14 @@ struct SalvageTests {
         let long = AcceptRecord(
             id: message(1), time: wall, reversePath: nil, recipients: [[97]],
             content: .pieces(
-                StreamID(4), [ContentPiece(offset: 33, count: 100), ContentPiece(offset: 166, count: 100)]),
+                StreamID(4), [ContentPiece(offset: 33, byteCount: 100), ContentPiece(offset: 166, byteCount: 100)]),
             size: 200)
         let records = [body, body, .accept(long)]
         #expect(try salvage(records).messages.map(\.accept) == [long])
         for index in [0, 1] {
             for harm in [Harm.header, .body] {
                 let report = try salvage(records, without: [index], harm)
-                #expect(report.unreadable == [message(1)] && report.messages.isEmpty)
+                #expect(report.messagesWithDamagedContent == [message(1)] && report.messages.isEmpty)
             }
         }
     }
@@ -197,7 +203,7 @@ struct SalvageTests {
         recorded.append(.body(StreamID(4), [UInt8](repeating: 66, count: 100)))
         let long = AcceptRecord(
             id: message(1), time: wall, reversePath: nil, recipients: [[97]],
-            content: .pieces(StreamID(4), [ContentPiece(offset: 33, count: 100)]), size: 100)
+            content: .pieces(StreamID(4), [ContentPiece(offset: 33, byteCount: 100)]), size: 100)
         recorded.append(.accept(long))
         recorded.append(attempt(1, 1))
         let unfinished = recorded.bytes.count
@@ -209,7 +215,7 @@ struct SalvageTests {
             for frame in scanned.frames { salvage.add(frame) }
             let report = salvage.finish(scanned.result, tail: .damaged)
             #expect(report.unexplainedPunches == (isFinished ? [] : [0..<133]))
-            #expect(report.unreadable == (isFinished ? [] : [message(1)]) && report.messages.isEmpty)
+            #expect(report.messagesWithDamagedContent == (isFinished ? [] : [message(1)]) && report.messages.isEmpty)
         }
     }
 
@@ -225,7 +231,7 @@ struct SalvageTests {
         var salvage = Salvage()
         let header = FrameHeader(kind: 99, epoch: 1, bodyLength: 0, headerChecksum: 0, bodyChecksum: 0)
         salvage.add(ScannedFrame(offset: 0, header: header, record: .unknown(kind: 99)))
-        #expect(salvage.finish(try scan([]).result, tail: .torn).unknownKinds == [99])
+        #expect(salvage.finish(try scan([]).result, tail: .torn).unknownFrameKinds == [99])
     }
 
     /// A history by chance, what became of it in truth, and then some frames are lost.
@@ -266,7 +272,8 @@ struct SalvageTests {
                 let salvaged = again[message(id)]?.recipients ?? []
                 #expect(Set(salvaged.map(\.index)).isSuperset(of: open), "seed \(seed), message \(id)")
                 for recipient in salvaged where !open.contains(recipient.index) {
-                    #expect(recipient.isUncertain, "seed \(seed), message \(id): delivered, and taken for certain")
+                    #expect(
+                        recipient.mayHaveBeenDelivered, "seed \(seed), message \(id): delivered, and taken for certain")
                 }
             }
         }

@@ -10,10 +10,12 @@ struct ScanTests {
         let recorded = RecordedJournal.ofAllKinds(seed: 1)
         for window in [1, 33, 100, 1000, 1 << 20] {
             for zeros in [0, 1, 31, 32, 33, 5000] {
-                for mode in [AfterDamage.stop, .resynchronize] {
+                for mode in [DamagePolicy.stop, .resynchronize] {
                     let scanned = try scan(recorded.bytes + [UInt8](repeating: 0, count: zeros), mode, window: window)
                     #expect(scanned.offsets == recorded.offsets.dropLast())
-                    #expect(scanned.result.end == UInt64(recorded.bytes.count) && scanned.result.epoch == 2)
+                    #expect(
+                        scanned.result.intactPrefixEnd == UInt64(recorded.bytes.count)
+                            && scanned.result.highestEpoch == 2)
                     #expect(scanned.result.damagedRanges.isEmpty && !scanned.result.hasFramesAfterDamage)
                     for (index, frame) in scanned.frames.enumerated() {
                         #expect(frame.record == recorded.located(index) && frame.end == recorded.offsets[index + 1])
@@ -27,7 +29,7 @@ struct ScanTests {
     func empty() throws {
         for count in [0, 1, 32, 100_000] {
             let scanned = try scan([UInt8](repeating: 0, count: count), window: 1000)
-            #expect(scanned.frames.isEmpty && scanned.result.end == 0 && scanned.result.damage == nil)
+            #expect(scanned.frames.isEmpty && scanned.result.intactPrefixEnd == 0 && scanned.result.damage == nil)
         }
     }
 
@@ -67,7 +69,7 @@ struct ScanTests {
         let recorded = RecordedJournal.ofAllKinds(seed: 8, rounds: 6)
         let scanned = try scan(recorded.bytes)
         for (frame, record) in zip(scanned.frames, recorded.records) {
-            let found = frame.content.map { Array(recorded.bytes[Int($0.lowerBound)..<Int($0.upperBound)]) }
+            let found = frame.contentRange.map { Array(recorded.bytes[Int($0.lowerBound)..<Int($0.upperBound)]) }
             switch record {
             case .body(_, let bytes): #expect(found == bytes)
             case .accept(let accept):
@@ -88,7 +90,7 @@ struct ScanTests {
             let same = bytes.prefix(recorded.bytes.count) == recorded.bytes[..<min(bytes.count, recorded.bytes.count)]
             let lost = zeros > 0 && same ? recorded.bytes.count : count
             let whole = recorded.offsets.filter { $0 <= UInt64(lost) }.dropLast()
-            for mode in [AfterDamage.stop, .resynchronize] {
+            for mode in [DamagePolicy.stop, .resynchronize] {
                 let scanned = try scan(bytes, mode)
                 let end = recorded.offsets.last { $0 <= UInt64(lost) } ?? 0
                 if zeros > 0, scanned.offsets.count > whole.count {
@@ -99,10 +101,10 @@ struct ScanTests {
                     continue
                 }
                 #expect(scanned.offsets == Array(whole), "cut at \(count)")
-                #expect(scanned.result.end == end)
+                #expect(scanned.result.intactPrefixEnd == end)
                 #expect(scanned.result.lastIntactFrameEnd == end)
                 #expect((scanned.result.damage == nil) == (UInt64(lost) == end), "cut at \(count)")
-                if let damage = scanned.result.damage { #expect(damage.at == end) }
+                if let damage = scanned.result.damage { #expect(damage.startOffset == end) }
             }
         }
     }
@@ -123,15 +125,16 @@ struct ScanTests {
 
             let stopped = try scan(bytes)
             #expect(stopped.offsets == before, "byte \(index)")
-            #expect(stopped.result.end == start && stopped.result.damage?.at == start)
+            #expect(stopped.result.intactPrefixEnd == start && stopped.result.damage?.startOffset == start)
 
             let scanned = try scan(bytes, .resynchronize)
             #expect(scanned.offsets == before + after, "byte \(index)")
-            #expect(scanned.result.end == start && scanned.result.damagedRanges.count == 1)
+            #expect(scanned.result.intactPrefixEnd == start && scanned.result.damagedRanges.count == 1)
             let isLast = after.isEmpty
             let end = scanned.result.damage?.end ?? 0
             // Which zeros behind the last frame were its own can't be told.
-            #expect(scanned.result.damage?.at == start && (isLast ? (start...next).contains(end) : end == next))
+            #expect(
+                scanned.result.damage?.startOffset == start && (isLast ? (start...next).contains(end) : end == next))
             #expect(scanned.result.hasFramesAfterDamage == !after.isEmpty)
             let isBody = UInt64(index) >= start + 32
             #expect(scanned.result.damage?.lostFrameKinds == (isBody ? [recorded.records[hit].kind] : nil))
@@ -148,10 +151,10 @@ struct ScanTests {
         for index in 0..<200 {
             var bytes = recorded.bytes + [UInt8](repeating: 0, count: 200)
             bytes[recorded.bytes.count + index] = 4
-            for mode in [AfterDamage.stop, .resynchronize] {
+            for mode in [DamagePolicy.stop, .resynchronize] {
                 let scanned = try scan(bytes, mode)
                 #expect(scanned.offsets == recorded.offsets.dropLast())
-                #expect(scanned.result.damage?.at == recorded.offsets.last, "zero \(index)")
+                #expect(scanned.result.damage?.startOffset == recorded.offsets.last, "zero \(index)")
             }
         }
     }
@@ -186,7 +189,8 @@ struct ScanTests {
             // The gaps and the frames cover the file once, up to the zeros.
             var position: UInt64 = 0
             let ranges =
-                scanned.frames.map { ($0.offset, $0.end) } + scanned.result.damagedRanges.map { ($0.at, $0.end) }
+                scanned.frames.map { ($0.offset, $0.end) }
+                + scanned.result.damagedRanges.map { ($0.startOffset, $0.end) }
             for range in ranges.sorted(by: { $0.0 < $1.0 }) {
                 #expect(range.0 == position, "seed \(seed)")
                 position = range.1
@@ -216,10 +220,10 @@ struct ScanTests {
             (Array(recorded.bytes), .badHeader),
         ]
         for (rest, reason) in rests {
-            for mode in [AfterDamage.stop, .resynchronize] {
+            for mode in [DamagePolicy.stop, .resynchronize] {
                 let scanned = try scan(recorded.bytes + rest, mode)
                 #expect(scanned.offsets == recorded.offsets.dropLast())
-                #expect(scanned.result.damage?.reason == reason && scanned.result.damage?.at == UInt64(end))
+                #expect(scanned.result.damage?.reason == reason && scanned.result.damage?.startOffset == UInt64(end))
             }
         }
     }
@@ -265,10 +269,12 @@ struct ScanTests {
             bytes.replaceSubrange(
                 Int(recorded.offsets[frame]) + 32..<Int(recorded.offsets[frame + 1]), with: [0, 0, 0, 0])
         }
-        for mode in [AfterDamage.stop, .resynchronize] {
+        for mode in [DamagePolicy.stop, .resynchronize] {
             let scanned = try scan(bytes, mode)
-            #expect(scanned.offsets == [0] && scanned.result.end == 32 && scanned.result.lastIntactFrameEnd == 32)
-            #expect(scanned.result.damage?.reason == .badBody && scanned.result.damage?.at == 32)
+            #expect(
+                scanned.offsets == [0] && scanned.result.intactPrefixEnd == 32
+                    && scanned.result.lastIntactFrameEnd == 32)
+            #expect(scanned.result.damage?.reason == .badBody && scanned.result.damage?.startOffset == 32)
             #expect(scanned.result.damage?.lostFrameKinds == [16, 16, 16])
         }
     }
@@ -279,7 +285,7 @@ struct ScanTests {
         recorded.append(.body(StreamID(0), [UInt8](repeating: 0, count: 5000)))
         let scanned = try scan(recorded.bytes)
         #expect(scanned.frames.map(\.isPunched) == [false])
-        #expect(scanned.frames.first?.content == 33..<5033)
+        #expect(scanned.frames.first?.contentRange == 33..<5033)
     }
 
     @Test("a scan goes on from any frame, and a file that is shorter than said ends there")
@@ -294,7 +300,7 @@ struct ScanTests {
                     Array(recorded.bytes[min(Int(start), recorded.bytes.count)...].prefix(count))
                 }, frame: { offsets.append($0.offset) })
             #expect(offsets == Array(recorded.offsets.dropLast()[index...]))
-            #expect(result.end == UInt64(recorded.bytes.count) && result.damage == nil)
+            #expect(result.intactPrefixEnd == UInt64(recorded.bytes.count) && result.damage == nil)
         }
     }
 

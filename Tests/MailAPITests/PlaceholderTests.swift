@@ -28,7 +28,7 @@ import Testing
             MessagePart(text: BodyText(text), "text"), Variables(literal: values.map { ($0.key, $0.value) }, "values"))
         var (reader, actual) = (SubstitutedText.Reader(filled), [UInt8]())
         while let piece = reader.next() { actual += piece }
-        #expect(actual == expected && filled.count == expected.count)
+        #expect(actual == expected && filled.byteCount == expected.count)
     }
 
     @Test("a character that spans two pieces is valid, and a cut one is not")

@@ -67,7 +67,7 @@ import Testing
                 #expect(!call.messages.isEmpty, "\(path) finds no message in \(body)")
                 #expect(call.messages.allSatisfy { (try? $0.get()) == nil }, "\(path) accepts \(body)")
             } catch {
-                let answer = api.answer(error, now: request.time)
+                let answer = api.answer(error, now: request.receivedAt)
                 // Postmark and Resend use 422. Baton and SendGrid report excessive nesting as too large.
                 let isTooLarge = body.hasPrefix("[[") && ["/api/v1/messages", "/v3/mail/send"].contains(path)
                 let status = path.hasPrefix("/email") ? 422 : isTooLarge ? 413 : 400
@@ -82,7 +82,7 @@ import Testing
             let (api, isKnown) = MailAPIs.api(for: request)
             #expect(!isKnown)
             return String(
-                decoding: api.answer(RequestError(.notFound, "nothing"), now: request.time).body, as: UTF8.self)
+                decoding: api.answer(RequestError(.notFound, "nothing"), now: request.receivedAt).body, as: UTF8.self)
         }
         #expect(answer("X-Postmark-Server-Token", "x").contains("ErrorCode"))
         #expect(answer("Authorization", "Basic YXBpOng=").hasPrefix("{\"message\""))
@@ -101,7 +101,7 @@ import Testing
             _ = try api.read(request)
             Issue.record("it was taken")
         } catch {
-            let text = String(decoding: api.answer(error, now: request.time).body, as: UTF8.self)
+            let text = String(decoding: api.answer(error, now: request.receivedAt).body, as: UTF8.self)
             #expect(text.contains("&lt;&amp;&gt;") && text.unicodeScalars.allSatisfy { $0.value >= 0x20 })
         }
     }
@@ -111,7 +111,7 @@ import Testing
             let request = MailAPIRequest(path, "{}", headers: [(name: "Authorization", value: "Bearer x")])
             let (api, isKnown) = MailAPIs.api(for: request)
             #expect(!isKnown)
-            let answer = api.answer(RequestError(.notFound, "nothing"), now: request.time)
+            let answer = api.answer(RequestError(.notFound, "nothing"), now: request.receivedAt)
             #expect(String(decoding: answer.body, as: UTF8.self).contains(form))
         }
     }
@@ -119,7 +119,7 @@ import Testing
     @Test func waitingIsSaid() {
         let request = MailAPIRequest("/v3/mail/send", "{}")
         let answer = MailAPIs.api(for: request).api.answer(
-            RequestError(.tooFast(retryAfter: 7), "x"), now: request.time)
+            RequestError(.tooFast(retryAfter: 7), "x"), now: request.receivedAt)
         #expect(answer.status == 429)
         #expect(answer.headers.contains { $0.name == "Retry-After" && $0.value == "7" })
         #expect(answer.headers.contains { $0.name == "X-RateLimit-Reset" })

@@ -34,7 +34,7 @@ struct Sample {
         }
         request = MailAPIRequest(
             method: first[0], path: first[1], headers: headers, body: RequestBody(Array(bytes[(end + 4)...])),
-            time: Sample.signedAt)
+            receivedAt: Sample.signedAt)
     }
 }
 
@@ -44,7 +44,7 @@ extension MailAPIRequest {
     ) {
         self.init(
             method: "POST", path: path, headers: headers + [(name: "Content-Type", value: type)],
-            body: RequestBody(Array(body.utf8)), time: Sample.signedAt)
+            body: RequestBody(Array(body.utf8)), receivedAt: Sample.signedAt)
     }
 
     /// The first message that it asks for.

@@ -33,7 +33,7 @@ import Testing
     @Test(arguments: Sample.names.filter { $0.hasPrefix("ses") }) func pixelTagIsKnown(name: String) throws {
         let request = try Sample(name).request
         let mail = try MailAPIs.api(for: request).api.read(request).messages[0].get()
-        #expect(mail.tracking.pixelTag == "{{ses:openTracker}}")
+        #expect(mail.tracking.pixelPlaceholder == "{{ses:openTracker}}")
     }
 
     @Test(arguments: Sample.names.filter { $0.hasPrefix("ses") }) func signatureIsChecked(name: String) throws {
@@ -49,7 +49,7 @@ import Testing
         changed.body = RequestBody(request.body.withBytes(0..<request.body.count) { Array($0) } + [0x20])
         #expect(throws: RequestError.self) { try signature.check(changed, secret: Sample.secret) }
         var late = request
-        late.time = request.time + .minutes(20)
+        late.receivedAt = request.receivedAt + .minutes(20)
         #expect(throws: RequestError.self) { try signature.check(late, secret: Sample.secret) }
     }
 

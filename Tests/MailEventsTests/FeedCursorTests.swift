@@ -9,8 +9,8 @@ struct FeedCursorTests {
     func roundTrip(seed: UInt64) {
         var random = SeededRandom(seed: seed)
         var cursor = FeedCursor(
-            batch: "001790000000000" + String(random.next(), radix: 16), count: Int(random.next() % 65536))
-        cursor.positions = (0..<seed % 4).map {
+            batch: "001790000000000" + String(random.next(), radix: 16), readEventCount: Int(random.next() % 65536))
+        cursor.nodeLogPositions = (0..<seed % 4).map {
             FeedPosition(
                 node: "node\($0)", session: Int64(truncatingIfNeeded: random.next()),
                 position: Int64(random.next() >> 1))

@@ -63,7 +63,7 @@ struct WebhookTests {
             var facts = MessageFacts(MessageID(ULID(high: 1, low: .random(in: 0...2, using: &random))), user: "shop")
             if Bool.random(using: &random) { (facts.tags, facts.metadata) = ([text()], [.init(text(), text())]) }
             var event = MailEvent(kind, of: facts, to: text(), at: start, serial: random.next())
-            (event.reply, event.detail) = (text(), text())
+            (event.reply, event.linkOrListName) = (text(), text())
             return event
         }
         #expect(try EventBatch.decode(EventBatch(events).bytes) == events)

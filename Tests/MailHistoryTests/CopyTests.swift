@@ -116,8 +116,8 @@ struct CopyTests {
     @Test("for every state of five nodes, the plans add exactly the missing copies")
     func plans() {
         let names = ["a", "b", "c", "d", "e"]
-        let whole = MailHistory.Position(frames: 9, nodes: "a b c", events: 8, hasRows: true)
-        let gap = MailHistory.Position(frames: 9, nodes: "a b c", events: 2, hasRows: true)
+        let whole = MailHistory.SegmentPosition(frames: 9, nodes: "a b c", events: 8, hasRows: true)
+        let gap = MailHistory.SegmentPosition(frames: 9, nodes: "a b c", events: 2, hasRows: true)
         // Two bits per node: 0 has nothing, 1 has a gap, 2 is reading the journal, 3 has all.
         for code in 0..<1 << 10 {
             let states = names.indices.map { code >> (2 * $0) & 3 }

@@ -25,8 +25,8 @@ struct ErasureTests {
         try third.history.erasures.add([entries[0]])
         _ = try third.history.erase("bob@example.net", at: third.start)
         let erasures = try reopened(third, cluster: "another")
-        #expect(erasures.covers("Ann@example.net", at: third.start))
-        #expect(!erasures.covers(ann, at: third.start + .milliseconds(1)))
+        #expect(erasures.appliesToAddress("Ann@example.net", at: third.start))
+        #expect(!erasures.appliesToAddress(ann, at: third.start + .milliseconds(1)))
         #expect(erasures.entries(after: "", limit: 10).map(\.key) == [entries[0].key, entries[0].key])
     }
 
@@ -40,7 +40,7 @@ struct ErasureTests {
             INSERT INTO erasures VALUES ('\(hash)', \(bench.start.milliseconds), 0);
             """)
         let erasures = try reopened(bench, cluster: "c")
-        #expect(erasures.covers(ann, at: bench.start) && erasures.unsweptEntries.count == 1)
+        #expect(erasures.appliesToAddress(ann, at: bench.start) && erasures.unsweptEntries.count == 1)
     }
 
     @Test("progress survives a restart, and a sweep does not count for a later erasure of the same address")
@@ -101,7 +101,7 @@ struct ErasureTests {
         for number: UInt64 in 1...3 { bench.accept(bench.id(number), to: [ann]) }
         bench.add(.checkpoint(retained: [bench.id(3)]))
         bench.end(bench.id(3), 0, .delivered)
-        var (whole, gapped) = (HistoryWriter.Position(), HistoryWriter.Position())
+        var (whole, gapped) = (HistoryWriter.ReadPosition(), HistoryWriter.ReadPosition())
         for frame in bench.frames { _ = whole.advance(to: frame) }
         for frame in bench.frames.dropFirst(2) { _ = gapped.advance(to: frame) }
         #expect(gapped.lastFrameNumber == whole.lastFrameNumber)

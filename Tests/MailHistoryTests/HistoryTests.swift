@@ -54,12 +54,12 @@ final class Bench {
         add(
             .outcome(
                 OutcomeRecord(
-                    message: id, attempt: 1, time: id.ulid.time + .seconds(2), upstream: "ses", remote: "",
+                    message: id, attempt: 1, time: id.ulid.time + .seconds(2), upstream: "ses", remoteEndpoint: "",
                     results: [
                         RecipientResult(
-                            recipient: recipient, status: status, code: code, enhanced: "5.1.1",
+                            recipientIndex: recipient, status: status, code: code, enhanced: "5.1.1",
                             reply: Array(reply.utf8),
-                            tries: 1)
+                            attemptCount: 1)
                     ])))
     }
 
@@ -101,7 +101,7 @@ struct HistoryTests {
     @Test("a Message-ID is found in every partition of its index, also after a restart")
     func partitions() throws {
         let bench = try Bench()
-        let full = UInt64(IndexedHashes.rowsPerPartition)
+        let full = UInt64(PartitionedHashGenerator.rowsPerPartition)
         for number in 1...full + 1 { bench.accept(bench.id(number), to: ["ann@example.net"]) }
         try bench.read()
         bench.accept(bench.id(full + 2), to: ["ann@example.net"])
@@ -109,8 +109,8 @@ struct HistoryTests {
         for number in [1, full, full + 1, full + 2] {
             #expect(try bench.find { $0.messageID = "\(bench.id(number))@example.com" }.map(\.id) == [bench.id(number)])
         }
-        let file = try Database("\(bench.path)/\(DayFile.name(of: RowKey.day(of: bench.start)))", .read)
-        #expect(try file.integer("SELECT count(DISTINCT message_hash >> 32) FROM mail") == 2)
+        let file = try Database("\(bench.path)/\(DayFile.fileName(of: RowKey.day(of: bench.start)))", .read)
+        #expect(try file.queryInteger("SELECT count(DISTINCT message_hash >> 32) FROM mail") == 2)
     }
 
     @Test("messages are found by each of their properties, the newest first")
@@ -164,7 +164,7 @@ struct HistoryTests {
         for (number, frame) in [bench.frames[0], bench.frames[2]].enumerated() {
             var frame = frame
             if case .outcome(var outcome) = frame.record {
-                outcome.results[0].recipient = 1
+                outcome.results[0].recipientIndex = 1
                 frame.record = .outcome(outcome)
             }
             try writer.applyFrame(frame, UInt64(number + 1), of: other, nodes: ["a"]) { _ in "" }
@@ -182,8 +182,8 @@ struct HistoryTests {
         // It was away when the journal came to its end.
         short.cut(to: 2)
         try short.read()
-        func positions(_ bench: Bench) throws -> [String: MailHistory.Position] {
-            try MailHistory(directory: bench.path, node: "a").positions(since: bench.start, until: bench.start)
+        func positions(_ bench: Bench) throws -> [String: MailHistory.SegmentPosition] {
+            try MailHistory(directory: bench.path, node: "a").segmentPositions(since: bench.start, until: bench.start)
         }
         let key = try #require(try positions(whole).keys.first)
         #expect(try positions(whole)[key]?.frames == 5 && positions(short)[key]?.frames == 2)
@@ -213,7 +213,7 @@ struct HistoryTests {
         let bench = try bench()
         try bench.read()
         for by in [ReportQuery.Grouping.domain, .sender, .day, .hour, .user, .provider] {
-            let sums = try bench.report(by).groups.values.reduce(into: Sums()) { $0.add($1) }
+            let sums = try bench.report(by).groups.values.reduce(into: OutcomeSums()) { $0.add($1) }
             #expect(sums.accepted == 3 && sums.delivered == 1 && sums.bounced == 1 && sums.deferred == 1, "\(by)")
         }
         let causes = try bench.report(.cause).causes
@@ -226,7 +226,7 @@ struct HistoryTests {
         let bench = try bench()
         try bench.read(subject: "words")
         #expect(try bench.history.erase("Ann@example.net", at: bench.start) == 2)
-        try bench.history.scrub(RowKey.day(of: bench.start))
+        try bench.history.rewriteAfterErasure(RowKey.day(of: bench.start))
         #expect(try bench.find().map(\.address) == ["bob@gmail.com"])
         #expect(try bench.find { $0.subject = "words" }.count == 1)
         #expect(try bench.report(.cause).causes["bad-recipient"]?.exampleReply == "")
@@ -278,7 +278,7 @@ struct HistoryTests {
         #expect(try bound(bench, after: 2) { .critical } == [.disk])
         bench.end(bench.id(1), 1, .delivered)
         try bench.read()
-        let total = try bench.report(.provider).groups.values.reduce(into: Sums()) { $0.add($1) }
+        let total = try bench.report(.provider).groups.values.reduce(into: OutcomeSums()) { $0.add($1) }
         #expect(total.accepted == 5 && total.delivered == 4 && total.bounced == 1)
     }
 
@@ -286,7 +286,7 @@ struct HistoryTests {
     func interruptedExpiry() throws {
         let bench = try bench()
         try bench.read()
-        let path = "\(bench.path)/\(DayFile.name(of: RowKey.day(of: bench.start)))"
+        let path = "\(bench.path)/\(DayFile.fileName(of: RowKey.day(of: bench.start)))"
         let bytes = try Data(contentsOf: URL(filePath: path))
         #expect(try bound(bench, after: 40) { .none } == [.retention])
         try bytes.write(to: URL(filePath: path))

@@ -9,20 +9,24 @@ import Testing
 @Suite("notes in the history", .timeLimited)
 struct NoteTests {
     /// Ann's mail bounces late. Bob's is blocked at `ses`, resent, confirmed and clicked.
-    private func bench() throws -> (Bench, [MailNote.WithSubject]) {
+    private func bench() throws -> (Bench, [MailNote.WithRecipientKey]) {
         let bench = try Bench()
         let (id, time) = (bench.id(1), bench.start + .seconds(5))
         bench.accept(id, to: ["Ann@example.net", "bob@example.net"])
         for recipient: UInt32 in 0...1 { bench.end(id, recipient, .delivered) }
-        bench.add(.resend(CommandRecord(message: id, recipients: [1], time: time, by: "baton"), upstream: "ses"))
-        let results = [RecipientResult(recipient: 1, status: .delivered, code: 250, tries: 2)]
+        bench.add(
+            .resend(CommandRecord(message: id, recipientIndices: [1], time: time, issuedBy: "baton"), upstream: "ses"))
+        let results = [RecipientResult(recipientIndex: 1, status: .delivered, code: 250, attemptCount: 2)]
         bench.add(
             .outcome(
-                OutcomeRecord(message: id, attempt: 2, time: time, upstream: "other", remote: "", results: results)))
-        func note(_ name: String, _ kind: MailNote.Kind, _ upstream: String, _ text: String) -> MailNote.WithSubject {
+                OutcomeRecord(
+                    message: id, attempt: 2, time: time, upstream: "other", remoteEndpoint: "", results: results)))
+        func note(_ name: String, _ kind: MailNote.Kind, _ upstream: String, _ text: String)
+            -> MailNote.WithRecipientKey
+        {
             var note = MailNote(kind, at: time + .seconds(1))
             (note.upstream, note.text) = (upstream, text)
-            return (MailNote.Subject(id, name + "@example.net"), note)
+            return (MailNote.RecipientKey(id, name + "@example.net"), note)
         }
         let notes = [
             note("ANN", .delivered, "ses", ""), note("ann", .bounced, "ses", "5.1.1 no such user ann@example.net"),
@@ -51,7 +55,7 @@ struct NoteTests {
         var random = SeededRandom(seed: seed)
         let (bench, notes) = try bench()
         var frames = Array(bench.frames.enumerated())[...]
-        let steps: [MailNote.WithSubject?] = notes + notes + frames.map { _ in nil }
+        let steps: [MailNote.WithRecipientKey?] = notes + notes + frames.map { _ in nil }
         let writer = try HistoryWriter(bench.history, classifier: .standard)
         for step in steps.shuffled(using: &random) {
             if let step {

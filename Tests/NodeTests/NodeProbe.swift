@@ -166,7 +166,7 @@ final class NodeProbe {
     ) {
         nextTicket += 1
         var command = Command(verb, id, by: "me", reason: reason)
-        command.keptFor = keptFor
+        command.restorableFor = keptFor
         command.recipients = only
         feed(.command(Ticket(nextTicket), command))
     }
@@ -179,7 +179,7 @@ final class NodeProbe {
     /// Writes records of the cluster, as a person does.
     func write(_ records: [RecordWrite]) {
         nextTicket += 1
-        feed(.records(Ticket(nextTicket), records, by: "me"))
+        feed(.writeRecords(Ticket(nextTicket), records, by: "me"))
     }
 
     func refusal(to recipient: String) -> Reply? {
@@ -192,7 +192,7 @@ final class NodeProbe {
         perform { effects in
             node.turn.advance(to: now)
             body(&node)
-            node.turn.exchange(&effects)
+            node.turn.swapEffectBuffer(&effects)
         }
     }
 
@@ -254,18 +254,20 @@ final class NodeProbe {
     var wantedDomains: [String] { unanswered.compactMap { domains[$0.id]?.domain } }
 
     @discardableResult
-    func connect(for domain: String, _ capabilities: Capabilities = everything, proof: HostTLSVerification = .nothing)
+    func connect(
+        for domain: String, _ capabilities: Capabilities = everything, proof: HostTLSVerification = .unverified
+    )
         throws
         -> ConnectionID
     {
         let id = try takeWanted(for: domain)
         var facts = ConnectionFacts()
-        facts.proof = proof
+        facts.tlsVerification = proof
         feed(.connected(id, capabilities, remote: "\(host(of: id) ?? domain)[192.0.2.1]:25", tls: "", facts))
         return id
     }
 
-    func host(of id: ConnectionID) -> String? { domains[id]?.hosts?.tiers[0][0] }
+    func host(of id: ConnectionID) -> String? { domains[id]?.hosts?.hostsByPreference[0][0] }
 
     func fail(_ domain: String, _ failure: DomainFailure) throws {
         feed(.domainFailed(try takeWanted(for: domain), failure))
@@ -281,7 +283,7 @@ final class NodeProbe {
         let index = try #require(
             unanswered.firstIndex { $0.upstream == upstream }, "no connection to \(upstream) wanted")
         let id = unanswered.remove(at: index).id
-        feed(.connectionFailed(id, UpstreamFailure(stage: stage, reply: reply, text: "refused")))
+        feed(.connectionFailed(id, ConnectionSetupFailure(stage: stage, reply: reply, text: "refused")))
     }
 
     /// The transaction that the node handed out and that has not ended, the oldest one, or that of a message.
@@ -364,7 +366,7 @@ final class NodeProbe {
             }
             let result = try read { next.node.recover(frame: $0, of: journal) }
             let repair = try next.node.finishRecovery(journal: journal, scan: result) { _ = try read($0) }
-            if case .cut(let end, _) = repair {
+            if case .truncate(let end, _) = repair {
                 next.files[journal] = Array(bytes.prefix(Int(end)))
             }
         }
@@ -388,7 +390,7 @@ final class NodeProbe {
 
     private var synced: [JournalID: UInt64] = [:]
     /// Up to where each mark's write reaches.
-    private var ends: [JournalID: [DiskMark: UInt64]] = [:]
+    private var ends: [JournalID: [DiskWriteSequence: UInt64]] = [:]
     private var records: [UInt8]?
     private var stalled: [DiskRequest] = []
 
@@ -397,7 +399,7 @@ final class NodeProbe {
     private func carryOut(_ effect: NodeEffect) {
         switch effect {
         case .cluster(.disk(let request)): carryOut(request)
-        case .cluster(.stop(let reason)): Issue.record("the node stops: \(reason)")
+        case .cluster(.exitProcess(let reason)): Issue.record("the node stops: \(reason)")
         case .cluster: break
         case .versionActive: break
         case .readContent(let ticket, let content, let limit):
@@ -421,9 +423,9 @@ final class NodeProbe {
             closed.insert(id)
             if domains[id] != nil { unanswered.removeAll { $0.id == id } }
         case .commandAnswer(_, let answer): commandAnswers.append(answer)
-        case .recorded(_, let refused): if let refused { refusedRecords.append(refused) }
+        case .writeAnswer(_, let refused): if let refused { refusedRecords.append(refused) }
         case .suppressions(let request): storeRequests.append(request)
-        case .forgotten, .asked, .answered: break
+        case .diskForgotten, .asked, .answered: break
         case .log(let logEvent): logEvents.append(logEvent)
         // No session is in the middle of anything.
         case .drainRequested: diskEvents.append(.drain)
@@ -471,15 +473,15 @@ final class NodeProbe {
                 read: { offset, count in Array(bytes[Int(offset)..<min(bytes.count, Int(offset) + count)]) },
                 frame: { found.append($0) })
             diskEvents.append(.scanned(journal, scan: scan, found, isLast: true))
-        case .setAside(let journal):
+        case .setAsideAsDamaged(let journal):
             files[journal] = nil
             setAside.append(journal)
         case .storeRecords(let bytes, let offset, let version):
             #expect(offset == 0 || offset == UInt64(records?.count ?? 0))
             records = offset == 0 ? bytes : (records ?? []) + bytes
             diskEvents.append(.recordsStored(version: version))
-        case .rescue, .storeProgress: Issue.record("a single node asks for \(request)")
-        case .markDisk(let version): diskEvents.append(.diskMarked(version: version))
+        case .setAsideForRequeue, .storeProgress: Issue.record("a single node asks for \(request)")
+        case .storeDiskVersion(let version): diskEvents.append(.diskVersionStored(version: version))
         case .compact(let journal, let checkpoint, _):
             diskEvents.append(.compacted(journal, upTo: checkpoint.upperBound, failure: isFull ? "no room" : nil))
         case .writeWithGaps: Issue.record("no other node sends gaps here")
@@ -491,7 +493,7 @@ final class NodeProbe {
         let file = files[content.journal] ?? []
         var bytes: [UInt8] = []
         for run in content.byteRanges where bytes.count < limit {
-            bytes += file[Int(run.offset)..<Int(run.offset) + Int(run.count)].prefix(limit - bytes.count)
+            bytes += file[Int(run.offset)..<Int(run.offset) + Int(run.byteCount)].prefix(limit - bytes.count)
         }
         return bytes
     }
@@ -568,7 +570,7 @@ struct Draft {
     var hasEightBit: Bool
     var messageIDField: [UInt8] = []
     var headerFields: [[UInt8]] = []
-    var fingerprint: Fingerprint?
+    var fingerprint: MessageFingerprint?
     var clientAddress = ""
     var user = ""
     var author: UInt32 = 0

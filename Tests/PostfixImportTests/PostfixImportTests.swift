@@ -40,7 +40,7 @@ struct PostfixImportTests {
             }
             let expression =
                 (Bool.random(using: &random) ? "^" : "") + body.joined() + (Bool.random(using: &random) ? "$" : "")
-            guard let globs = RegularExpression.alternatives(of: expression)?.map({ Glob($0.pattern) }) else {
+            guard let globs = RegexToWildcardConverter.alternatives(of: expression)?.map({ Glob($0.pattern) }) else {
                 continue
             }
             converted += 1

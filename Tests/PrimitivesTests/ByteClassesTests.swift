@@ -11,7 +11,7 @@ struct ByteClassesTests {
                 var text = [UInt8](repeating: 0x61, count: count)
                 text[position] = byte
                 #expect(text.withUnsafeBytes { $0.isASCII } == (byte < 0x80))
-                #expect(text.withUnsafeBytes { $0.hasControl } == (byte < 0x20 || byte == 0x7f))
+                #expect(text.withUnsafeBytes { $0.hasControlCharacter } == (byte < 0x20 || byte == 0x7f))
                 #expect(String(lowercasing: text[...]) == String(decoding: text, as: UTF8.self).lowercased())
             }
         }
@@ -20,6 +20,6 @@ struct ByteClassesTests {
     @Test("an empty text is ASCII without control characters")
     func empty() {
         let text = UnsafeRawBufferPointer(start: nil, count: 0)
-        #expect(text.isASCII && !text.hasControl)
+        #expect(text.isASCII && !text.hasControlCharacter)
     }
 }

@@ -31,7 +31,7 @@ struct HistogramTests {
         var histogram = Histogram()
         #expect(histogram.quantile(0.5) == .zero)
         histogram.record(.seconds(-1))
-        #expect(histogram.quantile(1) == .zero && histogram.sum == 0)
+        #expect(histogram.quantile(1) == .zero && histogram.sumInSeconds == 0)
         histogram.record(.days(400))
         #expect(histogram.quantile(1) == .days(400) && histogram.quantile(0.5) <= .microseconds(1))
         #expect(histogram.countAtMost(.days(1000)) == 2 && histogram.countAtMost(.seconds(1)) == 1)
@@ -48,6 +48,6 @@ struct HistogramTests {
         }
         a.merge(b)
         #expect(a.count == both.count && a.quantile(0.5) == both.quantile(0.5) && a.maximum == both.maximum)
-        #expect(abs(a.sum - both.sum) < 1e-9)
+        #expect(abs(a.sumInSeconds - both.sumInSeconds) < 1e-9)
     }
 }

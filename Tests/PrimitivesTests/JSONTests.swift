@@ -10,7 +10,7 @@ struct JSONTests {
     @Test("members keep their order, and absent ones are omitted")
     func order() {
         let value = JSON.object([
-            "z": .absent, "b": .texts(["[", "a\n\"\\"]), "a": .list([.list([]), .absent, .flag(true), .number(-1)]),
+            "z": .absent, "b": .texts(["[", "a\n\"\\"]), "a": .list([.list([]), .absent, .bool(true), .number(-1)]),
         ])
         #expect(text(value.bytes) == #"{"b":["[","a\u000A\"\\"],"a":[[],null,true,-1]}"#)
     }

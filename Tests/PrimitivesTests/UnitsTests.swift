@@ -45,7 +45,7 @@ struct UnitsTests {
     func rates(text: String, perSecond: Double?, counted: Rate.CountedUnit) {
         let rate = Rate(text: text)
         #expect(rate?.perSecond == perSecond)
-        if perSecond != nil { #expect(rate?.counted == counted) }
+        if perSecond != nil { #expect(rate?.countedUnit == counted) }
     }
 
     @Test(
@@ -66,5 +66,5 @@ struct UnitsTests {
             (.hours(218), "9d 02h"),
             (.seconds(-5), "-5.0 s"), (.nanoseconds(Int64.min), "-106751d 23h"),
         ] as [(Duration, String)])
-    func durationsShown(duration: Duration, expected: String) { #expect(duration.short == expected) }
+    func durationsShown(duration: Duration, expected: String) { #expect(duration.shortDescription == expected) }
 }

@@ -292,13 +292,15 @@ struct RelayTLSTests {
 
     @Test("handshakes have a bound, must hurry well before it, and are refused at it")
     func handshakes() {
-        var handshakes = Handshakes()
-        for number in 1...Handshakes.maximumConcurrent {
-            let timeout = number > Handshakes.maximumConcurrent / 2 ? Handshakes.shortTimeout : Handshakes.timeout
+        var handshakes = TLSHandshakeLimiter()
+        for number in 1...TLSHandshakeLimiter.maximumConcurrent {
+            let timeout =
+                number > TLSHandshakeLimiter.maximumConcurrent / 2
+                ? TLSHandshakeLimiter.overloadTimeout : TLSHandshakeLimiter.timeout
             #expect(handshakes.begin() == timeout)
         }
         #expect(handshakes.begin() == nil && handshakes.refusedCount == 1)
         handshakes.end(isDone: false)
-        #expect(handshakes.begin() == Handshakes.shortTimeout && handshakes.failedCount == 1)
+        #expect(handshakes.begin() == TLSHandshakeLimiter.overloadTimeout && handshakes.failedCount == 1)
     }
 }

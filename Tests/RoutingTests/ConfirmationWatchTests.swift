@@ -25,14 +25,17 @@ struct ConfirmationWatchTests {
             for _ in 0..<seconds {
                 second += 1
                 let domain = domains.lowerBound + UInt64(second % domains.count)
-                if sends { sender.recordAccepted(MailKey(sender: 1, domain: domain, provider: .other), at: now) }
+                if sends {
+                    sender.recordAccepted(
+                        SenderDestinationKey(senderHash: 1, domainHash: domain, provider: .other), at: now)
+                }
                 if sends, let delay = delay(second) { due.append((second + delay, now.wall, domain)) }
                 for report in due where report.at == second {
                     receiver.recordReport(domain: report.domain, sent: report.sent, isConfirmation: true, at: now)
                 }
                 sender.absorb(receiver.encodedCounts, from: "b", at: now)
                 receiver.absorb(sender.encodedCounts, from: "a", at: now)
-                guard let state = receiver.review(at: now) ?? sender.review(at: now) else { continue }
+                guard let state = receiver.reevaluateState(at: now) ?? sender.reevaluateState(at: now) else { continue }
                 sender.adopt(state.encoded, at: now.instant)
                 receiver.adopt(state.encoded, at: now.instant)
                 recordSilence = recordSilence || state.isSilent
@@ -61,7 +64,7 @@ struct ConfirmationWatchTests {
     func oneDomain(isFrozen: Bool) {
         var nodes = Nodes()
         func covers(from sender: UInt64 = 1, to domain: UInt64) -> Bool {
-            nodes.sender.state.covers(MailKey(sender: sender, domain: domain, provider: .other))
+            nodes.sender.state.covers(SenderDestinationKey(senderHash: sender, domainHash: domain, provider: .other))
         }
         nodes.run(60) { _ in 2 }
         nodes.run(30, domains: 9...9) { _ in nil }
@@ -83,9 +86,10 @@ struct ConfirmationWatchTests {
         for sender: UInt64 in [2, 1] {
             nodes.second += 1
             let now = nodes.now
-            nodes.sender.recordAccepted(MailKey(sender: sender, domain: 1, provider: .other), at: now)
+            nodes.sender.recordAccepted(
+                SenderDestinationKey(senderHash: sender, domainHash: 1, provider: .other), at: now)
             nodes.sender.recordReport(domain: 1, sent: now.wall, isConfirmation: true, at: now)
-            #expect((nodes.sender.review(at: now) ?? nodes.sender.state).isSilent == (sender == 2))
+            #expect((nodes.sender.reevaluateState(at: now) ?? nodes.sender.state).isSilent == (sender == 2))
         }
     }
 
@@ -93,7 +97,9 @@ struct ConfirmationWatchTests {
     func olderRecord() {
         var watch = ConfirmationWatch()
         watch.adopt([100, 1, 0], at: Instant(nanoseconds: 0))
-        #expect(watch.state.isWhollySilent && watch.state.covers(MailKey(sender: 5, domain: 6, provider: .other)))
+        #expect(
+            watch.state.isWhollySilent
+                && watch.state.covers(SenderDestinationKey(senderHash: 5, domainHash: 6, provider: .other)))
     }
 
     @Test("an idle upstream is not silent, however long it takes to confirm", arguments: [0, 2, 90])

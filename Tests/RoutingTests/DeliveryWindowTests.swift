@@ -11,9 +11,9 @@ struct DeliveryWindowTests {
 
     /// Berlin's UTC offsets around the clock changes of 2027.
     private static let offsets = [
-        DeliveryWindow.Offset(from: time("2026-10-25T01:00"), seconds: 3600),
-        DeliveryWindow.Offset(from: time("2027-03-28T01:00"), seconds: 7200),
-        DeliveryWindow.Offset(from: time("2027-10-31T01:00"), seconds: 3600),
+        DeliveryWindow.UTCOffsetChange(from: time("2026-10-25T01:00"), seconds: 3600),
+        DeliveryWindow.UTCOffsetChange(from: time("2027-03-28T01:00"), seconds: 7200),
+        DeliveryWindow.UTCOffsetChange(from: time("2027-10-31T01:00"), seconds: 3600),
     ]
 
     @Test(
@@ -38,8 +38,8 @@ struct DeliveryWindowTests {
     func skippedHour(zone: (standard: Int, shift: Int), hours: (opens: Int, closes: Int)) throws {
         let change = Self.time("2027-03-14T02:00") + .seconds(-60 * zone.standard)
         let offsets = [
-            DeliveryWindow.Offset(from: Self.time("2026-11-01T00:00"), seconds: 60 * zone.standard),
-            DeliveryWindow.Offset(from: change, seconds: 60 * (zone.standard + zone.shift)),
+            DeliveryWindow.UTCOffsetChange(from: Self.time("2026-11-01T00:00"), seconds: 60 * zone.standard),
+            DeliveryWindow.UTCOffsetChange(from: change, seconds: 60 * (zone.standard + zone.shift)),
         ]
         let window = DeliveryWindow(opens: hours.opens, closes: hours.closes, days: [0], offsets: offsets)
         for minutes in [-3000, -60, -1] {

@@ -29,7 +29,7 @@ struct ExtremeInputTests {
         let rule = "content\t-\tfoo " + String(repeating: "... ", count: 200_000) + "bar\n"
         let classifier = try ReplyClassifier(extending: rule, named: "own")
         let found = classifier.classify(Reply(550, text: Array("foo x bar".utf8)), at: .rcpt, provider: nil)
-        #expect(found.rule.hasPrefix("own:1"))
+        #expect(found.matchExplanation.hasPrefix("own:1"))
     }
 
     @Test("a reply rule with many gaps or ambiguous words does not backtrack", arguments: ["foo ... ", "foo|fo* "])
@@ -54,8 +54,8 @@ struct ExtremeInputTests {
         var table = RouteTable()
         table.replace(by: routes, upstreams: ["a"])
         table.replace(by: [routes[99_999], routes[7]], upstreams: ["a"])
-        #expect(table.position(of: 99_999) == 0)
-        #expect(table.position(of: 7) == 1)
+        #expect(table.configurationIndex(of: 99_999) == 0)
+        #expect(table.configurationIndex(of: 7) == 1)
         #expect(table[100_000] == nil)
     }
 }

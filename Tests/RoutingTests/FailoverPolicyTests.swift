@@ -75,7 +75,7 @@ struct FailoverPolicyTests {
         ])
     func forbidden(text: String) throws {
         let expected = FailoverPolicy.Judgement(
-            action: .bounceUnlessStorm, isRefusal: false, objection: .forbiddenContent)
+            action: .bounceUnlessStorm, mayBeUpstreamFault: false, objection: .forbiddenContent)
         #expect(try judge("550 5.7.1 " + text) == expected)
         #expect(try judge("550 5.7.1 " + text) { $0.isDirect = true } == expected)
         #expect(try judge("550 5.7.1 " + text) { $0.softBounce = true }.action == .hold)
@@ -102,7 +102,7 @@ struct FailoverPolicyTests {
             let change = { (context: inout FailoverPolicy.Context) in
                 context.hasPeers = true
                 context.hasDeliveredInGrace = true
-                context.graceUsed = isOver ? .hours(1) : .seconds(59)
+                context.elapsedGracePeriod = isOver ? .hours(1) : .seconds(59)
             }
             #expect(
                 try judge("554 5.7.1 Relay access denied", change).action == .failOver(.permission, isPermanent: isOver)
@@ -114,7 +114,7 @@ struct FailoverPolicyTests {
 
     @Test("a reported failure counts only if it is specific to the upstream")
     func reports() throws {
-        let table: [(String, Failure.Cause?)] = [
+        let table: [(String, TransactionFailure.Cause?)] = [
             ("550 5.7.26 This message fails the DMARC policy of example.org", .sender),
             ("554 5.7.1 Email address is not verified", .sender),
             ("550 5.7.1 192.0.2.1 is listed at zen.spamhaus.org", .block),
@@ -133,7 +133,10 @@ struct FailoverPolicyTests {
     @Test("mail bounces only when no upstream is left that could accept it")
     func decisions() {
         let table:
-            [(Failure.Cause, FailoverPolicy.RemainingUpstreams, wereAllPermanent: Bool, FailoverPolicy.Decision)] = [
+            [(
+                TransactionFailure.Cause, FailoverPolicy.RemainingUpstreams, wereAllPermanent: Bool,
+                FailoverPolicy.Decision
+            )] = [
                 (.unknown, .usable, true, .failOver), (.spam, .usable, true, .secondOpinion),
                 (.unknown, .unavailable, true, .retryLater),
                 (.unknown, .disabled, true, .bounce), (.block, .disabled, true, .retryLater),
@@ -141,7 +144,8 @@ struct FailoverPolicyTests {
                 (.unknown, .nothing, false, .retryLater),
             ]
         for (cause, remaining, wereAllPermanent, decision) in table {
-            let failure = Failure(upstream: 0, reply: Reply(550, 5, 7, 1, "No"), stage: .finalDot, cause: cause)
+            let failure = TransactionFailure(
+                upstream: 0, reply: Reply(550, 5, 7, 1, "No"), stage: .finalDot, cause: cause)
             #expect(
                 FailoverPolicy.decide(after: failure, remaining: remaining, wereAllPermanent: wereAllPermanent)
                     == decision)

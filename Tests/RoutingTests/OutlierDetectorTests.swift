@@ -14,7 +14,7 @@ struct OutlierDetectorTests {
         var detector = OutlierDetector()
         let found = (UInt64(0)..<5).map {
             detector.recordFailure(
-                in: Scope(sender: $0 % senders + 1, destination: $0 % destinations + 1).enclosing, at: start)
+                in: Scope(sender: $0 % senders + 1, destination: $0 % destinations + 1).enclosingScopes, at: start)
         }
         let expected = Scope(sender: senders == 1 ? 1 : 0, destination: destinations == 1 ? 1 : 0)
         #expect(found == [nil, nil, nil, nil, expected])
@@ -27,14 +27,14 @@ struct OutlierDetectorTests {
         for _ in 0..<100_000 {
             now = now + .milliseconds(1)
             if random.chance(0.05) {
-                if detector.recordFailure(in: mail.enclosing, at: now) != nil { ejections += 1 }
+                if detector.recordFailure(in: mail.enclosingScopes, at: now) != nil { ejections += 1 }
             } else {
                 detector.recordSuccess(mail, at: now)
             }
         }
         #expect(ejections == 0)
         let isFound = (1...1000).contains {
-            detector.recordFailure(in: mail.enclosing, at: now + .milliseconds(1) * $0) != nil
+            detector.recordFailure(in: mail.enclosingScopes, at: now + .milliseconds(1) * $0) != nil
         }
         #expect(isFound)
     }
@@ -46,10 +46,12 @@ struct OutlierDetectorTests {
         for _ in 0..<6 {
             let period = detector.eject(.all, label: "all mail", at: now)
             periods.append(period)
-            #expect(detector.share(of: mail, at: now) == 0)
+            #expect(detector.trafficFraction(of: mail, at: now) == 0)
             now = now + period
-            #expect(detector.share(of: mail, at: now) == 0.1 && detector.share(of: mail, at: now + .seconds(30)) == 1)
-            #expect(detector.recordFailure(in: mail.enclosing, at: now) == .all)
+            #expect(
+                detector.trafficFraction(of: mail, at: now) == 0.1
+                    && detector.trafficFraction(of: mail, at: now + .seconds(30)) == 1)
+            #expect(detector.recordFailure(in: mail.enclosingScopes, at: now) == .all)
         }
         #expect(periods == [30, 60, 120, 240, 300, 300].map { Duration.seconds($0) })
     }
@@ -57,14 +59,14 @@ struct OutlierDetectorTests {
     @Test("a peer's failures count, unless this node's own mail gets through", arguments: [false, true])
     func pooling(getsThrough: Bool) throws {
         var (peer, own) = (OutlierDetector(), OutlierDetector())
-        for minute in 0..<4 { _ = peer.recordFailure(in: mail.enclosing, at: start + .minutes(1) * minute) }
+        for minute in 0..<4 { _ = peer.recordFailure(in: mail.enclosingScopes, at: start + .minutes(1) * minute) }
         let now = start + .minutes(5)
         let published = peer.publish(at: now)
         if getsThrough {
-            _ = own.recordFailure(in: mail.enclosing, at: now)
+            _ = own.recordFailure(in: mail.enclosingScopes, at: now)
             own.recordSuccess(mail, at: now)
         }
         own.absorb(from: "b", value: try #require(published) + [1, 2, 3], at: now)
-        #expect(own.recordFailure(in: mail.enclosing, at: now) == (getsThrough ? nil : mail))
+        #expect(own.recordFailure(in: mail.enclosingScopes, at: now) == (getsThrough ? nil : mail))
     }
 }

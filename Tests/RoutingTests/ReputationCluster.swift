@@ -163,10 +163,10 @@ struct ReputationCluster {
         var best: Int?
         var total = 0.0
         for upstream in upstreams.indices where !tried.contains(upstream) {
-            if tried.isEmpty, nodes[node].reputation.takeProbe(upstream: upstream, provider: id, at: now) {
+            if tried.isEmpty, nodes[node].reputation.reserveProbeIfDue(upstream: upstream, provider: id, at: now) {
                 return upstream
             }
-            let weight = nodes[node].reputation.factor(upstream: upstream, provider: id, at: now)
+            let weight = nodes[node].reputation.weightFactor(upstream: upstream, provider: id, at: now)
             if weight == 0 { continue }
             total += weight
             nodes[node].credits[provider][upstream] += weight

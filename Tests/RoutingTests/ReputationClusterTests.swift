@@ -110,7 +110,7 @@ struct ReputationClusterTests {
         #expect(!cluster.reputation(1).hasFeedback(upstream: 1, at: cluster.now))
         let trust = cluster.reputation(2).trust(
             upstream: 0, provider: ProviderID(number: UInt16(Self.google)), at: cluster.now)
-        #expect(trust.state == .blocked && trust.trust == 0)
+        #expect(trust.state == .blocked && trust.score == 0)
         #expect(trust.refusedInBlock > 10 && trust.refusedInBlockByFeedback == trust.refusedInBlock)
         cluster.blocked[0] = []
         cluster.run(.minutes(10))

@@ -22,11 +22,11 @@ struct ReputationTests {
     }
 
     private func factor(_ reputation: Reputation, upstream: Int = 0, at: Instant) -> Double {
-        reputation.factor(upstream: upstream, provider: google, at: at)
+        reputation.weightFactor(upstream: upstream, provider: google, at: at)
     }
 
     private func takeProbe(_ reputation: inout Reputation, at: Instant) -> Bool {
-        reputation.takeProbe(upstream: 0, provider: google, at: at)
+        reputation.reserveProbeIfDue(upstream: 0, provider: google, at: at)
     }
 
     private func names(_ id: ProviderID) -> String { "p\(id.number)" }
@@ -53,7 +53,7 @@ struct ReputationTests {
         record(&reputation, .refused, 20, at: start)
         #expect(abs(factor(reputation, at: start) - (120.0 / 140) * (120.0 / 140)) < 1e-9)
         #expect(factor(reputation, upstream: 1, at: start) == 1)
-        #expect(reputation.factor(upstream: 0, provider: other, at: start) == 1)
+        #expect(reputation.weightFactor(upstream: 0, provider: other, at: start) == 1)
         var settings = ReputationSettings()
         settings.exponent = 3
         var cubed = Reputation(upstreams: ["u0"], settings: settings)
@@ -96,7 +96,7 @@ struct ReputationTests {
         #expect(seconds < 40, "\(seconds)")
         #expect(factor(reputation, upstream: 1, at: at) == 1)
         let trust = reputation.trust(upstream: 0, provider: google, at: at)
-        #expect(trust.state == .blocked && trust.trust == 0 && trust.lastReply == "554 listed")
+        #expect(trust.state == .blocked && trust.score == 0 && trust.lastReply == "554 listed")
         #expect(trust.nextProbe.map { $0 > at + .seconds(55) && $0 <= at + .seconds(61) } == true)
         #expect(reputation.lowestTrust(upstream: 0, at: at)?.provider == google)
         #expect(reputation.lowestTrust(upstream: 0, at: at)?.trust == 0)
@@ -266,7 +266,7 @@ struct ReputationTests {
                 a.absorb(from: "b", key: key, value: value, at: start + .hours(Int64(hour)), provider: numbers)
             }
         }
-        #expect(a.trust(upstream: 0, provider: google, at: start + .hours(4)).refused < 0.3)
+        #expect(a.trust(upstream: 0, provider: google, at: start + .hours(4)).decayedRefusalCount < 0.3)
     }
 
     @Test("a restarted node adopts its peers' blocks and numbers of their own making")
@@ -302,10 +302,10 @@ struct ReputationTests {
         }
         let to = mine.id(named: "provider-of-ours")
         #expect(to != from && to != .other)
-        #expect(b.factor(upstream: 0, provider: to, at: start) == 0)
-        #expect(b.factor(upstream: 0, provider: mine.provider(of: "gmail.com"), at: start) == 0)
-        #expect(b.factor(upstream: 0, provider: .other, at: start) == 1)
-        #expect(b.trust(upstream: 0, provider: .other, at: start).good == 1)
+        #expect(b.weightFactor(upstream: 0, provider: to, at: start) == 0)
+        #expect(b.weightFactor(upstream: 0, provider: mine.provider(of: "gmail.com"), at: start) == 0)
+        #expect(b.weightFactor(upstream: 0, provider: .other, at: start) == 1)
+        #expect(b.trust(upstream: 0, provider: .other, at: start).decayedSuccessCount == 1)
     }
 
     @Test("restarting all nodes in turn forgets nothing")
@@ -387,7 +387,7 @@ struct ReputationTests {
             }
         }
         #expect(b.trust(upstream: 0, provider: blocked, at: start).state == .blocked)
-        #expect(b.trust(upstream: 0, provider: ProviderID(number: 300), at: start).good == 0)
+        #expect(b.trust(upstream: 0, provider: ProviderID(number: 300), at: start).decayedSuccessCount == 0)
     }
 
     @Test("garbage from a peer is passed over whole")
@@ -410,7 +410,7 @@ struct ReputationTests {
             let at = start + .seconds(22)
             reputation.absorb(from: "b", key: "reputation/u0", value: bytes, at: at, provider: numbers)
             record(&reputation, .refused, at: at)
-            _ = reputation.takeProbe(upstream: 0, provider: google, at: at + .minutes(1))
+            _ = reputation.reserveProbeIfDue(upstream: 0, provider: google, at: at + .minutes(1))
             _ = reputation.publish(at: at + .minutes(1), name: names)
             let factor = factor(reputation, at: at + .minutes(1))
             #expect(factor >= 0 && factor <= 1)
@@ -422,7 +422,7 @@ struct ReputationTests {
         }
         reputation.absorb(from: "b", key: "reputation/nobody", value: value, at: start, provider: numbers)
         reputation.absorb(from: "b", key: "limits/u0", value: value, at: start, provider: numbers)
-        #expect(reputation.trust(upstream: 0, provider: google, at: start).refused == 0)
+        #expect(reputation.trust(upstream: 0, provider: google, at: start).decayedRefusalCount == 0)
         reputation.absorb(from: "b", key: "reputation/u0", value: value, at: start, provider: numbers)
         #expect(reputation.trust(upstream: 0, provider: google, at: start).state != .open)
     }
@@ -464,7 +464,7 @@ struct ReputationTests {
                 .refused, upstream: 0, provider: ProviderID(number: 65_535), reply: "", fromFeedback: false, at: start)
             reputation.record(.refused, upstream: 5, provider: other, reply: "", fromFeedback: true, at: start)
         }
-        #expect(reputation.factor(upstream: 0, provider: other, at: start) == 0)
-        #expect(reputation.trust(upstream: 5, provider: other, at: start) == Trust())
+        #expect(reputation.weightFactor(upstream: 0, provider: other, at: start) == 0)
+        #expect(reputation.trust(upstream: 5, provider: other, at: start) == ReputationStatus())
     }
 }

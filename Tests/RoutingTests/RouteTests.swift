@@ -13,20 +13,22 @@ struct RouteTests {
         return Router(upstreams: upstreams, routes: [special, Route(upstreams: ["u0"])], bounceUpstreams: [])
     }
 
-    private func takes(_ router: Router, _ facts: RouteFacts) -> Bool {
+    private func takes(_ router: Router, _ facts: MessageRoutingAttributes) -> Bool {
         let to = Address(parsed: Array("x@example.com".utf8))
-        return router.route(for: RouteSubject(sender: nil, recipient: to, facts: facts)) == 0
+        return router.route(for: RouteMatchInput(sender: nil, recipient: to, facts: facts)) == 0
     }
 
-    private func fields(_ lines: String...) -> RouteFacts { RouteFacts(headerFields: lines.map { Array($0.utf8) }) }
+    private func fields(_ lines: String...) -> MessageRoutingAttributes {
+        MessageRoutingAttributes(headerFields: lines.map { Array($0.utf8) })
+    }
 
     @Test("by who logged in, by name or pattern; nobody is no user")
     func user() {
         let router = router { $0.users = [Glob("shop"), Glob("news-*")] }
-        #expect(takes(router, RouteFacts(user: "shop")))
-        #expect(takes(router, RouteFacts(user: "news-7")))
-        #expect(!takes(router, RouteFacts(user: "shop2")))
-        #expect(!takes(self.router { $0.users = [Glob("*")] }, RouteFacts()))
+        #expect(takes(router, MessageRoutingAttributes(user: "shop")))
+        #expect(takes(router, MessageRoutingAttributes(user: "news-7")))
+        #expect(!takes(router, MessageRoutingAttributes(user: "shop2")))
+        #expect(!takes(self.router { $0.users = [Glob("*")] }, MessageRoutingAttributes()))
     }
 
     @Test(
@@ -38,7 +40,7 @@ struct RouteTests {
         ])
     func client(address: String, expected: Bool) throws {
         let ranges = try [#require(AddressRange("10.0.3.0/24")), #require(AddressRange("2001:db8::/32"))]
-        #expect(takes(router { $0.clients = ranges }, RouteFacts(client: address)) == expected)
+        #expect(takes(router { $0.clients = ranges }, MessageRoutingAttributes(client: address)) == expected)
     }
 
     @Test("a range that is none is refused", arguments: ["10.0.0.0/33", "10.0.0", "x", "::/129", "10.0.0.0/", ""])
@@ -47,21 +49,21 @@ struct RouteTests {
     @Test("one address and everything are ranges too")
     func edges() throws {
         let all = try #require(AddressRange("0.0.0.0/0"))
-        #expect(takes(router { $0.clients = [all] }, RouteFacts(client: "203.0.113.9:1")))
-        #expect(!takes(router { $0.clients = [all] }, RouteFacts(client: "[2001:db8::7]:25")))
+        #expect(takes(router { $0.clients = [all] }, MessageRoutingAttributes(client: "203.0.113.9:1")))
+        #expect(!takes(router { $0.clients = [all] }, MessageRoutingAttributes(client: "[2001:db8::7]:25")))
         let every = try #require(AddressRange("::/0"))
-        #expect(takes(router { $0.clients = [every] }, RouteFacts(client: "203.0.113.9:1")))
+        #expect(takes(router { $0.clients = [every] }, MessageRoutingAttributes(client: "203.0.113.9:1")))
         let one = try #require(AddressRange("10.0.3.9"))
-        #expect(takes(router { $0.clients = [one] }, RouteFacts(client: "10.0.3.9:1")))
-        #expect(!takes(router { $0.clients = [one] }, RouteFacts(client: "10.0.3.8:1")))
+        #expect(takes(router { $0.clients = [one] }, MessageRoutingAttributes(client: "10.0.3.9:1")))
+        #expect(!takes(router { $0.clients = [one] }, MessageRoutingAttributes(client: "10.0.3.8:1")))
     }
 
     @Test("by header fields: all of them, each by one of its patterns")
     func header() {
         let router = router {
             $0.headers = [
-                Route.Header(name: "X-Campaign", patterns: [Glob("news*"), Glob("?promo")]),
-                Route.Header(name: "X-Tier", patterns: [Glob("gold")]),
+                Route.HeaderCondition(name: "X-Campaign", patterns: [Glob("news*"), Glob("?promo")]),
+                Route.HeaderCondition(name: "X-Tier", patterns: [Glob("gold")]),
             ]
         }
         #expect(takes(router, fields("x-campaign:News-7", "x-tier:GOLD")))
@@ -85,11 +87,11 @@ struct RouteTests {
     @Test("by size: over one, up to another")
     func size() {
         let large = router { $0.sizeOver = .mebibytes(5) }
-        #expect(!takes(large, RouteFacts(size: 5 << 20)))
-        #expect(takes(large, RouteFacts(size: 5 << 20 + 1)))
+        #expect(!takes(large, MessageRoutingAttributes(size: 5 << 20)))
+        #expect(takes(large, MessageRoutingAttributes(size: 5 << 20 + 1)))
         let small = router { $0.sizeUpTo = 1000 }
-        #expect(takes(small, RouteFacts(size: 1000)))
-        #expect(!takes(small, RouteFacts(size: 1001)))
+        #expect(takes(small, MessageRoutingAttributes(size: 1000)))
+        #expect(!takes(small, MessageRoutingAttributes(size: 1001)))
     }
 
     @Test(
@@ -101,7 +103,7 @@ struct RouteTests {
             (["importance:high", "x-priority:4"], .low), (["x-priority:", "priority:soon"], .normal),
         ])
     func priority(lines: [String], expected: Route.Priority) {
-        let facts = RouteFacts(headerFields: lines.map { Array($0.utf8) })
+        let facts = MessageRoutingAttributes(headerFields: lines.map { Array($0.utf8) })
         #expect(facts.priority == expected)
         #expect(takes(router { $0.priorities = [expected] }, facts))
         let others = Route.Priority.allCases.filter { $0 != expected }
@@ -114,18 +116,21 @@ struct RouteTests {
             $0.sizeOver = 10
             $0.recipientDomains = ["gmail.com"]
         }
-        let marks = router.marks(for: RouteFacts(size: 11))
+        let marks = router.matchedConditions(for: MessageRoutingAttributes(size: 11))
         let gmail = Address(parsed: Array("x@GMail.com".utf8))
         #expect(router.route(sender: nil, recipient: gmail, marks: marks) == 0)
-        #expect(router.route(sender: nil, recipient: gmail, marks: router.marks(for: RouteFacts(size: 9))) == 1)
-        #expect(!takes(router, RouteFacts(size: 11)))
+        #expect(
+            router.route(
+                sender: nil, recipient: gmail, marks: router.matchedConditions(for: MessageRoutingAttributes(size: 9)))
+                == 1)
+        #expect(!takes(router, MessageRoutingAttributes(size: 11)))
     }
 
     @Test("only the fields that some route looks at are kept")
     func needed() {
         var route = Route(upstreams: ["u0"])
         #expect(Route.headerFields(of: [route]).isEmpty)
-        route.headers = [Route.Header(name: "X-Campaign", patterns: [Glob("*")])]
+        route.headers = [Route.HeaderCondition(name: "X-Campaign", patterns: [Glob("*")])]
         #expect(Route.headerFields(of: [route, route]) == ["x-campaign"])
         route.priorities = [.high]
         #expect(Route.headerFields(of: [route]) == ["importance", "priority", "x-campaign", "x-priority"])
@@ -142,7 +147,7 @@ struct RouteTests {
             upstreams: [Upstream(name: "u0", addresses: [])], routes: routes, bounceUpstreams: ["u0"])
         let to = Address(parsed: Array("x@example.com".utf8))
         for number in [0, 1, 31, 62, 63] {
-            let marks = router.marks(for: RouteFacts(size: UInt64(101 - number)))
+            let marks = router.matchedConditions(for: MessageRoutingAttributes(size: UInt64(101 - number)))
             let sender = Address(parsed: Array("a@example.com".utf8))
             #expect(
                 router.route(sender: sender, recipient: to, marks: marks) == number + 1, "the bounces' own is first")

@@ -21,7 +21,8 @@ struct RouterTests {
         return Router(upstreams: upstreams, routes: routes, bounceUpstreams: [])
     }
 
-    private func choices(_ router: inout Router, _ count: Int, excluding: Router.Mask = 0, null: Bool = false) -> [Int]
+    private func choices(_ router: inout Router, _ count: Int, excluding: Router.UpstreamMask = 0, null: Bool = false)
+        -> [Int]
     {
         (0..<count).map { _ in
             if case .upstream(let index) = choose(&router, excluding, null: null) {
@@ -32,14 +33,14 @@ struct RouterTests {
         }
     }
 
-    private func choose(_ router: inout Router, _ excluding: Router.Mask, null: Bool = false) -> Router.Choice {
+    private func choose(_ router: inout Router, _ excluding: Router.UpstreamMask, null: Bool = false) -> Router.Choice {
         var random = SeededRandom(seed: 1)
         return router.choose(
             route: 0, provider: .other, excluding: excluding, isNullSender: null, random: &random, at: now)
     }
 
-    private func hasUsable(_ router: Router, _ excluding: Router.Mask) -> Bool {
-        router.hasUsable(route: 0, provider: .other, excluding: excluding, isNullSender: false, at: now)
+    private func hasUsable(_ router: Router, _ excluding: Router.UpstreamMask) -> Bool {
+        router.hasUsableUpstream(route: 0, provider: .other, excluding: excluding, isNullSender: false, at: now)
     }
 
     private func address(_ text: String) -> Address { Address(parsed: Array(text.utf8)) }
@@ -148,7 +149,7 @@ struct RouterTests {
         #expect(choices(&router, 3, null: true) == [1, 1, 1])
         #expect(choices(&router, 2).contains(0))
         #expect(choose(&router, 0b10, null: true) == .exhausted)
-        #expect(router.mask(route: 0, isNullSender: true) == 0b10)
+        #expect(router.upstreamMask(route: 0, isNullSender: true) == 0b10)
     }
 
     @Test("shares stay exact among the others when one is down, and it does not catch up afterwards")
@@ -187,8 +188,8 @@ struct RouterTests {
         for (sender, recipient, route) in cases {
             #expect(router.route(sender: sender.map(address), recipient: address(recipient)) == route, "\(recipient)")
         }
-        #expect(router.mask(route: 0, isNullSender: false) == 0b10, "bounces have their own upstreams")
-        #expect(router.mask(route: 4, isNullSender: false) == 0b11)
+        #expect(router.upstreamMask(route: 0, isNullSender: false) == 0b10, "bounces have their own upstreams")
+        #expect(router.upstreamMask(route: 4, isNullSender: false) == 0b11)
     }
 
     @Test("the wanted share is the weight's part of its route")

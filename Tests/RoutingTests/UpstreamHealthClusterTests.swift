@@ -66,7 +66,7 @@ private struct HealthCluster {
         } else if nextMail[node] <= now {
             nextMail[node] = now + interval * (0.5 + random.fraction())
             if reached {
-                _ = nodes[node].recordAnswer(at: now)
+                _ = nodes[node].recordTransactionReply(at: now)
                 answered[node] = now
             } else {
                 _ = nodes[node].recordFailure("connection refused", stage: .connect, spread: 0.5, at: now)
@@ -141,13 +141,14 @@ struct UpstreamHealthClusterTests {
         cluster.run(.seconds(20))
         cluster.cutOff = [2]
         cluster.run(.seconds(10))
-        #expect(cluster.nodes[2].isOwnFault(at: cluster.now))
+        #expect(cluster.nodes[2].isDownOnlyOnThisNode(at: cluster.now))
         #expect(cluster.nodes[2].problem(at: cluster.now) == .unreachableHere(working: ["node-0", "node-1"]))
         #expect(cluster.nodes[0].isUsable && cluster.nodes[1].isUsable)
-        #expect(cluster.nodes[0].problem(at: cluster.now) == nil && !cluster.nodes[0].isOwnFault(at: cluster.now))
-        #expect(cluster.nodes[0].peers().filter(\.isDown).map(\.node) == ["node-2"])
+        #expect(
+            cluster.nodes[0].problem(at: cluster.now) == nil && !cluster.nodes[0].isDownOnlyOnThisNode(at: cluster.now))
+        #expect(cluster.nodes[0].peerReports().filter(\.isDown).map(\.node) == ["node-2"])
         cluster.run(.minutes(2))
-        #expect(cluster.nodes[2].isOwnFault(at: cluster.now), "as long as it lasts")
+        #expect(cluster.nodes[2].isDownOnlyOnThisNode(at: cluster.now), "as long as it lasts")
         #expect(cluster.mostProbesInASecond(since: cluster.now + .minutes(-2)) <= 1)
         cluster.cutOff = []
         let returned = cluster.now
@@ -162,7 +163,7 @@ struct UpstreamHealthClusterTests {
         cluster.isUp = false
         for _ in 0..<60 {
             cluster.run(.seconds(1))
-            for node in cluster.nodes { #expect(!node.isOwnFault(at: cluster.now)) }
+            for node in cluster.nodes { #expect(!node.isDownOnlyOnThisNode(at: cluster.now)) }
         }
         #expect(cluster.nodes[0].problem(at: cluster.now) == .unreachable)
     }
@@ -192,6 +193,6 @@ struct UpstreamHealthClusterTests {
         }
         var health = UpstreamHealth(maximumConnections: 20, me: "a")
         health.absorb(from: "b", value: value, at: now)
-        #expect(health.peers().map(\.reason) == ["no route to host"])
+        #expect(health.peerReports().map(\.reason) == ["no route to host"])
     }
 }

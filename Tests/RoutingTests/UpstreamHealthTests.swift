@@ -34,7 +34,7 @@ struct UpstreamHealthTests {
         let wait = health.recordFailure("first", spread: 0.5, at: now)
         for _ in 0..<19 { #expect(health.recordFailure("same", spread: 0.5, at: now) == wait) }
         #expect(health.recordFailure("next", spread: 0.5, at: now + wait) == .milliseconds(1100))
-        #expect(health.lastFailure == "next")
+        #expect(health.lastFailureReason == "next")
     }
 
     @Test("a probe that hangs for longer than the wait does not make the next ones come in a heap")
@@ -65,7 +65,7 @@ struct UpstreamHealthTests {
             at = at + .seconds(wait)
         }
         _ = health.recordConnection(at: at)
-        let ends = health.recordAnswer(at: at + .seconds(9))
+        let ends = health.recordTransactionReply(at: at + .seconds(9))
         #expect(!ends)
         #expect(health.recordFailure("no", spread: 0.5, at: at + .seconds(10)) == .milliseconds(1100))
         #expect(down(health)?.since == at + .seconds(10))
@@ -75,9 +75,9 @@ struct UpstreamHealthTests {
     func answer() {
         var health = UpstreamHealth(maximumConnections: 20)
         _ = health.recordFailure("no", spread: 0.5, at: now)
-        let ends = health.recordAnswer(at: now)
+        let ends = health.recordTransactionReply(at: now)
         #expect(ends && health.isUsable)
-        #expect(health.lastAnswer == now)
+        #expect(health.lastTransactionReplyAt == now)
     }
 
     @Test("after an outage two connections are allowed, and one more with each answer")
@@ -90,7 +90,7 @@ struct UpstreamHealthTests {
         var allowed: [Int] = []
         for _ in 0..<5 {
             allowed.append(health.allowedConnections)
-            _ = health.recordAnswer(at: now)
+            _ = health.recordTransactionReply(at: now)
         }
         #expect(allowed == [2, 3, 4, 5, 5])
         #expect(!health.isRamping)
@@ -99,13 +99,13 @@ struct UpstreamHealthTests {
     @Test("one that wants no more connections is left alone for a while, and asked again")
     func recordRefusalOfMore() {
         var health = UpstreamHealth(maximumConnections: 20)
-        health.recordRefusalOfMore(than: 3, at: now)
+        health.recordRefusalOfMoreConnections(than: 3, at: now)
         #expect(health.isUsable)
         #expect(health.allowedConnections == 3)
-        #expect(health.mayOpen(at: now + .seconds(4)) == false)
-        #expect(health.mayOpen(at: now + .seconds(5)) == true)
-        #expect(health.holdOpeningUntil == nil, "it is no deadline any more")
-        _ = health.recordAnswer(at: now + .seconds(6))
+        #expect(health.mayOpenConnection(at: now + .seconds(4)) == false)
+        #expect(health.mayOpenConnection(at: now + .seconds(5)) == true)
+        #expect(health.newConnectionsPausedUntil == nil, "it is no deadline any more")
+        _ = health.recordTransactionReply(at: now + .seconds(6))
         #expect(health.allowedConnections == 4)
     }
 
@@ -142,10 +142,10 @@ struct UpstreamHealthTests {
     func refusing() {
         var health = UpstreamHealth(maximumConnections: 20)
         health.isRefusing = true
-        _ = health.recordAnswer(at: now)
+        _ = health.recordTransactionReply(at: now)
         #expect(health.isUsable && health.allowedConnections == 1)
         health.isRefusing = false
-        _ = health.recordAnswer(at: now)
+        _ = health.recordTransactionReply(at: now)
         #expect(health.allowedConnections == 2)
     }
 
@@ -176,19 +176,21 @@ struct UpstreamHealthTests {
         var health = UpstreamHealth(maximumConnections: 20)
         for _ in 0..<50 {
             _ = health.recordConnection(connect: .milliseconds(20), greeting: .milliseconds(30), at: now)
-            _ = health.recordAnswer(at: now)
+            _ = health.recordTransactionReply(at: now)
         }
-        #expect(health.averages.connect == .milliseconds(20) && health.averages.greeting == .milliseconds(30))
-        #expect(health.factor(at: now) == 1)
+        #expect(
+            health.averages.connectDuration == .milliseconds(20)
+                && health.averages.greetingDuration == .milliseconds(30))
+        #expect(health.healthFactor(at: now) == 1)
         _ = health.recordFailure("no", stage: .connect, spread: 0, at: now)
-        #expect(health.factor(at: now) == 0)
+        #expect(health.healthFactor(at: now) == 0)
         _ = health.recordConnection(at: now)
-        _ = health.recordAnswer(at: now)
-        #expect(health.factor(at: now) == 1, "one outage is no habit")
-        for _ in 0..<10 { health.recordRefusalOfMore(than: 1, at: now) }
+        _ = health.recordTransactionReply(at: now)
+        #expect(health.healthFactor(at: now) == 1, "one outage is no habit")
+        for _ in 0..<10 { health.recordRefusalOfMoreConnections(than: 1, at: now) }
         let rate = health.averages.failureRate(at: now)
-        #expect(rate > 0.7 && abs(health.factor(at: now) - (1 - rate)) < 1e-9)
-        #expect(health.factor(at: now + .minutes(5)) == 1, "and is forgotten")
+        #expect(rate > 0.7 && abs(health.healthFactor(at: now) - (1 - rate)) < 1e-9)
+        #expect(health.healthFactor(at: now + .minutes(5)) == 1, "and is forgotten")
     }
 
     @Test("a certificate is near its expiry within its notice period")

@@ -24,7 +24,7 @@ struct WeightedRoundRobinTests {
     }
 
     private mutating func choose(
-        _ router: inout Router, provider: UInt16 = 0, idle: Router.Mask = 0, at time: Duration = .zero
+        _ router: inout Router, provider: UInt16 = 0, idle: Router.UpstreamMask = 0, at time: Duration = .zero
     ) -> Int {
         let choice = router.choose(
             route: 0, provider: ProviderID(number: provider), excluding: 0, isNullSender: false, idle: idle,
@@ -63,7 +63,7 @@ struct WeightedRoundRobinTests {
         var last = 0
         var reused = 0
         for step in 1...400 {
-            let chosen = choose(&router, idle: 1 << Router.Mask(last))
+            let chosen = choose(&router, idle: 1 << Router.UpstreamMask(last))
             if chosen == last { reused += 1 }
             last = chosen
             counts[chosen] += 1
@@ -82,9 +82,9 @@ struct WeightedRoundRobinTests {
                 route: step % 3, provider: ProviderID(number: UInt16(step)), among: candidates, idle: 0,
                 random: &random,
                 at: now + .milliseconds(Int64(step)))
-            most = max(most, turns.pairCount)
+            most = max(most, turns.creditStateCount)
         }
-        #expect(most == WeightedRoundRobin.maximumPairs)
+        #expect(most == WeightedRoundRobin.maximumCreditStates)
     }
 
     @Test("a million destinations leave the router's memory bounded")
@@ -95,7 +95,7 @@ struct WeightedRoundRobinTests {
             _ = router.choose(
                 route: 0, provider: provider, excluding: 0, isNullSender: false, random: &random, at: now)
         }
-        #expect(router.pairCount <= 512)
+        #expect(router.roundRobinStateCount <= 512)
     }
 
     @Test("weight 0 gets no exploration")

@@ -15,7 +15,7 @@ struct EnvelopeOptionsTests {
         var policy = ServerPolicy(
             hostname: "relay.example", maximumMessageSize: 1_000_000, maximumMessagesPerSession: 50, mayRelay: relay,
             reportDomain: "reports.example")
-        policy.hold = HoldLimit(.days(30), now: now)
+        policy.futureReleaseLimit = FutureReleaseLimit(.days(30), now: now)
         policy.offersDSN = reports
         let dialogue = ServerDialogue()
         dialogue.session = ServerSession(policy: policy, client: ClientInfo(address: "192.0.2.1", tls: tls))
@@ -44,7 +44,7 @@ struct EnvelopeOptionsTests {
     }
 
     static let mailParameters: [(String, EnvelopeOptions)] = [
-        ("RET=FULL", options { $0.returned = .whole }), ("ret=hdrs", options { $0.returned = .header }),
+        ("RET=FULL", options { $0.returnedContent = .whole }), ("ret=hdrs", options { $0.returnedContent = .header }),
         ("ENVID=QQ+2B314159", options { $0.envelopeID = Array("QQ+2B314159".utf8) }),
         ("REQUIRETLS", options { $0.tls = .required }),
         ("MT-PRIORITY=9", options { $0.priority = 9 }), ("MT-PRIORITY=-9", options { $0.priority = -9 }),
@@ -54,7 +54,7 @@ struct EnvelopeOptionsTests {
         (
             "HOLDUNTIL=2026-11-24T12:04:31.5Z RET=HDRS",
             options {
-                $0.hold = .until(now + .milliseconds(500)); $0.returned = .header
+                $0.hold = .until(now + .milliseconds(500)); $0.returnedContent = .header
             }
         ),
     ]
@@ -122,7 +122,7 @@ struct EnvelopeOptionsTests {
     }
 
     static let all = options {
-        $0.returned = .whole
+        $0.returnedContent = .whole
         $0.envelopeID = Array("QQ+2B1".utf8)
         $0.tls = .required
         $0.priority = -3
@@ -166,10 +166,12 @@ struct EnvelopeOptionsTests {
     func limits() {
         let text = "mx\nLIMITS rcptmax=5 MAILMAX=20 RCPTDOMAINMAX=1 OTHER=7 X"
         let capabilities = Capabilities(ehlo: Reply(250, text: Array(text.utf8)))
-        #expect(capabilities.recipientLimit == 5 && capabilities.messageLimit == 20 && capabilities.domainLimit == 1)
+        #expect(
+            capabilities.recipientLimit == 5 && capabilities.transactionsPerConnection == 20
+                && capabilities.recipientDomainLimit == 1)
         let old = Capabilities(ehlo: Reply(250, text: Array("mx\nAUTH=LOGIN PLAIN".utf8)))
         #expect(old.mechanisms == ["LOGIN", "PLAIN"])
         let malformed = Capabilities(ehlo: Reply(250, text: Array("mx\nLIMITS RCPTMAX=0 MAILMAX=x".utf8)))
-        #expect(malformed.recipientLimit == nil && malformed.messageLimit == nil)
+        #expect(malformed.recipientLimit == nil && malformed.transactionsPerConnection == nil)
     }
 }

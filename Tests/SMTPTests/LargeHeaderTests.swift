@@ -25,7 +25,7 @@ struct LargeHeaderTests {
     func oversizedField() {
         let result = repaired(Array("To: ".utf8) + repeated("a,", 150_000) + "b\r\nCc: c\r\n".utf8)
         #expect(result.count { $0 == UInt8(ascii: "@") } == 2)
-        #expect(result.split(separator: 0x0a).allSatisfy { $0.count < ContentCollector.maximumLine })
+        #expect(result.split(separator: 0x0a).allSatisfy { $0.count < ContentCollector.maximumLineLength })
     }
 
     @Test("repairs of fields add little more than the limit of a header", .fullOnly)
@@ -33,7 +33,9 @@ struct LargeHeaderTests {
         let field = "To: " + String(repeating: "a,", count: 100) + "b\r\n"
         let header = repeated(field, 1000)
         let result = repaired(header, domain: String(repeating: "d.", count: 120) + "example")
-        #expect((ContentCollector.maximumHeader..<ContentCollector.maximumHeader + (1 << 20)).contains(result.count))
+        #expect(
+            (ContentCollector.maximumHeaderSize..<ContentCollector.maximumHeaderSize + (1 << 20)).contains(result.count)
+        )
     }
 
     @Test("a huge charset name is no charset", .fullOnly)
@@ -63,7 +65,7 @@ struct LargeHeaderTests {
 
     @Test("no fields are kept beyond the limit for signing")
     func manyFields() {
-        var header = SignedHeader()
+        var header = SignedFieldCollector()
         _ = repeated("To:\r\n", 50_000).withUnsafeBytes { header.consume($0) }
         #expect(header.isTooLong && header.fields.count < 10_000)
     }

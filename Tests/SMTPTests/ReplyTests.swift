@@ -44,6 +44,6 @@ struct ReplyTests {
             ("451 4.5.3 many", true), ("452 4.2.2 full", false), ("552 5.2.2 full", false), ("450 many", false),
         ])
     func tooMany(line: String, isSo: Bool) {
-        #expect(Self.reply(line).saysTooManyRecipients == isSo)
+        #expect(Self.reply(line).indicatesFullTransaction == isSo)
     }
 }

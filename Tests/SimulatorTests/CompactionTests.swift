@@ -22,7 +22,7 @@ struct CompactionTests {
 
     private func settle(_ simulation: Simulation) {
         simulation.setFaults("up2", [:])
-        simulation.settle()
+        simulation.healAndRunToCompletion()
         #expect(simulation.violation == nil)
     }
 
@@ -66,7 +66,7 @@ struct CompactionTests {
             simulation.run(for: .milliseconds(100))
         }
         simulation.run(for: .minutes(16))
-        #expect(simulation.backlog == 100 && simulation.nodesStoring(delivered).isEmpty)
+        #expect(simulation.unfinishedMessageCount == 100 && simulation.nodesStoring(delivered).isEmpty)
         settle(simulation)
     }
 
@@ -77,7 +77,7 @@ struct CompactionTests {
         let delivered = try #require(simulation.send(to: ["r@up1.example"], hasKey: true))
         simulation.run(for: .seconds(2))
         simulation.kill(2)
-        simulation.compactPromptly()
+        simulation.requestCompaction()
         simulation.run(for: .seconds(3))
         #expect(simulation.nodesStoring(delivered) == [2])
         simulation.start(2)
@@ -103,20 +103,22 @@ struct CompactionTests {
             simulation.wipe(node)
             simulation.run(for: .seconds(20))
         }
-        #expect(simulation.totals.gaps > 0 && simulation.nodesStoring(ids[0]) == [0, 1, 2])
+        #expect(simulation.totals.compactionGapsReceived > 0 && simulation.nodesStoring(ids[0]) == [0, 1, 2])
         settle(simulation)
-        #expect(ids.allSatisfy { simulation.deliveries(of: $0) == 1 })
+        #expect(ids.allSatisfy { simulation.deliveryCount(of: $0) == 1 })
     }
 
     @Test("a message is not delivered again by a replica that got a gap in place of its outcome", .fullOnly)
     func gapInPlaceOfOutcome() {
-        let simulation = Simulation.gapInPlaceOfOutcome()
-        #expect(simulation.violation == nil && simulation.totals.gaps > 0 && simulation.totals.duplicates == 0)
+        let simulation = Simulation.compactedOutcomeScenario()
+        #expect(
+            simulation.violation == nil && simulation.totals.compactionGapsReceived > 0
+                && simulation.totals.duplicates == 0)
     }
 
     @Test("no checkpoint separates a message from its content", .fullOnly)
     func duringStreams() {
-        let simulation = Simulation.compactionDuringStreams()
+        let simulation = Simulation.streamCompactionScenario()
         #expect(simulation.violation == nil && simulation.totals.compactions > 0)
     }
 

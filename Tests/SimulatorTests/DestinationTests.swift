@@ -31,7 +31,7 @@ struct DestinationTests {
         simulation.onDelivery = { id, _, _ in
             if let since = sent.removeValue(forKey: id) { run.times.append(simulation.clock - since) }
         }
-        simulation.onTransaction = { if deadIDs.contains($0.message) { run.deadTries += 1 } }
+        simulation.onTransaction = { if deadIDs.contains($0.messageStatus) { run.deadTries += 1 } }
         for number in 0..<1000 {
             if number < 100 {
                 for _ in 0..<dead / 100 {
@@ -59,7 +59,9 @@ struct DestinationTests {
         // (`BATON_DEAD=100000 ops/unit` for as many as a campaign has.)
         let dead = ProcessInfo.processInfo.environment["BATON_DEAD"].flatMap(Int.init) ?? 3000
         let beside = try run(dead: dead)
-        #expect(beside.p99 <= alone.p99 * 2, "\(beside.p99.short) beside them, \(alone.p99.short) alone")
+        #expect(
+            beside.p99 <= alone.p99 * 2,
+            "\(beside.p99.shortDescription) beside them, \(alone.p99.shortDescription) alone")
         #expect(beside.deadTries < 60, "\(beside.deadTries) tries")
         #expect(beside.parked > dead - 60, "those that were tried come back to the others")
     }
@@ -74,15 +76,15 @@ struct DestinationTests {
         for number in 0..<500 { ids.append(try #require(simulation.send(to: ["r\(number)@dead.example"]))) }
         simulation.run(for: .minutes(30))
         #expect(try #require(simulation.status()).problems.map(\.name) == ["destination-deferred"])
-        let tried = ids.filter { (simulation.message($0)?.recipients[0].tries ?? 0) > 0 }.count
+        let tried = ids.filter { (simulation.messageStatus($0)?.recipients[0].tries ?? 0) > 0 }.count
         #expect(tried < 40)
         simulation.setUnreachable("dead.example", at: "up1", after: nil)
         simulation.run(for: .minutes(16))
         let left = ids.filter { !simulation.isFinished($0) }
         #expect(left.count < tried, "only those that wait for their own next try")
-        simulation.settle()
+        simulation.healAndRunToCompletion()
         #expect(simulation.violation == nil && simulation.totals.bounces == 0)
-        #expect(ids.allSatisfy { simulation.deliveries(of: $0) == 1 })
+        #expect(ids.allSatisfy { simulation.deliveryCount(of: $0) == 1 })
     }
 
     @Test("what is parked on a node that dies or drains is parked or delivered by the next", arguments: [false, true])
@@ -99,14 +101,14 @@ struct DestinationTests {
         #expect(parked > 30)
         if isDrained { simulation.drain(0) } else { simulation.kill(0) }
         simulation.run(for: .seconds(20))
-        #expect(ids.allSatisfy { simulation.message($0) != nil })
+        #expect(ids.allSatisfy { simulation.messageStatus($0) != nil })
         simulation.setUnreachable("dead.example", at: "up1", after: nil)
         simulation.run(for: .minutes(3))
-        let delivered = ids.filter { simulation.deliveries(of: $0) == 1 }
+        let delivered = ids.filter { simulation.deliveryCount(of: $0) == 1 }
         #expect(delivered.count > 40)
         if !isDrained { simulation.start(0) }
-        simulation.settle()
+        simulation.healAndRunToCompletion()
         #expect(simulation.violation == nil && simulation.totals.bounces == 0)
-        #expect(ids.allSatisfy { simulation.deliveries(of: $0) == 1 })
+        #expect(ids.allSatisfy { simulation.deliveryCount(of: $0) == 1 })
     }
 }

@@ -33,7 +33,7 @@ struct DiskStallTests {
     }
 
     private func settle(_ simulation: Simulation) {
-        simulation.settle()
+        simulation.healAndRunToCompletion()
         #expect(simulation.violation == nil)
     }
 
@@ -45,7 +45,7 @@ struct DiskStallTests {
         #expect(simulation.status(of: 0)?.isReady == false && simulation.status(of: 0)?.state == .stalled)
         #expect(problems(simulation, 0) == ["disk-stalled"] && owned(simulation, by: 0).isEmpty)
         simulation.run(for: .seconds(3))
-        #expect(sent.allSatisfy { simulation.deliveries(of: $0) == 1 })
+        #expect(sent.allSatisfy { simulation.deliveryCount(of: $0) == 1 })
 
         let backlog = simulation.diskBacklog(0)
         #expect(traffic(simulation, at: [1, 2], seconds: 20).count == 80)
@@ -73,11 +73,11 @@ struct DiskStallTests {
     func busyJournal() throws {
         let simulation = simulation(nodes: 3)
         simulation.stallDisk(0, for: .seconds(40))
-        simulation.delayDots(by: .seconds(30))
+        simulation.delayFinalDotReplies(by: .seconds(30))
         let id = try #require(simulation.send(to: ["r@example.net"], at: 0))
         simulation.run(for: .seconds(15))
         #expect([1, 2].contains(simulation.owner(of: id)))
-        simulation.delayDots(by: .zero)
+        simulation.delayFinalDotReplies(by: .zero)
         settle(simulation)
     }
 
@@ -94,7 +94,9 @@ struct DiskStallTests {
         simulation.run(for: .seconds(8))
         #expect(all.allSatisfy { simulation.status(of: $0)?.isReady == true })
         // Messages that were still arriving when the stall was noticed got a 451.
-        #expect(simulation.backlog == 0 && sent.count { simulation.deliveries(of: $0) == 1 } > sent.count / 2)
+        #expect(
+            simulation.unfinishedMessageCount == 0
+                && sent.count { simulation.deliveryCount(of: $0) == 1 } > sent.count / 2)
         settle(simulation)
     }
 
@@ -107,7 +109,7 @@ struct DiskStallTests {
         #expect(traffic(simulation, at: all, seconds: 60).count == 120 * nodes)
         #expect(all.allSatisfy { problems(simulation, $0) == ["disk-slow"] })
         simulation.run(for: .seconds(60))
-        #expect(simulation.backlog == 0 && simulation.totals.retiredCopies > first)
+        #expect(simulation.unfinishedMessageCount == 0 && simulation.totals.retiredCopies > first)
         simulation.run(for: .seconds(40))
         #expect(all.allSatisfy { problems(simulation, $0).isEmpty })
         settle(simulation)
@@ -119,9 +121,9 @@ struct DiskStallTests {
         for node in 0..<3 { simulation.delaySyncs(node, by: .seconds(2)) }
         traffic(simulation, at: [0], seconds: 20)
         simulation.kill(0)
-        #expect(simulation.backlog > 0)
+        #expect(simulation.unfinishedMessageCount > 0)
         simulation.run(for: .seconds(60))
-        #expect(simulation.backlog == 0)
+        #expect(simulation.unfinishedMessageCount == 0)
         settle(simulation)
     }
 
@@ -165,7 +167,7 @@ struct DiskStallTests {
     @Test("due mail that makes no progress for a minute is a problem")
     func noProgress() {
         let simulation = simulation(nodes: 1)
-        simulation.delayDots(by: .seconds(90))
+        simulation.delayFinalDotReplies(by: .seconds(90))
         simulation.send(to: ["r@example.net"])
         simulation.run(for: .seconds(50))
         #expect(problems(simulation, 0) == ["upstream-failing"])

@@ -38,14 +38,14 @@ struct EgressTests {
     }
 
     static func expectCleanEnd(_ simulation: Simulation) {
-        simulation.settle()
+        simulation.healAndRunToCompletion()
         #expect(simulation.violation == nil)
         #expect(simulation.totals.duplicates == 0 && simulation.totals.bounces == 0)
         for node in 0..<simulation.nodeCount { #expect(simulation.status(of: node)?.counters.uncertain == 0) }
     }
 
-    @Test("idle peers deliver the mail that a faulty node keeps accepting", arguments: Barrier.allCases)
-    func handsOver(_ barrier: Barrier) throws {
+    @Test("idle peers deliver the mail that a faulty node keeps accepting", arguments: ReachabilityFault.allCases)
+    func handsOver(_ barrier: ReachabilityFault) throws {
         let simulation = EgressTests.cluster()
         simulation.setBarrier(barrier, from: 0, to: "up1")
         // The first attempt into a black hole fails only with the connect timeout.
@@ -103,7 +103,7 @@ struct EgressTests {
         }
         for node in 0..<3 { simulation.setBarrier(nil, from: node, to: "up1") }
         simulation.run(for: .seconds(20))
-        #expect(simulation.backlog == 0 && simulation.totals.takeovers == 0)
+        #expect(simulation.unfinishedMessageCount == 0 && simulation.totals.takeovers == 0)
         EgressTests.expectCleanEnd(simulation)
     }
 
@@ -123,7 +123,7 @@ struct EgressTests {
         for node in 0..<3 { simulation.setBarrier(.blocklisted, from: node, to: "up1") }
         let id = try #require(simulation.send(to: ["r@up1.example"]))
         simulation.run(for: .minutes(5))
-        #expect(simulation.isFinished(id) && simulation.deliveries(of: id) == 0)
+        #expect(simulation.isFinished(id) && simulation.deliveryCount(of: id) == 0)
         #expect(simulation.totals.takeovers >= 2 && simulation.violation == nil)
     }
 
@@ -145,7 +145,7 @@ struct EgressTests {
         simulation.run(for: .seconds(10))
         simulation.setBarrier(nil, from: 1, to: "up1")
         simulation.run(for: .seconds(270))
-        #expect(simulation.deliveries(of: id) == 1)
+        #expect(simulation.deliveryCount(of: id) == 1)
     }
 
     @Test("mail that has another working upstream stays where it is")
@@ -160,13 +160,13 @@ struct EgressTests {
     func slowReply() throws {
         let simulation = EgressTests.cluster(upstreams: 2)
         simulation.setBarrier(.refused, from: 0, to: "up2")
-        simulation.delayDots(by: .seconds(20))
+        simulation.delayFinalDotReplies(by: .seconds(20))
         simulation.send(to: ["r@up1.example"])
         let stranded = try #require(simulation.send(to: ["r@up2.example"]))
         simulation.run(for: .seconds(18))
         #expect(simulation.owner(of: stranded) == 0)
         simulation.run(for: .seconds(5))
-        #expect(simulation.deliveries(of: stranded) == 1)
+        #expect(simulation.deliveryCount(of: stranded) == 1)
         EgressTests.expectCleanEnd(simulation)
     }
 
@@ -182,12 +182,12 @@ struct EgressTests {
     @Test("a transaction pipelined behind an unanswered final dot is handed over, and is not uncertain")
     func behindLostReply() throws {
         let simulation = EgressTests.cluster { $0.upstreams[0].maximumConnections = 1 }
-        simulation.delayDots(by: .seconds(2))
+        simulation.delayFinalDotReplies(by: .seconds(2))
         let ids = try (0..<3).map { _ in try #require(simulation.send(to: ["r@up1.example"])) }
-        for _ in 0..<100 where simulation.deliveries(of: ids[0]) == 0 { simulation.run(for: .milliseconds(100)) }
+        for _ in 0..<100 where simulation.deliveryCount(of: ids[0]) == 0 { simulation.run(for: .milliseconds(100)) }
         simulation.setBarrier(.blackHole, from: 0, to: "up1")
         simulation.run(for: .seconds(35))
-        #expect(ids.map { simulation.deliveries(of: $0) } == [1, 1, 1])
+        #expect(ids.map { simulation.deliveryCount(of: $0) } == [1, 1, 1])
         #expect(simulation.violation == nil)
     }
 
@@ -195,7 +195,7 @@ struct EgressTests {
     func successorDies() throws {
         let simulation = EgressTests.cluster(upstreams: 2)
         for node in [0, 2] { simulation.setBarrier(.refused, from: node, to: "up2") }
-        simulation.delayDots(by: .seconds(10))
+        simulation.delayFinalDotReplies(by: .seconds(10))
         let slow = try #require(simulation.send(to: ["r@up1.example"]))
         let stranded = try #require(simulation.send(to: ["r@up2.example"]))
         simulation.run(for: .seconds(7))
@@ -204,7 +204,7 @@ struct EgressTests {
         #expect(simulation.isFinished(slow) && simulation.owner(of: stranded) == 0)
         simulation.start(1)
         simulation.run(for: .seconds(15))
-        #expect(simulation.deliveries(of: stranded) == 1)
+        #expect(simulation.deliveryCount(of: stranded) == 1)
         EgressTests.expectCleanEnd(simulation)
     }
 

@@ -6,6 +6,6 @@ import Testing
 struct EventCollectionTests {
     @Test("under faults", arguments: [1, 3], 1...10 as ClosedRange<UInt64>)
     func faults(nodes: Int, seed: UInt64) {
-        #expect(Simulation.collectingEvents(seed: seed, nodes: nodes).violation == nil)
+        #expect(Simulation.eventCollectionScenario(seed: seed, nodes: nodes).violation == nil)
     }
 }

@@ -33,7 +33,7 @@ struct FailoverTests {
         }
         #expect(try #require(owned) <= .milliseconds(500))
         simulation.run(for: .seconds(20))
-        for id in ids { #expect(simulation.deliveries(of: id) == 1) }
+        for id in ids { #expect(simulation.deliveryCount(of: id) == 1) }
         #expect(simulation.violation == nil)
     }
 
@@ -46,9 +46,9 @@ struct FailoverTests {
         simulation.pause(0, for: .seconds(10))
         simulation.setFaults("up1", [:])
         simulation.run(for: .milliseconds(2500))
-        #expect(simulation.deliveries(of: id) == 1, "within a lease and half a second")
+        #expect(simulation.deliveryCount(of: id) == 1, "within a lease and half a second")
         simulation.run(for: .seconds(20))
-        #expect(simulation.deliveries(of: id) == 1)
+        #expect(simulation.deliveryCount(of: id) == 1)
         #expect(simulation.violation == nil)
     }
 
@@ -77,14 +77,14 @@ struct FailoverTests {
             for node in 0..<3 { simulation.kill(node) }
             for node in 0..<3 { simulation.start(node) }
             simulation.run(for: .seconds(3))
-        case .givenUp: simulation.hangUp(id, at: 0)
+        case .givenUp: simulation.disconnectClient(id, at: 0)
         }
         // Peers notice a closed connection within 20 ms.
         simulation.run(for: .milliseconds(25))
         simulation.sendAgain(id, at: 1)
         simulation.setFaults("up1", [:])
         simulation.run(for: .seconds(30))
-        #expect(simulation.deliveries(of: id) == 1)
+        #expect(simulation.deliveryCount(of: id) == 1)
         #expect(simulation.totals.deliveries == 1)
         #expect(simulation.totals.recognisedResubmissions == 1)
         #expect(simulation.violation == nil)
@@ -118,7 +118,7 @@ struct FailoverTests {
         simulation.setFaults("up1", [:])
         // The journal is taken over, finished and gone.
         simulation.run(for: .seconds(30))
-        #expect(simulation.deliveries(of: id) == 1 && simulation.totals.retiredCopies > 0)
+        #expect(simulation.deliveryCount(of: id) == 1 && simulation.totals.retiredCopies > 0)
         for node in [1, 2] { simulation.sendAgain(id, at: node) }
         simulation.run(for: .seconds(30))
         #expect(simulation.totals.deliveries == 1 && simulation.totals.recognisedResubmissions == 2)
@@ -141,7 +141,7 @@ struct FailoverTests {
             simulation.run(for: .milliseconds(20))
             for (number, id) in ids.enumerated() { simulation.sendAgain(id, at: 1 + number % (nodes - 1)) }
             simulation.run(for: .seconds(20))
-            #expect(simulation.violation == nil && simulation.sentTwice == 0, "seed \(seed)")
+            #expect(simulation.violation == nil && simulation.duplicatedResubmissionCount == 0, "seed \(seed)")
             recognised += simulation.totals.recognisedResubmissions
         }
         #expect(recognised > 50)
@@ -178,14 +178,14 @@ struct FailoverTests {
         simulation.setFaults("up1", [.dotUnanswered: 1])
         let id = try #require(simulation.send(to: ["r@example.net"]))
         simulation.run(for: .milliseconds(200))
-        #expect(simulation.deliveries(of: id) == 1 && !simulation.isFinished(id))
+        #expect(simulation.deliveryCount(of: id) == 1 && !simulation.isFinished(id))
         simulation.setFaults("up1", [:])
         simulation.kill(0)
         simulation.run(for: .seconds(20))
-        #expect(simulation.deliveries(of: id) == (isHeld ? 1 : 2))
+        #expect(simulation.deliveryCount(of: id) == (isHeld ? 1 : 2))
         #expect(simulation.isFinished(id) == !isHeld)
         if isHeld {
-            let message = try #require(simulation.message(id))
+            let message = try #require(simulation.messageStatus(id))
             #expect(message.isUncertain && message.state == .held)
         }
         #expect(simulation.violation == nil)
@@ -202,7 +202,7 @@ struct FailoverTests {
         simulation.run(for: .seconds(5))
         for node in 0..<3 { simulation.start(node) }
         simulation.run(for: .seconds(30))
-        for id in ids { #expect(simulation.deliveries(of: id) == 1) }
+        for id in ids { #expect(simulation.deliveryCount(of: id) == 1) }
         #expect(simulation.violation == nil)
     }
 
@@ -215,7 +215,7 @@ struct FailoverTests {
         simulation.drain(0)
         simulation.setFaults("up1", [:])
         simulation.run(for: .seconds(20))
-        for id in ids { #expect(simulation.deliveries(of: id) == 1) }
+        for id in ids { #expect(simulation.deliveryCount(of: id) == 1) }
         #expect(simulation.totals.duplicates == 0 && simulation.violation == nil)
     }
 
@@ -249,8 +249,8 @@ struct FailoverTests {
         simulation.setFaults("up1", [:])
         simulation.cutOff([])
         simulation.run(for: .seconds(30))
-        for id in ids { #expect(simulation.deliveries(of: id) == 1) }
-        #expect(simulation.deliveries(of: lost) == 0)
+        for id in ids { #expect(simulation.deliveryCount(of: id) == 1) }
+        #expect(simulation.deliveryCount(of: lost) == 0)
         #expect(simulation.violation == nil)
     }
 
@@ -263,15 +263,15 @@ struct FailoverTests {
             // Stopped behind the dot, its fate is uncertain and it is sent again.
             #expect(woken.violation == nil && (1...2).contains(woken.totals.deliveries))
         }
-        let late = Simulation.lateOutcome()
+        let late = Simulation.lateOutcomeScenario()
         #expect(late.violation == nil && late.totals.deliveries == 1 && late.totals.lateOutcomes > 0)
-        #expect(late.backlog == 0)
+        #expect(late.unfinishedMessageCount == 0)
         // One attempt was refused, the later one is of unknown fate: the first says nothing of it.
-        let refused = Simulation.lateRefusal()
-        #expect(refused?.violation == nil && refused?.backlog == 1 && refused?.totals.bounces == 0)
+        let refused = Simulation.lateRefusalScenario()
+        #expect(refused?.violation == nil && refused?.unfinishedMessageCount == 1 && refused?.totals.bounces == 0)
         let released = Simulation.journalReleasedBeforeDotReply()
         #expect(released.violation == nil && released.totals.deliveries == 1 && released.totals.lateOutcomes > 0)
-        #expect(released.backlog == 0)
+        #expect(released.unfinishedMessageCount == 0)
         for mutant in [
             "dot-without-lease", "late-outcome-ignored", "late-outcome-wrong-epoch", "released-resent-at-once",
         ] {
@@ -289,36 +289,37 @@ struct BrokenLeaseTests {
     @Test("a forged death gives a journal two owners; its message may go twice, listed, and is never lost")
     func forgedDeath() {
         // A duplicate needs the fault within a narrow window before the final dot.
-        check(stride(from: 1000, through: 4000, by: 25).map { Simulation.forgedDeath(after: .milliseconds($0)) })
+        check(
+            stride(from: 1000, through: 4000, by: 25).map { Simulation.forgedDeathScenario(after: .milliseconds($0)) })
     }
 
     @Test("a clock beyond its bound gives a journal two owners; its message may go twice, listed, and is never lost")
-    func slowClock() { check(BrokenLeaseTests.times.map { Simulation.slowClock(cutOffAfter: $0) }) }
+    func slowClock() { check(BrokenLeaseTests.times.map { Simulation.slowClockScenario(cutOffAfter: $0) }) }
 
     private func check(_ simulations: [Simulation]) {
         for simulation in simulations {
             // Among the promises is that what goes twice was listed as uncertain before.
             #expect(simulation.violation == nil)
-            #expect((1...2).contains(simulation.totals.deliveries) && simulation.backlog == 0)
+            #expect((1...2).contains(simulation.totals.deliveries) && simulation.unfinishedMessageCount == 0)
         }
-        #expect(simulations.contains { $0.totals.doubleLeases > 0 })
-        #expect(simulations.contains { $0.totals.doubleLeases > 0 && $0.totals.duplicates > 0 })
+        #expect(simulations.contains { $0.totals.overlappingLeases > 0 })
+        #expect(simulations.contains { $0.totals.overlappingLeases > 0 && $0.totals.duplicates > 0 })
     }
 
     @Test("under every other fault too: leases break in some seeds, and no message is lost in any")
     func seeds() {
-        var forged = Totals()
-        var drifting = Totals()
+        var forged = RunStatistics()
+        var drifting = RunStatistics()
         // At least a handful of each; leases break in one of a few.
         for seed in 1...30 as ClosedRange<UInt64> {
-            if seed <= 5 || forged.doubleLeases == 0 {
+            if seed <= 5 || forged.overlappingLeases == 0 {
                 forged.add(
                     run(seed) {
                         $0.faults.insert(.forgedDeath)
                         $0.configuration.isFastFailover = true
                     })
             }
-            if seed <= 5 || drifting.doubleLeases == 0 {
+            if seed <= 5 || drifting.overlappingLeases == 0 {
                 drifting.add(
                     run(seed) {
                         $0.exceedsClockDriftBound = true
@@ -326,13 +327,13 @@ struct BrokenLeaseTests {
                     })
             }
         }
-        #expect(forged.doubleLeases > 0)
-        #expect(drifting.doubleLeases > 0)
+        #expect(forged.overlappingLeases > 0)
+        #expect(drifting.overlappingLeases > 0)
     }
 
-    private func run(_ seed: UInt64, _ change: (inout Plan) -> Void) -> Totals {
+    private func run(_ seed: UInt64, _ change: (inout Plan) -> Void) -> RunStatistics {
         var plan = Plan(seed: seed, nodes: 3)
-        plan.clusterFaultEvery = .seconds(1)
+        plan.meanClusterFaultInterval = .seconds(1)
         change(&plan)
         let simulation = Simulation(plan)
         simulation.run()
@@ -353,14 +354,14 @@ struct BrokenLeaseTests {
         simulation.kill(0)
         simulation.setFaults("up1", [:])
         simulation.run(for: .minutes(2))
-        #expect(simulation.deliveries(of: id) == 1)
+        #expect(simulation.deliveryCount(of: id) == 1)
         simulation.issueCommand(.restore, id, recipients: [2])
         simulation.run(for: .minutes(6))
-        let states = simulation.message(id)?.recipients.map(\.state)
+        let states = simulation.messageStatus(id)?.recipients.map(\.state)
         #expect(states == ["failed", "held", "delivered", "cancelled", "delivered"])
         simulation.issueCommand(.release, id)
         simulation.run(for: .minutes(1))
-        #expect(simulation.deliveries(of: id) == 3 && simulation.isFinished(id))
+        #expect(simulation.deliveryCount(of: id) == 3 && simulation.isFinished(id))
         #expect(simulation.violation == nil)
     }
 
@@ -375,10 +376,10 @@ struct BrokenLeaseTests {
         simulation.kill(0)
         simulation.setFaults("up1", [:])
         simulation.run(for: .seconds(20))
-        #expect(ids.allSatisfy { simulation.deliveries(of: $0) == 0 && !simulation.isFinished($0) })
+        #expect(ids.allSatisfy { simulation.deliveryCount(of: $0) == 0 && !simulation.isFinished($0) })
         simulation.issueCommand(.restore, ids[0])
         simulation.run(for: .minutes(6))
-        #expect(ids.map { simulation.deliveries(of: $0) } == [1, 0] && simulation.backlog == 0)
+        #expect(ids.map { simulation.deliveryCount(of: $0) } == [1, 0] && simulation.unfinishedMessageCount == 0)
         #expect(simulation.violation == nil)
     }
 }

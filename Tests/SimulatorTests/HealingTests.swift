@@ -42,11 +42,13 @@ struct HealingTests {
             simulation.run(for: .seconds(5))
             #expect(heals(simulation, within: .seconds(20)), "after node \(node)")
         }
-        #expect(simulation.backlog == 60)
+        #expect(simulation.unfinishedMessageCount == 60)
         simulation.setFaults("up1", [:])
-        simulation.settle()
+        simulation.healAndRunToCompletion()
         #expect(simulation.violation == nil)
-        #expect(simulation.backlog == 0 && simulation.totals.bounces == 0 && simulation.totals.deliveries == 60)
+        #expect(
+            simulation.unfinishedMessageCount == 0 && simulation.totals.bounces == 0
+                && simulation.totals.deliveries == 60)
     }
 
     @Test(
@@ -70,9 +72,11 @@ struct HealingTests {
         // One at a time takes over a minute.
         #expect(heals(simulation, within: .seconds(20)))
         simulation.setFaults("up1", [:])
-        simulation.settle()
+        simulation.healAndRunToCompletion()
         #expect(simulation.violation == nil)
-        #expect(simulation.backlog == 0 && simulation.totals.bounces == 0 && simulation.totals.deliveries == 200)
+        #expect(
+            simulation.unfinishedMessageCount == 0 && simulation.totals.bounces == 0
+                && simulation.totals.deliveries == 200)
     }
 
     @Test(
@@ -93,9 +97,11 @@ struct HealingTests {
         simulation.declareDisksLost(lost.sorted(), at: 0)
         #expect(heals(simulation, within: .seconds(30)))
         simulation.setFaults("up1", [:])
-        simulation.settle()
+        simulation.healAndRunToCompletion()
         #expect(simulation.violation == nil)
-        #expect(simulation.backlog == 0 && simulation.totals.bounces == 0 && simulation.totals.deliveries == 60)
+        #expect(
+            simulation.unfinishedMessageCount == 0 && simulation.totals.bounces == 0
+                && simulation.totals.deliveries == 60)
     }
 
     @Test("with two copies, a node that comes back with an empty disk loses nothing")
@@ -108,26 +114,28 @@ struct HealingTests {
             simulation.wipe(node)
             simulation.run(for: .seconds(30))
         }
-        #expect(simulation.backlog == 20)
+        #expect(simulation.unfinishedMessageCount == 20)
         simulation.setFaults("up1", [:])
-        simulation.settle()
+        simulation.healAndRunToCompletion()
         #expect(simulation.violation == nil)
-        #expect(simulation.backlog == 0 && simulation.totals.bounces == 0 && simulation.totals.deliveries == 20)
+        #expect(
+            simulation.unfinishedMessageCount == 0 && simulation.totals.bounces == 0
+                && simulation.totals.deliveries == 20)
     }
 
     @Test("a replaced disk and a removed member cannot win a journal that half of its set took over", .fullOnly)
     func halfLostDuringRemoval() throws {
-        let simulation = try #require(Simulation.halfLostDuringRemoval())
-        #expect(isWhole(simulation) && simulation.backlog == 1)
+        let simulation = try #require(Simulation.diskLossDuringRemovalScenario())
+        #expect(isWhole(simulation) && simulation.unfinishedMessageCount == 1)
         simulation.setFaults("up1", [:])
-        simulation.settle()
+        simulation.healAndRunToCompletion()
         #expect(simulation.violation == nil && simulation.totals.deliveries == 1)
         #expect(Simulation.scenario(without: "half-without-removed")?.violation != nil)
     }
 
     @Test("a replaced node becomes a member only once it has its copy", .fullOnly)
     func interruptedCopy() throws {
-        let simulation = try #require(Simulation.interruptedCopy())
+        let simulation = try #require(Simulation.interruptedCopyScenario())
         #expect(simulation.violation == nil && isWhole(simulation))
         #expect(Simulation.scenario(without: "joining-votes")?.violation?.contains("without a copy") == true)
     }
@@ -149,16 +157,16 @@ struct HealingTests {
         let journals = simulation.status(of: lost ?? 1)?.journals ?? []
         let copies = journals.filter { $0.bytes.bytes > 0 && $0.role != .owner }
         #expect(copies.allSatisfy { $0.copies.contains { $0.replica.node == simulation.name(of: lost ?? 1) } })
-        #expect(isWhole(simulation) && simulation.backlog == 20)
+        #expect(isWhole(simulation) && simulation.unfinishedMessageCount == 20)
         simulation.setFaults("up1", [:])
-        simulation.settle()
-        #expect(simulation.violation == nil && simulation.backlog == 0)
+        simulation.healAndRunToCompletion()
+        #expect(simulation.violation == nil && simulation.unfinishedMessageCount == 0)
     }
 
     @Test("the replica set changes only after the takeover is committed", .fullOnly)
     func takeoverFirst() throws {
         let simulation = try #require(Simulation.overlappingReplicaSetChanges())
-        #expect(simulation.violation == nil && simulation.backlog == 1)
+        #expect(simulation.violation == nil && simulation.unfinishedMessageCount == 1)
         #expect(Simulation.scenario(without: "change-in-takeover")?.violation != nil, "change-in-takeover is noticed")
     }
 }

@@ -37,7 +37,7 @@ struct HangTests {
         }
         send(earlier)
         var random = SeededRandom(seed: 1)
-        var hang = Incident(wordings: [Reply(451, 4, 0, 0, "unused")], &random)
+        var hang = UpstreamIncident(wordings: [Reply(451, 4, 0, 0, "unused")], &random)
         (hang.stage, hang.symptom, hang.affectedFraction, hang.flapInterval) = (.mail, .delay(.hours(1)), 1, nil)
         simulation.upstreams[0].incident = hang
         send(300)
@@ -50,17 +50,17 @@ struct HangTests {
 @Suite("the router does no harm", .timeLimited, .fullOnly)
 struct RestraintRunTests {
     @Test("a failover to the second upstream does not use up the third one's retry budget")
-    func thirdUpstream() { #expect(RestraintRun.run(seed: 70).violation == nil) }
+    func thirdUpstream() { #expect(FailoverSafetyRun.run(seed: 70).violation == nil) }
 
     @Test("with a long lease, nodes keep their shares of connections", arguments: [707, 1052])
-    func longLease(seed: UInt64) { #expect(RestraintRun.run(seed: seed).violation == nil) }
+    func longLease(seed: UInt64) { #expect(FailoverSafetyRun.run(seed: seed).violation == nil) }
 
     @Test("a handover does not interrupt mail that is leaving a stalled upstream")
-    func handover() { #expect(RestraintRun.run(seed: 494).violation == nil) }
+    func handover() { #expect(FailoverSafetyRun.run(seed: 494).violation == nil) }
 
     @Test("deferred spam is not retried at an upstream of equal weight")
-    func retriedSpam() { #expect(RestraintRun.run(seed: 306).violation == nil) }
+    func retriedSpam() { #expect(FailoverSafetyRun.run(seed: 306).violation == nil) }
 
     @Test("a short wait for the node's share of connections is no congestion", arguments: [365, 467])
-    func connectionShare(seed: UInt64) { #expect(RestraintRun.run(seed: seed).violation == nil) }
+    func connectionShare(seed: UInt64) { #expect(FailoverSafetyRun.run(seed: seed).violation == nil) }
 }

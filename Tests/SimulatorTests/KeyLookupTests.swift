@@ -69,7 +69,7 @@ struct KeyLookupTests {
     @Test("lookups violate no invariant under faults", arguments: 1...6 as ClosedRange<UInt64>)
     func faults(seed: UInt64) {
         var plan = Plan(seed: seed, nodes: 5, mutant: nil)
-        plan.useKeyLookups()
+        plan.useIdempotencyKeyLookups()
         let simulation = Simulation(plan)
         simulation.run()
         #expect(simulation.violation == nil && simulation.totals.accepted > 0)

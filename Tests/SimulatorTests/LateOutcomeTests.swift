@@ -21,7 +21,7 @@ struct LateOutcomeTests {
         configuration.lease = .seconds(2)
         configuration.uncertain = .hold
         let simulation = Simulation(scenario: configuration, nodes: 3)
-        simulation.delayDots(by: .seconds(20))
+        simulation.delayFinalDotReplies(by: .seconds(20))
         let id = try #require(simulation.send(to: ["r@example.net"], at: 0))
         simulation.run(for: .seconds(1))
         #expect(simulation.owner(of: id) == 0)
@@ -34,10 +34,10 @@ struct LateOutcomeTests {
         simulation.start(2)
         simulation.run(for: .seconds(8))
         try #require(simulation.owner(of: id) == 0)
-        #expect(simulation.message(id)?.state == .held)
+        #expect(simulation.messageStatus(id)?.state == .held)
         simulation.run(for: .seconds(20))
-        #expect(simulation.isFinished(id) && simulation.deliveries(of: id) == 1)
-        simulation.settle()
+        #expect(simulation.isFinished(id) && simulation.deliveryCount(of: id) == 1)
+        simulation.healAndRunToCompletion()
         #expect(simulation.violation == nil)
     }
 }

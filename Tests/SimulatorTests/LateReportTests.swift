@@ -14,7 +14,7 @@ struct LateReportTests {
         ] as [(String, UInt64, Int)])
     func regressions(_: String, seed: UInt64, nodes: Int) {
         var plan = Plan(seed: seed, nodes: nodes)
-        plan.useLateReports()
+        plan.enableUpstreamFeedback()
         let simulation = Simulation(plan)
         simulation.run()
         #expect(simulation.violation == nil && simulation.totals.resent > 0)

@@ -10,8 +10,8 @@ import Testing
 @Suite("members and possible duplicates", .timeLimited)
 struct MembershipTests {
     private func cluster(nodes: Int, holds: Bool = false) -> Simulation {
-        Simulation.threeNodes { plan in
-            (plan.nodes, plan.createsNewDisks) = (nodes, true)
+        Simulation.makeThreeNodeCluster { plan in
+            (plan.nodes, plan.marksDisksAsNewCluster) = (nodes, true)
             if holds { plan.configuration.uncertain = .hold }
         }
     }
@@ -22,8 +22,8 @@ struct MembershipTests {
 
     @Test("a retry after a lost reply is listed at any node", arguments: 0..<scaled(2, full: 5))
     func lostReply(node: Int) {
-        let simulation = Simulation.replyLostInNetwork(retryAt: node)
-        #expect(simulation.violation == nil && simulation.sentTwice == 1)
+        let simulation = Simulation.lostReplyScenario(retryAt: node)
+        #expect(simulation.violation == nil && simulation.duplicatedResubmissionCount == 1)
     }
 
     @Test("waiting mail is neither listed nor held after takeovers")
@@ -38,7 +38,7 @@ struct MembershipTests {
             simulation.run(for: .seconds(1))
             simulation.start(owner)
         }
-        #expect(simulation.message(id)?.isUncertain == false && !isMarked(id, in: simulation))
+        #expect(simulation.messageStatus(id)?.isUncertain == false && !isMarked(id, in: simulation))
         #expect(simulation.clusterStatus(at: simulation.owner(of: id) ?? 0)?.queue.held == 0)
     }
 
@@ -68,7 +68,7 @@ struct MembershipTests {
         simulation.run(for: .seconds(5))
         let id = try #require(simulation.send(to: ["r@example.net"]))
         simulation.run(for: .seconds(1))
-        #expect(simulation.deliveries(of: id) == 1)
+        #expect(simulation.deliveryCount(of: id) == 1)
     }
 
     @Test("a node that joins a minority accepts nothing, whatever it hears of the absent nodes")
@@ -78,7 +78,7 @@ struct MembershipTests {
         var plan = Plan(seed: 1, duration: .zero, messages: 0, configuration: configuration)
         plan.nodes = 6
         let simulation = Simulation(plan)
-        for machine in simulation.machines { machine.disk.version = 4 }
+        for machine in simulation.machines { machine.disk.clusterVersion = 4 }
         for node in 0..<5 { simulation.start(node) }
         simulation.run(for: .seconds(2))
         for node in 2..<5 { simulation.kill(node) }
@@ -112,7 +112,7 @@ struct MembershipTests {
 
     @Test("version 4 is refused only while it would stop mail")
     func finalizing() {
-        let simulation = Simulation.threeNodes { $0.nodes = 5 }
+        let simulation = Simulation.makeThreeNodeCluster { $0.nodes = 5 }
         for node in 2..<5 { simulation.kill(node) }
         simulation.run(for: .seconds(3))
         #expect(simulation.finalize(4, at: 0)?.contains("would stop mail") == true)

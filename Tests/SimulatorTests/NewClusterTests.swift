@@ -12,7 +12,7 @@ struct NewClusterTests {
         configuration.healAfter = .seconds(5)
         var plan = Plan(seed: 21, duration: .zero, messages: 0, configuration: configuration)
         plan.nodes = nodes
-        plan.createsNewDisks = isNew
+        plan.marksDisksAsNewCluster = isNew
         let simulation = Simulation(plan)
         simulation.start()
         return simulation

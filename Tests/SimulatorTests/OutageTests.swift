@@ -32,23 +32,23 @@ struct OutageTests {
             }
         }
         traffic(every: .seconds(5), for: .minutes(5))
-        #expect(simulation.backlog <= 2)
+        #expect(simulation.unfinishedMessageCount <= 2)
         simulation.setFaults("up1", [.refuseConnect: 1])
         simulation.run(for: .seconds(10))
         let before = sent.count
         traffic(every: .seconds(5), for: .hours(3))
         let backlog = Array(sent[before...])
-        #expect(simulation.backlog >= backlog.count && backlog.count > 2000)
+        #expect(simulation.unfinishedMessageCount >= backlog.count && backlog.count > 2000)
         let waiting = try #require(simulation.status()).queue
         #expect(waiting.waitingForUpstream >= backlog.count - 2)
-        let oldest = try #require(simulation.message(backlog[0]))
+        let oldest = try #require(simulation.messageStatus(backlog[0]))
         #expect(oldest.recipients[0].tries <= 1, "waiting for an upstream keeps the retry step")
 
         simulation.setFaults("up1", [:])
-        simulation.onTransaction = { begun.append($0.message) }
+        simulation.onTransaction = { begun.append($0.messageStatus) }
         let sentBefore = sent.count
         traffic(every: .milliseconds(500), for: .minutes(3))
-        #expect(simulation.backlog <= 2, "the backlog is gone within minutes")
+        #expect(simulation.unfinishedMessageCount <= 2, "the backlog is gone within minutes")
         // Judged by when each began: connections side by side overtake each other after that.
         let isOld = Set(backlog)
         let order = begun.filter { isOld.contains($0) }
@@ -58,8 +58,8 @@ struct OutageTests {
         #expect(firstNew < lastOld / 4, "new mail flows while the backlog drains")
         #expect(sent.count > sentBefore)
         let totals = simulation.totals
-        #expect(totals.bounces == 0 && totals.warnings == 0 && totals.expired == 0)
-        simulation.settle()
+        #expect(totals.bounces == 0 && totals.delayWarnings == 0 && totals.expired == 0)
+        simulation.healAndRunToCompletion()
         #expect(simulation.violation == nil)
     }
 
@@ -76,7 +76,7 @@ struct OutageTests {
         #expect(simulation.clusterStatus()?.outcome?.delivery == .stopped)
         #expect(status.queue.messages == 50 && status.queue.waitingForUpstream == 50)
         #expect(simulation.totals.bounces == 0)
-        simulation.settle()
+        simulation.healAndRunToCompletion()
         #expect(simulation.violation == nil)
         #expect(simulation.totals.bounces == 0)
         #expect(try #require(simulation.status()).problems.isEmpty)
@@ -88,8 +88,8 @@ struct OutageTests {
         simulation.setFaults("up1", [.mailRights: 1])
         for number in 0..<20 { simulation.send(to: ["r\(number)@example.net"]) }
         simulation.run(for: .hours(6))
-        #expect(simulation.backlog == 20 && simulation.totals.bounces == 0)
-        simulation.settle()
+        #expect(simulation.unfinishedMessageCount == 20 && simulation.totals.bounces == 0)
+        simulation.healAndRunToCompletion()
         #expect(simulation.violation == nil && simulation.totals.bounces == 0)
     }
 
@@ -104,7 +104,7 @@ struct OutageTests {
         var ids: [MessageID] = []
         for number in 0..<10 { ids.append(try #require(simulation.send(to: ["r\(number)@example.net"]))) }
         simulation.run(for: .seconds(20))
-        for id in ids { #expect(simulation.deliveries(of: id) == 1, "delivered by the other upstream at once") }
+        for id in ids { #expect(simulation.deliveryCount(of: id) == 1, "delivered by the other upstream at once") }
         #expect(simulation.violation == nil && simulation.totals.bounces == 0)
     }
 
@@ -123,7 +123,7 @@ struct OutageTests {
         simulation.run(for: .minutes(1))
         simulation.setFaults("up1", [:])
         var begun: [Bool] = []
-        simulation.onTransaction = { begun.append(backlog.contains($0.message)) }
+        simulation.onTransaction = { begun.append(backlog.contains($0.messageStatus)) }
         // More than the upstream takes, until half of the backlog is gone.
         while begun.filter({ $0 }).count < 150, begun.count < 3000, simulation.violation == nil {
             for number in 0..<5 { simulation.send(to: ["new\(number)@example.net"]) }
@@ -144,7 +144,7 @@ struct OutageTests {
             let id = try #require(simulation.send(to: ["r\(number)@example.net"]))
             simulation.run(for: .milliseconds(1 + number * 7))
             simulation.run(for: .seconds(2))
-            #expect(simulation.deliveries(of: id) == 1)
+            #expect(simulation.deliveryCount(of: id) == 1)
         }
         #expect(simulation.violation == nil)
     }

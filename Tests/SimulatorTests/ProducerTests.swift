@@ -6,9 +6,9 @@ import Testing
 struct ProducerTests {
     @Test("under faults", arguments: [1, 3, 5])
     func faults(nodes: Int) {
-        let runs = (1...8).map { Simulation.producing(seed: $0, nodes: nodes) }
+        let runs = (1...8).map { Simulation.producerScenario(seed: $0, nodes: nodes) }
         #expect(runs.compactMap(\.violation) == [])
-        #expect(runs.reduce(0) { $0 + $1.producedMessages } >= 48)
+        #expect(runs.reduce(0) { $0 + $1.producedMessageCount } >= 48)
     }
 
     @Test("a producer continues when the held mail that fills its queue is released")
@@ -17,6 +17,6 @@ struct ProducerTests {
         (plan.hasProducers, plan.collectsEvents) = (true, true)
         let simulation = Simulation(plan)
         simulation.run()
-        #expect(simulation.violation == nil && simulation.producedMessages >= 12)
+        #expect(simulation.violation == nil && simulation.producedMessageCount >= 12)
     }
 }

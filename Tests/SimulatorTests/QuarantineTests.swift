@@ -34,21 +34,21 @@ struct QuarantineTests {
         simulation.poison(poison)
         _ = traffic(simulation, seconds: 8)
         let later = traffic(simulation, seconds: 2)
-        #expect(later.count == 2 * nodes && later.allSatisfy { simulation.deliveries(of: $0) == 1 })
-        #expect(isQuarantinedEverywhere(simulation) && simulation.message(poison)?.state == .held)
+        #expect(later.count == 2 * nodes && later.allSatisfy { simulation.deliveryCount(of: $0) == 1 })
+        #expect(isQuarantinedEverywhere(simulation) && simulation.messageStatus(poison)?.state == .held)
 
         for node in 0..<nodes { simulation.crash(.powerLoss, at: node) }
         simulation.run(for: .minutes(3))
         for verb in [Command.Verb.release, .retry, .bounce] { simulation.issueCommand(verb, poison) }
         simulation.run(for: .seconds(5))
-        #expect(isQuarantinedEverywhere(simulation) && simulation.message(poison)?.state == .held)
+        #expect(isQuarantinedEverywhere(simulation) && simulation.messageStatus(poison)?.state == .held)
         #expect((0..<nodes).map(simulation.crashCount).max() == 1)
 
         simulation.clearPoisonAndQuarantine(at: nodes - 1)
         simulation.run(for: .seconds(1))
         simulation.issueCommand(.release, poison)
-        simulation.settle()
-        #expect(simulation.violation == nil && simulation.deliveries(of: poison) == 2)
+        simulation.healAndRunToCompletion()
+        #expect(simulation.violation == nil && simulation.deliveryCount(of: poison) == 2)
     }
 
     @Test("a crash is not forgotten if the power fails before its record is stored", arguments: 1...8)
@@ -75,6 +75,6 @@ struct QuarantineTests {
         simulation.run(for: .seconds(10))
         for node in 0..<3 { simulation.stepWallClock(by: .days(400), at: node) }
         simulation.run(for: .seconds(10))
-        #expect(isQuarantinedEverywhere(simulation) && simulation.message(poison)?.state == .held)
+        #expect(isQuarantinedEverywhere(simulation) && simulation.messageStatus(poison)?.state == .held)
     }
 }

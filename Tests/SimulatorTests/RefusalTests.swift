@@ -21,7 +21,7 @@ struct RefusalTests {
         let all = RefusalTests.refusals.filter { $0.stage == stage }
         for refusal in stride(from: 0, to: all.count, by: max(1, all.count / 20)).map({ all[$0] }) {
             let simulation = Simulation(scenario: Plan.configuration(upstreams: 1, seed: 1))
-            simulation.upstreams[0].refusal = refusal
+            simulation.upstreams[0].senderRefusal = refusal
             simulation.upstreams[0].refusedSenders = [Array("alerts@example.com".utf8)]
             simulation.send(from: "alerts@example.com", to: ["x@example.org"])
             simulation.run(for: .minutes(2))
@@ -37,7 +37,7 @@ struct RefusalTests {
     @Test("clusters whose upstreams refuse single senders", arguments: [1, 2, 3, 4, 430])
     func clusters(_ seed: Int) {
         #expect(RefusalTests.refusals.count > 400)
-        let simulation = Simulation.refusals(seed: UInt64(seed), RefusalTests.refusals)
+        let simulation = Simulation.senderRefusalScenario(seed: UInt64(seed), RefusalTests.refusals)
         #expect(simulation.violation == nil, "seed \(seed): ops/simulate --refusals FILE --seed \(seed) --trace")
         #expect(simulation.totals.deliveries > 100)
     }

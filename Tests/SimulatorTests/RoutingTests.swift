@@ -75,7 +75,7 @@ struct RoutingTests {
         }
         #expect(run.simulation.totals.bounces == 0)
         run.simulation.block("up1", at: "gmail.com", with: nil)
-        run.simulation.settle()
+        run.simulation.healAndRunToCompletion()
         #expect(run.simulation.violation == nil)
     }
 
@@ -120,7 +120,7 @@ struct RoutingTests {
             simulation.send(from: "shop@example.com", to: ["r\(number)@\(domains[number % domains.count])"])
             simulation.run(for: .milliseconds(50))
         }
-        simulation.settle()
+        simulation.healAndRunToCompletion()
         #expect(simulation.violation == nil)
         #expect(arrived == 1200 && simulation.totals.bounces == 0)
         #expect((80...120).contains(left["up1"] ?? 0), "other mail is shared as before")
@@ -139,7 +139,7 @@ struct RoutingTests {
         simulation.run(for: .seconds(90))
         #expect(simulation.totals.accepted == 10)
         #expect(simulation.totals.deliveries == 10)
-        simulation.settle()
+        simulation.healAndRunToCompletion()
         #expect(simulation.violation == nil)
     }
 
@@ -159,7 +159,7 @@ struct RoutingTests {
         #expect(run.simulation.totals.bounces == 0)
         run.simulation.run(for: .minutes(30))
         #expect(run.simulation.totals.bounces == 1)
-        run.simulation.settle()
+        run.simulation.healAndRunToCompletion()
         #expect(run.simulation.violation == nil)
     }
 
@@ -170,7 +170,7 @@ struct RoutingTests {
         run.traffic(to: ["example.net"], every: .milliseconds(50), for: .seconds(10))
         run.simulation.setFaults("up1", [.refuseConnect: 1])
         run.traffic(to: ["example.net"], every: .milliseconds(50), for: .seconds(10))
-        #expect(run.simulation.backlog <= 3, "nothing waits for it")
+        #expect(run.simulation.unfinishedMessageCount <= 3, "nothing waits for it")
         var probes: [Instant] = []
         run.simulation.onConnect = { if $0 == "up1" { probes.append($1) } }
         run.traffic(to: ["example.net"], every: .milliseconds(50), for: .seconds(60))
@@ -182,7 +182,7 @@ struct RoutingTests {
         run.forget()
         run.traffic(to: ["example.net"], every: .milliseconds(50), for: .seconds(10))
         #expect(abs(run.share(of: "up1", at: "example.net") - 1.0 / 3) < 0.1, "and soon its whole share")
-        run.simulation.settle()
+        run.simulation.healAndRunToCompletion()
         #expect(run.simulation.violation == nil)
     }
 }

@@ -15,7 +15,7 @@ struct SaturationTests {
         configuration.lease = .seconds(2)
         change(&configuration.upstreams)
         let simulation = Simulation(scenario: configuration, nodes: nodes)
-        simulation.delayDots(by: .seconds(1))
+        simulation.delayFinalDotReplies(by: .seconds(1))
         return simulation
     }
 

@@ -6,7 +6,7 @@ import Testing
 struct ScalingTests {
     @Test("a message costs no more traffic in a larger cluster")
     func perMail() {
-        let (small, large) = (Scaling(nodes: 3), Scaling(nodes: 9))
+        let (small, large) = (ScalingMeasurement(nodes: 3), ScalingMeasurement(nodes: 9))
         #expect(small.violation == nil && large.violation == nil)
         #expect(small.trafficPerMail.messages >= 4, "two replicas receive and acknowledge it")
         #expect(large.trafficPerMail.messages <= small.trafficPerMail.messages * 1.1)
@@ -15,7 +15,7 @@ struct ScalingTests {
 
     @Test("an idempotency key costs six more protocol messages at most, in any cluster", arguments: [9, 14])
     func perKey(nodes: Int) {
-        let scaling = Scaling(nodes: nodes)
+        let scaling = ScalingMeasurement(nodes: nodes)
         #expect(scaling.violation == nil)
         #expect(scaling.trafficPerKeyedMail.messages <= scaling.trafficPerMail.messages + 6.1)
     }

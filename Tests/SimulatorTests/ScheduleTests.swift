@@ -37,7 +37,7 @@ struct ScheduleTests {
         #expect(!simulation.isFinished(id) && simulation.totals.bounces == 0)
         simulation.run(for: .minutes(20))
         #expect(simulation.isFinished(id) && simulation.totals.bounces == 1)
-        simulation.settle()
+        simulation.healAndRunToCompletion()
         #expect(simulation.violation == nil)
     }
 
@@ -54,7 +54,7 @@ struct ScheduleTests {
         #expect(!simulation.isFinished(id), "nothing expires within ten minutes of a step")
         simulation.setFaults("up1", [:])
         simulation.run(for: .hours(1))
-        #expect(simulation.isFinished(id) && simulation.deliveries(of: id) == 1)
+        #expect(simulation.isFinished(id) && simulation.deliveryCount(of: id) == 1)
         #expect(simulation.violation == nil && simulation.totals.bounces == 0)
     }
 
@@ -68,7 +68,7 @@ struct ScheduleTests {
         simulation.stepWallClock(by: .days(-3650))
         simulation.setFaults("up1", [:])
         simulation.run(for: .hours(5))
-        #expect(simulation.deliveries(of: id) == 1)
+        #expect(simulation.deliveryCount(of: id) == 1)
         #expect(simulation.violation == nil)
     }
 
@@ -78,11 +78,11 @@ struct ScheduleTests {
         configuration.upstreams[0].maximumRecipients = 100
         let simulation = Simulation(scenario: configuration)
         var counts: [Int] = []
-        simulation.onTransaction = { counts.append($0.recipients) }
+        simulation.onTransaction = { counts.append($0.recipientCount) }
         let id = try #require(simulation.send(to: (0..<250).map { "r\($0)@example.net" }))
         simulation.run(for: .seconds(10))
         #expect(counts == [100, 100, 50])
-        #expect(simulation.deliveries(of: id) == 250 && simulation.violation == nil)
+        #expect(simulation.deliveryCount(of: id) == 250 && simulation.violation == nil)
     }
 
     @Test("452 4.5.3 on a later RCPT opens the next transaction at once")
@@ -95,10 +95,10 @@ struct ScheduleTests {
         }
         simulation.run(for: .seconds(30))
         // The first RCPT of a transaction may be deferred by it; all behind a taken one are not.
-        let taken = ids.reduce(0) { $0 + simulation.deliveries(of: $1) }
+        let taken = ids.reduce(0) { $0 + simulation.deliveryCount(of: $1) }
         #expect(taken > 150)
-        simulation.settle()
-        #expect(ids.allSatisfy { simulation.deliveries(of: $0) == 10 })
+        simulation.healAndRunToCompletion()
+        #expect(ids.allSatisfy { simulation.deliveryCount(of: $0) == 10 })
         #expect(simulation.violation == nil && simulation.totals.bounces == 0)
     }
 
@@ -110,16 +110,16 @@ struct ScheduleTests {
         simulation.setFaults("up1", [.dotUnanswered: 1])
         let id = try #require(simulation.send(to: ["r@example.net"]))
         simulation.run(for: .milliseconds(100))
-        #expect(simulation.deliveries(of: id) == 1 && !simulation.isFinished(id))
+        #expect(simulation.deliveryCount(of: id) == 1 && !simulation.isFinished(id))
         simulation.crash(.kill)
         simulation.setFaults("up1", [:])
         simulation.run(for: .hours(1))
-        let message = try #require(simulation.message(id))
+        let message = try #require(simulation.messageStatus(id))
         #expect(message.isUncertain && message.state == .held)
-        #expect(simulation.deliveries(of: id) == 1)
+        #expect(simulation.deliveryCount(of: id) == 1)
         simulation.issueCommand(.release, id)
         simulation.run(for: .minutes(1))
-        #expect(simulation.deliveries(of: id) == 2 && simulation.isFinished(id))
+        #expect(simulation.deliveryCount(of: id) == 2 && simulation.isFinished(id))
         #expect(simulation.violation == nil)
     }
 }

@@ -11,7 +11,7 @@ import Testing
 struct SeedTests {
     static func check(
         _ seed: UInt64, nodes: Int = 1, shortest: Duration = .zero, sourceLocation: SourceLocation = #_sourceLocation
-    ) -> Totals {
+    ) -> RunStatistics {
         var plan = Plan(seed: seed, nodes: nodes)
         plan.duration = max(plan.duration, shortest)
         let simulation = Simulation(plan)
@@ -30,7 +30,7 @@ struct SeedTests {
 
     @Test("twenty-five seeds break no promise", .fullOnly, arguments: 0..<4)
     func block(_ block: Int) {
-        var totals = Totals()
+        var totals = RunStatistics()
         for seed in block * 25 + 1...block * 25 + 25 { totals.add(SeedTests.check(UInt64(seed))) }
         // A plan that does nothing proves nothing.
         #expect(totals.accepted > 100 && totals.deliveries > 100 && totals.nodeStarts > 25)
@@ -41,11 +41,11 @@ struct SeedTests {
 
     @Test("a few seeds of three nodes and of five break no promise", .fullOnly, arguments: 0..<2)
     func clusters(_ block: Int) {
-        var totals = Totals()
+        var totals = RunStatistics()
         for seed in block * 3 + 1...block * 3 + 3 { totals.add(SeedTests.check(UInt64(seed), nodes: 3)) }
         totals.add(SeedTests.check(UInt64(block + 1), nodes: 5))
         #expect(totals.accepted > 20 && totals.deliveries > 20 && totals.nodeStarts > 12 && totals.takeovers > 0)
-        #expect(totals.doubleLeases == 0)
+        #expect(totals.overlappingLeases == 0)
     }
 
     /// In order: a node with a new disk counted twice by the router; a hold of connections that nobody ended; destinations
@@ -117,8 +117,8 @@ struct SeedTests {
         first.run()
         let second = Simulation(Plan(seed: seed, nodes: nodes))
         second.run()
-        #expect(first.totals.steps == second.totals.steps)
-        #expect(first.fingerprint == second.fingerprint)
+        #expect(first.totals.nodeEventsHandled == second.totals.nodeEventsHandled)
+        #expect(first.determinismHash == second.determinismHash)
     }
 
     /// Those that any few seeds reach; `ops/mutants` has all.
@@ -138,7 +138,7 @@ struct SeedTests {
 
     @Test("three hundred seeds together strike with every kind of fault", .fullOnly)
     func coverage() {
-        var totals = Totals()
+        var totals = RunStatistics()
         for seed in 426...725 { totals.add(SeedTests.check(UInt64(seed))) }
         let missing = Fault.allCases.filter { totals.faults[$0] == nil && !Fault.clusterOnly.contains($0) }
         #expect(missing.isEmpty)

@@ -23,9 +23,10 @@ struct SizeTests {
         let recipients = (0..<count).map { number in
             Array((String(100_000 + number) + String(repeating: "r", count: length - 18) + "@example.net").utf8)
         }
-        simulation.nextToken += 1
+        simulation.nextMessageSerialNumber += 1
         let letter = ClientMessage(
-            token: simulation.nextToken, sender: Array("s@example.com".utf8), recipients: recipients, size: 250_000,
+            serialNumber: simulation.nextMessageSerialNumber, sender: Array("s@example.com".utf8),
+            recipients: recipients, size: 250_000,
             isEightBit: false, tries: 0)
         letter.mayStream = false
         return letter
@@ -39,14 +40,14 @@ struct SizeTests {
         simulation.kill(2)
         let id = try #require(
             simulation.submit(letter(to: 15_750, length: 250, simulation), to: simulation.machines[0]))
-        simulation.step(simulation.machines[0])
+        simulation.processInbox(simulation.machines[0])
         simulation.run(for: .seconds(2))
         simulation.start(2)
         simulation.run(for: .seconds(5))
         simulation.kill(0)
         simulation.run(for: .seconds(5))
         #expect(simulation.nodesStoring(id).contains(2) && simulation.owner(of: id) ?? 0 != 0)
-        #expect(simulation.message(id)?.recipients.count == 15_750)
+        #expect(simulation.messageStatus(id)?.recipients.count == 15_750)
         #expect(simulation.violation == nil)
     }
 
@@ -63,8 +64,8 @@ struct SizeTests {
             simulation.crash(.kill, at: node)
         }
         simulation.setFaults("up1", [:])
-        simulation.settle()
-        #expect(simulation.isFinished(id) && simulation.deliveries(of: id) >= 2000 && simulation.totals.bounces > 0)
+        simulation.healAndRunToCompletion()
+        #expect(simulation.isFinished(id) && simulation.deliveryCount(of: id) >= 2000 && simulation.totals.bounces > 0)
         #expect(simulation.violation == nil)
     }
 }

@@ -5,15 +5,15 @@ import Testing
 @Suite("Nodes that return with an old state", .timeLimited, .fullOnly)
 struct StaleNodeTests {
     @Test("a reverted node and a stale one do not outvote the intact copy")
-    func staleMajority() { #expect(Simulation.revertedBesideStaleNode().violation == nil) }
+    func staleMajority() { #expect(Simulation.revertWithStalePeerScenario().violation == nil) }
 
     @Test("a reverted copy does not count while the intact one is away", arguments: [false, true])
     func intactCopyAway(forgetsJournal: Bool) {
-        #expect(Simulation.revertedWithoutIntactCopy(forgetsJournal: forgetsJournal).violation == nil)
+        #expect(Simulation.revertWithoutCopyScenario(forgetsJournal: forgetsJournal).violation == nil)
     }
 
     @Test("a reverted node does not revive a retired journal")
-    func retiredJournal() { #expect(Simulation.revertedBeforeRetirement().violation == nil) }
+    func retiredJournal() { #expect(Simulation.revertPastRetirementScenario().violation == nil) }
 
     @Test(
         "seeds that once failed",

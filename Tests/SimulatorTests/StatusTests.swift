@@ -33,14 +33,14 @@ struct StatusTests {
     }
 
     @Test("a step of the wall clock does not hide that nothing has left", .fullOnly, arguments: [797, 1237])
-    func clockStep(seed: UInt64) { #expect(StatusRun.run(seed: seed, RefusalTests.refusals).violation == nil) }
+    func clockStep(seed: UInt64) { #expect(StatusCheckRun.run(seed: seed, RefusalTests.refusals).violation == nil) }
 
     @Test("a bounce is resent although the delivery is also known as a late outcome", .fullOnly)
-    func resentAfterLateOutcome() { #expect(StatusRun.run(seed: 1135, RefusalTests.refusals).violation == nil) }
+    func resentAfterLateOutcome() { #expect(StatusCheckRun.run(seed: 1135, RefusalTests.refusals).violation == nil) }
 
     @Test("one domain's hanging MX host is no illness after a failover either", .fullOnly)
-    func failoverToHangingDomain() { #expect(StatusRun.run(seed: 1307, RefusalTests.refusals).violation == nil) }
+    func failoverToHangingDomain() { #expect(StatusCheckRun.run(seed: 1307, RefusalTests.refusals).violation == nil) }
 
     @Test("a busy mailbox counts the same before and after a restart", .fullOnly)
-    func busyMailbox() { #expect(StatusRun.run(seed: 135, RefusalTests.refusals).violation == nil) }
+    func busyMailbox() { #expect(StatusCheckRun.run(seed: 135, RefusalTests.refusals).violation == nil) }
 }

@@ -27,7 +27,7 @@ struct UpgradeTests {
         #expect(simulation.activeVersions == [4, 4, 4])
         let after = try #require(simulation.send(to: ["r@example.net"], at: 2))
         simulation.run(for: .seconds(5))
-        #expect(simulation.deliveries(of: id) == 1 && simulation.deliveries(of: after) == 1)
+        #expect(simulation.deliveryCount(of: id) == 1 && simulation.deliveryCount(of: after) == 1)
         #expect(simulation.totals.duplicates == 0 && simulation.violation == nil)
     }
 
@@ -52,7 +52,7 @@ struct UpgradeTests {
         }
         #expect(simulation.finalize(4, at: 0, pause: .seconds(5)) == nil)
         #expect(simulation.activeVersions == [4, 4, 4])
-        #expect(simulation.deliveries(of: id) == 1 && simulation.violation == nil)
+        #expect(simulation.deliveryCount(of: id) == 1 && simulation.violation == nil)
     }
 
     @Test(
@@ -147,7 +147,7 @@ struct UpgradeTests {
         let id = try #require(simulation.send(to: ["r@example.net"]))
         simulation.install(Simulation.currentBuildVersions, on: 2)
         simulation.run(for: .seconds(10))
-        #expect(simulation.activeVersions == [4, 4, 4] && simulation.deliveries(of: id) == 1)
+        #expect(simulation.activeVersions == [4, 4, 4] && simulation.deliveryCount(of: id) == 1)
         #expect(simulation.violation == nil)
     }
 
@@ -166,7 +166,7 @@ struct UpgradeTests {
             let simulation = Simulation(plan)
             simulation.run()
             #expect(simulation.violation == nil, "seed \(seed)")
-            upgrades += simulation.totals.upgrades
+            upgrades += simulation.totals.buildSwitches
         }
         #expect(upgrades > 10)
     }

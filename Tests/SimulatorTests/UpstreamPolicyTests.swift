@@ -14,14 +14,14 @@ struct UpstreamPolicyTests {
         configuration.lease = .seconds(2)
         let simulation = Simulation(scenario: configuration, nodes: nodes)
         simulation.upstreams[0].concurrencyLimit = 3
-        simulation.delayDots(by: .milliseconds(200))
+        simulation.delayFinalDotReplies(by: .milliseconds(200))
         var transactions = 0
         simulation.onTransaction = { _ in transactions += 1 }
         let ids = (0..<100).compactMap { simulation.send(to: ["r\($0)@example.net"], at: $0 % nodes) }
         simulation.run(for: .seconds(3))
         if nodes > 1 { simulation.kill(1) }
         simulation.run(for: .seconds(20))
-        #expect(ids.count { simulation.deliveries(of: $0) > 0 } == 100)
+        #expect(ids.count { simulation.deliveryCount(of: $0) > 0 } == 100)
         #expect((101...220).contains(transactions))
         #expect(simulation.violation == nil)
     }

@@ -27,7 +27,7 @@ struct ExportTests {
         while let cursor = next {
             try write(3)
             let page = try source.export(after: cursor, bytes: 1000)
-            pages.append(page.entries)
+            pages.append(page.encodedEntries)
             next = page.next
         }
         #expect(pages.count > 3)

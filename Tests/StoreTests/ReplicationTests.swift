@@ -39,7 +39,7 @@ private struct Simulation {
     mutating func start(_ name: String, on file: StoreFile) throws {
         replicas[name] = StoreReplica(file, session: Int64.random(in: 1...Int64.max, using: &random))
         // A few entries per page.
-        replicas[name]?.pageBytes = 200
+        replicas[name]?.maximumPageBytes = 200
         unacknowledged.removeAll { $0.node == name }
         barriers.removeAll { $0.node == name }
         down.remove(name)
@@ -60,7 +60,7 @@ private struct Simulation {
             if replacements == 0 { acknowledged += write.entries }
             unacknowledged.removeAll { $0.node == name && $0.position == write.position }
         }
-        for barrier in barriers where barrier.node == name && replica.replication.hasPassed(barrier.number) {
+        for barrier in barriers where barrier.node == name && replica.replication.hasPassedBarrier(barrier.number) {
             for entry in barrier.entries where replacements == 0 {
                 let own = try replica.file.entry(entry.key, in: entry.collection)
                 #expect(own.map(entry.supersedes) == false, "\(name) passed a barrier without \(entry)")
@@ -72,7 +72,7 @@ private struct Simulation {
 
     mutating func beginBarrier(at name: String) throws {
         var number: Int64?
-        try run(name) { number = try $0.beginBarrier(at: $1) }
+        try run(name) { number = try $0.beginReadBarrier(at: $1) }
         if let number { barriers.append((name, number, acknowledged)) }
     }
 
@@ -183,14 +183,14 @@ struct ReplicationTests {
 
     @Test("a late status that happens to equal a cursor in the middle of the log acknowledges nothing")
     func lateStatus() {
-        var replication = Replication(session: 1, log: LogState())
-        let (middle, now) = (LogMark(session: 2, position: 5), Instant(nanoseconds: 0))
+        var replication = Replication(session: 1, logState: LogState())
+        let (middle, now) = (ChangeLogCursor(session: 2, position: 5), Instant(nanoseconds: 0))
         let page = StorePage(
-            after: LogMark(), requesterSession: 1, senderSession: 2, endPosition: 5,
-            head: LogMark(session: 2, position: 9), entries: [])
+            startCursor: ChangeLogCursor(), requesterSession: 1, senderSession: 2, endPosition: 5,
+            head: ChangeLogCursor(session: 2, position: 9), entries: [])
         _ = replication.tick(peers: ["b"])
-        _ = replication.handleAppliedPage(page, from: "b", LogState(cursors: ["b": middle]), at: now)
-        _ = replication.handleMessage(.status(head: middle, held: LogMark()), from: "b", at: now)
+        _ = replication.handleAppliedPage(page, from: "b", LogState(cursorsByPeer: ["b": middle]), at: now)
+        _ = replication.handleMessage(.status(head: middle, held: ChangeLogCursor()), from: "b", at: now)
         #expect(replication.caughtUpPeers.isEmpty)
     }
 
@@ -275,11 +275,13 @@ struct ReplicationTests {
     func damagedMessages() throws {
         var random = SeededRandom(seed: 1)
         let entry = StoreEntry(collection: "x", key: "ü", value: [1, 2], expiry: WallTime(milliseconds: 7))
-        let mark = LogMark(session: -3, position: 9)
+        let mark = ChangeLogCursor(session: -3, position: 9)
         let page = StorePage(
-            after: mark, requesterSession: 1, senderSession: 2, endPosition: 10, head: mark, entries: [entry, entry])
-        for message in [StoreMessage.page(page), .status(head: mark, held: LogMark()), .fetch(after: mark, session: 4)]
-        {
+            startCursor: mark, requesterSession: 1, senderSession: 2, endPosition: 10, head: mark,
+            entries: [entry, entry])
+        for message in [
+            StoreMessage.page(page), .status(head: mark, held: ChangeLogCursor()), .fetch(after: mark, session: 4),
+        ] {
             #expect(try StoreMessage(message.encoded) == message)
             for _ in 0..<1000 {
                 var bytes = message.encoded

@@ -51,7 +51,7 @@ struct StoreTests {
         #expect(refused == .failure(.invalid("a value can have at most 1048576 bytes, got 1048577")))
         #expect(await test.count() == .success(0))
         #expect(await test.store.write(TestStore.entries(0..<3), within: .zero) == .success(false))
-        #expect(await test.count() == .success(3) && test.store.status.counts == ["x": 3])
+        #expect(await test.count() == .success(3) && test.store.status.entryCounts == ["x": 3])
     }
 
     @Test("a scan pages through one collection, and skips removed and expired entries")
@@ -74,9 +74,11 @@ struct StoreTests {
     func cursors() throws {
         let folder = try TemporaryFolder()
         let file = try StoreFile(folder.path + "/store.db")
-        func stored() throws -> [String: Int64] { try StoreFile(file.path).log.cursors.mapValues(\.position) }
+        func stored() throws -> [String: Int64] {
+            try StoreFile(file.path).logState.cursorsByPeer.mapValues(\.position)
+        }
         func receive(_ numbers: Range<Int>, from peer: String) throws {
-            let cursor = LogMark(session: 7, position: Int64(numbers.upperBound))
+            let cursor = ChangeLogCursor(session: 7, position: Int64(numbers.upperBound))
             _ = try file.commit(
                 TestStore.entries(numbers), .peer(peer, session: 7, cursor: cursor), session: 1, at: TestStore.now.wall)
         }

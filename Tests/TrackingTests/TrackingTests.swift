@@ -203,7 +203,8 @@ struct TrackingTests {
             [UInt8](repeating: 1, count: TrackingKeys.keySize), [UInt8](repeating: 2, count: TrackingKeys.keySize)
         )
         let token = TrackingToken(
-            .click, message: MessageID(ULID(high: 1, low: 2)), user: "shop", recipient: "a@b", detail: "http://c/")
+            .click, message: MessageID(ULID(high: 1, low: 2)), user: "shop", recipient: "a@b",
+            linkOrListName: "http://c/")
         let path = TrackingKeys([old]).path(for: token)
         #expect(TrackingKeys([old, new]).token(at: "/prefix" + path) == token)
         #expect(TrackingKeys([new]).token(at: path) == nil)

@@ -32,7 +32,7 @@ let known = [
 let domains = (0..<destinations).map { $0 < known.count ? known[$0] : "host\($0).example" }
 var random = SeededRandom(seed: 7)
 var instant = Instant(nanoseconds: 1_000_000_000_000)
-router.limits.nodes(alive: ["a"], known: 1, at: instant)
+router.limits.updateNodes(alive: ["a"], known: 1, at: instant)
 
 // Every upstream has met every provider, and a few are refused there.
 for domain in domains.prefix(200) {

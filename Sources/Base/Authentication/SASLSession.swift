@@ -22,9 +22,9 @@ private final class SASLLibrary: @unchecked Sendable {
 final class SASLSession {
     enum Side { case client, server }
 
-    enum Step: Hashable {
+    enum StepResult: Hashable {
         /// Send this to the peer, and call `step` again with its reply.
-        case more(String)
+        case needsMore(String)
         /// The mechanism succeeded. The text, if not empty, must still be sent to the peer.
         case done(String)
         case failed(malformed: Bool)
@@ -59,14 +59,14 @@ final class SASLSession {
     }
 
     /// - Parameter input: The peer's last message; nil if it has not sent one yet.
-    func step(_ input: String?) -> Step {
+    func step(_ input: String?) -> StepResult {
         var output: UnsafeMutablePointer<CChar>?
         let result = gsasl_step64(pointer, input, &output)
         defer { gsasl_free(output) }
         let text = output.map { String(cString: $0) } ?? ""
         switch UInt32(bitPattern: result) {
         case GSASL_OK.rawValue: return .done(text)
-        case GSASL_NEEDS_MORE.rawValue: return .more(text)
+        case GSASL_NEEDS_MORE.rawValue: return .needsMore(text)
         case GSASL_BASE64_ERROR.rawValue, GSASL_MECHANISM_PARSE_ERROR.rawValue, GSASL_SASLPREP_ERROR.rawValue:
             return .failed(malformed: true)
         default: return .failed(malformed: false)

@@ -10,7 +10,7 @@ internal import Primitives
 package struct StoredPassword: Hashable, Sendable {
     /// The accepted iteration counts. RFC 7677 §4 asks for at least 4096. Higher counts slow down offline guessing, but also every
     /// login.
-    package static let iterations = 4096...1_000_000
+    package static let allowedIterations = 4096...1_000_000
     /// The iteration count for new passwords, which takes about 10 ms of CPU time.
     package static let defaultIterations = 15_000
     /// The longest password, in bytes of UTF-8.
@@ -46,7 +46,7 @@ package struct StoredPassword: Hashable, Sendable {
         let first = parts[1].split(separator: ":", omittingEmptySubsequences: false)
         let second = parts[2].split(separator: ":", omittingEmptySubsequences: false)
         guard first.count == 2, second.count == 2, let iterations = Int(first[0]),
-            StoredPassword.iterations.contains(iterations), let salt = Data(base64Encoded: String(first[1])),
+            StoredPassword.allowedIterations.contains(iterations), let salt = Data(base64Encoded: String(first[1])),
             (8...64).contains(salt.count), let stored = Data(base64Encoded: String(second[0])),
             stored.count == StoredPassword.keySize, let server = Data(base64Encoded: String(second[1])),
             server.count == StoredPassword.keySize

@@ -8,17 +8,17 @@ package struct TokenSchedule: Sendable {
     }
 
     /// The minimum time between token requests after rejected logins. If the account is at fault, new tokens are rejected too.
-    private static let rejectionInterval = Duration.seconds(10)
+    private static let rejectionRefreshInterval = Duration.seconds(10)
     private static let maximumRetryDelay = Duration.seconds(30)
 
-    package private(set) var nextRequest: Instant
+    package private(set) var nextRequestAt: Instant
     /// Why the last request failed; nil if it succeeded.
     package private(set) var failure: TokenRequest.Failure?
     private var token: Token?
     private var failureCount = 0
     private var lastRejection: Instant?
 
-    package init(at now: Instant) { nextRequest = now }
+    package init(at now: Instant) { nextRequestAt = now }
 
     package func token(at now: Instant) -> Token? { token.flatMap { now < $0.expiry ? $0 : nil } }
 
@@ -27,21 +27,22 @@ package struct TokenSchedule: Sendable {
     /// - Parameter start: When the request was sent.
     package mutating func recordGrant(_ grant: TokenRequest.Grant, start: Instant) {
         token = Token(text: grant.accessToken, expiry: start + grant.lifetime * 0.9)
-        nextRequest = start + grant.lifetime / 2
+        nextRequestAt = start + grant.lifetime / 2
         (failure, failureCount) = (nil, 0)
     }
 
     package mutating func recordFailure(_ failure: TokenRequest.Failure, at now: Instant) {
         self.failure = failure
-        nextRequest = now + min(.seconds(1 << min(failureCount, 5)), TokenSchedule.maximumRetryDelay)
+        nextRequestAt = now + min(.seconds(1 << min(failureCount, 5)), TokenSchedule.maximumRetryDelay)
         failureCount += 1
     }
 
     /// Schedules an immediate token request after the upstream rejected this token. The token stays in use until it is replaced.
     package mutating func recordTokenRejection(_ text: String, at now: Instant) {
-        guard text == token?.text, lastRejection.map({ now - $0 >= TokenSchedule.rejectionInterval }) ?? true else {
+        guard text == token?.text, lastRejection.map({ now - $0 >= TokenSchedule.rejectionRefreshInterval }) ?? true
+        else {
             return
         }
-        (lastRejection, nextRequest) = (now, now)
+        (lastRejection, nextRequestAt) = (now, now)
     }
 }

@@ -56,13 +56,13 @@ package struct Activity: @unchecked Sendable {
     }
 
     /// Installs the handler for fatal signals, which appends a record to this file (-1 for none).
-    package static func recordCrashes(in file: CInt, version: String) {
+    package static func installCrashHandler(in file: CInt, version: String) {
         // The signal handler calls this closure. That is safe, because reading a task-local value takes no lock.
         baton_record_crashes(file, version) { ActivityScope.current?.storedActivity.raw ?? baton_activity() }
     }
 
     /// Gives the calling thread a separate stack for the signal handler, so that a stack overflow is recorded too.
-    package static func prepareThread() { baton_prepare_thread_for_crash() }
+    package static func installSignalStack() { baton_prepare_thread_for_crash() }
 }
 
 extension Activity {
@@ -79,7 +79,7 @@ extension Activity {
 }
 
 /// The activity of a task and of the tasks that it starts.
-// Sendable: `lock` guards `storedActivity` and `client`. Only the signal handler, which must not wait, reads them without it.
+// Sendable: `lock` guards `storedActivity` and `clientNameBuffer`. Only the signal handler, which must not wait, reads them without it.
 package final class ActivityScope: @unchecked Sendable {
     @TaskLocal fileprivate static var current: ActivityScope?
     private static let clientNameCapacity = 65
@@ -87,28 +87,28 @@ package final class ActivityScope: @unchecked Sendable {
     private let lock = Mutex(())
     fileprivate var storedActivity = Activity()
     /// The client's name as a C string, for the signal handler. It is freed with the scope.
-    private let client = UnsafeMutablePointer<CChar>.allocate(capacity: ActivityScope.clientNameCapacity)
+    private let clientNameBuffer = UnsafeMutablePointer<CChar>.allocate(capacity: ActivityScope.clientNameCapacity)
 
-    package init(_ activity: Activity = Activity(), client: String = "") {
-        self.client.initialize(repeating: 0, count: ActivityScope.clientNameCapacity)
-        setClientName(client)
+    package init(_ activity: Activity = Activity(), clientNameBuffer: String = "") {
+        self.clientNameBuffer.initialize(repeating: 0, count: ActivityScope.clientNameCapacity)
+        setClientName(clientNameBuffer)
         self.activity = activity
     }
 
-    deinit { client.deallocate() }
+    deinit { clientNameBuffer.deallocate() }
 
     package var activity: Activity {
         get { lock.withLock { _ in storedActivity } }
         set {
             lock.withLock { _ in
                 storedActivity = newValue
-                storedActivity.raw.client = UnsafePointer(client)
+                storedActivity.raw.client = UnsafePointer(clientNameBuffer)
             }
         }
     }
 
     package func setClientName(_ name: String) {
-        lock.withLock { _ in _ = strncpy(client, name, ActivityScope.clientNameCapacity - 1) }
+        lock.withLock { _ in _ = strncpy(clientNameBuffer, name, ActivityScope.clientNameCapacity - 1) }
     }
 
     package func run<Result>(_ work: () async -> Result) async -> Result {

@@ -2,7 +2,7 @@ package import Primitives
 
 /// One crash of one node. It is stored as a line of `name=value` fields, in the node's crash file and in a cluster record.
 package struct Crash: Hashable, Sendable {
-    package struct Item: Hashable, Sendable {
+    package struct SuspectItem: Hashable, Sendable {
         package var kind: Activity.Kind
         package var id: ULID
         package var stage: String
@@ -16,7 +16,7 @@ package struct Crash: Hashable, Sendable {
 
     package var node: String
     package var time: WallTime
-    package var item: Item?
+    package var item: SuspectItem?
     package var version = ""
     package var signal = 0
     package var thread = ""
@@ -25,7 +25,9 @@ package struct Crash: Hashable, Sendable {
     /// The operator has cancelled the item. It stays quarantined, but is no longer reported as a problem.
     package var isCancelled = false
 
-    package init(node: String, time: WallTime, item: Item?) { (self.node, self.time, self.item) = (node, time, item) }
+    package init(node: String, time: WallTime, item: SuspectItem?) {
+        (self.node, self.time, self.item) = (node, time, item)
+    }
 
     /// Nil if the line is not a crash record. Fields may be missing, because the process may have died while writing it.
     package init?(line: some Collection<UInt8>, node: String) {
@@ -37,7 +39,7 @@ package struct Crash: Hashable, Sendable {
         guard let time = fields["time"].flatMap({ Int64($0) }), (0..<1 << 48).contains(time) else { return nil }
         self.init(node: node, time: WallTime(milliseconds: time), item: nil)
         if let kind = fields["kind"].flatMap(Activity.Kind.init), let id = fields["id"].flatMap({ ULID(text: $0) }) {
-            item = Item(kind, id, stage: fields["stage"] ?? "", client: fields["client"])
+            item = SuspectItem(kind, id, stage: fields["stage"] ?? "", client: fields["client"])
         }
         version = fields["version"] ?? ""
         signal = fields["signal"].flatMap { Int($0) } ?? 0
@@ -46,7 +48,7 @@ package struct Crash: Hashable, Sendable {
         isCancelled = fields["cancelled"] != nil
     }
 
-    package var line: [UInt8] {
+    package var encodedLine: [UInt8] {
         let fields: KeyValuePairs<String, String?> = [
             "version": version, "signal": String(signal), "time": String(time.milliseconds), "thread": thread,
             "kind": item?.kind.rawValue, "stage": item?.stage, "client": item?.client, "id": item?.id.description,

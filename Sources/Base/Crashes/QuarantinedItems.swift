@@ -31,19 +31,19 @@ package final class QuarantinedItems: Sendable {
 /// Computes the id of a request or submission from its parts. A cryptographic hash is not needed: the id includes the client's
 /// name, so a client that forges a collision delays only its own requests.
 package struct ItemDigest: Sendable {
-    private let client: UInt32
+    private let clientChecksum: UInt32
     private var checksum = CRC32C()
-    private var length: UInt64 = 0
+    private var lengthHash: UInt64 = 0
 
-    package init(client: String) {
+    package init(clientChecksum: String) {
         var checksum = CRC32C()
-        checksum.update(client.utf8)
-        self.client = checksum.value
+        checksum.update(clientChecksum.utf8)
+        self.clientChecksum = checksum.value
     }
 
     package mutating func add(_ bytes: UnsafeRawBufferPointer) {
         checksum.update(bytes.bytes)
-        length &+= UInt64(bytes.count)
+        lengthHash &+= UInt64(bytes.count)
     }
 
     package mutating func add(_ text: String) {
@@ -52,9 +52,9 @@ package struct ItemDigest: Sendable {
     }
 
     /// Adds only a part's length, for a part that is secret or too long to read twice.
-    package mutating func add(length count: UInt64) { length = length &* 0x9e37_79b9_7f4a_7c15 &+ count }
+    package mutating func add(length count: UInt64) { lengthHash = lengthHash &* 0x9e37_79b9_7f4a_7c15 &+ count }
 
-    package mutating func reset() { (checksum, length) = (CRC32C(), 0) }
+    package mutating func reset() { (checksum, lengthHash) = (CRC32C(), 0) }
 
-    package var id: ULID { ULID(high: UInt64(checksum.value) << 32 | UInt64(client), low: length) }
+    package var id: ULID { ULID(high: UInt64(checksum.value) << 32 | UInt64(clientChecksum), low: lengthHash) }
 }

@@ -32,7 +32,7 @@ package struct DNSAnswer: Hashable, Sendable {
         /// The name exists, and has no record of this type.
         case noData
         /// The name does not exist (NXDOMAIN).
-        case noName
+        case noSuchDomain
     }
 
     package var outcome: Outcome
@@ -40,19 +40,19 @@ package struct DNSAnswer: Hashable, Sendable {
     package var records: [DNSRecord] = []
     /// Whether DNSSEC validated the records, or their absence, from the trust anchor down. False for unsigned domains.
     /// An invalid signature causes `DNSError.bogus` instead.
-    package var isSecure = false
+    package var isDNSSECValidated = false
     /// The name at the end of the CNAME chain; nil if there was no CNAME.
     package var canonicalName: String?
     /// How long the response may be cached, in seconds.
     package var timeToLive = 0
 
     package init(
-        _ outcome: Outcome, records: [DNSRecord] = [], isSecure: Bool = false, canonicalName: String? = nil,
+        _ outcome: Outcome, records: [DNSRecord] = [], isDNSSECValidated: Bool = false, canonicalName: String? = nil,
         timeToLive: Int = 0
     ) {
         self.outcome = outcome
         self.records = records
-        self.isSecure = isSecure
+        self.isDNSSECValidated = isDNSSECValidated
         self.canonicalName = canonicalName
         self.timeToLive = timeToLive
     }

@@ -20,7 +20,7 @@ package final class DNSResolver {
 
     private let loop: Loop
     private let context: OpaquePointer
-    private var watched: WatchedDescriptor?
+    private var descriptorWatch: WatchedDescriptor?
     private var pendingLookupCount = 0
 
     package init(_ settings: DNSSettings, on loop: Loop) throws(DNSSettingsError) {
@@ -51,14 +51,14 @@ package final class DNSResolver {
         }
         try DNSResolver.check(ub_ctx_async(context, 1), "libunbound")
         do throws(SystemError) {
-            watched = try loop.watch(ub_fd(context)) { [unowned self] in ub_process(self.context) }
+            descriptorWatch = try loop.watch(ub_fd(context)) { [unowned self] in ub_process(self.context) }
         } catch {
             throw DNSSettingsError(description: "libunbound: \(error)")
         }
     }
 
     deinit {
-        watched?.cancel()
+        descriptorWatch?.cancel()
         ub_ctx_delete(context)
     }
 
@@ -107,16 +107,16 @@ package final class DNSResolver {
             { held, error, result in
                 guard let held else { return }
                 let query = Unmanaged<Query>.fromOpaque(held).takeRetainedValue()
-                query.end(query.parseResult(result, error: error))
+                query.complete(query.parseResult(result, error: error))
                 ub_resolve_free(result)
             }, &number)
         guard result == 0 else {
             held.release()
-            return query.end(.failure(.failed(name: query.name, reason: String(cString: ub_strerror(result)))))
+            return query.complete(.failure(.failed(name: query.name, reason: String(cString: ub_strerror(result)))))
         }
-        query.timer = loop.timer(at: Clock.instant() + DNSResolver.timeout) { [self] in
+        query.timer = loop.scheduleTimer(at: Clock.instant() + DNSResolver.timeout) { [self] in
             if ub_cancel(context, number) == 0 { held.release() }
-            query.end(.failure(.timedOut(name: query.name)))
+            query.complete(.failure(.timedOut(name: query.name)))
         }
     }
 }
@@ -135,7 +135,7 @@ private final class Query {
         self.type = type
     }
 
-    func end(_ result: Result) { continuation.take()?.resume(returning: result) }
+    func complete(_ result: Result) { continuation.take()?.resume(returning: result) }
 
     func parseResult(_ result: UnsafeMutablePointer<ub_result>?, error: Int32) -> Result {
         guard error == 0, let result = result?.pointee else {
@@ -145,9 +145,9 @@ private final class Query {
             return .failure(
                 .bogus(name: name, reason: result.why_bogus.map { String(cString: $0) } ?? "no reason given"))
         }
-        var answer = DNSAnswer(.noData, isSecure: result.secure != 0, timeToLive: Int(result.ttl))
+        var answer = DNSAnswer(.noData, isDNSSECValidated: result.secure != 0, timeToLive: Int(result.ttl))
         if result.nxdomain != 0 {
-            answer.outcome = .noName
+            answer.outcome = .noSuchDomain
         } else if result.havedata != 0 {
             answer.outcome = .found
         } else if result.rcode != 0 {

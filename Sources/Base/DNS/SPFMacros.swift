@@ -57,7 +57,7 @@ struct SPFMacros {
         case "l": return at.map { String(sender[..<$0]) } ?? "postmaster"
         case "o": return at.map { String(sender[sender.index(after: $0)...]) } ?? domain
         case "d": return domain
-        case "i": return address.nibbles
+        case "i": return address.spfDottedForm
         case "h": return helo
         case "v": return if case .v4 = address { "in-addr" } else { "ip6" }
         // The `p` macro is discouraged, and "unknown" is a permitted expansion (§5.5, §7.3).
@@ -70,11 +70,11 @@ struct SPFMacros {
 extension IPAddress {
     /// The address's name in a reverse zone or a blocklist (RFC 5782 §2.1, §2.4).
     package func reverseLookupName(in zone: String) -> String {
-        (nibbles.split(bytes: ".").reversed() + [zone]).joined(separator: ".")
+        (spfDottedForm.split(bytes: ".").reversed() + [zone]).joined(separator: ".")
     }
 
     /// The address in the format of `%{i}`, in which the hexadecimal digits of an IPv6 address are separated by dots.
-    fileprivate var nibbles: String {
+    fileprivate var spfDottedForm: String {
         guard case .v6(let high, let low, _) = self else { return description }
         return [high, low].flatMap { half in
             stride(from: 60, through: 0, by: -4).map { String(half >> UInt64($0) & 15, radix: 16) }

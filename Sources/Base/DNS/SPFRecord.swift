@@ -45,7 +45,7 @@ package struct SPFRecord: Hashable, Sendable {
                 guard redirect == nil else { throw Malformed(term: String(word)) }
                 redirect = String(word[word.index(after: equals)...])
             } else {
-                terms.append(try Self.term(word))
+                terms.append(try Self.parseTerm(word))
             }
         }
     }
@@ -54,16 +54,16 @@ package struct SPFRecord: Hashable, Sendable {
         character.isASCII && (character.isLetter || character.isNumber || "-_.".contains(character))
     }
 
-    private static func term(_ word: Substring) throws(Malformed) -> Term {
+    private static func parseTerm(_ word: Substring) throws(Malformed) -> Term {
         let qualifier = word.first.flatMap(Qualifier.init)
         let rest = qualifier == nil ? word : word.dropFirst()
         let name = rest.prefix { $0 != ":" && $0 != "/" }
         let argument = rest.dropFirst(name.count)
-        guard let mechanism = mechanism(name.lowercased(), argument) else { throw Malformed(term: String(word)) }
+        guard let mechanism = parseMechanism(name.lowercased(), argument) else { throw Malformed(term: String(word)) }
         return Term(qualifier: qualifier ?? .pass, mechanism: mechanism, text: String(word))
     }
 
-    private static func mechanism(_ name: String, _ argument: Substring) -> Mechanism? {
+    private static func parseMechanism(_ name: String, _ argument: Substring) -> Mechanism? {
         let value = argument.first == ":" && argument.count > 1 ? String(argument.dropFirst()) : nil
         switch name {
         case "all": return argument.isEmpty ? .all : nil

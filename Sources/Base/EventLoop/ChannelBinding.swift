@@ -10,7 +10,7 @@ extension Connection {
         if let proxy {
             return try await proxy.run { socket throws(ConnectionError) in try await socket.channelBinding() }
         }
-        guard let ssl = stream?.ssl, SSL_is_init_finished(ssl) == 1 else { return nil }
+        guard let ssl = tlsStream?.ssl, SSL_is_init_finished(ssl) == 1 else { return nil }
         if SSL_version(ssl) >= TLS1_3_VERSION {
             let label = "EXPORTER-Channel-Binding"
             var bytes = [UInt8](repeating: 0, count: 32)

@@ -6,16 +6,18 @@ internal import Synchronization
 ///
 /// The wall time is the system clock's time, unless that disagrees with a majority of the nodes (`protocol.md`, 'Time').
 package enum Clock {
-    /// The `Now.origin` of the time that a majority last agreed on, in milliseconds.
-    private static let agreedOrigin = Atomic(unsetSentinel)
+    /// The `Now.monotonicOrigin` of the time that a majority last agreed on, in milliseconds.
+    private static let agreedOriginMilliseconds = Atomic(unsetSentinel)
     /// The monotonic time, in nanoseconds, of the first agreement on the wall time, or of the latest jump in the agreed time.
-    private static let agreedSince = Atomic(unsetSentinel)
+    private static let agreedSinceNanoseconds = Atomic(unsetSentinel)
     private static let unsetSentinel = Int64.min
 
     package static func now() -> Now {
         let system = systemNow()
-        let origin = agreedOrigin.load(ordering: .acquiring)
-        if origin == unsetSentinel || system.origin.agrees(with: WallTime(milliseconds: origin)) { return system }
+        let origin = agreedOriginMilliseconds.load(ordering: .acquiring)
+        if origin == unsetSentinel || system.monotonicOrigin.agrees(with: WallTime(milliseconds: origin)) {
+            return system
+        }
         return Now(
             instant: system.instant, wall: WallTime(milliseconds: origin) + .nanoseconds(system.instant.nanoseconds))
     }
@@ -33,19 +35,19 @@ package enum Clock {
     /// The wall time to use for deleting expired data. Nil until a majority has agreed on the time, and for `grace` after the
     /// first agreement or a jump in the agreed time.
     package static func agreedWall(grace: Duration = .zero) -> WallTime? {
-        // Load in the reverse order of the stores in `adopt`, so that a new origin is never seen with the old `agreedSince`.
-        let isAgreed = agreedOrigin.load(ordering: .acquiring) != unsetSentinel
+        // Load in the reverse order of the stores in `adopt`, so that a new origin is never seen with the old `agreedSinceNanoseconds`.
+        let isAgreed = agreedOriginMilliseconds.load(ordering: .acquiring) != unsetSentinel
         let now = now()
-        return isAgreed && instant() >= Instant(nanoseconds: agreedSince.load(ordering: .acquiring)) + grace
+        return isAgreed && instant() >= Instant(nanoseconds: agreedSinceNanoseconds.load(ordering: .acquiring)) + grace
             ? now.wall : nil
     }
 
     /// Adopts the wall time that a majority agrees on. That time advances with the monotonic clock until the next call.
     package static func adopt(origin: WallTime) {
-        if !origin.agrees(with: WallTime(milliseconds: agreedOrigin.load(ordering: .acquiring))) {
-            agreedSince.store(instant().nanoseconds, ordering: .releasing)
+        if !origin.agrees(with: WallTime(milliseconds: agreedOriginMilliseconds.load(ordering: .acquiring))) {
+            agreedSinceNanoseconds.store(instant().nanoseconds, ordering: .releasing)
         }
-        agreedOrigin.store(origin.milliseconds, ordering: .releasing)
+        agreedOriginMilliseconds.store(origin.milliseconds, ordering: .releasing)
     }
 
     private static func read(_ clock: clockid_t) -> Int64 {

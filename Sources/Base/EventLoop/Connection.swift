@@ -11,13 +11,13 @@ package import Primitives
 /// after each burst of replies, or a peer that never reads would fill memory with them. A missed deadline leaves the
 /// connection open, so that the session can send a final reply. Cancelling the task closes it.
 ///
-/// If `pool` is set, the socket moves to a worker loop at the TLS handshake or the first large transfer (`SocketProxy`). Small
+/// If `workerPool` is set, the socket moves to a worker loop at the TLS handshake or the first large transfer (`SocketProxy`). Small
 /// plaintext exchanges stay on `loop`, because passing them to another thread costs as much as their system calls.
 package final class Connection {
     /// The limit on unconsumed bytes in `input`.
     package static let inputLimit = 4 << 20
     /// By default, `flush` returns once at most this many bytes are still queued.
-    package static let lowWater = 64 << 10
+    package static let outputLowWaterMark = 64 << 10
     /// A connection that has transferred this many bytes in one turn waits for the next, so that one fast peer cannot monopolize
     /// the loop.
     static let bytesPerTurn = 512 << 10
@@ -27,7 +27,7 @@ package final class Connection {
     package let loop: Loop
     package let peer: SocketAddress
     let core: LoopCore
-    package var pool: LoopPool?
+    package var workerPool: LoopPool?
     var proxy: SocketProxy?
     var descriptor: Descriptor?
     let rawDescriptor: Int32
@@ -36,17 +36,17 @@ package final class Connection {
     /// The received bytes that have not been consumed yet.
     package var input = StreamBuffer()
     var output = StreamBuffer()
-    var stream: TLSStream?
+    var tlsStream: TLSStream?
 
     // Events are edge-triggered, so a readiness flag stays set until a system call shows that the socket is drained or
     // full.
-    var readable = false
-    var writable = false
-    var peerFinished = false
+    var isSocketReadable = false
+    var isSocketWritable = false
+    var hasPeerClosed = false
     /// Called once when the peer closes its side, or immediately if it already has. This detects a disconnect while no
     /// task is reading. Earlier input may still be unread.
     package var whenPeerEnds: (() -> Void)? {
-        didSet { if peerFinished { notifyPeerEnded() } }
+        didSet { if hasPeerClosed { notifyPeerEnded() } }
     }
     /// Called when input arrives, and should read it with `receiveAvailable`. This takes two task switches fewer than resuming a
     /// waiting task.
@@ -72,9 +72,9 @@ package final class Connection {
     var bytesThisTurn = 0
 
     enum WakeReason { case ready, timedOut, closed }
-    var reader: UnsafeContinuation<WakeReason, Never>?
+    var waitingReader: UnsafeContinuation<WakeReason, Never>?
     var readDeadline = Instant.distantFuture
-    var writer: UnsafeContinuation<WakeReason, Never>?
+    var waitingWriter: UnsafeContinuation<WakeReason, Never>?
     var writeDeadline = Instant.distantFuture
     /// The waiting writer resumes when at most this many bytes are queued.
     var writerResumeThreshold = 0
@@ -110,9 +110,9 @@ package final class Connection {
     package var isOpen: Bool { closeReason == nil }
 
     /// The negotiated protocol and cipher; nil without TLS.
-    package var tls: TLSInfo? { stream?.info ?? proxy?.tls }
+    package var tls: TLSInfo? { tlsStream?.info ?? proxy?.tls }
 
-    package var local: SocketAddress {
+    package var localAddress: SocketAddress {
         isOpen ? SocketAddress(of: rawDescriptor, by: { getsockname($0, $1, $2) }) ?? .unix("") : .unix("")
     }
 
@@ -134,19 +134,19 @@ package final class Connection {
     func tearDown(_ reason: ConnectionError) {
         guard closeReason == nil else { return }
         if writeFailure == nil, !output.isEmpty { sendQueued() }
-        if writeFailure == nil { stream?.sendCloseNotify() }
+        if writeFailure == nil { tlsStream?.sendCloseNotify() }
         closeReason = reason
         if let proxy = proxy.take() {
             core.releaseSlot(epollToken)
-            proxy.request { [hasFailed = writeFailure != nil] in $0.close(discardingOutput: hasFailed) }
+            proxy.postToSocket { [hasFailed = writeFailure != nil] in $0.close(discardingOutput: hasFailed) }
         } else {
             core.unregister(epollToken, descriptor: rawDescriptor)
         }
         descriptor = nil
-        stream = nil
+        tlsStream = nil
         sendCondition = nil
-        input.release(to: core.pool)
-        output.release(to: core.pool)
+        input.release(to: core.bufferPool)
+        output.release(to: core.bufferPool)
         resumeReader(.closed)
         resumeWriter(.closed)
     }
@@ -156,9 +156,9 @@ package final class Connection {
         guard isOpen, writeFailure == nil else { return }
         sendQueued()
         if let proxy {
-            proxy.request { $0.connection?.shutdownWrite() }
+            proxy.postToSocket { $0.connection?.shutdownWrite() }
         } else {
-            stream?.sendCloseNotify()
+            tlsStream?.sendCloseNotify()
             shutdown(rawDescriptor, Int32(SHUT_WR))
         }
         writeFailure = .closed
@@ -170,7 +170,7 @@ package final class Connection {
     package func readMore(deadline: Instant) async throws(ConnectionError) -> Bool {
         while true {
             if let closeReason { throw closeReason }
-            guard input.count < Connection.inputLimit else { throw .inputLimit }
+            guard input.count < Connection.inputLimit else { throw .inputLimitExceeded }
             if hasUsedTurnBudget {
                 await waitForNextTurn()
                 continue
@@ -179,7 +179,7 @@ package final class Connection {
             case .transferred(let count):
                 chargeTurnBudget(count)
                 return true
-            case .end: return false
+            case .endOfStream: return false
             case .wouldBlock: try await waitUntilReadable(deadline: deadline)
             case .failed(let error): throw error
             }
@@ -190,23 +190,23 @@ package final class Connection {
     package func limitNextRead() { (usesLargeReads, isReadLimited) = (false, true) }
 
     /// Frees the unused part of the input buffer before a long wait.
-    package func trimInput() {
-        if input.isEmpty { input.release(to: core.pool) } else { input.shrink(core.pool) }
+    package func shrinkInputBuffer() {
+        if input.isEmpty { input.release(to: core.bufferPool) } else { input.shrink(core.bufferPool) }
     }
 
     package enum IOResult: Sendable {
-        case transferred(Int), end, wouldBlock
+        case transferred(Int), endOfStream, wouldBlock
         case failed(ConnectionError)
     }
 
     func receive() -> IOResult {
         if let proxy = usesLargeReads ? moveToPool() : proxy { return receive(from: proxy) }
         // Use a large buffer while reads keep filling it, and a small one for command traffic.
-        var room = input.reserve(usesLargeReads ? 64 << 10 : Connection.minimumReadSize, from: core.pool)
+        var room = input.reserve(usesLargeReads ? 64 << 10 : Connection.minimumReadSize, from: core.bufferPool)
         if isReadLimited { room = .init(rebasing: room.prefix(Connection.minimumReadSize)) }
         let step: IOResult
-        if let stream {
-            step = stream.read(into: room)
+        if let tlsStream {
+            step = tlsStream.read(into: room)
         } else {
             step = receivePlain(into: room)
         }
@@ -218,16 +218,16 @@ package final class Connection {
     }
 
     private func receivePlain(into room: UnsafeMutableRawBufferPointer) -> IOResult {
-        while readable {
+        while isSocketReadable {
             let count = recv(rawDescriptor, room.baseAddress, room.count, 0)
             if count > 0 {
-                if count < room.count, !peerFinished { readable = false }
+                if count < room.count, !hasPeerClosed { isSocketReadable = false }
                 return .transferred(count)
             }
-            if count == 0 { return .end }
+            if count == 0 { return .endOfStream }
             switch errno {
             case EINTR: continue
-            case EAGAIN: readable = false
+            case EAGAIN: isSocketReadable = false
             default: return .failed(.reset(errno))
             }
         }
@@ -236,10 +236,10 @@ package final class Connection {
 
     func waitUntilReadable(deadline: Instant) async throws(ConnectionError) {
         if !output.isEmpty { sendQueued() }
-        trimInput()
-        precondition(reader == nil, "two tasks read from one connection")
+        shrinkInputBuffer()
+        precondition(waitingReader == nil, "two tasks read from one connection")
         readDeadline = deadline
-        scheduleCheck(at: deadline)
+        scheduleDeadlineCheck(at: deadline)
         try throwUnlessReady(await suspend(to: .notifyReader))
     }
 }

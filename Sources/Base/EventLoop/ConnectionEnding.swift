@@ -3,7 +3,7 @@ package import Primitives
 extension Connection {
     /// Flushes, shuts down the sending direction, waits for the peer to close, and then closes the socket. Closing a socket with
     /// unread input would send a reset, which could make the peer lose the last reply.
-    package func finish(deadline: Instant) async {
+    package func closeGracefully(deadline: Instant) async {
         defer { close() }
         // Errors are ignored: each of them means that the connection is over, which is the goal.
         guard let proxy else {

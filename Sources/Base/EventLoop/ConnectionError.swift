@@ -13,7 +13,7 @@ package enum ConnectionError: Error, Hashable, Sendable, CustomStringConvertible
     /// The TLS handshake or a TLS record failed, with a description.
     case tls(String)
     /// More input is waiting than may be buffered (`Connection.inputLimit`).
-    case inputLimit
+    case inputLimitExceeded
     /// A local system call failed, for example for lack of descriptors or permission, or because the source address is invalid.
     case system(SystemError)
 
@@ -26,7 +26,7 @@ package enum ConnectionError: Error, Hashable, Sendable, CustomStringConvertible
         case .unreachable(let number): "unreachable (\(textOfError(number)))"
         case .cancelled: "cancelled"
         case .tls(let text): "TLS failed: \(text)"
-        case .inputLimit: "input buffer limit exceeded"
+        case .inputLimitExceeded: "input buffer limit exceeded"
         case .system(let error): error.description
         }
     }

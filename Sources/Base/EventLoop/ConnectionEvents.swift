@@ -11,7 +11,7 @@ extension Connection {
     }
 
     func handlePeerEnd() {
-        peerFinished = true
+        hasPeerClosed = true
         notifyPeerEnded()
     }
 
@@ -23,13 +23,13 @@ extension Connection {
 
     private func handleReadable(ended: Bool) {
         if ended { handlePeerEnd() }
-        if let stream {
-            stream.socketBIOState.pointee.readable = 1
-            if ended { stream.socketBIOState.pointee.hangup = 1 }
+        if let tlsStream {
+            tlsStream.socketBIOState.pointee.readable = 1
+            if ended { tlsStream.socketBIOState.pointee.hangup = 1 }
             // A TLS write may have been waiting for input, as during a key update.
             if !output.isEmpty { sendQueued() }
         } else {
-            readable = true
+            isSocketReadable = true
         }
         notifyReader()
     }
@@ -40,44 +40,44 @@ extension Connection {
     }
 
     func handleWritable() {
-        if let stream {
-            stream.socketBIOState.pointee.writable = 1
-            if stream.readNeedsWritableSocket { notifyReader() }
+        if let tlsStream {
+            tlsStream.socketBIOState.pointee.writable = 1
+            if tlsStream.readNeedsWritableSocket { notifyReader() }
         } else {
-            writable = true
+            isSocketWritable = true
         }
         if !output.isEmpty { sendQueued() }
-        if mayWrite { resumeWriter(.ready) }
+        if canResumeWriter { resumeWriter(.ready) }
     }
 
     var isReadable: Bool {
         if let proxy { return proxy.input != nil }
-        return stream.map { $0.socketBIOState.pointee.readable != 0 } ?? readable
+        return tlsStream.map { $0.socketBIOState.pointee.readable != 0 } ?? isSocketReadable
     }
 
     /// Whether a waiting writer can resume.
-    var mayWrite: Bool {
-        let isWritable = stream.map { $0.socketBIOState.pointee.writable != 0 } ?? writable
+    var canResumeWriter: Bool {
+        let isWritable = tlsStream.map { $0.socketBIOState.pointee.writable != 0 } ?? isSocketWritable
         return writeFailure != nil || isWritable && output.count <= writerResumeThreshold
     }
 
     /// Passes the readiness flags to the TLS stream, which tracks them from now on.
     func transferReadiness(to stream: TLSStream) {
-        stream.socketBIOState.pointee.readable = readable ? 1 : 0
-        stream.socketBIOState.pointee.writable = writable ? 1 : 0
-        stream.socketBIOState.pointee.hangup = peerFinished ? 1 : 0
-        self.stream = stream
+        stream.socketBIOState.pointee.readable = isSocketReadable ? 1 : 0
+        stream.socketBIOState.pointee.writable = isSocketWritable ? 1 : 0
+        stream.socketBIOState.pointee.hangup = hasPeerClosed ? 1 : 0
+        self.tlsStream = stream
     }
 
     func resumeReader(_ wake: WakeReason) {
-        guard let continuation = reader else { return }
-        reader = nil
+        guard let continuation = waitingReader else { return }
+        waitingReader = nil
         continuation.resume(returning: wake)
     }
 
     func resumeWriter(_ wake: WakeReason) {
-        guard let continuation = writer else { return }
-        writer = nil
+        guard let continuation = waitingWriter else { return }
+        waitingWriter = nil
         continuation.resume(returning: wake)
     }
 
@@ -89,10 +89,10 @@ extension Connection {
         }
     }
 
-    enum Wait { case notifyReader, write }
+    enum WaitKind { case notifyReader, write }
 
     /// Suspends the task until the socket is ready, the deadline passes or the connection closes.
-    func suspend(to wait: Wait) async -> WakeReason {
+    func suspend(to wait: WaitKind) async -> WakeReason {
         guard honoursCancellation else { return await withUnsafeContinuation { registerWaiter(wait, $0) } }
         let (loop, token) = (loop, epollToken)
         return await withTaskCancellationHandler {
@@ -104,14 +104,14 @@ extension Connection {
 
     /// Stores the task's continuation, and rechecks the state, which may have changed while the task was being
     /// suspended.
-    private func registerWaiter(_ wait: Wait, _ continuation: UnsafeContinuation<WakeReason, Never>) {
+    private func registerWaiter(_ wait: WaitKind, _ continuation: UnsafeContinuation<WakeReason, Never>) {
         switch wait {
         case .notifyReader:
-            reader = continuation
+            waitingReader = continuation
             if !isOpen { resumeReader(.closed) } else if isReadable { resumeReader(.ready) }
         case .write:
-            writer = continuation
-            if !isOpen { resumeWriter(.closed) } else if mayWrite { resumeWriter(.ready) }
+            waitingWriter = continuation
+            if !isOpen { resumeWriter(.closed) } else if canResumeWriter { resumeWriter(.ready) }
         }
     }
 
@@ -119,18 +119,18 @@ extension Connection {
 
     /// Ensures that the deadline wheel checks this connection by `deadline`. Usually an earlier check is already
     /// scheduled.
-    func scheduleCheck(at deadline: Instant) {
+    func scheduleDeadlineCheck(at deadline: Instant) {
         if deadline < nextDeadlineCheck { nextDeadlineCheck = core.scheduleDeadlineCheck(epollToken, at: deadline) }
     }
 
     func checkDeadlines(at now: Instant) {
         guard nextDeadlineCheck <= now else { return }  // a stale wheel entry, replaced by an earlier deadline
         nextDeadlineCheck = .distantFuture
-        if reader != nil {
-            if readDeadline <= now { resumeReader(.timedOut) } else { scheduleCheck(at: readDeadline) }
+        if waitingReader != nil {
+            if readDeadline <= now { resumeReader(.timedOut) } else { scheduleDeadlineCheck(at: readDeadline) }
         }
-        if writer != nil {
-            if writeDeadline <= now { resumeWriter(.timedOut) } else { scheduleCheck(at: writeDeadline) }
+        if waitingWriter != nil {
+            if writeDeadline <= now { resumeWriter(.timedOut) } else { scheduleDeadlineCheck(at: writeDeadline) }
         }
     }
 

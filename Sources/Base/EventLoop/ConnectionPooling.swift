@@ -5,13 +5,13 @@ extension Connection {
     /// Moves the socket to `pool`, if possible. Returns the socket's proxy, or nil if the socket is still on this loop.
     @discardableResult
     func moveToPool() -> SocketProxy? {
-        guard proxy == nil, let pool, isOpen, stream == nil, writer == nil else { return proxy }
+        guard proxy == nil, let workerPool, isOpen, tlsStream == nil, waitingWriter == nil else { return proxy }
         core.stopEvents(of: rawDescriptor)
-        let proxy = SocketProxy(for: PooledSocket(descriptor.take(), of: self, on: pool.nextLoop()), on: loop)
+        let proxy = SocketProxy(for: PooledSocket(descriptor.take(), of: self, on: workerPool.nextLoop()), on: loop)
         self.proxy = proxy
-        proxy.request { [rawDescriptor, peer] in $0.open(rawDescriptor, peer: peer) }
+        proxy.postToSocket { [rawDescriptor, peer] in $0.open(rawDescriptor, peer: peer) }
         sendQueued()
-        if reader != nil || whenReadable != nil { proxy.read(large: usesLargeReads) }
+        if waitingReader != nil || whenReadable != nil { proxy.read(large: usesLargeReads) }
         return proxy
     }
 
@@ -19,7 +19,7 @@ extension Connection {
     /// that holds this connection's unread input, and must not write to it.
     ///
     /// - Precondition: No read is outstanding. A read that has timed out is still outstanding, because the pool keeps waiting.
-    package func withSocket<Value: Sendable>(
+    package func runOnSocketLoop<Value: Sendable>(
         _ work: @escaping @Sendable (Connection) async throws(ConnectionError) -> Value
     ) async throws(ConnectionError) -> Value {
         guard let proxy else { return try await work(self) }
@@ -43,14 +43,14 @@ extension Connection {
         }
         proxy.isReading = false
         append(arrived)
-        return arrived.step
+        return arrived.readResult
     }
 
     private func append(_ arrived: PooledSocket.Input) {
         usesLargeReads = arrived.didFillBuffer
         if input.isEmpty { swap(&input, &arrived.bytes) }
-        arrived.bytes.withUnreadBytes { if !$0.isEmpty { input.append($0, from: core.pool) } }
-        arrived.bytes.release(to: core.pool)
+        arrived.bytes.withUnreadBytes { if !$0.isEmpty { input.append($0, from: core.bufferPool) } }
+        arrived.bytes.release(to: core.bufferPool)
     }
 
     func inputArrived(_ input: PooledSocket.Input) {
@@ -71,7 +71,7 @@ extension Connection {
 
     func renewSendPermit() {
         guard let proxy, let permit = proxy.sendCondition.flatMap(sendDeadlineAllowed) else { return }
-        proxy.request { $0.renew(permit: permit) }
+        proxy.postToSocket { $0.renew(permit: permit) }
     }
 
     /// Returns the time until which the pool may send. If `condition` would be false at that time, ends the connection instead.

@@ -6,7 +6,7 @@ extension Connection {
     /// more. Queued output is sent at the end of the turn.
     package func receiveAvailable() -> IOResult {
         if let closeReason { return .failed(closeReason) }
-        guard input.count < Connection.inputLimit else { return .failed(.inputLimit) }
+        guard input.count < Connection.inputLimit else { return .failed(.inputLimitExceeded) }
         if hasUsedTurnBudget {
             core.readInNextTurn(epollToken)
             return .wouldBlock
@@ -14,19 +14,19 @@ extension Connection {
         let step = receive()
         switch step {
         case .transferred(let count): chargeTurnBudget(count)
-        case .wouldBlock: if input.isEmpty { input.release(to: core.pool) } else { input.shrink(core.pool) }
-        case .end, .failed: break
+        case .wouldBlock: if input.isEmpty { input.release(to: core.bufferPool) } else { input.shrink(core.bufferPool) }
+        case .endOfStream, .failed: break
         }
         return step
     }
 
     /// Waits until the connection is closed or the deadline passes. For callers that read with `whenReadable`.
     package func waitUntilClosed(orAt deadline: Instant) async {
-        precondition(reader == nil && !honoursCancellation, "only one task waits, and is never cancelled")
+        precondition(waitingReader == nil && !honoursCancellation, "only one task waits, and is never cancelled")
         readDeadline = deadline
-        scheduleCheck(at: deadline)
+        scheduleDeadlineCheck(at: deadline)
         _ = await withUnsafeContinuation { continuation in
-            reader = continuation
+            waitingReader = continuation
             if !isOpen { resumeReader(.closed) }
         }
     }

@@ -5,7 +5,7 @@ internal import Primitives
 /// Uses TCP statistics to tell a network that drops packets from a slow peer, whose kernel still acknowledges them. The connection
 /// stays open in both cases.
 extension Connection {
-    /// Sends keepalive probes, so that `isSilent` also works while there is nothing to send.
+    /// Sends keepalive probes, so that `isPeerUnresponsive` also works while there is nothing to send.
     package func enableKeepalive() {
         setSocketOption(SO_KEEPALIVE, level: SOL_SOCKET, to: 1)
         setSocketOption(Int32(TCP_KEEPIDLE), level: Int32(IPPROTO_TCP), to: 3)
@@ -15,7 +15,7 @@ extension Connection {
     }
 
     /// Whether the peer has acknowledged nothing for this long, in spite of repeated retransmissions or probes.
-    package func isSilent(for time: Duration) -> Bool {
+    package func isPeerUnresponsive(for time: Duration) -> Bool {
         var info = tcp_info()
         var size = socklen_t(MemoryLayout<tcp_info>.size)
         // A socket without TCP statistics gives no evidence; the protocol's timeouts still apply.

@@ -19,14 +19,14 @@ extension Connection {
         guard isOpen, writeFailure == nil, !bytes.isEmpty else { return }
         var rest = bytes
         // If nothing is queued, send a large piece directly instead of copying it to the buffer.
-        if bytes.count >= BufferPool.bufferSize, output.isEmpty, stream == nil, proxy == nil, sendCondition == nil {
+        if bytes.count >= BufferPool.bufferSize, output.isEmpty, tlsStream == nil, proxy == nil, sendCondition == nil {
             if case .transferred(let count) = sendPlain(bytes) {
                 rest = UnsafeRawBufferPointer(rebasing: bytes[count...])
             }
             if rest.isEmpty || writeFailure != nil { return }
         }
-        output.append(rest, from: core.pool)
-        if output.count >= Connection.lowWater {
+        output.append(rest, from: core.bufferPool)
+        if output.count >= Connection.outputLowWaterMark {
             sendQueued()
         } else if !isFlushScheduled {
             isFlushScheduled = true
@@ -38,7 +38,7 @@ extension Connection {
 
     /// Sends the queued output, and waits until it has drained to `level`, so that a slow peer slows down the writing task.
     package func flush(until level: FlushLevel = .lowWater, deadline: Instant) async throws(ConnectionError) {
-        let limit = level == .empty ? 0 : Connection.lowWater
+        let limit = level == .empty ? 0 : Connection.outputLowWaterMark
         if let closeReason { throw closeReason }
         if !output.isEmpty { sendQueued() }
         while true {
@@ -61,10 +61,10 @@ extension Connection {
     package var queuedByteCount: Int { output.count + (proxy?.unsentByteCount ?? 0) }
 
     func waitUntilWritable(level: Int, deadline: Instant) async throws(ConnectionError) {
-        precondition(writer == nil, "two tasks write to one connection")
+        precondition(waitingWriter == nil, "two tasks write to one connection")
         writerResumeThreshold = level
         writeDeadline = deadline
-        scheduleCheck(at: deadline)
+        scheduleDeadlineCheck(at: deadline)
         try throwUnlessReady(await suspend(to: .write))
     }
 
@@ -80,18 +80,18 @@ extension Connection {
                 shutDownDiscardingOutput()
                 break
             }
-            let step = output.withUnreadBytes { bytes in stream?.write(bytes) ?? sendPlain(bytes) }
+            let step = output.withUnreadBytes { bytes in tlsStream?.write(bytes) ?? sendPlain(bytes) }
             switch step {
             case .transferred(let count):
                 output.consume(count)
                 chargeTurnBudget(count)
             case .wouldBlock: return
-            case .end: failWriting(.closed)
+            case .endOfStream: failWriting(.closed)
             case .failed(let error): failWriting(error)
             }
         }
         sendCondition = nil
-        output.release(to: core.pool)
+        output.release(to: core.bufferPool)
     }
 
     /// Shuts the socket down without sending the queued output. The reading task then sees EOF and closes the
@@ -102,13 +102,13 @@ extension Connection {
     }
 
     private func sendPlain(_ bytes: UnsafeRawBufferPointer) -> IOResult {
-        while writable {
+        while isSocketWritable {
             let count = send(rawDescriptor, bytes.baseAddress, bytes.count, Int32(MSG_NOSIGNAL))
             // After a short send the caller sends again until EAGAIN, which guarantees that epoll reports another edge.
             if count >= 0 { return .transferred(count) }
             switch errno {
             case EINTR: continue
-            case EAGAIN: writable = false
+            case EAGAIN: isSocketWritable = false
             default:
                 failWriting(.reset(errno))
                 return .failed(.reset(errno))

@@ -8,34 +8,36 @@ struct HandshakeBudget {
     /// The budget for one turn of the loop. The last handshake that starts within it may overrun it.
     static let timePerTurn = Duration.milliseconds(2)
 
-    private var waiting = Deque<UnsafeContinuation<Void, Never>>()
+    private var waitingHandshakes = Deque<UnsafeContinuation<Void, Never>>()
     private var remainingTime = timePerTurn
 
-    var hasWaiting: Bool { !waiting.isEmpty }
+    var hasWaiting: Bool { !waitingHandshakes.isEmpty }
 
     /// Renews the budget at the start of a turn, and resumes the first waiting handshake. `spend` resumes further ones.
     mutating func beginTurn() {
         remainingTime = HandshakeBudget.timePerTurn
-        waiting.popFirst()?.resume()
+        waitingHandshakes.popFirst()?.resume()
     }
 
-    /// Whether a handshake may run now. If not, call `wait` first. In both cases call `spend` afterwards.
-    var canStartHandshake: Bool { waiting.isEmpty && remainingTime > .zero }
+    /// Whether a handshake may run now. If not, call `enqueueWaiter` first. In both cases call `spend` afterwards.
+    var canStartHandshake: Bool { waitingHandshakes.isEmpty && remainingTime > .zero }
 
-    mutating func wait(_ task: UnsafeContinuation<Void, Never>) { waiting.append(task) }
+    mutating func enqueueWaiter(_ task: UnsafeContinuation<Void, Never>) { waitingHandshakes.append(task) }
 
     mutating func spend(_ time: Duration) {
         remainingTime -= time
-        if remainingTime > .zero { waiting.popFirst()?.resume() }
+        if remainingTime > .zero { waitingHandshakes.popFirst()?.resume() }
     }
 }
 
 extension Connection {
     /// Runs one step of a client's handshake, once the loop's handshake budget allows it.
-    func handshakeStepWithinBudget(in stream: TLSStream) async throws(ConnectionError) -> TLSStream.Step {
-        if !core.handshakes.canStartHandshake { await withUnsafeContinuation { core.handshakes.wait($0) } }
+    func handshakeStepWithinBudget(in stream: TLSStream) async throws(ConnectionError) -> TLSStream.HandshakeStep {
+        if !core.handshakeBudget.canStartHandshake {
+            await withUnsafeContinuation { core.handshakeBudget.enqueueWaiter($0) }
+        }
         let began = Clock.instant()
-        defer { core.handshakes.spend(Clock.instant() - began) }
+        defer { core.handshakeBudget.spend(Clock.instant() - began) }
         if let closeReason { throw closeReason }
         return stream.handshake()
     }

@@ -27,7 +27,7 @@ package final class Listener {
     /// The limit on connections accepted in one turn of the loop, so that a flood of them cannot starve other work.
     static let maximumAcceptsPerTurn = 64
     /// How long to wait when the process or the machine is out of descriptors.
-    static let pauseWhenExhausted = Duration.milliseconds(100)
+    static let descriptorExhaustionPause = Duration.milliseconds(100)
 
     /// The bound address, with the port that the system chose if 0 was requested.
     package let boundAddress: SocketAddress
@@ -37,8 +37,8 @@ package final class Listener {
     private let rawDescriptor: Int32
     private var epollToken: UInt64 = 0
     package private(set) var isListening = false
-    private var readable = false
-    private var acceptor: UnsafeContinuation<Void, Never>?
+    private var mayHavePendingConnections = false
+    private var acceptWaiter: UnsafeContinuation<Void, Never>?
     private var acceptPauseTimer: TimerToken?
     private var budgetTurnNumber: UInt64 = 0
     private var acceptedThisTurn = 0
@@ -128,16 +128,18 @@ package final class Listener {
                 acceptedThisTurn += 1
                 return connection
             }
-            precondition(acceptor == nil, "two tasks accept from one listener")
+            precondition(acceptWaiter == nil, "two tasks accept from one listener")
             let loop = loop
             let token = epollToken
             await withTaskCancellationHandler {
                 await withUnsafeContinuation { continuation in
-                    acceptor = continuation
-                    if closeReason != nil || readable && acceptPauseTimer == nil { resume() }
+                    acceptWaiter = continuation
+                    if closeReason != nil || mayHavePendingConnections && acceptPauseTimer == nil {
+                        resumeAcceptWaiter()
+                    }
                 }
             } onCancel: {
-                loop.post { $0.core.listener(token)?.resume() }
+                loop.post { $0.core.listener(token)?.resumeAcceptWaiter() }
             }
         }
     }
@@ -147,7 +149,7 @@ package final class Listener {
     /// returns, and this method returns after the last one.
     package func serve(limit: Int = .max, _ body: @escaping (Connection) async -> Void) async {
         let count = ActiveConnectionCounter()
-        let serving = LoopConfined(ServeContext(count: count, body: body))
+        let serving = LoopConfined(ServeContext(activeConnections: count, body: body))
         await withDiscardingTaskGroup { group in
             while true {
                 if count.running >= limit { await count.waitUntilBelow(limit) }
@@ -181,24 +183,24 @@ package final class Listener {
                 unlink(path)
             }
         }
-        resume()
+        resumeAcceptWaiter()
     }
 
     // MARK: -
 
     func handleEvents() {
-        readable = true
-        if acceptPauseTimer == nil { resume() }
+        mayHavePendingConnections = true
+        if acceptPauseTimer == nil { resumeAcceptWaiter() }
     }
 
-    func resume() {
-        guard let continuation = acceptor else { return }
-        acceptor = nil
+    func resumeAcceptWaiter() {
+        guard let continuation = acceptWaiter else { return }
+        acceptWaiter = nil
         continuation.resume()
     }
 
     private func acceptNow() -> Connection? {
-        while readable, acceptPauseTimer == nil {
+        while mayHavePendingConnections, acceptPauseTimer == nil {
             var storage = sockaddr_storage()
             var length = socklen_t(MemoryLayout<sockaddr_storage>.size)
             let accepted = withUnsafeMutablePointer(to: &storage) {
@@ -214,7 +216,7 @@ package final class Listener {
                 continue
             }
             switch errno {
-            case EAGAIN: readable = false
+            case EAGAIN: mayHavePendingConnections = false
             case EMFILE, ENFILE, ENOBUFS, ENOMEM: pauseAccepting()
             case EBADF, EINVAL, ENOTSOCK, EOPNOTSUPP:
                 // The socket is permanently unusable, so close the listener and make `accept` throw.
@@ -230,10 +232,10 @@ package final class Listener {
     /// Pauses accepting while descriptors are exhausted. New connections wait in the kernel's backlog.
     private func pauseAccepting() {
         let token = epollToken
-        acceptPauseTimer = loop.timer(at: Clock.instant() + Listener.pauseWhenExhausted) { [core] in
+        acceptPauseTimer = loop.scheduleTimer(at: Clock.instant() + Listener.descriptorExhaustionPause) { [core] in
             guard let listener = core.listener(token) else { return }
             listener.acceptPauseTimer = nil
-            listener.resume()
+            listener.resumeAcceptWaiter()
         }
     }
 
@@ -284,7 +286,7 @@ private final class ActiveConnectionCounter {
 }
 
 private struct ServeContext {
-    let count: ActiveConnectionCounter
+    let activeConnections: ActiveConnectionCounter
     let body: (Connection) async -> Void
 }
 
@@ -292,6 +294,6 @@ extension Loop {
     fileprivate func run(_ serving: LoopConfined<ServeContext>, _ accepted: LoopConfined<Connection>) async {
         await serving.value.body(accepted.value)
         accepted.value.close()
-        serving.value.count.decrement()
+        serving.value.activeConnections.decrement()
     }
 }

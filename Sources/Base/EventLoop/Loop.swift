@@ -47,10 +47,10 @@ package actor Loop {
     package nonisolated func run() {
         precondition(!executor.isCurrent, "the loop runs already")
         pthread_setname_np(pthread_self(), String(name.prefix(15)))
-        Activity.prepareThread()
-        executor.adoptThread(true)
+        Activity.installSignalStack()
+        executor.markAsLoopThread(true)
         while !stopping.load(ordering: .relaxed) { runTurn() }
-        executor.adoptThread(false)
+        executor.markAsLoopThread(false)
     }
 
     /// From any thread: makes `run()` return after the current turn. Suspended tasks are never resumed.
@@ -100,7 +100,7 @@ package actor Loop {
     private func run(_ body: LoopConfined<() async -> Void>) async { await body.value() }
 
     /// Like `other.post`, but batches the work until the end of this turn. A batch costs one lock and at most one wake-up.
-    nonisolated func send(to other: Loop, _ work: @escaping @Sendable (isolated Loop) -> Void) {
+    nonisolated func postBatched(to other: Loop, _ work: @escaping @Sendable (isolated Loop) -> Void) {
         core.send(work, to: other)
     }
 
@@ -113,7 +113,7 @@ package actor Loop {
     /// Runs `work` at `instant` or soon after. This suits small numbers of timers; connections use the deadline wheel
     /// instead.
     @discardableResult
-    package nonisolated func timer(at instant: Instant, _ work: @escaping () -> Void) -> TimerToken {
+    package nonisolated func scheduleTimer(at instant: Instant, _ work: @escaping () -> Void) -> TimerToken {
         core.timers.add(at: instant, work)
     }
 
@@ -129,8 +129,8 @@ package actor Loop {
         var token: TimerToken?
         await withTaskCancellationHandler {
             await withUnsafeContinuation { continuation in
-                guard pause.wait(continuation) else { return continuation.resume() }
-                token = timer(at: instant) { pause.finish(()) }
+                guard pause.registerWaiter(continuation) else { return continuation.resume() }
+                token = scheduleTimer(at: instant) { pause.finish(()) }
             }
         } onCancel: {
             pause.finish(())
@@ -150,8 +150,9 @@ package actor Loop {
     }
 
     @discardableResult
-    package nonisolated func timer(at instant: Instant, _ work: @escaping (isolated Loop) -> Void) -> TimerToken {
-        timer(at: instant, assumingIsolation(work))
+    package nonisolated func scheduleTimer(at instant: Instant, _ work: @escaping (isolated Loop) -> Void) -> TimerToken
+    {
+        scheduleTimer(at: instant, assumingIsolation(work))
     }
 
     private nonisolated func assumingIsolation(_ work: @escaping (isolated Loop) -> Void) -> () -> Void {
@@ -161,7 +162,9 @@ package actor Loop {
 
     private nonisolated func runTurn() {
         let core = core
-        let timeout = executor.hasReadyJobs || core.hasPostponed || !executor.prepareToSleep() ? 0 : core.timeout()
+        let timeout =
+            executor.hasReadyJobs || core.hasPostponedWork || !executor.prepareToSleep()
+            ? 0 : core.pollTimeoutMilliseconds()
         core.poll(timeout: timeout)
         assumeIsolated { loop in
             let core = loop.core
@@ -181,7 +184,7 @@ package actor Loop {
             }
             for hook in core.turnHooks { hook() }
         }
-        core.flushWritten()
+        core.flushPendingOutput()
         core.flushOutboxes()
     }
 }

@@ -6,18 +6,18 @@ internal import Primitives
 final class LoopCore {
     private let epoll: Int32
     private let events = UnsafeMutablePointer<epoll_event>.allocate(capacity: Loop.eventsPerTurn)
-    private var slots = EventSourceTable()
-    let pool = BufferPool()
+    private var eventSources = EventSourceTable()
+    let bufferPool = BufferPool()
     var timers = TimerHeap()
     private var wheel = DeadlineWheel(now: Clock.instant())
-    private var dueTokens: [UInt64] = []
+    private var dueDeadlineTokens: [UInt64] = []
     var turnHooks: [() -> Void] = []
     var endOfTurnCallbacks: [() -> Void] = []
     /// Tasks that used up their budget for this turn, and resume in the next.
-    private var postponed: [UnsafeContinuation<Void, Never>] = []
+    private var postponedTasks: [UnsafeContinuation<Void, Never>] = []
     /// Connections that read through `whenReadable` and used up their budget for this turn.
     private var postponedReadTokens: [UInt64] = []
-    var handshakes = HandshakeBudget()
+    var handshakeBudget = HandshakeBudget()
     /// The tokens of the connections whose queued output must be flushed at the end of the turn.
     private var pendingFlushTokens: [UInt64] = []
     /// This turn's work for other loops.
@@ -32,11 +32,11 @@ final class LoopCore {
 
     /// Delivers a descriptor's events to `source` until `unregister` is called with the returned token.
     func register(_ source: EventSourceTable.Source, descriptor: Int32, events: UInt32) throws(SystemError) -> UInt64 {
-        let token = slots.add(source)
+        let token = eventSources.add(source)
         var event = epoll_event(events: events, data: epoll_data_t(u64: token))
         guard epoll_ctl(epoll, EPOLL_CTL_ADD, descriptor, &event) == 0 else {
             let error = SystemError("epoll_ctl")
-            slots.remove(token)
+            eventSources.remove(token)
             throw error
         }
         return token
@@ -48,12 +48,12 @@ final class LoopCore {
         stopEvents(of: descriptor)
     }
 
-    func releaseSlot(_ token: UInt64) { slots.remove(token) }
+    func releaseSlot(_ token: UInt64) { eventSources.remove(token) }
 
     func stopEvents(of descriptor: Int32) { epoll_ctl(epoll, EPOLL_CTL_DEL, descriptor, nil) }
 
-    func connection(_ token: UInt64) -> Connection? { slots.connection(token) }
-    func listener(_ token: UInt64) -> Listener? { slots.listener(token) }
+    func connection(_ token: UInt64) -> Connection? { eventSources.connection(token) }
+    func listener(_ token: UInt64) -> Listener? { eventSources.listener(token) }
 
     /// Waits for events, and dispatches them to their sources.
     func poll(timeout: Int32) {
@@ -62,7 +62,9 @@ final class LoopCore {
         guard count > 0 else { return }
         for index in 0..<Int(count) {
             let event = events[index]
-            guard event.data.u64 != EventSourceTable.wakeUpToken, let source = slots[event.data.u64] else { continue }
+            guard event.data.u64 != EventSourceTable.wakeUpToken, let source = eventSources[event.data.u64] else {
+                continue
+            }
             switch source {
             case .connection(let connection): connection.takeUnretainedValue().handleEvents(event.events)
             case .listener(let listener): listener.takeUnretainedValue().handleEvents()
@@ -74,7 +76,7 @@ final class LoopCore {
 
     /// The epoll timeout: the milliseconds until the next timer or deadline, rounded up and at most an hour; -1 if
     /// there is none.
-    func timeout() -> Int32 {
+    func pollTimeoutMilliseconds() -> Int32 {
         let next = min(timers.nextInstant(), wheel.nextInstant)
         guard next != .distantFuture else { return -1 }
         let nanoseconds = next.nanoseconds - Clock.instant().nanoseconds
@@ -87,37 +89,37 @@ final class LoopCore {
     func scheduleDeadlineCheck(_ token: UInt64, at instant: Instant) -> Instant { wheel.add(token, at: instant) }
 
     func fireDeadlines(at now: Instant) {
-        wheel.takeDue(at: now, into: &dueTokens)
-        for token in dueTokens { slots.connection(token)?.checkDeadlines(at: now) }
-        dueTokens.removeAll(keepingCapacity: dueTokens.count < 1024)
+        wheel.takeDue(at: now, into: &dueDeadlineTokens)
+        for token in dueDeadlineTokens { eventSources.connection(token)?.checkDeadlines(at: now) }
+        dueDeadlineTokens.removeAll(keepingCapacity: dueDeadlineTokens.count < 1024)
     }
 
     // MARK: Turns
 
-    var hasPostponed: Bool { !postponed.isEmpty || !postponedReadTokens.isEmpty || handshakes.hasWaiting }
+    var hasPostponedWork: Bool { !postponedTasks.isEmpty || !postponedReadTokens.isEmpty || handshakeBudget.hasWaiting }
 
-    func postpone(_ task: UnsafeContinuation<Void, Never>) { postponed.append(task) }
+    func postpone(_ task: UnsafeContinuation<Void, Never>) { postponedTasks.append(task) }
 
     func readInNextTurn(_ token: UInt64) { postponedReadTokens.append(token) }
 
     func resumePostponed() {
-        handshakes.beginTurn()
+        handshakeBudget.beginTurn()
         if !postponedReadTokens.isEmpty {
             let tokens = postponedReadTokens
             postponedReadTokens = []
-            for token in tokens { slots.connection(token)?.notifyReader() }
+            for token in tokens { eventSources.connection(token)?.notifyReader() }
         }
-        guard !postponed.isEmpty else { return }
-        for task in postponed { task.resume() }
-        postponed.removeAll(keepingCapacity: true)
+        guard !postponedTasks.isEmpty else { return }
+        for task in postponedTasks { task.resume() }
+        postponedTasks.removeAll(keepingCapacity: true)
     }
 
     func scheduleFlush(_ token: UInt64) { pendingFlushTokens.append(token) }
 
     /// Sends each connection's unflushed output at the end of the turn, in one system call per connection.
-    func flushWritten() {
+    func flushPendingOutput() {
         guard !pendingFlushTokens.isEmpty else { return }
-        for token in pendingFlushTokens { slots.connection(token)?.flushAtEndOfTurn() }
+        for token in pendingFlushTokens { eventSources.connection(token)?.flushAtEndOfTurn() }
         pendingFlushTokens.removeAll(keepingCapacity: true)
     }
 

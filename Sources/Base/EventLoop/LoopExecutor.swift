@@ -4,7 +4,7 @@ internal import Synchronization
 
 /// Runs a loop's tasks. It is both the serial executor of the loop's actor and the tasks' preferred executor, so a task
 /// never leaves the thread. A serial executor alone would send every resumption through the global thread pool.
-// Sendable: `inbox` is under a lock, `ready` and `nextJobIndex` are touched only on the loop's own thread, and the descriptors never change.
+// Sendable: `inbox` is under a lock, `readyJobs` and `nextJobIndex` are touched only on the loop's own thread, and the descriptors never change.
 final class LoopExecutor: TaskExecutor, SerialExecutor, @unchecked Sendable {
     typealias Work = @Sendable (isolated Loop) -> Void
 
@@ -18,9 +18,9 @@ final class LoopExecutor: TaskExecutor, SerialExecutor, @unchecked Sendable {
     private let inbox = Mutex(Inbox())
     private let hasInboxItems = Atomic<Bool>(false)
     let epoll: Descriptor
-    private let wakeUp: Descriptor
+    private let wakeUpEventFD: Descriptor
 
-    private var ready: [UnownedJob] = []
+    private var readyJobs: [UnownedJob] = []
     private var nextJobIndex = 0
 
     init() throws(SystemError) {
@@ -29,7 +29,7 @@ final class LoopExecutor: TaskExecutor, SerialExecutor, @unchecked Sendable {
         self.epoll = Descriptor(owning: epoll)
         let wakeUp = eventfd(0, Int32(EFD_CLOEXEC | EFD_NONBLOCK))
         guard wakeUp >= 0 else { throw SystemError("eventfd") }
-        self.wakeUp = Descriptor(owning: wakeUp)
+        self.wakeUpEventFD = Descriptor(owning: wakeUp)
         // The eventfd is edge-triggered and each write is an edge, so its counter never needs to be read.
         var event = epoll_event(
             events: EPOLLIN.rawValue | EPOLLET.rawValue, data: epoll_data_t(u64: EventSourceTable.wakeUpToken))
@@ -41,7 +41,7 @@ final class LoopExecutor: TaskExecutor, SerialExecutor, @unchecked Sendable {
     func enqueue(_ job: consuming ExecutorJob) {
         let job = UnownedJob(job)
         if isCurrent {
-            ready.append(job)
+            readyJobs.append(job)
         } else {
             updateInboxAndWake { $0.jobs.append(job) }
         }
@@ -61,7 +61,7 @@ final class LoopExecutor: TaskExecutor, SerialExecutor, @unchecked Sendable {
     private var identity: UnsafeRawPointer { UnsafeRawPointer(Unmanaged.passUnretained(self).toOpaque()) }
 
     /// Marks the calling thread as the loop's thread, or clears that mark.
-    func adoptThread(_ adopt: Bool) { baton_set_current_loop(adopt ? identity : nil) }
+    func markAsLoopThread(_ adopt: Bool) { baton_set_current_loop(adopt ? identity : nil) }
 
     // MARK: From other threads
 
@@ -80,7 +80,7 @@ final class LoopExecutor: TaskExecutor, SerialExecutor, @unchecked Sendable {
             defer { inbox.asleep = false }
             return inbox.asleep
         }
-        if wake { eventfd_write(wakeUp.raw, 1) }
+        if wake { eventfd_write(wakeUpEventFD.raw, 1) }
     }
 
     /// Marks the thread as asleep, or returns false if work has arrived and it must not sleep.
@@ -96,7 +96,7 @@ final class LoopExecutor: TaskExecutor, SerialExecutor, @unchecked Sendable {
         guard hasInboxItems.load(ordering: .acquiring) else { return [] }
         return inbox.withLock { inbox in
             hasInboxItems.store(false, ordering: .relaxed)
-            ready.append(contentsOf: inbox.jobs)
+            readyJobs.append(contentsOf: inbox.jobs)
             inbox.jobs.removeAll(keepingCapacity: true)
             defer { inbox.work = [] }
             return inbox.work
@@ -105,23 +105,23 @@ final class LoopExecutor: TaskExecutor, SerialExecutor, @unchecked Sendable {
 
     // MARK: On the loop's thread
 
-    var hasReadyJobs: Bool { nextJobIndex < ready.count }
+    var hasReadyJobs: Bool { nextJobIndex < readyJobs.count }
 
     /// Runs up to `limit` ready jobs, including those that become ready meanwhile.
     func runReadyJobs(limit: Int) {
         let serial = asUnownedSerialExecutor()
         let task = UnownedTaskExecutor(ordinary: self)
         var left = limit
-        while nextJobIndex < ready.count, left > 0 {
-            let job = ready[nextJobIndex]
+        while nextJobIndex < readyJobs.count, left > 0 {
+            let job = readyJobs[nextJobIndex]
             nextJobIndex += 1
             left -= 1
             job.runSynchronously(isolatedTo: serial, taskExecutor: task)
         }
-        if nextJobIndex == ready.count {
-            ready.removeAll(keepingCapacity: true)
+        if nextJobIndex == readyJobs.count {
+            readyJobs.removeAll(keepingCapacity: true)
         } else {
-            ready.removeSubrange(..<nextJobIndex)
+            readyJobs.removeSubrange(..<nextJobIndex)
         }
         nextJobIndex = 0
     }

@@ -24,14 +24,14 @@ package final class LoopPool: Sendable {
 
     /// Waits until the pool has processed all earlier requests from `home`, such as sending last replies. Call this on
     /// `home`.
-    package func catchUp(with home: Loop) async {
+    package func synchronize(with home: Loop) async {
         for loop in loops {
-            await withUnsafeContinuation { continuation in home.send(to: loop) { _ in continuation.resume() } }
+            await withUnsafeContinuation { continuation in home.postBatched(to: loop) { _ in continuation.resume() } }
         }
     }
 
     /// Stops the pool's loops after they have processed all earlier requests from `home`. Call this on `home`.
     package func stop(from home: Loop) {
-        for loop in loops { home.send(to: loop) { $0.stop() } }
+        for loop in loops { home.postBatched(to: loop) { $0.stop() } }
     }
 }

@@ -4,7 +4,7 @@ package import Primitives
 
 extension IPAddress {
     /// The local address that a connection to `remote` would use; nil if there is no route. No packet is sent.
-    package static func outbound(towards remote: IPAddress) -> IPAddress? {
+    package static func sourceAddress(towards remote: IPAddress) -> IPAddress? {
         let remote = SocketAddress.ip(remote, port: 25)
         let raw = socket(remote.family, Int32(SOCK_DGRAM.rawValue | SOCK_CLOEXEC.rawValue), 0)
         guard raw >= 0 else { return nil }
@@ -24,7 +24,7 @@ extension IPAddress {
 
 extension IPAddress {
     /// Whether this machine certainly lacks the address.
-    package var isUnassigned: Bool {
+    package var isNotAssignedLocally: Bool {
         let local = SocketAddress.ip(self, port: 0)
         guard let descriptor = try? Descriptor.makeStreamSocket(family: local.family, { ConnectionError.system($0) })
         else {

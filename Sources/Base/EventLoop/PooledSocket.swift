@@ -9,28 +9,28 @@ final class PooledSocket: @unchecked Sendable {
     let loop: Loop
     private let homeLoop: Loop
     /// Identifies the connection on `homeLoop`, the loop that the socket was moved from.
-    private let token: UInt64
+    private let homeConnectionToken: UInt64
     /// Stays open until `close`, even after an error, because the home loop still sets socket options on this descriptor.
     private var descriptor: Descriptor?
     private(set) var connection: Connection?
     private var writtenByteCount = 0
-    private var isAwaitingPermit = false
+    private var isAwaitingSendPermit = false
 
     /// A connection's unread input on its way to another loop.
     // Sendable: filled on one loop, and then used only on the other.
     final class Input: @unchecked Sendable {
         var bytes = StreamBuffer()
-        let step: Connection.IOResult
+        let readResult: Connection.IOResult
         let didFillBuffer: Bool
 
         init(_ step: Connection.IOResult, from connection: Connection) {
-            self.step = step
+            self.readResult = step
             didFillBuffer = connection.usesLargeReads
             guard !connection.input.isEmpty else {
-                connection.input.release(to: connection.core.pool)
+                connection.input.release(to: connection.core.bufferPool)
                 return
             }
-            connection.input.shrink(connection.core.pool)
+            connection.input.shrink(connection.core.bufferPool)
             swap(&bytes, &connection.input)
         }
     }
@@ -39,17 +39,17 @@ final class PooledSocket: @unchecked Sendable {
         self.descriptor = descriptor
         self.loop = loop
         homeLoop = connection.loop
-        token = connection.epollToken
+        homeConnectionToken = connection.epollToken
     }
 
     func open(_ raw: Int32, peer: SocketAddress) {
         do {
             let connection = try Connection(borrowing: raw, peer: peer, on: loop)
             // Try the socket at once instead of waiting for epoll. If it is not ready, that wastes only one system call.
-            (connection.readable, connection.writable) = (true, true)
+            (connection.isSocketReadable, connection.isSocketWritable) = (true, true)
             connection.honoursCancellation = false
             connection.whenPeerEnds = { [unowned self] in reportToHomeLoop { $0.handlePeerEnd() } }
-            connection.whenSendConditionFails = { [unowned self] in requestPermit() }
+            connection.whenSendConditionFails = { [unowned self] in requestSendPermit() }
             self.connection = connection
         } catch {
             reportToHomeLoop { $0.tearDown(error) }
@@ -85,14 +85,14 @@ final class PooledSocket: @unchecked Sendable {
         connection?.write(bytes)
     }
 
-    private func requestPermit() {
-        guard !isAwaitingPermit else { return }
-        isAwaitingPermit = true
+    private func requestSendPermit() {
+        guard !isAwaitingSendPermit else { return }
+        isAwaitingSendPermit = true
         reportToHomeLoop { $0.renewSendPermit() }
     }
 
     func renew(permit: Instant) {
-        isAwaitingPermit = false
+        isAwaitingSendPermit = false
         guard let connection, connection.sendCondition != nil else { return }
         connection.sendCondition = { $0 <= permit }
         connection.handleWritable()
@@ -102,8 +102,8 @@ final class PooledSocket: @unchecked Sendable {
     /// bytes sent.
     func reportToHomeLoop(_ work: @escaping @Sendable (Connection) -> Void = { _ in }) {
         let (sent, failure) = (writtenByteCount - (connection?.queuedByteCount ?? 0), connection?.writeFailure)
-        loop.send(to: homeLoop) { [token] home in
-            guard let connection = home.core.connection(token) else { return }
+        loop.postBatched(to: homeLoop) { [homeConnectionToken] home in
+            guard let connection = home.core.connection(homeConnectionToken) else { return }
             connection.proxy?.sentByteCount = sent
             if let failure { connection.failWriting(failure) }
             work(connection)

@@ -54,8 +54,8 @@ package final class PresharedTLSContext: @unchecked Sendable {
             SSL_CTX_free(server)
             throw error
         }
-        SSL_CTX_set_psk_find_session_callback(server, findKey)
-        SSL_CTX_set_psk_use_session_callback(client, useKey)
+        SSL_CTX_set_psk_find_session_callback(server, findServerKey)
+        SSL_CTX_set_psk_use_session_callback(client, selectClientKey)
         // No authority is trusted, so a server that ignores the key and presents a certificate is rejected.
         SSL_CTX_set_verify(client, SSL_VERIFY_PEER, nil)
     }
@@ -91,7 +91,7 @@ private final class RetainedKeys {
     struct RetainedKey {
         let name: UnsafeMutableBufferPointer<UInt8>
         let key: [UInt8]
-        var text: String { String(decoding: name, as: UTF8.self) }
+        var nameText: String { String(decoding: name, as: UTF8.self) }
     }
 
     /// The `ex_data` index under which a context stores its keys.
@@ -133,7 +133,7 @@ private func makeSession(_ ssl: OpaquePointer, _ key: [UInt8]) -> OpaquePointer?
 }
 
 /// OpenSSL's callback on the client, which selects the key to offer.
-private func useKey(
+private func selectClientKey(
     _ ssl: OpaquePointer?, _ hash: OpaquePointer?, _ name: UnsafeMutablePointer<UnsafePointer<UInt8>?>?,
     _ nameSize: UnsafeMutablePointer<Int>?, _ session: UnsafeMutablePointer<OpaquePointer?>?
 ) -> Int32 {
@@ -142,14 +142,14 @@ private func useKey(
     else { return 0 }
     name.pointee = UnsafePointer(first.name.baseAddress)
     nameSize.pointee = first.name.count
-    TLSStream.of(ssl)?.presharedKeyName = first.text
+    TLSStream.of(ssl)?.presharedKeyName = first.nameText
     session.pointee = made
     return 1
 }
 
 /// OpenSSL's callback on the server, which finds the key for an offered name. An unknown name is not an error here: the
 /// handshake then fails for lack of a certificate, with an alert that the client recognises.
-private func findKey(
+private func findServerKey(
     _ ssl: OpaquePointer?, _ name: UnsafePointer<UInt8>?, _ size: Int, _ session: UnsafeMutablePointer<OpaquePointer?>?
 ) -> Int32 {
     guard let ssl, let session else { return 0 }
@@ -157,6 +157,6 @@ private func findKey(
     let offered = UnsafeBufferPointer(start: name, count: size)
     guard let found = RetainedKeys.of(ssl)?.keys.first(where: { $0.name.elementsEqual(offered) }) else { return 1 }
     session.pointee = makeSession(ssl, found.key)
-    TLSStream.of(ssl)?.presharedKeyName = found.text
+    TLSStream.of(ssl)?.presharedKeyName = found.nameText
     return session.pointee == nil ? 0 : 1
 }

@@ -10,9 +10,9 @@ package enum PresharedTLSError: Error, Hashable, Sendable {
     /// The two ends have no key in common: the client offered none, or one that the server does not know.
     case noSharedKey
     /// Both ends have the same secret, but derived their keys for different contexts (see `PresharedKey.init`).
-    case otherContext
+    case keyContextMismatch
     /// The peer does not speak TLS 1.3. The text is OpenSSL's error message.
-    case otherProtocol(String)
+    case protocolMismatch(String)
     case connection(ConnectionError)
 }
 
@@ -60,7 +60,7 @@ extension Connection {
 
     /// Whether the socket is connected to itself. Connecting to an unused local port can pick that same port as the
     /// source, which TCP treats as a simultaneous open (RFC 9293 §3.5). It means that nothing is listening there.
-    package var isConnectedToItself: Bool { isOpen && local == peer }
+    package var isConnectedToItself: Bool { isOpen && localAddress == peer }
 
     func setSocketOption(_ option: Int32, level: Int32, to value: Int32) {
         guard isOpen, case .ip = peer else { return }
@@ -85,8 +85,8 @@ extension PresharedTLSError {
             self = .noSharedKey
         // The key's name was known but the key was wrong. The server gets the binder error, and the client one of the alerts.
         case SSL_R_BINDER_DOES_NOT_VERIFY, SSL_R_SSLV3_ALERT_ILLEGAL_PARAMETER, SSL_R_TLSV1_ALERT_DECRYPT_ERROR:
-            self = .otherContext
-        default: self = .otherProtocol(text)
+            self = .keyContextMismatch
+        default: self = .protocolMismatch(text)
         }
     }
 }

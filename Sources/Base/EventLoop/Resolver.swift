@@ -23,7 +23,7 @@ package enum ResolveError: Error, Hashable, Sendable, CustomStringConvertible {
 package final class Resolver: Sendable {
     /// The limit on threads, which start on demand. If a hanging name service blocks them all, queued lookups time out.
     static let maximumThreads = 4
-    static let maximumWaiting = 1024
+    static let maximumQueuedLookups = 1024
     static let timeout = Duration.seconds(5)
 
     private struct Queue {
@@ -52,7 +52,7 @@ package final class Resolver: Sendable {
         let lookup = Lookup(host: host, port: port)
         let result = await withTaskCancellationHandler {
             await withUnsafeContinuation { continuation in
-                if lookup.answer.wait(continuation) { return begin(lookup) }
+                if lookup.answer.registerWaiter(continuation) { return begin(lookup) }
                 continuation.resume(returning: .failure(.cancelled))
             }
         } onCancel: {
@@ -63,7 +63,7 @@ package final class Resolver: Sendable {
 
     private func begin(_ lookup: Lookup) {
         let (accepted, grows) = queue.withLock { queue in
-            guard queue.waiting.count < Resolver.maximumWaiting else { return (false, false) }
+            guard queue.waiting.count < Resolver.maximumQueuedLookups else { return (false, false) }
             queue.waiting.append(lookup)
             guard queue.waiting.count > queue.idleThreadCount, queue.startedThreadCount < Resolver.maximumThreads else {
                 return (true, false)
@@ -80,7 +80,7 @@ package final class Resolver: Sendable {
         }
         eventfd_write(lookupSemaphore.raw, 1)
         loop.post { loop in
-            loop.timer(at: Clock.instant() + Resolver.timeout) {
+            loop.scheduleTimer(at: Clock.instant() + Resolver.timeout) {
                 lookup.answer.finish(.failure(.timedOut(host: lookup.host)))
             }
         }

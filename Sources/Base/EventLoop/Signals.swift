@@ -4,7 +4,7 @@ internal import Glibc
 /// The signals that end or reload the program, read on a loop like any other input. Confined to its loop.
 package final class Signals {
     private let descriptor: Descriptor
-    private var watched: WatchedDescriptor?
+    private var descriptorWatch: WatchedDescriptor?
     private var pending: [Int32] = []
     private var waiter: UnsafeContinuation<Void, Never>?
 
@@ -21,10 +21,10 @@ package final class Signals {
         let raw = signalfd(-1, &set, Int32(SFD_CLOEXEC | SFD_NONBLOCK))
         guard raw >= 0 else { throw SystemError("signalfd") }
         descriptor = Descriptor(owning: raw)
-        watched = try loop.watch(raw) { [weak self] in self?.read() }
+        descriptorWatch = try loop.watch(raw) { [weak self] in self?.read() }
     }
 
-    deinit { watched?.cancel() }
+    deinit { descriptorWatch?.cancel() }
 
     /// Waits for the next signal. Only one task may wait at a time, and cancelling it does not end the wait.
     package func next() async -> Int32 {

@@ -2,7 +2,7 @@ internal import Primitives
 
 /// Forwards a connection's reads and writes to its socket after that has moved to a `LoopPool`. Confined to the connection's loop.
 ///
-/// Requests to the pool and the pool's reports stay in order. Each turn sends one batch to each other loop (`Loop.send`).
+/// Requests to the pool and the pool's reports stay in order. Each turn sends one batch to each other loop (`Loop.postBatched`).
 final class SocketProxy {
     /// How long the pool may send output that has a `sendCondition` before the connection's loop must recheck that condition.
     static let sendPermitDuration = Duration.milliseconds(50)
@@ -15,7 +15,7 @@ final class SocketProxy {
     var input: PooledSocket.Input?
     /// The `sendCondition` of the last output that had one.
     var sendCondition: ((Instant) -> Bool)?
-    private var writtenByteCount = 0
+    private var submittedByteCount = 0
     /// The number of bytes sent, as of the pool's last report.
     var sentByteCount = 0
 
@@ -24,21 +24,21 @@ final class SocketProxy {
         self.homeLoop = home
     }
 
-    var unsentByteCount: Int { writtenByteCount - sentByteCount }
+    var unsentByteCount: Int { submittedByteCount - sentByteCount }
 
-    func request(_ work: @escaping @Sendable (PooledSocket) -> Void) {
-        homeLoop.send(to: socket.loop) { [socket] _ in work(socket) }
+    func postToSocket(_ work: @escaping @Sendable (PooledSocket) -> Void) {
+        homeLoop.postBatched(to: socket.loop) { [socket] _ in work(socket) }
     }
 
     func read(large: Bool) {
         guard !isReading else { return }
         isReading = true
-        request { $0.read(large: large) }
+        postToSocket { $0.read(large: large) }
     }
 
     func write(_ bytes: ArraySlice<UInt8>, permit: Instant? = nil) {
-        writtenByteCount += bytes.count
-        request { $0.write(bytes, permit: permit) }
+        submittedByteCount += bytes.count
+        postToSocket { $0.write(bytes, permit: permit) }
     }
 
     /// Runs an operation on the socket's loop. Closing the connection aborts the operation; cancelling the caller's task does not.
@@ -46,11 +46,11 @@ final class SocketProxy {
         _ operation: @escaping @Sendable (Connection) async throws(ConnectionError) -> Value
     ) async throws(ConnectionError) -> Value {
         let result: Result<Value, ConnectionError> = await withUnsafeContinuation { continuation in
-            request { [homeLoop] socket in
+            postToSocket { [homeLoop] socket in
                 socket.loop.spawnLocal {
                     let result = await SocketProxy.result(of: operation, on: socket.connection)
                     socket.reportToHomeLoop()
-                    socket.loop.send(to: homeLoop) { _ in continuation.resume(returning: result) }
+                    socket.loop.postBatched(to: homeLoop) { _ in continuation.resume(returning: result) }
                 }
             }
         }
@@ -70,6 +70,6 @@ final class SocketProxy {
 
     /// Cancels the outstanding read, before an operation that reads from the socket itself.
     func cancelRead() {
-        if isReading { request { $0.connection?.whenReadable = nil } }
+        if isReading { postToSocket { $0.connection?.whenReadable = nil } }
     }
 }

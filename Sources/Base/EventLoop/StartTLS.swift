@@ -16,7 +16,7 @@ extension Connection {
     package func startImplicitTLS(
         server: TLSServerContext, clients: ClientCertificatePolicy? = nil, deadline: Instant
     ) async throws(ConnectionError) {
-        precondition(stream == nil && output.isEmpty, "something was said in the clear")
+        precondition(tlsStream == nil && output.isEmpty, "something was said in the clear")
         try await serveTLS(server, clients, deadline)
     }
 
@@ -44,13 +44,15 @@ extension Connection {
             let ahead = input.withUnreadBytes { Array($0) }
             input.consumeAll()
             return try await performHandshake(through: proxy) { socket throws(ConnectionError) in
-                ahead.withUnsafeBytes { if !$0.isEmpty { socket.input.append($0, from: socket.core.pool) } }
+                ahead.withUnsafeBytes { if !$0.isEmpty { socket.input.append($0, from: socket.core.bufferPool) } }
                 try await socket.serveTLS(server, clients, deadline)
             }
         }
         let stream = try closingOnFailure { () throws(ConnectionError) in
             try input.withUnreadBytes { ahead throws(ConnectionError) in
-                try TLSStream(server: server, clients: clients, prereadBytes: ahead, descriptor: rawDescriptor)
+                try TLSStream(
+                    serverContext: server, clientCertificatePolicy: clients, prereadBytes: ahead,
+                    descriptor: rawDescriptor)
             }
         }
         input.consumeAll()
@@ -60,14 +62,14 @@ extension Connection {
     }
 
     func prepareForTLS(deadline: Instant) async throws(ConnectionError) {
-        precondition(stream == nil && tls == nil, "TLS within TLS")
+        precondition(tlsStream == nil && tls == nil, "TLS within TLS")
         try await flush(until: .empty, deadline: deadline)
         input.consumeAll()
     }
 
     /// Runs the handshake to its end. A failure closes the connection, because the state of the stream is then unknown.
     func performHandshake(
-        _ stream: TLSStream, deadline: Instant, step: () async throws(ConnectionError) -> TLSStream.Step
+        _ stream: TLSStream, deadline: Instant, step: () async throws(ConnectionError) -> TLSStream.HandshakeStep
     ) async throws(ConnectionError) {
         transferReadiness(to: stream)
         do throws(ConnectionError) {

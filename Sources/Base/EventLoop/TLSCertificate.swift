@@ -6,7 +6,7 @@ package import Primitives
 package struct TLSCertificate: Hashable, Sendable {
     /// The certificate's DNS names in lower case, including wildcards such as `*.example.net`. If it has none, its
     /// common name.
-    package let names: [String]
+    package let dnsNames: [String]
     /// The end of the validity period (RFC 5280 §4.1.2.5).
     package let expiry: WallTime?
     private let validFrom: WallTime?
@@ -15,7 +15,7 @@ package struct TLSCertificate: Hashable, Sendable {
     /// SHA-256 of its public key (SubjectPublicKeyInfo, RFC 7469 §2.4).
     package let publicKeyDigest: [UInt8]
 
-    /// The limit on the total size of `names`, in bytes. Names that do not fit are omitted.
+    /// The limit on the total size of `dnsNames`, in bytes. Names that do not fit are omitted.
     private static let maximumNamesBytes = 16 << 10
 
     /// Reads the first certificate of a PEM file; nil if there is no readable one.
@@ -39,7 +39,7 @@ package struct TLSCertificate: Hashable, Sendable {
             return String(
                 decoding: UnsafeRawBufferPointer(rebasing: UnsafeRawBufferPointer(room)[..<Int(count)]), as: UTF8.self)
         }
-        names = text.split(separator: "\n").map { $0.lowercased() }
+        dnsNames = text.split(separator: "\n").map { $0.lowercased() }
         func time(_ field: UnsafePointer<ASN1_TIME>?) -> WallTime? {
             var time = tm()
             return ASN1_TIME_to_tm(field, &time) == 1 ? WallTime(milliseconds: Int64(timegm(&time)) * 1000) : nil
@@ -58,9 +58,9 @@ package struct TLSCertificate: Hashable, Sendable {
 
     package func isValid(at now: WallTime) -> Bool { validFrom ?? now <= now && now <= expiry ?? now }
 
-    package enum Urgency: String, Sendable { case ok, warning, critical }
+    package enum ExpiryUrgency: String, Sendable { case ok, warning, critical }
 
-    package func urgency(at now: WallTime) -> Urgency {
+    package func expiryUrgency(at now: WallTime) -> ExpiryUrgency {
         let left = (expiry ?? now) - now
         return left < min(.days(3), expiryWarningPeriod / 4) ? .critical : left < expiryWarningPeriod ? .warning : .ok
     }

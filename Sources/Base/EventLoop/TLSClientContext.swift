@@ -4,7 +4,7 @@ internal import Synchronization
 /// A TLS client's trusted authorities, its optional client certificate, and its cache of resumable sessions.
 package final class TLSClientContext: Sendable {
     let context: TLSContext
-    let sessions = TLSSessions()
+    let sessions = TLSSessionCache()
     /// The client certificate, presented to servers that request one.
     package let certificate: LoadedCertificate?
 
@@ -26,13 +26,13 @@ package final class TLSClientContext: Sendable {
         self.context = context
         let mode = SSL_SESS_CACHE_CLIENT | SSL_SESS_CACHE_NO_INTERNAL
         SSL_CTX_ctrl(pointer, SSL_CTRL_SET_SESS_CACHE_MODE, Int(mode), nil)
-        SSL_CTX_sess_set_new_cb(pointer, keepSession)
+        SSL_CTX_sess_set_new_cb(pointer, cacheNewSession)
     }
 }
 
 /// A cache of resumable TLS sessions (RFC 8446 §2.2, RFC 5077), which save both sides the signatures. A session is
 /// keyed by its address, server name and verification policy, so resuming it proves as much as a full handshake.
-final class TLSSessions: Sendable {
+final class TLSSessionCache: Sendable {
     struct Key: Hashable, Sendable {
         var peer: SocketAddress
         var name: String?
@@ -62,26 +62,26 @@ final class TLSSessions: Sendable {
 
     /// Returns the newest session for a key. A TLS 1.3 session is removed, because it must be used only once (RFC 8446
     /// §C.4).
-    func remove(for key: Key) -> TLSSession? {
+    func takeSession(for key: Key) -> TLSSession? {
         state.withLock { state in
             state.useCounter += 1
             state.entries[key]?.lastUseTick = state.useCounter
             guard let newest = state.entries[key]?.sessions.last else { return nil }
-            if newest.isForOneUse { state.entries[key]?.sessions.removeLast() }
+            if newest.isSingleUse { state.entries[key]?.sessions.removeLast() }
             return newest
         }
     }
 
-    func keep(_ session: TLSSession, for key: Key) {
+    func store(_ session: TLSSession, for key: Key) {
         state.withLock { state in
             state.useCounter += 1
-            if state.entries[key] == nil, state.entries.count >= TLSSessions.maximumServers,
+            if state.entries[key] == nil, state.entries.count >= TLSSessionCache.maximumServers,
                 let oldest = state.entries.min(by: { $0.value.lastUseTick < $1.value.lastUseTick })
             {
                 state.entries[oldest.key] = nil
             }
             var entry = state.entries.removeValue(forKey: key) ?? Entry()
-            if entry.sessions.count >= TLSSessions.maximumSessionsPerServer { entry.sessions.removeFirst() }
+            if entry.sessions.count >= TLSSessionCache.maximumSessionsPerServer { entry.sessions.removeFirst() }
             entry.sessions.append(session)
             entry.lastUseTick = state.useCounter
             state.entries[key] = entry
@@ -100,13 +100,13 @@ final class TLSSession: @unchecked Sendable {
 
     deinit { SSL_SESSION_free(pointer) }
 
-    var isForOneUse: Bool { SSL_SESSION_get_protocol_version(pointer) >= TLS1_3_VERSION }
+    var isSingleUse: Bool { SSL_SESSION_get_protocol_version(pointer) >= TLS1_3_VERSION }
 }
 
 /// OpenSSL's callback for a new session from the server. Returning 1 takes ownership of the session.
-private func keepSession(_ ssl: OpaquePointer?, _ session: OpaquePointer?) -> Int32 {
+private func cacheNewSession(_ ssl: OpaquePointer?, _ session: OpaquePointer?) -> Int32 {
     guard let ssl, let session, SSL_SESSION_is_resumable(session) == 1, let resumption = TLSStream.of(ssl)?.resumption
     else { return 0 }
-    resumption.sessions.keep(TLSSession(owning: session), for: resumption.key)
+    resumption.sessions.store(TLSSession(owning: session), for: resumption.key)
     return 1
 }

@@ -44,7 +44,7 @@ final class TLSContext: @unchecked Sendable {
 
     /// Loads the certificate and key that this context presents, and returns the certificate's properties.
     func loadCertificate(_ files: CertificateFiles) throws(TLSConfigurationError) -> LoadedCertificate {
-        let version = files.version
+        let version = files.changeStamp
         ERR_clear_error()
         guard SSL_CTX_use_certificate_chain_file(pointer, files.certificate) == 1 else {
             throw TLSConfigurationError(
@@ -61,7 +61,7 @@ final class TLSContext: @unchecked Sendable {
         guard let certificate = SSL_CTX_get0_certificate(pointer) else {
             throw TLSConfigurationError(description: "\(files.certificate): no certificate (\(takeTLSErrors()))")
         }
-        return LoadedCertificate(files: files, version: version, certificate: TLSCertificate(certificate))
+        return LoadedCertificate(files: files, changeStamp: version, certificate: TLSCertificate(certificate))
     }
 }
 

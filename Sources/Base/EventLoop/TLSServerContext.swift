@@ -22,7 +22,7 @@ package final class TLSServerContext: Sendable {
     private init(_ pairs: [(LoadedCertificate, TLSContext)], _ profile: TLSServerProfile) {
         precondition(!pairs.isEmpty, "a server needs a certificate")
         (certificates, contexts, self.profile) = (pairs.map(\.0), pairs.map(\.1), profile)
-        let names = pairs.indices.flatMap { index in pairs[index].0.certificate.names.map { ($0, index) } }
+        let names = pairs.indices.flatMap { index in pairs[index].0.certificate.dnsNames.map { ($0, index) } }
         certificateIndexByName = Dictionary(names, uniquingKeysWith: min)
     }
 
@@ -40,7 +40,7 @@ package final class TLSServerContext: Sendable {
     }
 
     /// Returns a copy in which only these files are reloaded, so that one broken certificate cannot block the renewal of others.
-    package func renewing(_ files: CertificateFiles) throws -> TLSServerContext {
+    package func reloadingCertificate(_ files: CertificateFiles) throws -> TLSServerContext {
         let pairs = try zip(certificates, contexts).map { $0.files == files ? try Self.load(files, profile) : ($0, $1) }
         return TLSServerContext(pairs, profile)
     }
@@ -67,24 +67,25 @@ private func chooseCertificate(
     _ ssl: OpaquePointer?, _ alert: UnsafeMutablePointer<Int32>?, _ unused: UnsafeMutableRawPointer?
 ) -> Int32 {
     guard let ssl, let name = SSL_get_servername(ssl, TLSEXT_NAMETYPE_host_name), let stream = TLSStream.of(ssl),
-        let context = stream.server?.context(for: String(cString: name))
+        let context = stream.serverContext?.context(for: String(cString: name))
     else { return SSL_TLSEXT_ERR_OK }
     SSL_set_SSL_CTX(ssl, context.pointer)
     // Switching the context also replaced the authorities for client certificates, so set them again.
-    return stream.clients?.setTrustedAuthorities(on: ssl) ?? true ? SSL_TLSEXT_ERR_OK : SSL_TLSEXT_ERR_ALERT_FATAL
+    return stream.clientCertificatePolicy?.setTrustedAuthorities(on: ssl) ?? true
+        ? SSL_TLSEXT_ERR_OK : SSL_TLSEXT_ERR_ALERT_FATAL
 }
 
 /// A server's policy for client certificates, and the authorities that it trusts for them.
 // Sendable: never changed after `init`, and OpenSSL counts its references atomically.
 package final class ClientCertificatePolicy: @unchecked Sendable {
-    package enum Demand: Hashable, Sendable {
+    package enum Requirement: Hashable, Sendable {
         /// A client may present a certificate. An untrusted one is accepted, but counts as unverified.
         case optional
         /// The handshake fails without a certificate from a trusted authority.
         case required
     }
 
-    private let demand: Demand
+    private let requirement: Requirement
     private let authorities: OpaquePointer?
     /// The authorities' names, which are sent so that a client can choose its certificate.
     private let authorityNames: OpaquePointer?
@@ -93,9 +94,9 @@ package final class ClientCertificatePolicy: @unchecked Sendable {
 
     /// `authorityFile` is a PEM file. Without it no certificate is trusted, and clients can be identified only by
     /// fingerprint.
-    package init(_ demand: Demand, authorityFile: String?) throws(TLSConfigurationError) {
+    package init(_ demand: Requirement, authorityFile: String?) throws(TLSConfigurationError) {
         precondition(demand == .optional || authorityFile != nil, "nobody vouches for the certificate that is required")
-        self.demand = demand
+        self.requirement = demand
         guard let authorityFile else {
             (authorities, authorityNames, sessionIDContext) = (nil, nil, Array("any certificate".utf8))
             return
@@ -128,7 +129,7 @@ package final class ClientCertificatePolicy: @unchecked Sendable {
             throw .tls(takeTLSErrors())
         }
         if let authorityNames { SSL_set_client_CA_list(ssl, SSL_dup_CA_list(authorityNames)) }
-        switch demand {
+        switch requirement {
         case .required: SSL_set_verify(ssl, SSL_VERIFY_PEER | SSL_VERIFY_FAIL_IF_NO_PEER_CERT, nil)
         case .optional: SSL_set_verify(ssl, SSL_VERIFY_PEER, { _, _ in 1 })
         }

@@ -4,7 +4,7 @@ internal import Primitives
 
 /// The TLS state of one connection. It encrypts and decrypts between the caller and the socket, and never blocks.
 package final class TLSStream {
-    package enum Step {
+    package enum HandshakeStep {
         case done, needsInput, needsWritableSocket
         case failed(ConnectionError)
     }
@@ -16,11 +16,11 @@ package final class TLSStream {
     let ssl: OpaquePointer
     let socketBIOState: UnsafeMutablePointer<baton_wire>
     /// On a server, the certificates to choose from.
-    private(set) var server: TLSServerContext?
+    private(set) var serverContext: TLSServerContext?
     /// On a server, the policy for client certificates. Cleared after the handshake.
-    private(set) var clients: ClientCertificatePolicy?
+    private(set) var clientCertificatePolicy: ClientCertificatePolicy?
     /// On a client, the cache and key under which new sessions are stored.
-    private(set) var resumption: (sessions: TLSSessions, key: TLSSessions.Key)?
+    private(set) var resumption: (sessions: TLSSessionCache, key: TLSSessionCache.Key)?
     private var verification = TLSVerification.none
     /// The name of the pre-shared key that was offered. It was accepted only if the handshake completed.
     var presharedKeyName: String?
@@ -30,7 +30,7 @@ package final class TLSStream {
     /// True if the last read has to wait until the socket is writable, as during a key update.
     private(set) var readNeedsWritableSocket = false
     /// True if the last read stopped for a reason other than an empty socket, such as EOF. The next read must report that reason.
-    private var isReadPending = false
+    private var hasUnreportedReadResult = false
     /// OpenSSL's reason code for the last failure, or 0.
     private(set) var failureReason: Int32 = 0
 
@@ -53,14 +53,15 @@ package final class TLSStream {
 
     /// Creates the server side. `prereadBytes` holds handshake bytes that have already been read from the socket.
     convenience init(
-        server: TLSServerContext, clients: ClientCertificatePolicy?, prereadBytes: UnsafeRawBufferPointer,
+        serverContext: TLSServerContext, clientCertificatePolicy: ClientCertificatePolicy?,
+        prereadBytes: UnsafeRawBufferPointer,
         descriptor: Int32
     ) throws(ConnectionError) {
-        try self.init(server.defaultContext.pointer, descriptor: descriptor)
-        self.server = server
-        self.clients = clients
+        try self.init(serverContext.defaultContext.pointer, descriptor: descriptor)
+        self.serverContext = serverContext
+        self.clientCertificatePolicy = clientCertificatePolicy
         SSL_set_accept_state(ssl)
-        try clients?.apply(to: ssl)
+        try clientCertificatePolicy?.apply(to: ssl)
         guard !prereadBytes.isEmpty else { return }
         let copy = UnsafeMutableRawBufferPointer.allocate(byteCount: prereadBytes.count, alignment: 1)
         copy.copyMemory(from: prereadBytes)
@@ -80,9 +81,9 @@ package final class TLSStream {
         if let name, !isAddress, baton_set_server_name(ssl, name) != 1 { throw .tls(takeTLSErrors()) }
         try configureVerification(verification, of: name)
         self.verification = verification
-        let key = TLSSessions.Key(peer: peer, name: name, verification: verification)
+        let key = TLSSessionCache.Key(peer: peer, name: name, verification: verification)
         resumption = (client.sessions, key)
-        if let session = client.sessions.remove(for: key) { SSL_set_session(ssl, session.pointer) }
+        if let session = client.sessions.takeSession(for: key) { SSL_set_session(ssl, session.pointer) }
     }
 
     /// Creates a client that accepts any certificate and never resumes a session.
@@ -119,24 +120,24 @@ package final class TLSStream {
         if hasRoom { socketBIOState.pointee.writable = 1 }
     }
 
-    package func handshake() -> Step {
+    package func handshake() -> HandshakeStep {
         ERR_clear_error()
         let result = SSL_do_handshake(ssl)
         if result == 1 { return finishHandshake() }
-        let step: Step =
+        let step: HandshakeStep =
             switch SSL_get_error(ssl, result) {
             case SSL_ERROR_WANT_READ: .needsInput
             case SSL_ERROR_WANT_WRITE: .needsWritableSocket
-            default: .failed(failure("the peer closed the connection during the handshake"))
+            default: .failed(lastError("the peer closed the connection during the handshake"))
             }
         if case .failed = step, let resumption { resumption.sessions.forget(resumption.key) }
         return step
     }
 
     /// Checks pinned keys, records the negotiated parameters, and frees what only the handshake needed.
-    private func finishHandshake() -> Step {
-        server = nil
-        clients = nil
+    private func finishHandshake() -> HandshakeStep {
+        serverContext = nil
+        clientCertificatePolicy = nil
         if socketBIOState.pointee.ahead_count == 0 {
             prereadBytes?.deallocate()
             prereadBytes = nil
@@ -145,7 +146,9 @@ package final class TLSStream {
             defer { X509_free(certificate) }
             return TLSCertificate(certificate)
         }
-        if !verification.publicKeys.isEmpty, !verification.publicKeys.contains(peer?.publicKeyDigest ?? []) {
+        if !verification.pinnedPublicKeyDigests.isEmpty,
+            !verification.pinnedPublicKeyDigests.contains(peer?.publicKeyDigest ?? [])
+        {
             if let resumption { resumption.sessions.forget(resumption.key) }
             return .failed(
                 .tls(
@@ -181,15 +184,15 @@ package final class TLSStream {
                 continue
             }
             let error = SSL_get_error(ssl, count)
-            isReadPending = error != SSL_ERROR_WANT_READ
+            hasUnreportedReadResult = error != SSL_ERROR_WANT_READ
             if total > 0 { break }  // the next call will meet the same condition
             switch error {
             case SSL_ERROR_WANT_READ: return .wouldBlock
             case SSL_ERROR_WANT_WRITE:
                 readNeedsWritableSocket = true
                 return .wouldBlock
-            case SSL_ERROR_ZERO_RETURN: return .end
-            default: return .failed(failure("the connection ended unexpectedly"))
+            case SSL_ERROR_ZERO_RETURN: return .endOfStream
+            default: return .failed(lastError("the connection ended unexpectedly"))
             }
         }
         return .transferred(total)
@@ -197,7 +200,7 @@ package final class TLSStream {
 
     /// Whether neither the socket nor OpenSSL has anything to report: no bytes (SSL_pending(3)), no EOF and no error.
     private var isDrained: Bool {
-        socketBIOState.pointee.readable == 0 && socketBIOState.pointee.ahead_count == 0 && !isReadPending
+        socketBIOState.pointee.readable == 0 && socketBIOState.pointee.ahead_count == 0 && !hasUnreportedReadResult
             && SSL_has_pending(ssl) == 0
     }
 
@@ -207,8 +210,8 @@ package final class TLSStream {
         if count > 0 { return .transferred(Int(count)) }
         switch SSL_get_error(ssl, count) {
         case SSL_ERROR_WANT_READ, SSL_ERROR_WANT_WRITE: return .wouldBlock
-        case SSL_ERROR_ZERO_RETURN: return .end
-        default: return .failed(failure("the connection ended unexpectedly"))
+        case SSL_ERROR_ZERO_RETURN: return .endOfStream
+        default: return .failed(lastError("the connection ended unexpectedly"))
         }
     }
 
@@ -223,7 +226,7 @@ package final class TLSStream {
     }
 
     /// The error for the last failed call: a socket error, a certificate error, or OpenSSL's own message.
-    private func failure(_ otherwise: String) -> ConnectionError {
+    private func lastError(_ otherwise: String) -> ConnectionError {
         failureReason = ERR_GET_REASON(ERR_peek_error())
         if socketBIOState.pointee.error != 0 {
             ERR_clear_error()

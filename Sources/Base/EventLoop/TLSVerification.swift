@@ -6,29 +6,29 @@ package struct TLSVerification: Hashable, Sendable {
     /// The basis for trusting the certificate.
     package enum Trust: Hashable, Sendable {
         /// Accept any certificate (opportunistic security, RFC 7435).
-        case anyone
+        case anyCertificate
         /// The certificate must be issued by an authority that the context trusts, and must match the server's name.
         case authorities
         /// The certificate must match a TLSA record (DANE, RFC 7672 §3.1). Names are checked only for DANE-TA(2).
         /// Records that are not `isUsable` are ignored, and the handshake fails if none is usable.
-        case records([TLSARecord])
+        case tlsaRecords([TLSARecord])
     }
 
     package var trust: Trust
     /// Further names that the certificate may match instead of the requested server name.
-    package var names: [String]
+    package var alternativeNames: [String]
     /// Pinned public keys, as SHA-256 digests of SubjectPublicKeyInfo (RFC 7469 §2.4). The server's key must be one of
     /// them, regardless of `trust`. An empty set allows any key.
-    package var publicKeys: Set<[UInt8]>
+    package var pinnedPublicKeyDigests: Set<[UInt8]>
 
-    package init(trust: Trust, names: [String] = [], publicKeys: Set<[UInt8]> = []) {
+    package init(trust: Trust, alternativeNames: [String] = [], pinnedPublicKeyDigests: Set<[UInt8]> = []) {
         self.trust = trust
-        self.names = names
-        self.publicKeys = publicKeys
+        self.alternativeNames = alternativeNames
+        self.pinnedPublicKeyDigests = pinnedPublicKeyDigests
     }
 
     /// Encrypts without verifying the certificate.
-    package static let none = TLSVerification(trust: .anyone)
+    package static let none = TLSVerification(trust: .anyCertificate)
     /// Verifies both the certificate chain and the name.
     package static let full = TLSVerification(trust: .authorities)
 }
@@ -64,15 +64,15 @@ extension TLSStream {
     /// Configures the checks that OpenSSL makes during the handshake. `name` is the server's host name or IP address.
     func configureVerification(_ verification: TLSVerification, of name: String?) throws(ConnectionError) {
         switch verification.trust {
-        case .anyone: return
+        case .anyCertificate: return
         case .authorities:
-            guard let name = name ?? verification.names.first else {
+            guard let name = name ?? verification.alternativeNames.first else {
                 throw .tls("no name to verify the certificate against")
             }
             let isAddress = IPAddress(name) != nil
             let set = isAddress ? X509_VERIFY_PARAM_set1_ip_asc(SSL_get0_param(ssl), name) : SSL_set1_host(ssl, name)
             guard set == 1 else { throw .tls("\(name) cannot be verified: \(takeTLSErrors())") }
-        case .records(let records):
+        case .tlsaRecords(let records):
             guard let name, SSL_dane_enable(ssl, name) == 1 else {
                 throw .tls("no TLSA base domain to verify the certificate against")
             }
@@ -88,7 +88,7 @@ extension TLSStream {
             }
             guard usable > 0 else { throw .tls("no usable TLSA record: \(takeTLSErrors())") }
         }
-        for name in verification.names {
+        for name in verification.alternativeNames {
             guard SSL_add1_host(ssl, name) == 1 else { throw .tls("\(name) cannot be verified: \(takeTLSErrors())") }
         }
         SSL_set_verify(ssl, SSL_VERIFY_PEER, nil)

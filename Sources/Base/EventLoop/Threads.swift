@@ -33,7 +33,7 @@ final class OneShot<Value: Sendable>: Sendable {
     var isFinished: Bool { state.withLock { if case .finished = $0 { true } else { false } } }
 
     /// Stores the caller's continuation. Returns false if `finish` has already been called.
-    func wait(_ continuation: UnsafeContinuation<Value, Never>) -> Bool {
+    func registerWaiter(_ continuation: UnsafeContinuation<Value, Never>) -> Bool {
         state.withLock { state in
             guard case .notYetWaiting = state else { return false }
             state = .waiting(continuation)

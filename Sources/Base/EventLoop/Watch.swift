@@ -38,7 +38,7 @@ extension Loop {
     }
 
     /// Like `watch`, but calls `ended` once the socket's peer has closed its side.
-    package nonisolated func watchEnd(
+    package nonisolated func watchPeerClose(
         of socket: Int32, ended: @escaping () -> Void
     ) throws(SystemError) -> WatchedDescriptor {
         try WatchedDescriptor(socket, EPOLLRDHUP, core, ended)

@@ -12,7 +12,7 @@ final class BodySpool: @unchecked Sendable {
     private var size = 0
     private var inflater: Inflater?
     /// The hash of the compressed bytes, which a request signature covers.
-    private var hash: SHA256?
+    private var compressedBodyHash: SHA256?
     /// Why the body is rejected. The rest is still read, so that the client receives the response.
     private(set) var refusal: (status: Int, text: String)?
 
@@ -20,13 +20,13 @@ final class BodySpool: @unchecked Sendable {
         buffer = BodyBuffer(in: directory, memoryLimit: 1 << 20)
         self.limit = limit
         inflater = isCompressed ? Inflater() : nil
-        hash = isCompressed ? SHA256() : nil
+        compressedBodyHash = isCompressed ? SHA256() : nil
     }
 
     func append(_ piece: UnsafeRawBufferPointer) {
         guard refusal == nil else { return }
         guard let inflater else { return store(piece) }
-        hash?.update(piece)
+        compressedBodyHash?.update(piece)
         if !inflater.append(
             piece,
             {
@@ -44,7 +44,7 @@ final class BodySpool: @unchecked Sendable {
     }
 
     /// The SHA-256 of the compressed body; nil if it was not compressed. Call this once, when the body is complete.
-    func finishCompressedHash() -> [UInt8]? { hash?.finish() }
+    func finishCompressedHash() -> [UInt8]? { compressedBodyHash?.finish() }
 
     /// Returns the complete body, or nil if it was rejected.
     func finish() -> RequestBody? {

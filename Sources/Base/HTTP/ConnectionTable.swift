@@ -8,9 +8,9 @@ struct ConnectionTable {
     private struct Entry {
         let socket: Int32
         let address: String
-        var isProtected = false
+        var isEvictionExempt = false
         /// The value of `useCounter` when the connection last made progress.
-        var lastUse: UInt64
+        var lastUseTick: UInt64
     }
 
     private let limit: Int
@@ -28,7 +28,7 @@ struct ConnectionTable {
     /// and all other connections from that address are protected.
     mutating func add(_ key: Key, socket: Int32, address: String) -> Int32? {
         useCounter += 1
-        entries[key] = Entry(socket: socket, address: address, lastUse: useCounter)
+        entries[key] = Entry(socket: socket, address: address, lastUseTick: useCounter)
         guard limitPerAddress > 0 else { return evictIfFull() }
         let sameAddress = entries.filter { $0.value.address == address }
         return sameAddress.count > limitPerAddress ? evictOldest(of: sameAddress) : evictIfFull()
@@ -39,19 +39,23 @@ struct ConnectionTable {
     /// Notes progress on a connection, and whether it is protected from eviction. Returns a socket to close, if the table is full.
     mutating func recordActivity(_ key: Key, isProtected: Bool) -> Int32? {
         useCounter += 1
-        entries[key]?.lastUse = useCounter
-        entries[key]?.isProtected = isProtected
+        entries[key]?.lastUseTick = useCounter
+        entries[key]?.isEvictionExempt = isProtected
         return isProtected ? nil : evictIfFull()
     }
 
     /// Picks a socket to evict if the table is full, unless most connections are protected: new ones would only evict each other.
     private mutating func evictIfFull() -> Int32? {
-        guard entries.count >= limit, entries.count(where: { !$0.value.isProtected }) > limit / 4 else { return nil }
+        guard entries.count >= limit, entries.count(where: { !$0.value.isEvictionExempt }) > limit / 4 else {
+            return nil
+        }
         return evictOldest(of: entries)
     }
 
     private mutating func evictOldest(of candidates: [Key: Entry]) -> Int32? {
-        let oldest = candidates.lazy.filter { !$0.value.isProtected }.min { $0.value.lastUse < $1.value.lastUse }
+        let oldest = candidates.lazy.filter { !$0.value.isEvictionExempt }.min {
+            $0.value.lastUseTick < $1.value.lastUseTick
+        }
         return oldest.flatMap { entries.removeValue(forKey: $0.key)?.socket }
     }
 }

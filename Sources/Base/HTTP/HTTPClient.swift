@@ -28,7 +28,7 @@ package struct HTTPClient: Sendable {
     /// Connect to this Unix socket instead of the URL's host.
     package var unixSocket: String?
     /// Connect to this `address:port` instead of resolving the URL's host, whose name the certificate must still match.
-    package var address: String?
+    package var connectAddress: String?
     package var bearerToken: String?
     package var contentType = "application/json"
 
@@ -44,9 +44,9 @@ package struct HTTPClient: Sendable {
         }
         guard let curl = curl_easy_init() else { throw Failure(text: "libcurl cannot be initialized") }
         // libcurl keeps pointers to `transfer`, `headers` and `addresses`, so release them only after `curl_easy_cleanup`.
-        let transfer = Transfer(limit: maximumResponseSize)
-        let headers = list(headerLines(hasBody: body != nil))
-        let addresses = list(address.map { ["::\($0)"] } ?? [])
+        let transfer = TransferBuffers(limit: maximumResponseSize)
+        let headers = makeCurlList(headerLines(hasBody: body != nil))
+        let addresses = makeCurlList(connectAddress.map { ["::\($0)"] } ?? [])
         defer {
             withExtendedLifetime(transfer) { curl_easy_cleanup(curl) }
             curl_slist_free_all(headers)
@@ -78,7 +78,7 @@ package struct HTTPClient: Sendable {
         baton_curl_set_long(curl, CURLOPT_TIMEOUT_MS, Int(timeout.milliseconds))
         // A name such as ".." in the path must not select another route.
         baton_curl_set_long(curl, CURLOPT_PATH_AS_IS, 1)
-        baton_curl_set_string(curl, CURLOPT_CAINFO, caFile ?? SystemAuthorities.file)
+        baton_curl_set_string(curl, CURLOPT_CAINFO, caFile ?? SystemCABundle.file)
         // Without TLS, a proxy named in the environment could read the token.
         if url.hasPrefix(bytes: "http://") { baton_curl_set_string(curl, CURLOPT_PROXY, "") }
         if let body {
@@ -94,13 +94,13 @@ package struct HTTPClient: Sendable {
             + (bearerToken.map { ["Authorization: Bearer \($0)"] } ?? [])
     }
 
-    private func list(_ lines: [String]) -> UnsafeMutablePointer<curl_slist>? {
+    private func makeCurlList(_ lines: [String]) -> UnsafeMutablePointer<curl_slist>? {
         lines.reduce(nil) { curl_slist_append($0, $1) }
     }
 }
 
 /// The buffers that libcurl fills during one request.
-private final class Transfer {
+private final class TransferBuffers {
     private(set) var body: [UInt8] = []
     private let limit: Int
     // Allocated, because libcurl needs an address that stays valid.
@@ -119,7 +119,7 @@ private final class Transfer {
         baton_curl_set_pointer(curl, CURLOPT_WRITEDATA, Unmanaged.passUnretained(self).toOpaque())
         baton_curl_set_writer(curl) { bytes, _, count, context in
             guard let context else { return 0 }
-            let transfer = Unmanaged<Transfer>.fromOpaque(context).takeUnretainedValue()
+            let transfer = Unmanaged<TransferBuffers>.fromOpaque(context).takeUnretainedValue()
             // Returning less than `count` aborts the transfer.
             guard count <= transfer.limit - transfer.body.count else { return 0 }
             transfer.body.append(contentsOf: UnsafeRawBufferPointer(start: bytes, count: count))

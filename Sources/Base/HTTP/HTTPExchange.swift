@@ -31,21 +31,21 @@ final class HTTPExchange: Sendable {
         request.isHead = method == "HEAD"
         request.isTLS = options.tls != nil
         withUnsafeMutablePointer(to: &request.query) { pointer in
-            _ = MHD_get_connection_values(connection, .GET_ARGUMENT_KIND, addPair, pointer)
+            _ = MHD_get_connection_values(connection, .GET_ARGUMENT_KIND, collectNameValuePair, pointer)
         }
         if let header = MHD_lookup_connection_value(connection, .HEADER_KIND, "Authorization") {
             let words = String(cString: header).split(separator: " ")
-            if words.count == 2, words[0].lowercased() == "bearer" { request.bearer = Array(words[1].utf8) }
+            if words.count == 2, words[0].lowercased() == "bearer" { request.bearerToken = Array(words[1].utf8) }
         }
         if options.wantsHeaders {
             withUnsafeMutablePointer(to: &request.headers) { pointer in
-                _ = MHD_get_connection_values(connection, .HEADER_KIND, addPair, pointer)
+                _ = MHD_get_connection_values(connection, .HEADER_KIND, collectNameValuePair, pointer)
             }
             request.socket = baton_http_socket(connection)
-            request.client = clientAddress(of: connection)
+            request.clientAddress = clientAddress(of: connection)
             // A listener on [::] sees an IPv4 client as ::ffff:192.0.2.1, which no IPv4 network would contain.
-            if !options.trustedProxies.isEmpty || request.client.hasPrefix(bytes: "::ffff:") {
-                request.client = request.client(behind: options.trustedProxies)
+            if !options.trustedProxies.isEmpty || request.clientAddress.hasPrefix(bytes: "::ffff:") {
+                request.clientAddress = request.clientAddress(behind: options.trustedProxies)
             }
         }
         let isCompressed = request.header("Content-Encoding")?.lowercased() == "gzip"
@@ -68,14 +68,16 @@ final class HTTPExchange: Sendable {
     }
 
     /// The error if `Content-Length` alone exceeds the limit.
-    var lengthError: BadRequest? { declaredLength > maximumBody ? tooLarge : nil }
+    var lengthError: BadRequest? { declaredLength > maximumBody ? bodyTooLargeError : nil }
 
-    private var tooLarge: BadRequest { BadRequest("the request is larger than \(maximumBody) bytes", status: 413) }
+    private var bodyTooLargeError: BadRequest {
+        BadRequest("the request is larger than \(maximumBody) bytes", status: 413)
+    }
 
     /// Call this when the body is complete. Returns the error if the body is rejected.
     func finishBody() -> BadRequest? {
         contents.withLock { contents in
-            if contents.isTooLarge { return tooLarge }
+            if contents.isTooLarge { return bodyTooLargeError }
             guard let spool else { return nil }
             contents.request.spooledBody = spool.finish()
             contents.request.compressedBodyHash = spool.finishCompressedHash()
@@ -107,7 +109,7 @@ func clientAddress(of connection: OpaquePointer) -> String {
 }
 
 // Appends a query argument or header field. libmicrohttpd's memory limit per connection bounds their number.
-private func addPair(
+private func collectNameValuePair(
     _ context: UnsafeMutableRawPointer?, _ kind: MHD_ValueKind, _ key: UnsafePointer<CChar>?,
     _ value: UnsafePointer<CChar>?
 ) -> MHD_Result {

@@ -1,3 +1,5 @@
+// Swift assigns the SOCK_ constants to the first C module of the target that includes their header.
+internal import CCurl
 package import EventLoop
 internal import Glibc
 

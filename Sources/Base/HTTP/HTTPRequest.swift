@@ -14,11 +14,11 @@ package struct HTTPRequest: Sendable {
     /// The request was HEAD, which `method` shows as GET.
     package var isHead = false
     /// The token of `Authorization: Bearer`.
-    package var bearer: [UInt8]?
+    package var bearerToken: [UInt8]?
 
     // The header fields. Empty unless the server's `wantsHeaders` option is set.
     package var headers: [(name: String, value: String)] = []
-    package var client = ""
+    package var clientAddress = ""
     /// The client's socket, which stays open until the response is sent.
     package var socket: Int32?
 
@@ -36,9 +36,9 @@ package struct HTTPRequest: Sendable {
 
     /// The client's address: the last one in `X-Forwarded-For` that is not a trusted proxy. Each proxy appends its peer's address,
     /// so the client can forge only the addresses before its own.
-    package func client(behind proxies: [AddressRange]) -> String {
+    package func clientAddress(behind proxies: [AddressRange]) -> String {
         var hops = headers.filter { $0.name.lowercased() == "x-forwarded-for" }.flatMap { $0.value.split(bytes: ",") }
-        var address = IPAddress(client: client)?.unmapped
+        var address = IPAddress(client: clientAddress)?.unmapped
         while proxies.contains(address), let hop = hops.popLast() {
             address = IPAddress(client: hop.trimmingScalars { $0 == " " || $0 == "\t" })?.unmapped
         }

@@ -56,13 +56,13 @@ package final class HTTPServer: Sendable {
         }
     }
 
-    private static let idleSeconds: UInt32 = 30
-    private static let connectionMemory = 32 << 10
+    private static let idleTimeoutSeconds: UInt32 = 30
+    private static let bytesPerConnection = 32 << 10
 
     let listener: HTTPListener
-    package let clients: HTTPClients
+    package let clients: HTTPClientTracker
     fileprivate let service: any HTTPService
-    private let current: Mutex<(options: Options, credentials: TLSCredentials?)>
+    private let optionsAndCredentials: Mutex<(options: Options, credentials: TLSCredentials?)>
     private let connections: Mutex<ConnectionTable>
     private let state = Mutex(State())
 
@@ -70,16 +70,16 @@ package final class HTTPServer: Sendable {
         var daemon: DaemonPointer?
         /// The listening socket, after `endListening` has taken it back from libmicrohttpd.
         var quiescedSocket: Int32?
-        var inFlight = 0
+        var inFlightRequestCount = 0
         /// Resumed when the last request is answered.
         var stopContinuation: CheckedContinuation<Void, Never>?
         var isStopping = false
     }
 
-    var options: Options { current.withLock { $0.options } }
+    var options: Options { optionsAndCredentials.withLock { $0.options } }
 
     /// Changes the limit on request bodies, starting with the next request.
-    package func limitBody(to bytes: Int) { current.withLock { $0.options.maximumBody = bytes } }
+    package func limitBody(to bytes: Int) { optionsAndCredentials.withLock { $0.options.maximumBody = bytes } }
 
     /// Prepares a change of the certificate, body limit or proxies, which needs no new server. Nil if any other option differs.
     func prepareUpdate(to new: Options) throws(HTTPServerError) -> PreparedChange? {
@@ -88,18 +88,21 @@ package final class HTTPServer: Sendable {
         (old.tls, old.maximumBody, old.trustedProxies) = (new.tls, new.maximumBody, new.trustedProxies)
         guard old == new else { return nil }
         let credentials = try new.tls.map(TLSCredentials.init)
-        return PreparedChange(commit: { [self] in current.withLock { $0 = (new, credentials) } }, cancel: {})
+        return PreparedChange(
+            commit: { [self] in optionsAndCredentials.withLock { $0 = (new, credentials) } }, cancel: {})
     }
 
     /// Rereads the certificate if it comes from these files. A concurrent configuration reload takes precedence.
     func reloadCertificate(_ files: CertificateFiles) throws(HTTPServerError) {
         var new = options
         guard let old = new.tls, old.loaded?.files == files else { return }
-        try new.readCertificate(files.certificate, files.key, String(clients.listener.prefix { $0 != "." }))
+        try new.readCertificate(files.certificate, files.key, String(clients.listenerName.prefix { $0 != "." }))
         let credentials = try new.tls.map(TLSCredentials.init)
         // `loaded` is nil if the files were being rewritten. Keep the old certificate then, so that its files are still watched.
         guard new.tls?.loaded != nil else { return }
-        current.withLock { if $0.options.tls == old { ($0.options.tls, $0.credentials) = (new.tls, credentials) } }
+        optionsAndCredentials.withLock {
+            if $0.options.tls == old { ($0.options.tls, $0.credentials) = (new.tls, credentials) }
+        }
     }
 
     /// The bound port of a TCP listener, which the system chose if 0 was configured.
@@ -108,24 +111,24 @@ package final class HTTPServer: Sendable {
     /// Takes over the listener and serves until `stop`.
     package init(
         _ listener: HTTPListener, _ service: any HTTPService, _ options: Options = Options(),
-        clients: HTTPClients = HTTPClients(listener: "")
+        clients: HTTPClientTracker = HTTPClientTracker(listenerName: "")
     ) throws(HTTPServerError) {
         self.clients = clients
         self.listener = listener
         self.service = service
-        current = Mutex((options, nil))
+        optionsAndCredentials = Mutex((options, nil))
         connections = Mutex(
             ConnectionTable(
                 limit: Int(options.maximumConnections), limitPerAddress: Int(options.maximumConnectionsPerAddress)))
         // The daemon keeps this object alive until `stop` has ended its thread.
         let context = Unmanaged.passRetained(self).toOpaque()
         let limits = baton_http_limits(
-            connections: options.maximumConnections, idle_seconds: HTTPServer.idleSeconds,
-            connection_memory: HTTPServer.connectionMemory)
+            connections: options.maximumConnections, idle_seconds: HTTPServer.idleTimeoutSeconds,
+            connection_memory: HTTPServer.bytesPerConnection)
         guard
             let daemon = baton_http_start(
                 listener.descriptor, limits, options.tls?.chain, options.tls?.key, handle, handleRequestCompleted,
-                connectionChanged, context)
+                handleConnectionOpenOrClose, context)
         else {
             Unmanaged<HTTPServer>.fromOpaque(context).release()
             close(listener.descriptor)
@@ -161,8 +164,8 @@ package final class HTTPServer: Sendable {
         await withCheckedContinuation { continuation in
             let isIdle = state.withLock { state in
                 state.isStopping = true
-                if state.inFlight > 0 { state.stopContinuation = continuation }
-                return state.inFlight == 0
+                if state.inFlightRequestCount > 0 { state.stopContinuation = continuation }
+                return state.inFlightRequestCount == 0
             }
             if isIdle { continuation.resume() }
         }
@@ -178,7 +181,7 @@ package final class HTTPServer: Sendable {
         clients.recordOpened(Int(bitPattern: connection), socket: socket, address: address)
         evict(connections.withLock { $0.add(Int(bitPattern: connection), socket: socket, address: address) })
         // Nil until the first reload. Until then, connections use the certificate that the daemon was started with.
-        let credentials = current.withLock { $0.credentials }
+        let credentials = optionsAndCredentials.withLock { $0.credentials }
         credentials?.use(on: connection)
         return credentials
     }
@@ -199,10 +202,10 @@ package final class HTTPServer: Sendable {
 
     /// Starts a task that handles a complete request. Called on the daemon's thread. Returns false if the server is
     /// stopping.
-    fileprivate func begin(_ exchange: HTTPExchange, on connection: OpaquePointer) -> Bool {
+    fileprivate func startHandling(_ exchange: HTTPExchange, on connection: OpaquePointer) -> Bool {
         let mayBegin = state.withLock { state in
             guard !state.isStopping else { return false }
-            state.inFlight += 1
+            state.inFlightRequestCount += 1
             return true
         }
         guard mayBegin else { return false }
@@ -214,8 +217,8 @@ package final class HTTPServer: Sendable {
             exchange.answer(with: response)
             MHD_resume_connection(suspended.pointer)
             let waiting = state.withLock { state -> CheckedContinuation<Void, Never>? in
-                state.inFlight -= 1
-                guard state.inFlight == 0, state.isStopping else { return nil }
+                state.inFlightRequestCount -= 1
+                guard state.inFlightRequestCount == 0, state.isStopping else { return nil }
                 defer { state.stopContinuation = nil }
                 return state.stopContinuation
             }
@@ -278,7 +281,7 @@ private func handle(
         return send(server.service.response(for: error, to: exchange.request), on: connection)
     }
     if let response = server.service.immediateAnswer(to: exchange.request) { return send(response, on: connection) }
-    return server.begin(exchange, on: connection) ? .YES : .NO
+    return server.startHandling(exchange, on: connection) ? .YES : .NO
 }
 
 private func handleRequestCompleted(
@@ -299,7 +302,7 @@ private func handleRequestCompleted(
 }
 
 /// libmicrohttpd's callback for an opened or closed connection. `slot` retains the connection's TLS credentials.
-private func connectionChanged(
+private func handleConnectionOpenOrClose(
     _ context: UnsafeMutableRawPointer?, _ connection: OpaquePointer?,
     _ slot: UnsafeMutablePointer<UnsafeMutableRawPointer?>?, _ code: MHD_ConnectionNotificationCode
 ) {

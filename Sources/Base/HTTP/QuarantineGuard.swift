@@ -5,33 +5,35 @@ internal import Primitives
 package struct QuarantineGuard<Service: HTTPService>: HTTPService {
     private let service: Service
     private let quarantine: QuarantinedItems
-    private let stage: StaticString
-    private let client: @Sendable (HTTPRequest) -> String?
+    private let serviceName: StaticString
+    private let identifyClient: @Sendable (HTTPRequest) -> String?
 
     /// - Parameters:
     ///   - stage: The service's name in a crash record.
     ///   - client: Returns the name of the request's sender, or nil if the request must never be refused.
     package init(
-        _ service: Service, _ quarantine: QuarantinedItems, stage: StaticString,
-        client: @escaping @Sendable (HTTPRequest) -> String? = { $0.client }
+        _ service: Service, _ quarantine: QuarantinedItems, serviceName: StaticString,
+        identifyClient: @escaping @Sendable (HTTPRequest) -> String? = { $0.clientAddress }
     ) {
-        (self.service, self.quarantine, self.stage, self.client) = (service, quarantine, stage, client)
+        (self.service, self.quarantine, self.serviceName, self.identifyClient) = (
+            service, quarantine, serviceName, identifyClient
+        )
     }
 
     /// Checks a request before its body has arrived. The header fields identify the request instead of the body.
     package func refusal(of head: HTTPRequest) -> HTTPResponse? {
-        Activity.prepareThread()
-        var digest = digest(of: head, from: head.client)
+        Activity.installSignalStack()
+        var digest = digest(of: head, from: head.clientAddress)
         for (_, value) in head.headers { digest.add(value) }
         // Do not let the service format this error: it would parse the same header fields that crashed it before.
         if quarantine.contains(digest.id) { return refusal(digest.id).response }
-        return Activity(.request, digest.id, stage).run { service.refusal(of: head) }
+        return Activity(.request, digest.id, serviceName).run { service.refusal(of: head) }
     }
 
     package func answer(_ request: HTTPRequest) async -> HTTPResponse {
         // Health checks are never refused, or the load balancer would take every node out of service.
         let isHealthCheck = request.path == "/healthz" || request.path == "/readyz"
-        guard !isHealthCheck, let client = client(request) else { return await service.answer(request) }
+        guard !isHealthCheck, let client = identifyClient(request) else { return await service.answer(request) }
         // Header fields are left out, because a retry has a new date or signature.
         var digest = digest(of: request, from: client)
         digest.add("body")
@@ -44,7 +46,7 @@ package struct QuarantineGuard<Service: HTTPService>: HTTPService {
             }
         }
         if quarantine.contains(digest.id) { return service.response(for: refusal(digest.id), to: request) }
-        return await ActivityScope(Activity(.request, digest.id, stage), client: client).run {
+        return await ActivityScope(Activity(.request, digest.id, serviceName), clientNameBuffer: client).run {
             await service.answer(request)
         }
     }
@@ -58,7 +60,7 @@ package struct QuarantineGuard<Service: HTTPService>: HTTPService {
     }
 
     private func digest(of request: HTTPRequest, from client: String) -> ItemDigest {
-        var digest = ItemDigest(client: client)
+        var digest = ItemDigest(clientChecksum: client)
         for part in [request.method, request.path] + request.query.flatMap({ [$0.name, $0.value] }) { digest.add(part) }
         return digest
     }

@@ -6,13 +6,13 @@ internal import Synchronization
 /// A new certificate or body limit applies to the running server. A libmicrohttpd daemon cannot change its socket or switch TLS on
 /// or off, so such a change starts a new daemon. If the address is unchanged, both share the socket, and no connection is refused.
 package final class ReloadableServer: Sendable {
-    package let clients: HTTPClients
+    package let clients: HTTPClientTracker
     /// The listener's key in the configuration, for error messages.
-    private var name: String { clients.listener }
+    private var name: String { clients.listenerName }
     private let api: any HTTPService
-    private let current: Mutex<Running?>
+    private let current: Mutex<RunningServer?>
 
-    private struct Running {
+    private struct RunningServer {
         let address: HostPort
         let server: HTTPServer
     }
@@ -21,29 +21,30 @@ package final class ReloadableServer: Sendable {
     package convenience init(
         _ name: String, on address: HostPort?, _ options: HTTPServer.Options, _ api: any HTTPService
     ) throws(HTTPServerError) {
-        try self.init(HTTPClients(listener: name), on: address, options, api)
+        try self.init(HTTPClientTracker(listenerName: name), on: address, options, api)
     }
 
     package init(
-        _ clients: HTTPClients, on address: HostPort?, _ options: HTTPServer.Options, _ api: any HTTPService
+        _ clients: HTTPClientTracker, on address: HostPort?, _ options: HTTPServer.Options, _ api: any HTTPService
     ) throws(HTTPServerError) {
         self.clients = clients
         self.api = api
-        var current: Running?
+        var current: RunningServer?
         if let address {
-            let listener = try HTTPListener.tcp(address, name: clients.listener)
-            current = Running(address: address, server: try ReloadableServer.serve(listener, api, options, clients))
+            let listener = try HTTPListener.tcp(address, name: clients.listenerName)
+            current = RunningServer(
+                address: address, server: try ReloadableServer.serve(listener, api, options, clients))
         }
         self.current = Mutex(current)
     }
 
     private static func serve(
-        _ listener: HTTPListener, _ api: any HTTPService, _ options: HTTPServer.Options, _ clients: HTTPClients
+        _ listener: HTTPListener, _ api: any HTTPService, _ options: HTTPServer.Options, _ clients: HTTPClientTracker
     ) throws(HTTPServerError) -> HTTPServer {
         do throws(HTTPServerError) {
             return try HTTPServer(listener, api, options, clients: clients)
         } catch {
-            throw HTTPServerError(text: "\(clients.listener): \(error)")
+            throw HTTPServerError(text: "\(clients.listenerName): \(error)")
         }
     }
 
@@ -60,7 +61,8 @@ package final class ReloadableServer: Sendable {
     }
 
     /// Prepares a reload. If a new server is needed, it runs beside the old one until the change is committed or cancelled.
-    package func prepare(_ address: HostPort?, _ options: HTTPServer.Options) throws(HTTPServerError) -> PreparedChange
+    package func prepareReload(_ address: HostPort?, _ options: HTTPServer.Options) throws(HTTPServerError)
+        -> PreparedChange
     {
         let old = current.withLock { $0 }
         if old?.address == address, address == nil || old?.server.options == options { return .none }
@@ -72,8 +74,8 @@ package final class ReloadableServer: Sendable {
             }
         }
         let new = try address.map { (address) throws(HTTPServerError) in
-            let listener = try listener(address, after: old)
-            return Running(address: address, server: try ReloadableServer.serve(listener, api, options, clients))
+            let listener = try makeListener(address, after: old)
+            return RunningServer(address: address, server: try ReloadableServer.serve(listener, api, options, clients))
         }
         return PreparedChange(
             commit: { [self] in
@@ -83,13 +85,13 @@ package final class ReloadableServer: Sendable {
     }
 
     /// Stops a server in the background, because that server may be handling the request that triggered this reload.
-    private static func stopInBackground(_ server: Running?, besides other: Running?) {
+    private static func stopInBackground(_ server: RunningServer?, besides other: RunningServer?) {
         guard let server else { return }
         if server.address != other?.address { server.server.endListening() }
         Task { await server.server.stop() }
     }
 
-    private func listener(_ address: HostPort, after old: Running?) throws(HTTPServerError) -> HTTPListener {
+    private func makeListener(_ address: HostPort, after old: RunningServer?) throws(HTTPServerError) -> HTTPListener {
         guard let old, old.address == address || old.server.port == address.port else {
             return try HTTPListener.tcp(address, name: name)
         }

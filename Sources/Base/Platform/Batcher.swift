@@ -5,14 +5,14 @@ package final class Batcher<Item: Sendable, Outcome: Sendable>: Sendable {
     private typealias Call = (items: [Item], caller: CheckedContinuation<Outcome, Never>)
 
     /// The calls that wait for the next batch; nil while no batch is running.
-    private let waiting = Mutex<[Call]?>(nil)
+    private let waitingCalls = Mutex<[Call]?>(nil)
 
     package init() {}
 
     /// - Parameter work: Processes a batch. It must be the same for all callers, because one caller's closure runs for all.
     package func run(_ items: [Item], _ work: @escaping @Sendable ([Item]) async -> Outcome) async -> Outcome {
         await withCheckedContinuation { caller in
-            let isFirst = waiting.withLock { calls in
+            let isFirst = waitingCalls.withLock { calls in
                 if calls?.append((items, caller)) != nil { return false }
                 calls = [(items, caller)]
                 return true
@@ -29,7 +29,7 @@ package final class Batcher<Item: Sendable, Outcome: Sendable>: Sendable {
     }
 
     private func takeWaiting() -> [Call]? {
-        waiting.withLock { waiting in
+        waitingCalls.withLock { waiting in
             guard let calls = waiting.take(), !calls.isEmpty else { return nil }
             waiting = []
             return calls

@@ -7,8 +7,8 @@ package enum FileAccess {
     @TaskLocal package static var sandboxHiddenDirectories: [String: String] = [:]
 
     /// Why the access (`R_OK`, …) would fail; nil if it is permitted.
-    package static func problem(_ path: String, _ mode: Int32) -> String? {
-        if let reason = sandboxProblem(path) { return reason }
+    package static func denialReason(_ path: String, _ mode: Int32) -> String? {
+        if let reason = sandboxDenialReason(path) { return reason }
         return permits(path, mode) ? nil : explain(errno, path)
     }
 
@@ -23,7 +23,7 @@ package enum FileAccess {
         return String(cString: real)
     }
 
-    static func sandboxProblem(_ path: String) -> String? {
+    static func sandboxDenialReason(_ path: String) -> String? {
         for (directory, setting) in sandboxHiddenDirectories
         where isInside(path, directory) || isInside(resolved(path), directory) {
             return "the service's \(setting) setting hides \(directory); move it out of there"

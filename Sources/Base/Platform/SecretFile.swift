@@ -12,10 +12,10 @@ package enum SecretFile {
     }
 
     /// A path that consists of this prefix and a variable name refers to a secret in that environment variable.
-    package static let variablePrefix = "(environment) "
+    package static let environmentPathPrefix = "(environment) "
 
     private static func environmentSecret(_ path: String) -> [UInt8]? {
-        path.removing(prefix: variablePrefix).flatMap(ProcessEnvironment.value).map { Array($0.utf8) }
+        path.removing(prefix: environmentPathPrefix).flatMap(ProcessEnvironment.value).map { Array($0.utf8) }
     }
 
     /// Returns the file's first line without surrounding spaces. The line must not be empty. The file may have up to 64 KiB,
@@ -70,7 +70,7 @@ package struct FileFailure: Error { package var text: String }
 
 /// Reads a whole file, which may also be a pipe.
 package func readFile(_ path: String, limit: Int) -> Result<[UInt8], FileFailure> {
-    if let reason = FileAccess.sandboxProblem(path) { return .failure(FileFailure(text: reason)) }
+    if let reason = FileAccess.sandboxDenialReason(path) { return .failure(FileFailure(text: reason)) }
     let descriptor = baton_open(path, O_RDONLY | O_CLOEXEC, 0)
     guard descriptor >= 0 else { return .failure(FileFailure(text: FileAccess.explain(errno, path))) }
     defer { close(descriptor) }
@@ -89,7 +89,7 @@ package func readFile(_ path: String, limit: Int) -> Result<[UInt8], FileFailure
 
 /// Why a file cannot be read; nil if it can.
 package func unreadableReason(_ path: String) -> String? {
-    if let reason = FileAccess.problem(path, R_OK) { return "\(path) cannot be read: \(reason)" }
+    if let reason = FileAccess.denialReason(path, R_OK) { return "\(path) cannot be read: \(reason)" }
     var status = stat()
     guard stat(path, &status) == 0 else { return "\(path) cannot be read: \(systemError())" }
     return status.st_mode & S_IFMT == S_IFREG ? nil : "\(path) is not a file"

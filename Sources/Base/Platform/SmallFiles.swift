@@ -3,7 +3,7 @@ internal import Primitives
 
 /// Replaces a small file atomically and durably. After a crash the file has its old or its new contents, so an
 /// unparsable file is damaged rather than half written.
-package func writeFile(_ name: String, in directory: String, _ bytes: [UInt8]) throws(FileError) {
+package func writeFileAtomically(_ name: String, in directory: String, _ bytes: [UInt8]) throws(FileError) {
     let path = directory + "/" + name
     let temporary = path + ".new"
     let file = try OpenFile.openWaitingForDescriptor(temporary, .create)
@@ -14,8 +14,8 @@ package func writeFile(_ name: String, in directory: String, _ bytes: [UInt8]) t
     try synchronizeDirectory(directory)
 }
 
-/// Like `writeFile`, but keeps the modification time, which determines the file's expiry. Does nothing if the file is gone.
-package func rewriteFile(_ name: String, in directory: String, _ bytes: [UInt8]) throws(FileError) {
+/// Like `writeFileAtomically`, but keeps the modification time, which determines the file's expiry. Does nothing if the file is gone.
+package func rewriteFileKeepingTimestamp(_ name: String, in directory: String, _ bytes: [UInt8]) throws(FileError) {
     let path = directory + "/" + name
     var status = stat()
     guard stat(path, &status) == 0 else {
@@ -23,7 +23,7 @@ package func rewriteFile(_ name: String, in directory: String, _ bytes: [UInt8])
         return
     }
     do throws(FileError) {
-        try writeFile(name, in: directory, bytes)
+        try writeFileAtomically(name, in: directory, bytes)
     } catch {
         unlink(path + ".new")
         throw error

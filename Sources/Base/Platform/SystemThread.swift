@@ -20,7 +20,7 @@ package final class SystemThread: @unchecked Sendable {
             &thread, nil,
             { argument in
                 guard let argument else { return nil }
-                Activity.prepareThread()
+                Activity.installSignalStack()
                 Unmanaged<Body>.fromOpaque(argument).takeRetainedValue().run()
                 return nil
             }, body.toOpaque())

@@ -3,7 +3,7 @@ extension UnsafeRawBufferPointer {
     package var isASCII: Bool { !hasByte { $0 } }
 
     /// Whether any byte is an ASCII control character: below 0x20, or 0x7f.
-    package var hasControl: Bool { hasByte { $0.bytes(below: 0x20) | $0.bytes(equalTo: 0x7f) } }
+    package var hasControlCharacter: Bool { hasByte { $0.maskOfBytes(below: 0x20) | $0.maskOfBytes(equalTo: 0x7f) } }
 
     /// Whether any byte passes a test.
     ///
@@ -16,12 +16,12 @@ extension UnsafeRawBufferPointer {
             if test(loadUnaligned(fromByteOffset: offset, as: UInt64.self)) & highestBits != 0 { return true }
             offset &+= 8
         }
-        return !isEmpty && test(lastEight) & highestBits != 0
+        return !isEmpty && test(lastEightBytes) & highestBits != 0
     }
 
     /// The last eight bytes. A shorter buffer fills the word by repeating some of its bytes.
     @inline(__always)
-    private var lastEight: UInt64 {
+    private var lastEightBytes: UInt64 {
         if count >= 8 { return loadUnaligned(fromByteOffset: count - 8, as: UInt64.self) }
         if count >= 4 {
             return UInt64(loadUnaligned(as: UInt32.self)) << 32
@@ -37,8 +37,8 @@ extension UInt64 {
 
     /// A test for `hasByte`: sets a high bit if any byte is below `limit`, which must be at most 0x80.
     @inline(__always)
-    func bytes(below limit: UInt8) -> UInt64 { (self &- UInt64(repeating: limit)) & ~self }
+    func maskOfBytes(below limit: UInt8) -> UInt64 { (self &- UInt64(repeating: limit)) & ~self }
 
     @inline(__always)
-    func bytes(equalTo byte: UInt8) -> UInt64 { (self ^ UInt64(repeating: byte)).bytes(below: 1) }
+    func maskOfBytes(equalTo byte: UInt8) -> UInt64 { (self ^ UInt64(repeating: byte)).maskOfBytes(below: 1) }
 }

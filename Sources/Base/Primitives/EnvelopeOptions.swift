@@ -7,7 +7,7 @@ package struct EnvelopeOptions: Hashable, Sendable {
     package enum ReturnedContent: UInt8, Hashable, Sendable { case whole = 1, header }
 
     /// The sender's TLS requirement for onward delivery (RFC 8689).
-    package enum TLS: UInt8, Hashable, Sendable {
+    package enum TLSRequirement: UInt8, Hashable, Sendable {
         /// REQUIRETLS: deliver only over verified TLS, and only to servers that also support REQUIRETLS.
         case required = 1
         /// The header field `TLS-Required: No`: ignore the TLS policies of the recipients' domains.
@@ -22,9 +22,9 @@ package struct EnvelopeOptions: Hashable, Sendable {
     }
 
     private struct Values: Hashable, Sendable {
-        var returned: ReturnedContent?
+        var returnedContent: ReturnedContent?
         var envelopeID: [UInt8] = []
-        var tls: TLS?
+        var tls: TLSRequirement?
         var priority: Int8?
         var hold: Hold?
         var recipients: [RecipientOptions] = []
@@ -37,37 +37,37 @@ package struct EnvelopeOptions: Hashable, Sendable {
 
     package var isEmpty: Bool { !_values.isPresent }
 
-    package var returned: ReturnedContent? {
-        get { values?.returned }
-        set { change { $0.returned = newValue } }
+    package var returnedContent: ReturnedContent? {
+        get { values?.returnedContent }
+        set { updateValues { $0.returnedContent = newValue } }
     }
 
     /// ENVID as received, in xtext encoding (RFC 3461 §4.4); empty if absent.
     package var envelopeID: [UInt8] {
         get { values?.envelopeID ?? [] }
-        set { change { $0.envelopeID = newValue } }
+        set { updateValues { $0.envelopeID = newValue } }
     }
 
-    package var tls: TLS? {
+    package var tls: TLSRequirement? {
         get { values?.tls }
-        set { change { $0.tls = newValue } }
+        set { updateValues { $0.tls = newValue } }
     }
 
     /// MT-PRIORITY, -9 to 9 (RFC 6710); nil when none was given, which means 0.
     package var priority: Int8? {
         get { values?.priority }
-        set { change { $0.priority = newValue } }
+        set { updateValues { $0.priority = newValue } }
     }
 
     package var hold: Hold? {
         get { values?.hold }
-        set { change { $0.hold = newValue } }
+        set { updateValues { $0.hold = newValue } }
     }
 
     /// The options of each recipient, in order. The array ends at the last recipient that has any.
     package var recipients: [RecipientOptions] { values?.recipients ?? [] }
 
-    private mutating func change(_ body: (inout Values) -> Void) {
+    private mutating func updateValues(_ body: (inout Values) -> Void) {
         // Move the values out, so that their arrays are uniquely referenced and grow without copying.
         var changed = values.take() ?? Values()
         body(&changed)
@@ -89,7 +89,7 @@ package struct EnvelopeOptions: Hashable, Sendable {
 
     package mutating func set(_ options: RecipientOptions, of index: Int) {
         guard options != RecipientOptions() || index < recipients.count else { return }
-        change {
+        updateValues {
             while $0.recipients.count <= index { $0.recipients.append(RecipientOptions()) }
             $0.recipients[index] = options
         }
@@ -99,7 +99,7 @@ package struct EnvelopeOptions: Hashable, Sendable {
     package func selectingRecipients(_ indices: some Sequence<Int>) -> EnvelopeOptions {
         guard !recipients.isEmpty else { return self }
         var chosen = self
-        chosen.change { $0.recipients = [] }
+        chosen.updateValues { $0.recipients = [] }
         for (position, index) in indices.enumerated() { chosen.set(recipient(index), of: position) }
         return chosen
     }
@@ -128,5 +128,5 @@ package struct RecipientOptions: Hashable, Sendable {
     }
 
     /// Whether the sender wants a report of this event.
-    package func wants(_ event: Notify) -> Bool { notify?.contains(event) ?? (event != .success) }
+    package func wantsNotification(_ event: Notify) -> Bool { notify?.contains(event) ?? (event != .success) }
 }

@@ -7,7 +7,7 @@ package struct Histogram: Hashable, Sendable {
     private var counts = [UInt64](repeating: 0, count: octaves * bucketsPerOctave)
     package private(set) var count: UInt64 = 0
     /// The sum of everything recorded, in seconds.
-    package private(set) var sum = 0.0
+    package private(set) var sumInSeconds = 0.0
     package private(set) var maximum = Duration.zero
 
     package init() {}
@@ -16,24 +16,24 @@ package struct Histogram: Hashable, Sendable {
         let nanoseconds = UInt64(max(0, duration.nanoseconds))
         counts[Histogram.bucket(nanoseconds / 1000)] += 1
         count += 1
-        sum += Double(nanoseconds) / 1e9
+        sumInSeconds += Double(nanoseconds) / 1e9
         maximum = max(maximum, duration)
     }
 
     package mutating func merge(_ other: Histogram) {
         for index in counts.indices { counts[index] += other.counts[index] }
         count += other.count
-        sum += other.sum
+        sumInSeconds += other.sumInSeconds
         maximum = max(maximum, other.maximum)
     }
 
     /// The durations recorded since the snapshot `earlier` was taken. The result keeps the overall maximum, because the
     /// maximum of that interval is unknown.
-    package func since(_ earlier: Histogram) -> Histogram {
+    package func subtracting(_ earlier: Histogram) -> Histogram {
         var difference = self
         for index in counts.indices { difference.counts[index] -= earlier.counts[index] }
         difference.count -= earlier.count
-        difference.sum -= earlier.sum
+        difference.sumInSeconds -= earlier.sumInSeconds
         return difference
     }
 
@@ -67,7 +67,7 @@ package struct Histogram: Hashable, Sendable {
         counts.enumerated().compactMap { $1 > 0 ? (bucket: $0, count: $1) : nil }
     }
 
-    /// Adds a count to one bucket. For `sum` and `maximum`, each duration counts as the bucket's upper bound.
+    /// Adds a count to one bucket. For `sumInSeconds` and `maximum`, each duration counts as the bucket's upper bound.
     package mutating func add(_ added: UInt64, inBucket bucket: Int) {
         guard counts.indices.contains(bucket) else { return }
         // Counts from other nodes can be arbitrarily large. Capping the total keeps merged histograms from overflowing.
@@ -75,7 +75,7 @@ package struct Histogram: Hashable, Sendable {
         let longest = Duration.microseconds(Int64(Histogram.upperBound(bucket)))
         counts[bucket] += added
         count += added
-        sum += Double(added) * longest.inSeconds
+        sumInSeconds += Double(added) * longest.inSeconds
         maximum = max(maximum, longest)
     }
 

@@ -185,7 +185,7 @@ public struct JournalID: Hashable, Comparable, Sendable, CustomStringConvertible
     @inlinable public func hash(into hasher: inout Hasher) { ulid.hash(into: &hasher) }
     /// The ID as 26 base-32 characters.
     public var description: String { ulid.description }
-    package var short: String { String(ulid.description.suffix(4)) }
+    package var abbreviation: String { String(ulid.description.suffix(4)) }
 }
 
 /// The random ID of a data directory. A node whose disk is wiped gets a new one (`protocol.md`, 'Names').

@@ -1,12 +1,12 @@
 /// A generic JSON value, for documents without a `Codable` type: events, provider-compatible API responses, generated settings.
 ///
 /// It has its own writer, because every message has several events, and `JSONEncoder` would cost as much as relaying the
-/// message. Writing is recursive, so code that builds a value from outside data must limit its depth (see `JSONSize`).
+/// message. Writing is recursive, so code that builds a value from outside data must limit its depth (see `JSONComplexity`).
 package enum JSON: Sendable {
     case text(String)
     /// A number, or other JSON that is already encoded. It is written unchanged.
     case literal(String)
-    case flag(Bool)
+    case bool(Bool)
     case null
     case list([JSON])
     case members([(name: String, value: JSON)])
@@ -16,7 +16,7 @@ package enum JSON: Sendable {
     package static func object(_ members: KeyValuePairs<String, JSON>) -> JSON { .members(members.map { ($0, $1) }) }
 
     /// Absent if the text is empty.
-    package static func optional(_ text: String) -> JSON { text.isEmpty ? .absent : .text(text) }
+    package static func textUnlessEmpty(_ text: String) -> JSON { text.isEmpty ? .absent : .text(text) }
 
     package static func number(_ number: some BinaryInteger) -> JSON { .literal(String(number)) }
 
@@ -59,7 +59,7 @@ package enum JSON: Sendable {
         switch self {
         case .text(let text): JSON.append(text, to: &bytes, style)
         case .literal(let text): bytes += text.utf8
-        case .flag(let flag): bytes += String(flag).utf8
+        case .bool(let flag): bytes += String(flag).utf8
         case .null, .absent: bytes += "null".utf8
         case .list(let items):
             bytes.append(0x5b)
@@ -122,7 +122,7 @@ extension JSON: ExpressibleByDictionaryLiteral, JSONRepresentable {
 }
 
 extension String: JSONRepresentable { package var json: JSON { .text(self) } }
-extension Bool: JSONRepresentable { package var json: JSON { .flag(self) } }
+extension Bool: JSONRepresentable { package var json: JSON { .bool(self) } }
 extension Int: JSONRepresentable { package var json: JSON { .number(self) } }
 extension Int64: JSONRepresentable { package var json: JSON { .number(self) } }
 

@@ -1,6 +1,6 @@
 extension [String] {
     /// Joins names as in `a, b and c`.
-    package func listed(_ conjunction: String = "and") -> String {
+    package func joinedAsList(_ conjunction: String = "and") -> String {
         guard let last, count > 1 else { return first ?? "" }
         return dropLast().joined(separator: ", ") + " \(conjunction) " + last
     }

@@ -5,7 +5,7 @@ package struct MailCategories: RawRepresentable, Hashable, Sendable {
         case tag(String)
 
         /// FNV-1a, reduced to a number that is not 0. Nodes exchange it, so it must not change.
-        package var key: UInt32 {
+        package var stableHash: UInt32 {
             let (seed, text): (UInt64, String) =
                 switch self {
                 case .list(let name): (1, name)
@@ -14,13 +14,13 @@ package struct MailCategories: RawRepresentable, Hashable, Sendable {
             let hash = text.utf8.reduce(14_695_981_039_346_656_037 ^ seed << 8) {
                 ($0 ^ UInt64($1)) &* 1_099_511_628_211
             }
-            return UInt32(hash % MailCategories.keyMask) + 1
+            return UInt32(hash % MailCategories.hashMask) + 1
         }
     }
 
-    package static let capacity = 3
-    private static let keyBits = 21
-    private static let keyMask: UInt64 = 1 << keyBits - 1
+    package static let maximumCategories = 3
+    private static let bitsPerHash = 21
+    private static let hashMask: UInt64 = 1 << bitsPerHash - 1
     private static let bulkBit: UInt64 = 1 << 63
 
     package private(set) var rawValue: UInt64
@@ -29,25 +29,29 @@ package struct MailCategories: RawRepresentable, Hashable, Sendable {
 
     package init(_ names: [Name], isBulk: Bool) {
         rawValue = isBulk ? Self.bulkBit : 0
-        for (index, name) in names.prefix(Self.capacity).enumerated() {
-            rawValue |= UInt64(name.key) << (index * Self.keyBits)
+        for (index, name) in names.prefix(Self.maximumCategories).enumerated() {
+            rawValue |= UInt64(name.stableHash) << (index * Self.bitsPerHash)
         }
     }
 
     /// A comma separates tags, also within one value.
     package static func names(list: String?, tags: [String]) -> [Name] {
-        let tags = tags.prefix(capacity).flatMap { $0.split(bytes: ",") }.map { Name.tag($0.truncated(toBytes: 100)) }
-        return Array(((list.map { [.list($0.truncated(toBytes: 100))] } ?? []) + tags).prefix(capacity))
+        let tags = tags.prefix(maximumCategories).flatMap { $0.split(bytes: ",") }.map {
+            Name.tag($0.truncated(toBytes: 100))
+        }
+        return Array(((list.map { [.list($0.truncated(toBytes: 100))] } ?? []) + tags).prefix(maximumCategories))
     }
 
     package var isEmpty: Bool { rawValue == 0 }
     package var isBulk: Bool { rawValue & Self.bulkBit != 0 }
 
-    package var keys: [UInt32] {
-        (0..<Self.capacity).map { UInt32(rawValue >> ($0 * Self.keyBits) & Self.keyMask) }.filter { $0 != 0 }
+    package var nameHashes: [UInt32] {
+        (0..<Self.maximumCategories).map { UInt32(rawValue >> ($0 * Self.bitsPerHash) & Self.hashMask) }.filter {
+            $0 != 0
+        }
     }
 
     package func isSubset(of other: MailCategories) -> Bool {
-        isEmpty || (!isBulk || other.isBulk) && keys.allSatisfy(other.keys.contains)
+        isEmpty || (!isBulk || other.isBulk) && nameHashes.allSatisfy(other.nameHashes.contains)
     }
 }

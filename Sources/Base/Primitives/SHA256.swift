@@ -24,7 +24,7 @@ package struct SHA256: Sendable {
         deinit { EVP_MD_CTX_free(pointer) }
     }
 
-    package static let size = 32
+    package static let digestSize = 32
 
     private var context = Context()
 
@@ -44,7 +44,7 @@ package struct SHA256: Sendable {
 
     package consuming func finish() -> [UInt8] {
         if !isKnownUniquelyReferenced(&context) { context = Context(copying: context) }
-        var digest = [UInt8](repeating: 0, count: SHA256.size)
+        var digest = [UInt8](repeating: 0, count: SHA256.digestSize)
         let result = EVP_DigestFinal_ex(context.pointer, &digest, nil)
         precondition(result == 1, "OpenSSL cannot finish a SHA-256 hash")
         return digest

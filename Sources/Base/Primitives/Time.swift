@@ -80,7 +80,7 @@ package struct Now: Hashable, Sendable {
     }
 
     /// The wall time at which the monotonic clock read zero. It changes only when the wall clock is set.
-    package var origin: WallTime {
+    package var monotonicOrigin: WallTime {
         let (difference, overflow) = wall.milliseconds.subtractingReportingOverflow(instant.nanoseconds / 1_000_000)
         return overflow ? wall : WallTime(milliseconds: difference)
     }

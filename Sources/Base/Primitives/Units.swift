@@ -59,9 +59,9 @@ extension Duration {
     }
 
     /// A short form for display, with at most two units: `9d 02h`, `3h 12m`, `2m 05s`, `4.1 s`, `88 ms`.
-    package var short: String {
+    package var shortDescription: String {
         let seconds = inSeconds
-        if seconds < 0 { return "-" + (Duration.zero - self).short }
+        if seconds < 0 { return "-" + (Duration.zero - self).shortDescription }
         // Each threshold is the point at which rounding would reach the next unit.
         if seconds < 0.001 { return "\(nanoseconds / 1000) µs" }
         if seconds < 0.9995 { return "\(Int((seconds * 1000).rounded())) ms" }
@@ -83,7 +83,7 @@ package struct Rate: Hashable, Sendable {
 
     package var count: Double
     package var period: Duration
-    package var counted: CountedUnit
+    package var countedUnit: CountedUnit
     /// True for `/24h`, which applies to a sliding window of 24 hours, whereas `/d` applies to each UTC day.
     package private(set) var isRolling = false
 
@@ -91,7 +91,7 @@ package struct Rate: Hashable, Sendable {
 
     package init(_ count: Double, _ counted: CountedUnit, per period: Duration) {
         self.count = count
-        self.counted = counted
+        self.countedUnit = counted
         self.period = period
     }
 
@@ -102,8 +102,8 @@ package struct Rate: Hashable, Sendable {
             number.isFinite
         else { return nil }
         switch unit {
-        case "", "recipients": counted = .recipients
-        case "messages": counted = .messages
+        case "", "recipients": countedUnit = .recipients
+        case "messages": countedUnit = .messages
         default: return nil
         }
         let periods: [String: Duration] = ["s": .seconds(1), "m": .minutes(1), "h": .hours(1), "d": .days(1)]
@@ -120,8 +120,8 @@ extension Rate: CustomStringConvertible {
     package var description: String {
         let periods: [Duration: String] = [.seconds(1): "s", .minutes(1): "m", .hours(1): "h", .days(1): "d"]
         let number = count == count.rounded() && count < 1e15 ? String(Int64(count)) : String(count)
-        let name = isRolling ? "24h" : periods[period] ?? period.short
-        return number + (counted == .messages ? " messages/" : "/") + name
+        let name = isRolling ? "24h" : periods[period] ?? period.shortDescription
+        return number + (countedUnit == .messages ? " messages/" : "/") + name
     }
 }
 

@@ -28,7 +28,7 @@ package final class Database {
         case text(String)
         case blob([UInt8])
 
-        package static func optional(_ text: String) -> Value { text.isEmpty ? .null : .text(text) }
+        package static func textOrNull(_ text: String) -> Value { text.isEmpty ? .null : .text(text) }
     }
 
     package struct Row {
@@ -72,7 +72,7 @@ package final class Database {
     private static let didDisableMemoryStatistics = baton_sqlite_counts_no_memory() == SQLITE_OK
 
     private let handle: OpaquePointer
-    private var prepared: [String: OpaquePointer] = [:]
+    private var statementCache: [String: OpaquePointer] = [:]
     /// The deadline that `limitRunTime(to:)` set. It is allocated, because SQLite's progress handler holds its address.
     private let deadlineNanoseconds = UnsafeMutablePointer<Int64>.allocate(capacity: 1)
 
@@ -94,14 +94,14 @@ package final class Database {
     }
 
     deinit {
-        for statement in prepared.values { sqlite3_finalize(statement) }
+        for statement in statementCache.values { sqlite3_finalize(statement) }
         sqlite3_close_v2(handle)
         deadlineNanoseconds.deallocate()
     }
 
     /// Runs several statements that return no rows.
     package func execute(_ script: String) throws(DatabaseError) {
-        guard sqlite3_exec(handle, script, nil, nil, nil) == SQLITE_OK else { throw failure }
+        guard sqlite3_exec(handle, script, nil, nil, nil) == SQLITE_OK else { throw lastError }
     }
 
     /// Gives the connection a lookaside memory pool, which speeds up repeated statements. Call this before any
@@ -125,7 +125,7 @@ package final class Database {
             switch sqlite3_step(statement) {
             case SQLITE_ROW: visit(Row(statement: statement))
             case SQLITE_DONE: return
-            default: throw failure
+            default: throw lastError
             }
         }
     }
@@ -164,14 +164,14 @@ package final class Database {
     }
 
     private func prepare(_ sql: String) throws(DatabaseError) -> OpaquePointer {
-        if let known = prepared[sql] { return known }
+        if let known = statementCache[sql] { return known }
         var statement: OpaquePointer?
-        guard sqlite3_prepare_v2(handle, sql, -1, &statement, nil) == SQLITE_OK, let statement else { throw failure }
-        prepared[sql] = statement
+        guard sqlite3_prepare_v2(handle, sql, -1, &statement, nil) == SQLITE_OK, let statement else { throw lastError }
+        statementCache[sql] = statement
         return statement
     }
 
-    private var failure: DatabaseError {
+    private var lastError: DatabaseError {
         let path = sqlite3_db_filename(handle, nil).map { String(cString: $0) } ?? "the database"
         return DatabaseError(
             code: sqlite3_extended_errcode(handle), description: "\(path): \(String(cString: sqlite3_errmsg(handle)))")

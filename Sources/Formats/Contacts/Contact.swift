@@ -18,7 +18,7 @@ package struct Contact: Hashable, Sendable {
 
     package static let maximumAttributes = 100
     /// The limit for all attribute names and values together, in bytes.
-    package static let maximumSize = 16 << 10
+    package static let maximumAttributeBytes = 16 << 10
     package static let maximumAttributeNameLength = 64
     /// The fixed columns of an export, which cannot be attribute names.
     package static let reservedNames = ["email", "unsubscribed"]
@@ -51,12 +51,14 @@ package struct Contact: Hashable, Sendable {
         }
         merged.removeAll { $0.value.isEmpty }
         let size = merged.reduce(0) { $0 + $1.name.utf8.count + $1.value.utf8.count }
-        guard merged.count <= Contact.maximumAttributes, size <= Contact.maximumSize else { throw Contact.tooLarge }
+        guard merged.count <= Contact.maximumAttributes, size <= Contact.maximumAttributeBytes else {
+            throw Contact.tooLarge
+        }
         attributes = merged
     }
 
     private static let tooLarge = ContactError(
-        "a contact can have at most \(maximumAttributes) attributes, with \(maximumSize) bytes in total")
+        "a contact can have at most \(maximumAttributes) attributes, with \(maximumAttributeBytes) bytes in total")
 
     /// Throws unless the name can be used in templates and filters.
     package static func check(attributeName name: String) throws(ContactError) {
@@ -89,8 +91,8 @@ package struct Contact: Hashable, Sendable {
     }
 
     /// The id, and the one that releases up to 0.3.0 gave to a spelling with invisible characters.
-    package static func ids(of address: String, key: String) -> [String] {
-        Set([canonicalAddress(address), asciiSpelling(of: address)]).map { id(spelled: $0, key: key) }
+    package static func currentAndLegacyIDs(of address: String, key: String) -> [String] {
+        Set([canonicalAddress(address), legacyCanonicalForm(of: address)]).map { id(spelled: $0, key: key) }
     }
 
     private static func id(spelled spelling: String, key: String) -> String {

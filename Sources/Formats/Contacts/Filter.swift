@@ -39,7 +39,7 @@ package struct Filter: Sendable {
     }
 
     /// A test of one field. Text operands are in lower case.
-    enum Test: Equatable, Sendable {
+    enum FieldTest: Equatable, Sendable {
         case exists
         case text(ComparisonOperator, [UInt8])
         /// Compares only the date (`YYYY-MM-DD`) at the start of the value.
@@ -51,27 +51,30 @@ package struct Filter: Sendable {
     }
 
     indirect enum Expression: Equatable, Sendable {
-        case test(Field, Test)
+        case test(Field, FieldTest)
         case not(Expression)
         case all([Expression]), any([Expression])
     }
 
     let expression: Expression
-    let attributes: [String]
+    let attributeNames: [String]
     package let usesOpens: Bool
     package let usesClicks: Bool
 
     package init(_ text: String) throws(ContactError) {
         var parser = try FilterParser(text)
         expression = try parser.parse()
-        attributes = parser.attributes
-        (usesOpens, usesClicks) = (parser.fields.contains(.opened), parser.fields.contains(.clicked))
+        attributeNames = parser.attributeNames
+        (usesOpens, usesClicks) = (
+            parser.referencedFields.contains(.opened), parser.referencedFields.contains(.clicked)
+        )
     }
 }
 
 extension Filter: Equatable {
     /// Filters are equal if they differ only in spacing, quotes and case.
     package static func == (a: Filter, b: Filter) -> Bool {
-        a.expression == b.expression && a.attributes.elementsEqual(b.attributes) { $0.utf8.equalsIgnoringCase($1.utf8) }
+        a.expression == b.expression
+            && a.attributeNames.elementsEqual(b.attributeNames) { $0.utf8.equalsIgnoringCase($1.utf8) }
     }
 }

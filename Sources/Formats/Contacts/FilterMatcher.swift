@@ -3,7 +3,7 @@ package import Primitives
 /// Applies a filter to stored contacts. It reads their encoded bytes in place, because a list can have millions of contacts.
 package struct FilterMatcher {
     private let filter: Filter
-    private let names: [[UInt8]]
+    private let attributeNames: [[UInt8]]
     private let now: WallTime
     private var isAttributeSeen: [Bool]
     /// For each attribute, the first value that was compared as a number or a date, but could not be parsed as one.
@@ -12,23 +12,23 @@ package struct FilterMatcher {
     private var ambiguousNumberExample: String?
 
     // The state for the contact that is being matched.
-    private var bytes: [UInt8] = []
+    private var encodedContact: [UInt8] = []
     private var addressRange = 0..<0
     private var valueRanges: [Range<Int>]
-    private var times: (added: WallTime?, opened: WallTime?, clicked: WallTime?)
+    private var contactTimes: (added: WallTime?, opened: WallTime?, clicked: WallTime?)
     /// The value under test, in lower case.
-    private var text: [UInt8] = []
+    private var lowercasedValue: [UInt8] = []
 
     package init(_ filter: Filter, at now: WallTime) {
         (self.filter, self.now) = (filter, now)
-        names = filter.attributes.map { $0.utf8.map(\.lowercased) }
-        isAttributeSeen = names.map { _ in false }
-        unparsableExamples = names.map { _ in nil }
-        valueRanges = names.map { _ in 0..<0 }
+        attributeNames = filter.attributeNames.map { $0.utf8.map(\.lowercased) }
+        isAttributeSeen = attributeNames.map { _ in false }
+        unparsableExamples = attributeNames.map { _ in nil }
+        valueRanges = attributeNames.map { _ in 0..<0 }
     }
 
     /// The attributes in the filter that no contact has had so far. They are probably misspelt.
-    package var unknownAttributes: [String] { zip(filter.attributes, isAttributeSeen).filter { !$1 }.map(\.0) }
+    package var unknownAttributes: [String] { zip(filter.attributeNames, isAttributeSeen).filter { !$1 }.map(\.0) }
 
     package var warnings: [String] {
         let unclear = ambiguousNumberExample.map {
@@ -37,7 +37,7 @@ package struct FilterMatcher {
             ]
         }
         return (unclear ?? [])
-            + zip(filter.attributes, unparsableExamples).compactMap { name, example in
+            + zip(filter.attributeNames, unparsableExamples).compactMap { name, example in
                 example.map {
                     "some values of \(name), such as \"\($0)\", are not numbers or ISO dates, and never match"
                 }
@@ -49,39 +49,41 @@ package struct FilterMatcher {
         throws(MalformedBytes) -> Bool
     {
         var reader = ByteReader(encoded)
-        (bytes, addressRange) = (encoded, try reader.readStringRange())
-        times = (WallTime(milliseconds: Int64(bitPattern: try reader.readVarint())), opened, clicked)
+        (encodedContact, addressRange) = (encoded, try reader.readStringRange())
+        contactTimes = (WallTime(milliseconds: Int64(bitPattern: try reader.readVarint())), opened, clicked)
         for index in valueRanges.indices { valueRanges[index] = 0..<0 }
         while !reader.isAtEnd {
             let (name, value) = (try reader.readStringRange(), try reader.readStringRange())
-            for index in names.indices where isEqual(name, toLowercase: names[index]) {
+            for index in attributeNames.indices where isEqual(name, toLowercase: attributeNames[index]) {
                 (valueRanges[index], isAttributeSeen[index]) = (value, true)
             }
         }
-        return holds(filter.expression)
+        return satisfies(filter.expression)
     }
 
     /// Ignores the case of ASCII letters only.
     private func isEqual(_ range: Range<Int>, toLowercase other: [UInt8]) -> Bool {
         guard range.count == other.count else { return false }
-        for index in other.indices where bytes[range.lowerBound + index].lowercased != other[index] { return false }
+        for index in other.indices where encodedContact[range.lowerBound + index].lowercased != other[index] {
+            return false
+        }
         return true
     }
 
-    private mutating func holds(_ expression: Filter.Expression) -> Bool {
+    private mutating func satisfies(_ expression: Filter.Expression) -> Bool {
         switch expression {
-        case .not(let inner): !holds(inner)
-        case .all(let terms): terms.allSatisfy { holds($0) }
-        case .any(let terms): terms.contains { holds($0) }
-        case .test(.email, let test): holds(test, forTextIn: addressRange) ?? false
-        case .test(.attribute(let index), let test): holds(test, forAttribute: index)
-        case .test(.added, let test): holds(test, for: times.added)
-        case .test(.opened, let test): holds(test, for: times.opened)
-        case .test(.clicked, let test): holds(test, for: times.clicked)
+        case .not(let inner): !satisfies(inner)
+        case .all(let terms): terms.allSatisfy { satisfies($0) }
+        case .any(let terms): terms.contains { satisfies($0) }
+        case .test(.email, let test): satisfies(test, forTextIn: addressRange) ?? false
+        case .test(.attribute(let index), let test): satisfies(test, forAttribute: index)
+        case .test(.added, let test): satisfies(test, for: contactTimes.added)
+        case .test(.opened, let test): satisfies(test, for: contactTimes.opened)
+        case .test(.clicked, let test): satisfies(test, for: contactTimes.clicked)
         }
     }
 
-    private func holds(_ test: Filter.Test, for time: WallTime?) -> Bool {
+    private func satisfies(_ test: Filter.FieldTest, for time: WallTime?) -> Bool {
         guard let time else { return false }
         switch test {
         case .time(let order, let other): return order.holds(time, other)
@@ -91,45 +93,49 @@ package struct FilterMatcher {
         }
     }
 
-    private mutating func holds(_ test: Filter.Test, forAttribute index: Int) -> Bool {
-        if let result = holds(test, forTextIn: valueRanges[index]) { return result }
+    private mutating func satisfies(_ test: Filter.FieldTest, forAttribute index: Int) -> Bool {
+        if let result = satisfies(test, forTextIn: valueRanges[index]) { return result }
         unparsableExamples[index] =
             unparsableExamples[index]
-            ?? String(decoding: bytes[valueRanges[index]].characterSafePrefix(100), as: UTF8.self)
+            ?? String(decoding: encodedContact[valueRanges[index]].characterSafePrefix(100), as: UTF8.self)
         return false
     }
 
     /// Tests a text value; nil if it has the wrong type for the test. A missing value equals `""`, and fails every other test.
-    private mutating func holds(_ test: Filter.Test, forTextIn range: Range<Int>) -> Bool? {
+    private mutating func satisfies(_ test: Filter.FieldTest, forTextIn range: Range<Int>) -> Bool? {
         if range.isEmpty { if case .text(.equal, []) = test { return true } else { return false } }
         // Fast path: compare ASCII text for equality in place, without a lower-case copy.
-        if case .text(.equal, let other) = test, range.allSatisfy({ bytes[$0] < 0x80 }) {
+        if case .text(.equal, let other) = test, range.allSatisfy({ encodedContact[$0] < 0x80 }) {
             return isEqual(range, toLowercase: other)
         }
-        text.removeAll(keepingCapacity: true)
-        for index in range { text.append(bytes[index].lowercased) }
-        if text.contains(where: { $0 >= 0x80 }) {
-            text = Array(String(decoding: text, as: UTF8.self).lowercased().utf8)
+        lowercasedValue.removeAll(keepingCapacity: true)
+        for index in range { lowercasedValue.append(encodedContact[index].lowercased) }
+        if lowercasedValue.contains(where: { $0 >= 0x80 }) {
+            lowercasedValue = Array(String(decoding: lowercasedValue, as: UTF8.self).lowercased().utf8)
         }
         switch test {
         case .exists: return true
         case .text(let order, let other):
-            return order.holds(text == other ? 0 : order == .equal || text.lexicographicallyPrecedes(other) ? -1 : 1, 0)
+            return order.holds(
+                lowercasedValue == other
+                    ? 0 : order == .equal || lowercasedValue.lexicographicallyPrecedes(other) ? -1 : 1, 0)
         case .day(let order, let day):
-            guard WallTime(date: text) != nil else { return nil }
-            return order.holds(text.starts(with: day) ? 0 : text.lexicographicallyPrecedes(day) ? -1 : 1, 0)
+            guard WallTime(date: lowercasedValue) != nil else { return nil }
+            return order.holds(
+                lowercasedValue.starts(with: day) ? 0 : lowercasedValue.lexicographicallyPrecedes(day) ? -1 : 1, 0)
         case .number(let order, let other):
-            guard let number = Double(decimal: text) else { return nil }
-            if ambiguousNumberExample == nil, text.dropLast(3).last == 0x2e, (1..<1000).contains(abs(number)),
+            guard let number = Double(decimal: lowercasedValue) else { return nil }
+            if ambiguousNumberExample == nil, lowercasedValue.dropLast(3).last == 0x2e,
+                (1..<1000).contains(abs(number)),
                 order.holds(number, other) != order.holds((number * 1000).rounded(), other)
             {
-                ambiguousNumberExample = String(decoding: text, as: UTF8.self)
+                ambiguousNumberExample = String(decoding: lowercasedValue, as: UTF8.self)
             }
             return order.holds(number, other)
-        case .time, .within: return WallTime(date: text).map { holds(test, for: $0) }
-        case .contains(let part): return part.occurs(in: text)
-        case .startsWith(let part): return text.starts(with: part)
-        case .endsWith(let part): return text.suffix(part.count).elementsEqual(part)
+        case .time, .within: return WallTime(date: lowercasedValue).map { satisfies(test, for: $0) }
+        case .contains(let part): return part.occurs(in: lowercasedValue)
+        case .startsWith(let part): return lowercasedValue.starts(with: part)
+        case .endsWith(let part): return lowercasedValue.suffix(part.count).elementsEqual(part)
         }
     }
 }

@@ -11,8 +11,8 @@ struct FilterParser {
         "=": .equal, "==": .equal, "<": .less, "<=": .atMost, ">": .greater, ">=": .atLeast,
     ]
 
-    private(set) var attributes: [String] = []
-    private(set) var fields: Set<Filter.Field> = []
+    private(set) var attributeNames: [String] = []
+    private(set) var referencedFields: Set<Filter.Field> = []
     private let tokens: [FilterToken]
     private var position = 0
 
@@ -71,14 +71,14 @@ struct FilterParser {
         }
         position += 1
         if token.kind == .word, let field = FilterParser.builtInFields[token.text.lowercased()] {
-            fields.insert(field)
+            referencedFields.insert(field)
             return field
         }
-        if let index = attributes.firstIndex(where: { $0.utf8.equalsIgnoringCase(token.text.utf8) }) {
+        if let index = attributeNames.firstIndex(where: { $0.utf8.equalsIgnoringCase(token.text.utf8) }) {
             return .attribute(index)
         }
-        attributes.append(token.text)
-        return .attribute(attributes.count - 1)
+        attributeNames.append(token.text)
+        return .attribute(attributeNames.count - 1)
     }
 
     private mutating func parseCondition(on field: Filter.Field) throws(ContactError) -> Filter.Expression {
@@ -97,8 +97,8 @@ struct FilterParser {
 
     private mutating func parseKeywordCondition(on field: Filter.Field) throws(ContactError) -> Filter.Expression {
         if take("contains") { return .test(field, .contains(Filter.SearchText(try parseQuotedText()))) }
-        for (keyword, test) in [("starts", Filter.Test.startsWith), ("ends", Filter.Test.endsWith)] where take(keyword)
-        {
+        for (keyword, test) in [("starts", Filter.FieldTest.startsWith), ("ends", Filter.FieldTest.endsWith)]
+        where take(keyword) {
             try expect("with")
             return .test(field, test(try parseQuotedText()))
         }
@@ -113,7 +113,7 @@ struct FilterParser {
     }
 
     /// Parses the test of a time field. A field without an operator tests only that the time exists.
-    private mutating func parseTimeTest() throws(ContactError) -> Filter.Test {
+    private mutating func parseTimeTest() throws(ContactError) -> Filter.FieldTest {
         guard next.kind == .symbol, !next.isKeyword(")") else { return .exists }
         guard let order = FilterParser.comparisonOperators[next.text], order != .equal else {
             throw next.error(expected: "within, <, <=, > or >=")
@@ -128,7 +128,7 @@ struct FilterParser {
         return .time(order, isEndOfDay ? time + (.days(1) - .milliseconds(1)) : time)
     }
 
-    private mutating func parseComparison(_ order: Filter.ComparisonOperator) throws(ContactError) -> Filter.Test {
+    private mutating func parseComparison(_ order: Filter.ComparisonOperator) throws(ContactError) -> Filter.FieldTest {
         // A quoted number is rejected, because as text "9" would be greater than "10".
         if next.kind == .text, order != .equal, Double(decimal: next.text.utf8) != nil {
             throw next.error(expected: "the number without quotes")

@@ -31,20 +31,20 @@ package struct EnvelopeTags: Sendable {
     }
 
     /// The number of characters that replace `{id}`.
-    package static let length = 48
+    package static let tagLength = 48
     /// How long a tag is valid after the message was accepted. The message may be queued for days, here and at the upstream.
     package static let lifetime = Duration.days(14)
     private static let multipleRecipientsIndex: UInt16 = .max
     private static let payloadLength = 18
 
-    private struct Template: Sendable {
+    private struct SenderTemplate: Sendable {
         let upstream: String
         let addressPrefix: [UInt8]
         /// The part of the address after the tag, including the domain.
         let addressSuffix: [UInt8]
     }
 
-    private let templates: [Template]
+    private let templates: [SenderTemplate]
     private let keys: [[UInt8]]
 
     package var signingKey: [UInt8]? { keys.first }
@@ -56,7 +56,8 @@ package struct EnvelopeTags: Sendable {
         keys = secrets.compactMap { derivedKey($0, salt: "baton envelope tag", info: "") }
         templates = senders.compactMap { upstream, sender in
             EnvelopeTags.prefixAndSuffix(of: sender).map {
-                Template(upstream: upstream, addressPrefix: Array($0.before.utf8), addressSuffix: Array($0.after.utf8))
+                SenderTemplate(
+                    upstream: upstream, addressPrefix: Array($0.before.utf8), addressSuffix: Array($0.after.utf8))
             }
         }
     }
@@ -71,7 +72,7 @@ package struct EnvelopeTags: Sendable {
     // MARK: Creating tags
 
     /// The tagged sender for a transaction with this upstream; nil if the message keeps its own sender.
-    package func sender(of message: MessageID, recipient: Int?, at upstream: String) -> Address? {
+    package func taggedSender(of message: MessageID, recipient: Int?, at upstream: String) -> Address? {
         guard let key = keys.first, let template = templates.first(where: { $0.upstream == upstream }) else {
             return nil
         }
@@ -99,7 +100,7 @@ package struct EnvelopeTags: Sendable {
     /// Nil if the address does not have the form of any upstream's tagged sender.
     ///
     /// - Parameter formerKeys: Keys that signed earlier, or sign on other nodes.
-    package func read(_ address: Address, formerKeys: [[UInt8]] = [], at now: WallTime) -> TagVerification? {
+    package func verify(_ address: Address, formerKeys: [[UInt8]] = [], at now: WallTime) -> TagVerification? {
         var matchesTemplate = false
         for template in templates {
             guard let bytes = tag(in: address.bytes, template) else { continue }
@@ -114,13 +115,13 @@ package struct EnvelopeTags: Sendable {
         return matchesTemplate ? .forged : nil
     }
 
-    private func tag(in address: [UInt8], _ template: Template) -> [UInt8]? {
+    private func tag(in address: [UInt8], _ template: SenderTemplate) -> [UInt8]? {
         let (before, after) = (template.addressPrefix, template.addressSuffix)
-        guard address.count == before.count + EnvelopeTags.length + after.count,
+        guard address.count == before.count + EnvelopeTags.tagLength + after.count,
             isEqualIgnoringCase(address[..<before.count], before[...]),
             isEqualIgnoringCase(address[(address.count - after.count)...], after[...])
         else { return nil }
-        return Base32.decode(address[before.count..<before.count + EnvelopeTags.length])
+        return Base32.decode(address[before.count..<before.count + EnvelopeTags.tagLength])
     }
 
     private func decodePayload(_ content: [UInt8], _ upstream: String, _ now: WallTime) -> TagVerification {

@@ -9,7 +9,7 @@ extension JSON {
 
     /// Nil if the bytes are not JSON, or exceed the limits.
     init?(parsing bytes: [UInt8], maximumValues: Int = 200_000) {
-        let size = JSONSize(of: bytes)
+        let size = JSONComplexity(of: bytes)
         guard size.valueCount <= maximumValues, size.depth <= JSON.maximumDepth,
             let decoded = try? JSONDecoder().decode(Decoded.self, from: Data(bytes))
         else { return nil }
@@ -31,7 +31,7 @@ extension JSON {
             } else if let items = try? container.decode([Decoded].self) {
                 value = .list(items.map(\.value))
             } else {
-                value = (try? container.decode(Bool.self)).map(JSON.flag) ?? .null
+                value = (try? container.decode(Bool.self)).map(JSON.bool) ?? .null
             }
         }
     }

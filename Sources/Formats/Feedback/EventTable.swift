@@ -25,7 +25,7 @@ package struct EventTable: Sendable {
     }
 
     /// Gives each report the kind and cause of its type. Empty subtypes are left out.
-    func read(_ reports: [(type: [String], event: ReportedEvent)]) -> EventsParseResult {
+    func classify(_ reports: [(type: [String], event: ReportedEvent)]) -> EventsParseResult {
         guard reports.count <= EventsParseResult.maximumEvents else { return .malformed("too many events") }
         var (events, unknown) = ([ReportedEvent](), [String]())
         for (type, event) in reports {
@@ -33,12 +33,12 @@ package struct EventTable: Sendable {
             let name = path.joined(separator: "/")
             let known = meanings[name + event.replySuffix] ?? meanings[name]
             if known == nil { unknown.append(name) }
-            if let event = event.applying(known ?? fallback(for: path)) { events.append(event) }
+            if let event = event.applying(known ?? fallbackMeaning(for: path)) { events.append(event) }
         }
         return .events(events, others: reports.count - events.count, unknown: unknown)
     }
 
-    private func fallback(for path: [String]) -> Meaning {
+    private func fallbackMeaning(for path: [String]) -> Meaning {
         path.indices.reversed().compactMap { meanings[path[...$0].joined(separator: "/") + "/*"] }.first ?? .ignored
     }
 

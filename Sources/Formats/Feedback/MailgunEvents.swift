@@ -4,12 +4,12 @@ internal import SMTP
 /// Reads Mailgun's webhooks. A request has one event, and an HMAC over a timestamp and a token.
 package enum MailgunEvents {
     /// The maximum age of a signature, which limits replay attacks. Mailgun itself retries for eight hours.
-    static let maximumAge = Duration.hours(24)
+    static let maximumSignatureAge = Duration.hours(24)
     private static let messageIDKey = "baton-id"
 
     /// A header field with Baton's message id, which Mailgun returns in its events. An `X-Mailgun-Variables` field that the
     /// application added still applies too (documentation.mailgun.com, 'Attaching Metadata to Messages').
-    package static func field(naming message: MessageID) -> String {
+    package static func headerField(naming message: MessageID) -> String {
         "X-Mailgun-Variables: {\"\(messageIDKey)\": \"\(message)\"}\r\n"
     }
 
@@ -24,7 +24,7 @@ package enum MailgunEvents {
         guard
             constantTimeEqual(Array(hexadecimal(expected).utf8), Array(signature["signature"].string.lowercased().utf8))
         else { return .forged("the signature does not match the key in secretFile") }
-        guard let signedAt = WallTime(seconds: Double(timestamp)), now - signedAt <= maximumAge,
+        guard let signedAt = WallTime(seconds: Double(timestamp)), now - signedAt <= maximumSignatureAge,
             signedAt - now <= .hours(1)
         else {
             return .forged("the signature's timestamp \(timestamp) is too old or in the future")
@@ -47,9 +47,9 @@ package enum MailgunEvents {
         report.messageID = ReportedEvent.bracketed(event["message"]?["headers"]?["message-id"].string ?? "")
         report.batonMessageID = ULID(text: event["user-variables"]?[messageIDKey].string ?? "").map(MessageID.init)
         report.eventID = event["id"].string
-        report.at = WallTime(seconds: event["timestamp"]?.double)
+        report.occurredAt = WallTime(seconds: event["timestamp"]?.double)
         let type = event["event"].string
         let subtypes = type == "failed" ? [event["severity"].string, event["reason"].string] : []
-        return EventTable.mailgun.read([([type] + subtypes, report)])
+        return EventTable.mailgun.classify([([type] + subtypes, report)])
     }
 }

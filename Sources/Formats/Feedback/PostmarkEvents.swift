@@ -7,7 +7,9 @@ package enum PostmarkEvents {
 
     /// A header field with Baton's message id, which Postmark removes from the message and returns in its events. It is
     /// needed because Postmark's own id appears in no SMTP reply (postmarkapp.com, 'Custom metadata FAQ').
-    package static func field(naming message: MessageID) -> String { "X-PM-Metadata-\(messageIDKey): \(message)\r\n" }
+    package static func headerField(naming message: MessageID) -> String {
+        "X-PM-Metadata-\(messageIDKey): \(message)\r\n"
+    }
 
     package static func read(_ request: EventRequest, secret: [UInt8]) -> EventsParseResult {
         guard SharedSecret.isPresented(secret, by: request) else {
@@ -22,21 +24,23 @@ package enum PostmarkEvents {
         report.remoteID = event["MessageID"].string
         report.batonMessageID = ULID(text: event["Metadata"]?[messageIDKey].string ?? "").map(MessageID.init)
         report.eventID = event["ID"].string
-        report.at =
+        report.occurredAt =
             ["DeliveredAt", "BouncedAt", "ChangedAt"].lazy.compactMap { WallTime(timestamp: event[$0].string) }.first
-        return EventTable.postmark.read([([event["RecordType"].string] + subtypes(of: event), report)])
+        return EventTable.postmark.classify([([event["RecordType"].string] + subtypes(of: event), report)])
     }
 
     private static func subtypes(of event: JSON) -> [String] {
         switch (event["RecordType"].string, event["SuppressSending"]) {
         case ("Bounce", _) where event["Type"].string == "SMTPApiError":
             // The API's error code appears only in the text, as in `ErrorCode: '406', Message: …`.
-            let text = ["Details", "Content"].map { event[$0].string.truncated(toBytes: ReportedEvent.textLimit) }
-                .joined()
+            let text = ["Details", "Content"].map {
+                event[$0].string.truncated(toBytes: ReportedEvent.maximumTextLength)
+            }
+            .joined()
             let rest = text.split(bytes: "ErrorCode: '", omittingEmptySubsequences: false).dropFirst().first ?? ""
             return ["SMTPApiError", String(rest.prefix(while: \.isNumber))]
         case ("Bounce", _): return [event["Type"].string]
-        case ("SubscriptionChange", .flag(true)?): return [event["SuppressionReason"].string]
+        case ("SubscriptionChange", .bool(true)?): return [event["SuppressionReason"].string]
         default: return []
         }
     }

@@ -13,7 +13,7 @@ package final class PublicKey: @unchecked Sendable {
     deinit { EVP_PKEY_free(key) }
 
     /// The key of the first certificate in a PEM text; nil if there is none.
-    package static func certificate(pem: [UInt8]) -> PublicKey? {
+    package static func fromCertificate(pem: [UInt8]) -> PublicKey? {
         defer { ERR_clear_error() }
         guard let memory = BIO_new_mem_buf(pem, Int32(clamping: pem.count)) else { return nil }
         defer { BIO_free(memory) }

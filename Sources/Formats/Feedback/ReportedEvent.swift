@@ -8,49 +8,55 @@ package import SMTP
 package struct ReportedEvent: Hashable, Sendable {
     package var kind: FeedbackKind
     /// The recipient's address, in the upstream's spelling.
-    package var recipient: String { didSet { recipient = recipient.truncated(toBytes: ReportedEvent.textLimit) } }
+    package var recipient: String {
+        didSet { recipient = recipient.truncated(toBytes: ReportedEvent.maximumTextLength) }
+    }
     /// For a mailed bounce, the address that failed (`Final-Recipient`, RFC 3464 §2.3.2); empty if it names none.
     package var finalRecipient = "" {
-        didSet { finalRecipient = finalRecipient.truncated(toBytes: ReportedEvent.nameLimit) }
+        didSet { finalRecipient = finalRecipient.truncated(toBytes: ReportedEvent.maximumIdentifierLength) }
     }
     /// The upstream's id for the message, as in its `250` reply; empty if the event has none.
-    package var remoteID = "" { didSet { remoteID = remoteID.truncated(toBytes: ReportedEvent.textLimit) } }
+    package var remoteID = "" { didSet { remoteID = remoteID.truncated(toBytes: ReportedEvent.maximumTextLength) } }
     /// The message's Message-ID with its angle brackets; empty if the event has none.
-    package var messageID = "" { didSet { messageID = messageID.truncated(toBytes: ReportedEvent.textLimit) } }
+    package var messageID = "" { didSet { messageID = messageID.truncated(toBytes: ReportedEvent.maximumTextLength) } }
     /// Baton's id for the message, which was sent in a header field; nil if the event does not return it.
     package var batonMessageID: MessageID?
     /// The decoded tag from the envelope sender (VERP); nil if the event has none.
     package var tag: EnvelopeTags.Tag?
     /// The upstream's id for the event, which stays the same when the upstream sends the event again; empty if there is none.
-    package var eventID = "" { didSet { eventID = eventID.truncated(toBytes: ReportedEvent.nameLimit) } }
+    package var eventID = "" { didSet { eventID = eventID.truncated(toBytes: ReportedEvent.maximumIdentifierLength) } }
     /// When the event happened; nil if the upstream does not say.
-    package var at: WallTime?
+    package var occurredAt: WallTime?
     /// The codes and text of the mailbox provider's reply, as far as the event has them.
     package var code: Int?
     package var enhanced: EnhancedCode?
-    package var text = "" { didSet { text = text.truncated(toBytes: ReportedEvent.textLimit) } }
+    package var text = "" { didSet { text = text.truncated(toBytes: ReportedEvent.maximumTextLength) } }
     /// The host that gave the reply.
-    package var remoteHost = "" { didSet { remoteHost = remoteHost.truncated(toBytes: ReportedEvent.nameLimit) } }
+    package var remoteHost = "" {
+        didSet { remoteHost = remoteHost.truncated(toBytes: ReportedEvent.maximumIdentifierLength) }
+    }
     /// The event is recorded but not acted on (no suppression), because its recipient or its meaning is uncertain.
     package var isOnlyRecorded = false
     /// What the provider's type says about a failure or delay; nil if the report has no such type.
     package var cause: ReportedCause?
 
     /// Whether this is a bounce for a transaction with several recipients that does not say which of them failed.
-    package var isUnattributed: Bool { kind == .bounced && recipient.isEmpty && tag != nil && tag?.recipient == nil }
+    package var isBounceWithoutRecipient: Bool {
+        kind == .bounced && recipient.isEmpty && tag != nil && tag?.recipient == nil
+    }
 
     /// The limit for each text, in bytes.
-    package static let textLimit = 1024
-    private static let nameLimit = 255
+    package static let maximumTextLength = 1024
+    private static let maximumIdentifierLength = 255
 
     package init(_ kind: FeedbackKind, recipient: String) {
         self.kind = kind
-        self.recipient = recipient.truncated(toBytes: ReportedEvent.textLimit)
+        self.recipient = recipient.truncated(toBytes: ReportedEvent.maximumTextLength)
     }
 
     /// Sets the codes and the text from a quoted reply, which may lack codes, and from a separate enhanced status code.
     mutating func set(reply: String, status: String = "") {
-        var words = Array(reply.utf8.characterSafePrefix(ReportedEvent.textLimit))[...]
+        var words = Array(reply.utf8.characterSafePrefix(ReportedEvent.maximumTextLength))[...]
         if words.prefix(5).map(lower) == Array("smtp;".utf8) { words = words.dropFirst(5) }
         enhanced = EnhancedCode(leading: Array(status.utf8))
         if let spoken = QuotedReply(words) {
@@ -72,7 +78,7 @@ package struct ReportedEvent: Hashable, Sendable {
     /// Adds the angle brackets that a Message-ID has in the header, if they are missing.
     static func bracketed(_ messageID: String) -> String {
         messageID.isEmpty || messageID.hasPrefix(bytes: "<")
-            ? messageID : "<\(messageID.truncated(toBytes: textLimit))>"
+            ? messageID : "<\(messageID.truncated(toBytes: maximumTextLength))>"
     }
 }
 

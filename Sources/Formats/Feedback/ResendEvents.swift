@@ -31,9 +31,9 @@ package enum ResendEvents {
         guard let event = JSON(parsing: request.body), let data = event["data"] else {
             return .malformed("expected JSON with type and data")
         }
-        var report = report(data)
-        (report.eventID, report.at) = (id, WallTime(timestamp: event["created_at"].string))
-        return EventTable.resend.read([(typePath(of: event["type"].string, data), report)])
+        var report = reportedEvent(data)
+        (report.eventID, report.occurredAt) = (id, WallTime(timestamp: event["created_at"].string))
+        return EventTable.resend.classify([(typePath(of: event["type"].string, data), report)])
     }
 
     private static func typePath(of type: String, _ data: JSON) -> [String] {
@@ -48,7 +48,7 @@ package enum ResendEvents {
         }
     }
 
-    private static func report(_ data: JSON) -> ReportedEvent {
+    private static func reportedEvent(_ data: JSON) -> ReportedEvent {
         let addressees = data["to"].elements
         var report = ReportedEvent(
             recipient: addressees.count == 1 ? ReportedEvent.address(in: addressees[0].string) : "")

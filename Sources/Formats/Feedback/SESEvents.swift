@@ -22,10 +22,10 @@ package enum SESEvents {
         let time = WallTime(timestamp: details?["timestamp"].string ?? "")
         var found = reports(of: path, details, to: mail?["destination"].elements ?? [])
         for index in found.indices {
-            (found[index].remoteID, found[index].messageID, found[index].at) = (remoteID, messageID, time)
+            (found[index].remoteID, found[index].messageID, found[index].occurredAt) = (remoteID, messageID, time)
             found[index].eventID = "\(message.id) \(index)"
         }
-        return EventTable.ses.read(found.map { (path, $0) })
+        return EventTable.ses.classify(found.map { (path, $0) })
     }
 
     private static func subtypes(of type: String, _ details: JSON?) -> [String] {
@@ -46,7 +46,7 @@ package enum SESEvents {
     private static func optOuts(_ preferences: JSON?) -> Set<String> {
         let topics = preferences?["topicSubscriptionStatus"].elements ?? []
         var left = Set(topics.filter { $0["subscriptionStatus"].string == "OptOut" }.map { $0["topicName"].string })
-        if case .flag(true)? = preferences?["unsubscribeAll"] { left.insert("*") }
+        if case .bool(true)? = preferences?["unsubscribeAll"] { left.insert("*") }
         return left
     }
 

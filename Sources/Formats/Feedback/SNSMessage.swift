@@ -19,7 +19,7 @@ package struct SNSMessage: Sendable {
     /// The URL to request in order to confirm a subscription; empty for a notification.
     package let subscribeURL: String
     let message: String
-    private let version: String
+    private let signatureVersion: String
     private let signature: [UInt8]
     private let signedBytes: [UInt8]
 
@@ -36,7 +36,7 @@ package struct SNSMessage: Sendable {
         certificateURL = json["SigningCertURL"].string
         subscribeURL = json["SubscribeURL"].string
         message = json["Message"].string
-        version = json["SignatureVersion"].string
+        signatureVersion = json["SignatureVersion"].string
         let fields =
             kind == .notification
             ? ["Message", "MessageId", "Subject", "Timestamp", "TopicArn", "Type"]
@@ -52,7 +52,7 @@ package struct SNSMessage: Sendable {
     }
 
     package func isSigned(by key: PublicKey) -> Bool {
-        switch version {
+        switch signatureVersion {
         case "1": key.verifies(signature, of: signedBytes, .sha1)
         case "2": key.verifies(signature, of: signedBytes, .sha256)
         default: false

@@ -15,7 +15,7 @@ package enum SendGridEvents {
         guard case .list(let items)? = JSON(parsing: request.body) else {
             return .malformed("expected a list of events")
         }
-        return EventTable.sendGrid.read(items.map { ([$0["event"].string, subtype(of: $0)], report($0)) })
+        return EventTable.sendGrid.classify(items.map { ([$0["event"].string, subtype(of: $0)], reportedEvent($0)) })
     }
 
     private static func subtype(of item: JSON) -> String {
@@ -31,10 +31,10 @@ package enum SendGridEvents {
         item["reason"].string.isEmpty ? item["response"].string : item["reason"].string
     }
 
-    private static func report(_ item: JSON) -> ReportedEvent {
+    private static func reportedEvent(_ item: JSON) -> ReportedEvent {
         var report = ReportedEvent(recipient: item["email"].string)
         report.set(reply: replyText(of: item), status: item["status"].string)
-        report.at = WallTime(seconds: item["timestamp"]?.double)
+        report.occurredAt = WallTime(seconds: item["timestamp"]?.double)
         report.eventID = item["sg_event_id"].string
         report.remoteID = remoteID(item["sg_message_id"].string)
         report.messageID = ReportedEvent.bracketed(item["smtp-id"].string)

@@ -61,7 +61,7 @@ package struct SentIndex: Sendable {
         var recipient: UInt32
         var isSentByThisNode: Bool
         var hasCategories: Bool
-        /// An index into `users`. At 16 bits it fits into the entry's padding.
+        /// An index into `submitters`. At 16 bits it fits into the entry's padding.
         var user: UInt16
         var categories: MailCategories
         var keyHashes: (Int, Int, Int, Int)
@@ -71,10 +71,10 @@ package struct SentIndex: Sendable {
     private var entries = Deque<Entry>()
     /// The number of the oldest entry. The entries are numbered consecutively.
     private var firstEntryNumber: UInt32 = 0
-    private var entryNumbers: [Int: UInt32] = [:]
+    private var entryNumbersByKeyHash: [Int: UInt32] = [:]
     private var submittedAddresses: [UInt32: [UInt8]] = [:]
-    private var users = [""]
-    private var userIndices: [String: UInt16] = ["": 0]
+    private var submitters = [""]
+    private var submitterIndices: [String: UInt16] = ["": 0]
 
     package init(limit: Int = SentIndex.limit) { self.limit = limit }
 
@@ -88,7 +88,7 @@ package struct SentIndex: Sendable {
         for (position, name) in names.prefix(SentIndex.maximumKeysPerDelivery).enumerated() {
             let hash = SentIndex.hash(name, address)
             hashes[position] = hash
-            entryNumbers[hash] = number
+            entryNumbersByKeyHash[hash] = number
             if case .transaction = name { submittedAddresses[number] = Array(address) }
         }
         if address.contains(where: { $0 >= 0x80 }) { submittedAddresses[number] = Array(address) }
@@ -103,7 +103,7 @@ package struct SentIndex: Sendable {
 
     /// The delivery with this identifier and recipient; nil if it is unknown or has expired.
     package func find(_ name: LookupKey, to address: some Collection<UInt8>, at now: WallTime) -> SentDelivery? {
-        guard let number = entryNumbers[SentIndex.hash(name, address)] else { return nil }
+        guard let number = entryNumbersByKeyHash[SentIndex.hash(name, address)] else { return nil }
         let position = Int(number &- firstEntryNumber)
         guard position < entries.count else { return nil }
         let entry = entries[position]
@@ -112,25 +112,25 @@ package struct SentIndex: Sendable {
         var sent = SentDelivery(
             message: MessageID(entry.message), journal: entry.journal == .zero ? nil : JournalID(entry.journal),
             recipient: Int(entry.recipient),
-            at: at, isSentByThisNode: entry.isSentByThisNode, user: users[Int(entry.user)])
+            at: at, isSentByThisNode: entry.isSentByThisNode, user: submitters[Int(entry.user)])
         if let client = sent.user.removing(prefix: "\0") { (sent.user, sent.client) = ("", client) }
         if entry.hasCategories { sent.categories = entry.categories }
         sent.submittedAddress = submittedAddresses[number]
         return sent
     }
 
-    /// The index of a client's IP address in `users`, where it has a NUL prefix. New addresses get 0 once `users` is half full.
+    /// The index of a client's IP address in `submitters`, where it has a NUL prefix. New addresses get 0 once `submitters` is half full.
     private mutating func index(ofClient client: String) -> UInt16 {
         guard let name = IPAddress(client: client).map({ "\0\($0)" }) else { return 0 }
-        return users.count < 1 << 15 ? index(ofUser: name) : userIndices[name] ?? 0
+        return submitters.count < 1 << 15 ? index(ofUser: name) : submitterIndices[name] ?? 0
     }
 
-    /// The user's index in `users`. Once `users` holds 65,535 names, new users get 0 (unknown) until the process restarts.
+    /// The user's index in `submitters`. Once `submitters` holds 65,535 names, new users get 0 (unknown) until the process restarts.
     private mutating func index(ofUser user: String) -> UInt16 {
-        if let index = userIndices[user] { return index }
-        guard let index = UInt16(exactly: users.count) else { return 0 }
-        users.append(user)
-        userIndices[user] = index
+        if let index = submitterIndices[user] { return index }
+        guard let index = UInt16(exactly: submitters.count) else { return 0 }
+        submitters.append(user)
+        submitterIndices[user] = index
         return index
     }
 
@@ -140,8 +140,8 @@ package struct SentIndex: Sendable {
         {
             _ = entries.popFirst()
             for name in [oldest.keyHashes.0, oldest.keyHashes.1, oldest.keyHashes.2, oldest.keyHashes.3]
-            where entryNumbers[name] == firstEntryNumber {
-                entryNumbers[name] = nil
+            where entryNumbersByKeyHash[name] == firstEntryNumber {
+                entryNumbersByKeyHash[name] = nil
             }
             submittedAddresses[firstEntryNumber] = nil
             firstEntryNumber &+= 1

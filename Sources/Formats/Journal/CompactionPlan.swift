@@ -11,7 +11,7 @@ package struct CompactionError: Error, Hashable, Sendable, CustomStringConvertib
 /// Replaying them therefore gives the same queue as before, even if the checkpoint is damaged later.
 package struct CompactionPlan: Sendable {
     /// The ranges to drop, in file order, including the gaps that the replica already has.
-    package private(set) var gaps: [Gap] = []
+    package private(set) var gaps: [CompactionGap] = []
 
     private struct PlannedFrame {
         var range: Range<UInt64>
@@ -47,7 +47,7 @@ package struct CompactionPlan: Sendable {
             case .cursor: isKept = frame.end == checkpoint.lowerBound
             case .answered: lastAnswered = places.count
             case .checkpoint: isKept = frame.end == checkpoint.upperBound
-            case .body: if let content = frame.content { bodies[content.lowerBound] = places.count }
+            case .body: if let content = frame.contentRange { bodies[content.lowerBound] = places.count }
             case .accept(let accept):
                 guard isKept, case .pieces(_, let pieces) = accept.content else { break }
                 for piece in pieces { if let index = bodies[piece.offset] { places[index].isKept = true } }
@@ -59,8 +59,9 @@ package struct CompactionPlan: Sendable {
             places.append(PlannedFrame(range: frame.offset..<frame.end, epoch: frame.header.epoch, isKept: isKept))
             try visit(frame, !messages.isEmpty && messages.allSatisfy(retained.contains))
         }
-        guard scan.end == checkpoint.upperBound else {
-            throw CompactionError(description: scan.damage?.description ?? "its frames end at byte \(scan.end)")
+        guard scan.intactPrefixEnd == checkpoint.upperBound else {
+            throw CompactionError(
+                description: scan.damage?.description ?? "its frames end at byte \(scan.intactPrefixEnd)")
         }
         if let lastAnswered, !retained.isEmpty { places[lastAnswered].isKept = true }
         for place in places where !place.isKept { drop(place) }
@@ -83,11 +84,11 @@ package struct CompactionPlan: Sendable {
 
     private mutating func drop(_ place: PlannedFrame) {
         if let last = gaps.last, last.range.upperBound == place.range.lowerBound, last.epoch == place.epoch,
-            place.range.upperBound - last.range.lowerBound <= Gap.maximumLength
+            place.range.upperBound - last.range.lowerBound <= CompactionGap.maximumLength
         {
             gaps[gaps.count - 1].range = last.range.lowerBound..<place.range.upperBound
         } else {
-            gaps.append(Gap(place.range, epoch: place.epoch))
+            gaps.append(CompactionGap(place.range, epoch: place.epoch))
         }
     }
 }

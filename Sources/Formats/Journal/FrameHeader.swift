@@ -11,7 +11,7 @@ package struct FrameHeader: Hashable, Sendable {
     package static let maximumBody = 1 << 20
     /// The larger body limit for `accept` frames, from cluster version 3 on. The frame still fits into one message to a peer.
     package static let maximumAcceptBody = (4 << 20) - size
-    package static let format: UInt8 = 1
+    package static let formatVersion: UInt8 = 1
     /// The first four bytes of every frame. The first of them, 0xfb, never occurs in UTF-8 text.
     static let magic: UInt32 = 0x4e54_42fb
 
@@ -31,13 +31,13 @@ package struct FrameHeader: Hashable, Sendable {
     static func maximumBody(ofKind kind: UInt8) -> Int {
         switch FrameKind(rawValue: kind) {
         case .accept, .acceptWithCursor: maximumAcceptBody
-        case .gap: Int(Gap.maximumLength) - size
+        case .gap: Int(CompactionGap.maximumLength) - size
         default: maximumBody
         }
     }
 
     /// The result of parsing 32 bytes of a journal file as a header.
-    package enum Parsed: Hashable, Sendable {
+    package enum ParseResult: Hashable, Sendable {
         case header(FrameHeader)
         /// All zeros: nothing was written here yet.
         case zeros
@@ -52,7 +52,7 @@ package struct FrameHeader: Hashable, Sendable {
     /// - Precondition: At least 32 bytes follow `index`.
     package static func parse(
         _ bytes: [UInt8], at index: Int = 0, journal: JournalID, offset: UInt64
-    ) -> Parsed {
+    ) -> ParseResult {
         precondition(index >= 0 && bytes.count - index >= size)
         return bytes.withUnsafeBytes { all in
             parse(UnsafeRawBufferPointer(rebasing: all[index..<index + size]), journal: journal, offset: offset)
@@ -60,13 +60,13 @@ package struct FrameHeader: Hashable, Sendable {
     }
 
     /// - Precondition: `bytes` has at least 32 bytes.
-    static func parse(_ bytes: UnsafeRawBufferPointer, journal: JournalID, offset: UInt64) -> Parsed {
+    static func parse(_ bytes: UnsafeRawBufferPointer, journal: JournalID, offset: UInt64) -> ParseResult {
         guard load(bytes, 0, UInt32.self) == magic else {
             return bytes.prefix(size).allSatisfy { $0 == 0 } ? .zeros : .bad
         }
         let checksum = load(bytes, 20, UInt32.self)
         guard headerChecksum(bytes, journal: journal, offset: offset) == checksum else { return .bad }
-        guard bytes[4] == format else { return .newerFormat(bytes[4]) }
+        guard bytes[4] == formatVersion else { return .newerFormat(bytes[4]) }
         let length = load(bytes, 16, UInt32.self)
         guard length <= maximumBody || length <= maximumBody(ofKind: bytes[5]) else { return .bad }
         return .header(
@@ -87,7 +87,7 @@ package struct FrameHeader: Hashable, Sendable {
     ) {
         let body = UnsafeRawBufferPointer(rebasing: frame[size...])
         store(magic, frame, 0)
-        store(format, frame, 4)
+        store(formatVersion, frame, 4)
         store(kind, frame, 5)
         store(UInt16(0), frame, 6)
         store(epoch, frame, 8)
@@ -104,7 +104,7 @@ package struct FrameHeader: Hashable, Sendable {
             header.loadUnaligned(fromByteOffset: offset, as: type)
         }
         let covered = (
-            seed(journal, offset), part(0, UInt64.self), part(8, UInt64.self), part(16, UInt32.self),
+            checksumSeed(journal, offset), part(0, UInt64.self), part(8, UInt64.self), part(16, UInt32.self),
             part(24, UInt32.self), part(28, UInt32.self)
         )
         var checksum = CRC32C()
@@ -115,13 +115,13 @@ package struct FrameHeader: Hashable, Sendable {
     /// The checksum of a frame's body. `offset` is that of the frame's header.
     static func bodyChecksum(_ body: UnsafeRawBufferPointer, journal: JournalID, offset: UInt64) -> UInt32 {
         var checksum = CRC32C()
-        withUnsafeBytes(of: seed(journal, offset)) { checksum.update($0.bytes) }
+        withUnsafeBytes(of: checksumSeed(journal, offset)) { checksum.update($0.bytes) }
         checksum.update(body.bytes)
         return checksum.value
     }
 
     /// The 24 bytes with which both checksums are seeded.
-    private static func seed(_ journal: JournalID, _ offset: UInt64) -> (UInt64, UInt64, UInt64) {
+    private static func checksumSeed(_ journal: JournalID, _ offset: UInt64) -> (UInt64, UInt64, UInt64) {
         (journal.ulid.high.littleEndian, journal.ulid.low.littleEndian, offset.littleEndian)
     }
 }

@@ -87,7 +87,7 @@ extension Record {
 extension AcceptRecord {
     /// An accept with a producer's cursor has its own frame kind. An older reader would skip a mere tagged field, and retire the
     /// journal while the producer still has messages to add.
-    var kind: FrameKind { cursor.isEmpty ? .accept : .acceptWithCursor }
+    var kind: FrameKind { producerCursor.isEmpty ? .accept : .acceptWithCursor }
 }
 
 /// The tags of an `accept` frame's fields. A tag below 128 takes one byte. Readers preserve unknown tags.
@@ -133,7 +133,7 @@ enum ResultTag {
     static let suppressed: UInt64 = 5
     static let dsnDelegated: UInt64 = 6
     static let greylistedSource: UInt64 = 7
-    static let kept: UInt64 = 8
+    static let keptForResend: UInt64 = 8
 }
 
 /// Tags of the optional fields of a command frame (`hold`, `release`, `cancel`).

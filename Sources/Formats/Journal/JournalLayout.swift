@@ -15,20 +15,20 @@ package struct JournalLayout: Hashable, Sendable {
     private static let magic: UInt32 = 0x5854_42fc
     /// The table starts with the magic number, the number of extents and the tail's offset. A checksum follows the
     /// extents.
-    private static let headLength = 16
+    private static let tableHeaderLength = 16
     /// The table's second copy is aligned to this block size, so that it survives damage to the first copy and can be found.
     private static let blockSize: UInt64 = 4096
 
     package private(set) var extents: [Extent] = []
     /// The offset up to which the file is compacted; 0 if it never was.
-    package private(set) var tail: UInt64 = 0
-    package private(set) var tailPosition: UInt64 = 0
-    package private(set) var tablePositions: [UInt64] = []
+    package private(set) var compactedEndOffset: UInt64 = 0
+    package private(set) var uncompactedFilePosition: UInt64 = 0
+    package private(set) var extentTablePositions: [UInt64] = []
 
     package init() {}
 
-    /// - Parameter ranges: Ascending, disjoint, and below `tail`.
-    private init(ranges: [Range<UInt64>], tail: UInt64) {
+    /// - Parameter ranges: Ascending, disjoint, and below `compactedEndOffset`.
+    private init(ranges: [Range<UInt64>], compactedEndOffset: UInt64) {
         let tableLength = UInt64(JournalLayout.tableLength(extents: ranges.count))
         var position = tableLength
         for range in ranges {
@@ -36,36 +36,36 @@ package struct JournalLayout: Hashable, Sendable {
             position += range.upperBound - range.lowerBound
         }
         position = (position + JournalLayout.blockSize - 1) / JournalLayout.blockSize * JournalLayout.blockSize
-        tablePositions = [0, position]
-        (self.tail, tailPosition) = (tail, position + tableLength)
+        extentTablePositions = [0, position]
+        (self.compactedEndOffset, uncompactedFilePosition) = (compactedEndOffset, position + tableLength)
     }
 
     /// A layout that keeps only the headers of these gaps.
-    package init(omitting gaps: [Gap], tail: UInt64) {
+    package init(omitting gaps: [CompactionGap], tail: UInt64) {
         var ranges: [Range<UInt64>] = []
         var start: UInt64 = 0
         for gap in gaps {
             ranges.append(start..<gap.range.lowerBound + UInt64(FrameHeader.size))
             start = gap.range.upperBound
         }
-        self.init(ranges: ranges + [start..<tail], tail: tail)
+        self.init(ranges: ranges + [start..<tail], compactedEndOffset: tail)
     }
 
     /// The layout after the journal is truncated to `end`, an offset in its compacted part.
     package func truncated(to end: UInt64) -> JournalLayout {
         let ranges = extents.filter { $0.range.lowerBound < end }.map { $0.range.clamped(to: 0..<end) }
-        return JournalLayout(ranges: ranges, tail: end)
+        return JournalLayout(ranges: ranges, compactedEndOffset: end)
     }
 
     // MARK: Offsets
 
     package func position(of offset: UInt64) -> UInt64 {
-        precondition(offset >= tail, "the compacted part of a journal never changes")
-        return tailPosition + (offset - tail)
+        precondition(offset >= compactedEndOffset, "the compacted part of a journal never changes")
+        return uncompactedFilePosition + (offset - compactedEndOffset)
     }
 
-    package func end(ofFile size: UInt64) -> UInt64 {
-        if size >= tailPosition { return tail + (size - tailPosition) }
+    package func endOffset(ofFile size: UInt64) -> UInt64 {
+        if size >= uncompactedFilePosition { return compactedEndOffset + (size - uncompactedFilePosition) }
         guard let last = extents.last(where: { $0.position < size }) else { return 0 }
         return min(last.range.upperBound, last.range.lowerBound + (size - last.position))
     }
@@ -77,8 +77,8 @@ package struct JournalLayout: Hashable, Sendable {
             let part = range.clamped(to: extent.range)
             return Extent(range: part, position: extent.position + (part.lowerBound - extent.range.lowerBound))
         }
-        if range.upperBound > tail {
-            let start = max(range.lowerBound, tail)
+        if range.upperBound > compactedEndOffset {
+            let start = max(range.lowerBound, compactedEndOffset)
             parts.append(Extent(range: start..<range.upperBound, position: position(of: start)))
         }
         return parts
@@ -86,13 +86,13 @@ package struct JournalLayout: Hashable, Sendable {
 
     // MARK: The table
 
-    private static func tableLength(extents: Int) -> Int { headLength + 16 * extents + 4 }
+    private static func tableLength(extents: Int) -> Int { tableHeaderLength + 16 * extents + 4 }
 
-    package func table(of journal: JournalID, at position: UInt64) -> [UInt8] {
+    package func encodedExtentTable(of journal: JournalID, at position: UInt64) -> [UInt8] {
         var writer = ByteWriter(reserving: JournalLayout.tableLength(extents: extents.count))
         writer.write(JournalLayout.magic)
         writer.write(UInt32(extents.count))
-        writer.write(tail)
+        writer.write(compactedEndOffset)
         for extent in extents {
             writer.write(extent.range.lowerBound)
             writer.write(extent.range.upperBound)
@@ -154,7 +154,7 @@ package struct JournalLayout: Hashable, Sendable {
             }
             guard tail < 1 << 62, try reader.read() == JournalLayout.checksum(bytes.dropLast(4), journal, position)
             else { return nil }
-            self.init(ranges: ranges, tail: tail)
+            self.init(ranges: ranges, compactedEndOffset: tail)
         } catch {
             return nil
         }

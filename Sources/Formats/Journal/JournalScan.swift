@@ -8,8 +8,8 @@ package struct ScannedFrame: Hashable, Sendable {
     package var header: FrameHeader
     package var record: Record
     /// The offsets of the content of a `body` frame, or of an `accept` frame with inline content.
-    package var content: Range<UInt64>?
-    /// Whether this is a `body` frame with a valid header and a body of zeros, followed by intact frames. `PunchedBodies` checks
+    package var contentRange: Range<UInt64>?
+    /// Whether this is a `body` frame with a valid header and a body of zeros, followed by intact frames. `PunchedBodyVerifier` checks
     /// whether the zeros come from freeing disk space (hole punching). In a punched frame, `record` has no valid stream number.
     package var isPunched = false
 
@@ -37,7 +37,7 @@ package struct Damage: Hashable, Sendable, CustomStringConvertible {
     }
 
     /// Where the first bad frame begins: the end of the intact frames before it.
-    package var at: UInt64
+    package var startOffset: UInt64
     /// Where the next intact frame or the trailing zeros begin; the end of the file if the scan did not search for
     /// them.
     package var end: UInt64
@@ -57,32 +57,34 @@ package struct Damage: Hashable, Sendable, CustomStringConvertible {
             case .malformed(let why): "a malformed frame (\(why))"
             case .newerFormat(let format): "a frame in format \(format), written by a newer version of baton"
             }
-        return "\(what) at byte \(at)"
+        return "\(what) at byte \(startOffset)"
     }
 }
 
 /// The summary of a scan: where the intact frames end, and what damage was found.
 package struct ScanResult: Hashable, Sendable {
     /// The end of the unbroken run of intact frames from the start. The file is truncated or appended to here.
-    package var end: UInt64
+    package var intactPrefixEnd: UInt64
     /// The highest epoch of the frames before `end`.
-    package var epoch: UInt64
+    package var highestEpoch: UInt64
     /// The damaged ranges in file order. Without `resynchronize` there is at most one.
     package var damagedRanges: [Damage]
     /// The end of the last intact frame, which may lie beyond the damage.
     package var lastIntactFrameEnd: UInt64
 
     package var damage: Damage? { damagedRanges.first }
-    package var hasFramesAfterDamage: Bool { lastIntactFrameEnd > end }
+    package var hasFramesAfterDamage: Bool { lastIntactFrameEnd > intactPrefixEnd }
 
     /// Reports truncation if the frames end before `known`, an offset that the file is known to have reached.
-    package mutating func require(end known: UInt64) {
-        if damagedRanges.isEmpty, end < known { damagedRanges = [Damage(at: end, end: known, reason: .truncated)] }
+    package mutating func checkForTruncation(end known: UInt64) {
+        if damagedRanges.isEmpty, intactPrefixEnd < known {
+            damagedRanges = [Damage(startOffset: intactPrefixEnd, end: known, reason: .truncated)]
+        }
     }
 }
 
 /// What a scan does when it finds a bad frame.
-package enum AfterDamage: Hashable, Sendable {
+package enum DamagePolicy: Hashable, Sendable {
     /// Stops the scan. Other replicas supply the remaining frames.
     case stop
     /// Searches for the next intact frame. Used if the journal has no other replica.
@@ -98,12 +100,14 @@ package enum AfterDamage: Hashable, Sendable {
 ///   - start: A frame boundary to begin at; `epoch` is then the epoch of the frame before it.
 ///   - length: The file's length.
 package func scanJournal(
-    _ journal: JournalID, from start: UInt64 = 0, epoch: UInt64 = 0, length: UInt64, afterDamage: AfterDamage,
+    _ journal: JournalID, from start: UInt64 = 0, epoch: UInt64 = 0, length: UInt64, afterDamage: DamagePolicy,
     window: Int = 4 << 20, read: (_ offset: UInt64, _ count: Int) throws -> [UInt8],
     frame: (ScannedFrame) throws -> Void
 ) throws -> ScanResult {
-    var scanner = Scanner(journal: journal, window: max(window, FrameHeader.size), length: length, epoch: epoch)
-    var progress = Progress(result: ScanResult(end: start, epoch: epoch, damagedRanges: [], lastIntactFrameEnd: start))
+    var scanner = Scanner(
+        journal: journal, maximumReadSize: max(window, FrameHeader.size), fileLength: length, epoch: epoch)
+    var progress = Progress(
+        result: ScanResult(intactPrefixEnd: start, highestEpoch: epoch, damagedRanges: [], lastIntactFrameEnd: start))
     var position = start
     scan: while true {
         switch try scanner.examine(position, read) {
@@ -122,8 +126,10 @@ package func scanJournal(
         }
     }
     guard var gap = progress.currentDamage else { return progress.result }
-    gap.end = scanner.length
-    if afterDamage == .resynchronize { gap.end = try scanner.endOfNonzeroBytes(from: gap.at, to: position, read) }
+    gap.end = scanner.fileLength
+    if afterDamage == .resynchronize {
+        gap.end = try scanner.endOfNonzeroBytes(from: gap.startOffset, to: position, read)
+    }
     progress.result.damagedRanges.append(gap)
     return progress.result
 }
@@ -133,7 +139,7 @@ package func skipFrames(
     _ count: UInt64, of journal: JournalID, length: UInt64, window: Int,
     read: (_ offset: UInt64, _ count: Int) throws -> [UInt8]
 ) throws -> (count: UInt64, end: UInt64) {
-    var scanner = Scanner(journal: journal, window: window, length: length, epoch: 0)
+    var scanner = Scanner(journal: journal, maximumReadSize: window, fileLength: length, epoch: 0)
     var skipped: (count: UInt64, end: UInt64) = (0, 0)
     while skipped.count < count, let header = try scanner.header(at: skipped.end, read) {
         skipped = (skipped.count + 1, skipped.end + UInt64(header.frameLength))
@@ -165,8 +171,8 @@ private struct Progress {
         }
         result.lastIntactFrameEnd = scanned.end
         if result.damagedRanges.isEmpty {
-            result.end = scanned.end
-            result.epoch = scanned.header.epoch
+            result.intactPrefixEnd = scanned.end
+            result.highestEpoch = scanned.header.epoch
         }
         try frame(scanned)
     }
@@ -174,7 +180,8 @@ private struct Progress {
     mutating func recordDamage(at position: UInt64, _ reason: Damage.Reason, _ kind: UInt8?) {
         treatPunchedAsDamage()
         if currentDamage == nil {
-            currentDamage = Damage(at: position, end: position, reason: reason, lostFrameKinds: kind.map { [$0] })
+            currentDamage = Damage(
+                startOffset: position, end: position, reason: reason, lostFrameKinds: kind.map { [$0] })
         } else if let kind {
             currentDamage?.lostFrameKinds?.append(kind)
         } else {
@@ -191,7 +198,7 @@ private struct Progress {
 
 /// Reads a journal file through a sliding buffer and classifies the bytes at an offset.
 private struct Scanner {
-    enum Found {
+    enum FrameReadResult {
         case frame(ScannedFrame)
         case end
         /// `kind` is set if the header is valid. `next` is where to continue; if nil, search for the next magic number.
@@ -201,27 +208,27 @@ private struct Scanner {
     typealias Read = (UInt64, Int) throws -> [UInt8]
 
     let journal: JournalID
-    let window: Int
-    var length: UInt64
+    let maximumReadSize: Int
+    var fileLength: UInt64
     var epoch: UInt64
     /// The size of the next read, at most `window`. It is reduced after a gap, since another gap may follow soon.
     private var readAhead: Int
     private var bufferOffset: UInt64 = 0
     private var bytes: [UInt8] = []
 
-    init(journal: JournalID, window: Int, length: UInt64, epoch: UInt64) {
+    init(journal: JournalID, maximumReadSize: Int, fileLength: UInt64, epoch: UInt64) {
         self.journal = journal
-        self.window = window
-        readAhead = window
-        self.length = length
+        self.maximumReadSize = maximumReadSize
+        readAhead = maximumReadSize
+        self.fileLength = fileLength
         self.epoch = epoch
     }
 
-    mutating func examine(_ position: UInt64, _ read: Read) throws -> Found {
+    mutating func examine(_ position: UInt64, _ read: Read) throws -> FrameReadResult {
         guard let index = try load(position, FrameHeader.size, read) else {
             guard let index = try load(position, Int(remaining(position)), read) else { return .end }
             let rest = bytes[index..<index + Int(remaining(position))]
-            return rest.allSatisfy { $0 == 0 } ? .end : .bad(.truncated, kind: nil, next: length)
+            return rest.allSatisfy { $0 == 0 } ? .end : .bad(.truncated, kind: nil, next: fileLength)
         }
         switch FrameHeader.parse(bytes, at: index, journal: journal, offset: position) {
         case .zeros:
@@ -240,17 +247,18 @@ private struct Scanner {
         return header
     }
 
-    private mutating func examineBody(_ header: FrameHeader, _ position: UInt64, _ read: Read) throws -> Found {
+    private mutating func examineBody(_ header: FrameHeader, _ position: UInt64, _ read: Read) throws -> FrameReadResult
+    {
         // A frame with an older epoch is left over from an incomplete truncation. Its length is not trusted, so the scan searches
         // byte by byte for the next frame.
         guard header.epoch >= epoch else { return .bad(.epochWentBack, kind: nil, next: nil) }
         if header.isGap {
-            readAhead = min(window, 16 << 10)
+            readAhead = min(maximumReadSize, 16 << 10)
             let record = header.flags == 0 ? Record.gap : .unknown(kind: header.kind)
             return .frame(ScannedFrame(offset: position, header: header, record: record))
         }
         guard let index = try load(position, header.frameLength, read) else {
-            return .bad(.truncated, kind: header.kind, next: length)
+            return .bad(.truncated, kind: header.kind, next: fileLength)
         }
         let body = index + FrameHeader.size..<index + header.frameLength
         let bodyOffset = position + UInt64(FrameHeader.size)
@@ -278,10 +286,10 @@ private struct Scanner {
         }
         switch frame.record {
         case .accept(let accept):
-            if case .range(let offset, let count) = accept.content { frame.content = offset..<offset + count }
+            if case .range(let offset, let count) = accept.content { frame.contentRange = offset..<offset + count }
         case .body:
             let number = Frame.streamNumberLength(bytes, in: body)
-            frame.content = bodyOffset + UInt64(number)..<frame.end
+            frame.contentRange = bodyOffset + UInt64(number)..<frame.end
         default: break
         }
         return .frame(frame)
@@ -298,14 +306,14 @@ private struct Scanner {
             if UInt32(littleEndian: value) == magic { return found }
             position = found + 1
         }
-        return length
+        return fileLength
     }
 
     /// The offset after the last nonzero byte between `start` and `end`.
     mutating func endOfNonzeroBytes(from start: UInt64, to end: UInt64, _ read: Read) throws -> UInt64 {
-        var end = min(end, length)
+        var end = min(end, fileLength)
         while end > start {
-            let count = min(end - start, UInt64(window))
+            let count = min(end - start, UInt64(maximumReadSize))
             guard let index = try load(end - count, Int(count), read) else { break }
             if let last = bytes[index..<index + Int(count)].lastIndex(where: { $0 != 0 }) {
                 return end - count + UInt64(last - index) + 1
@@ -339,7 +347,7 @@ private struct Scanner {
         return nil
     }
 
-    private func remaining(_ position: UInt64) -> UInt64 { position < length ? length - position : 0 }
+    private func remaining(_ position: UInt64) -> UInt64 { position < fileLength ? fileLength - position : 0 }
 
     /// Buffers `count` bytes (at least one) from `position` and returns their index in `bytes`; nil if the file is too
     /// short.
@@ -351,12 +359,12 @@ private struct Scanner {
             return Int(position - bufferOffset)
         }
         let wanted = Int(min(UInt64(max(readAhead, count)), remaining(position)))
-        readAhead = min(window, readAhead * 2)
+        readAhead = min(maximumReadSize, readAhead * 2)
         bytes = try read(position, wanted)
         bufferOffset = position
         if bytes.count > wanted { bytes.removeLast(bytes.count - wanted) }
         // The file is shorter than the caller said.
-        if bytes.count < wanted { length = position + UInt64(bytes.count) }
+        if bytes.count < wanted { fileLength = position + UInt64(bytes.count) }
         return bytes.count >= count ? 0 : nil
     }
 }

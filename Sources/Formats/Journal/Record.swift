@@ -3,7 +3,7 @@ package import Primitives
 /// The decoded body of one frame (`queue.md`, 'Frames').
 package enum Record: Hashable, Sendable {
     // Frames for the journal's lifecycle (`protocol.md`).
-    indirect case open(OpenRecord)
+    indirect case open(JournalOpenRecord)
     case takeover(TakeoverRecord)
     case replicas([ReplicaID])
     case seal
@@ -11,12 +11,12 @@ package enum Record: Hashable, Sendable {
     // Frames for compaction.
     /// Marks every message that was accepted earlier and is not in `retained` as finished, so that its frames may be dropped.
     case checkpoint(retained: [MessageID])
-    /// Replaces dropped frames (`Gap`).
+    /// Replaces dropped frames (`CompactionGap`).
     case gap
     /// Only in history files: the offset that the next frame had in its journal.
     case position(UInt64)
     /// The state of the journal's producer, such as a broadcast, which adds messages to it (`queue.md`, 'Producers').
-    indirect case cursor(CursorRecord)
+    indirect case cursor(ProducerCursorRecord)
     /// Each message that begins below this offset has got its `250`, was cancelled, or has an `uncertain` frame.
     case answered(upTo: UInt64)
     // A chunk of a large message that is still being received, or the abort of such a transfer.
@@ -49,7 +49,7 @@ package struct StreamID: Hashable, Sendable {
 }
 
 /// The first frame of every journal.
-package struct OpenRecord: Hashable, Sendable {
+package struct JournalOpenRecord: Hashable, Sendable {
     package var cluster: String
     package var origin: ReplicaID
     package var replicas: [ReplicaID]
@@ -74,7 +74,7 @@ package struct TakeoverRecord: Hashable, Sendable {
     }
 }
 
-package struct CursorRecord: Hashable, Sendable {
+package struct ProducerCursorRecord: Hashable, Sendable {
     /// The producer's position, opaque to the queue. Empty if the journal has no producer, or the producer has finished.
     package var value: [UInt8]
     /// While true, none of the journal's messages is delivered.
@@ -114,7 +114,7 @@ package struct AcceptRecord: Hashable, Sendable {
     /// The size of the message as the client sent it, without dot-stuffing and the prepended fields.
     package var size: UInt64
     /// Used to detect that a client submits this message again. If nil, a resubmission is accepted as a new message.
-    package var fingerprint: Optional<Fingerprint>
+    package var fingerprint: Optional<MessageFingerprint>
     /// The value of the Message-ID header field, for searches.
     package var messageIDField: [UInt8]
     /// The header fields that routes match on, as `name:value` with a lowercase name. They are stored here so that a
@@ -127,7 +127,7 @@ package struct AcceptRecord: Hashable, Sendable {
     /// In a bounce or delay warning, the id of the original message.
     package var originalMessageID: MessageID?
     /// Set when a message of a damaged journal was accepted again and may have been delivered already.
-    package var isUncertain = false
+    package var mayHaveBeenDelivered = false
     /// A hash of the `From` address, by which deliveries are scheduled; 0 if it is unknown.
     package var authorHash: UInt32 = 0
     /// A hash of the content, if the same content recently went to the same recipients; otherwise 0.
@@ -135,14 +135,14 @@ package struct AcceptRecord: Hashable, Sendable {
     /// The ESMTP parameters that the client gave with the envelope.
     package var options: EnvelopeOptions
     /// The cursor of the journal's producer after this message; empty for other mail.
-    package var cursor: [UInt8] = []
+    package var producerCursor: [UInt8] = []
     /// Fields from newer versions, preserved unchanged.
     package var unknownFields: [UnknownField] = []
 
     package init(
         id: MessageID, time: WallTime, reversePath: [UInt8]?, recipients: [[UInt8]], content: Content, size: UInt64,
         isEightBit: Bool = false, isInternationalized: Bool = false, prependedLength: UInt64 = 0,
-        fingerprint: Fingerprint? = nil, messageIDField: [UInt8] = [], headerFields: [[UInt8]] = [],
+        fingerprint: MessageFingerprint? = nil, messageIDField: [UInt8] = [], headerFields: [[UInt8]] = [],
         clientAddress: String = "", helo: [UInt8] = [], user: String = "", tls: String = "",
         options: EnvelopeOptions = EnvelopeOptions()
     ) {
@@ -169,10 +169,10 @@ package struct AcceptRecord: Hashable, Sendable {
 /// The location in the journal of one chunk of a large message.
 package struct ContentPiece: Hashable, Sendable {
     package var offset: UInt64
-    package var count: UInt32
-    package init(offset: UInt64, count: UInt32) {
+    package var byteCount: UInt32
+    package init(offset: UInt64, byteCount: UInt32) {
         self.offset = offset
-        self.count = count
+        self.byteCount = byteCount
     }
 }
 
@@ -190,14 +190,14 @@ package struct AttemptRecord: Hashable, Sendable {
     package var time: WallTime
     package var upstream: String
     /// Indices into the accept's recipients.
-    package var recipients: [UInt32]
+    package var recipientIndices: [UInt32]
 
-    package init(message: MessageID, number: UInt32, time: WallTime, upstream: String, recipients: [UInt32]) {
+    package init(message: MessageID, number: UInt32, time: WallTime, upstream: String, recipientIndices: [UInt32]) {
         self.message = message
         self.number = number
         self.time = time
         self.upstream = upstream
-        self.recipients = recipients
+        self.recipientIndices = recipientIndices
     }
 }
 
@@ -209,20 +209,20 @@ package struct OutcomeRecord: Hashable, Sendable {
     package var time: WallTime
     package var upstream: String
     /// The upstream's `host[address]:port`; empty if there was no connection.
-    package var remote: String
+    package var remoteEndpoint: String
     package var results: [RecipientResult]
     /// A bounce or delay warning that this outcome causes. The outcome frame also serves as the notice's `accept` frame.
     @BoxedOptional package var notice: AcceptRecord? = nil
 
     package init(
-        message: MessageID, attempt: UInt32, time: WallTime, upstream: String, remote: String,
+        message: MessageID, attempt: UInt32, time: WallTime, upstream: String, remoteEndpoint: String,
         results: [RecipientResult]
     ) {
         self.message = message
         self.attempt = attempt
         self.time = time
         self.upstream = upstream
-        self.remote = remote
+        self.remoteEndpoint = remoteEndpoint
         self.results = results
     }
 }
@@ -238,7 +238,7 @@ package struct RecipientResult: Hashable, Sendable {
         case expired
     }
 
-    package var recipient: UInt32
+    package var recipientIndex: UInt32
     package var status: Status
     /// The SMTP reply code; 0 if there was no reply.
     package var code: UInt16
@@ -246,9 +246,9 @@ package struct RecipientResult: Hashable, Sendable {
     package var enhanced: String
     package var reply: [UInt8]
     /// When the recipient is retried; nil if its status is final or it is held.
-    package var due: WallTime?
+    package var retryAt: WallTime?
     /// The number of delivery attempts begun for this recipient so far.
-    package var tries: UInt32
+    package var attemptCount: UInt32
     /// The recipient is held for the operator, because `delivery.uncertain` is "hold".
     package var isHeld = false
     /// The recipient failed without a delivery attempt, because it is on the suppression list.
@@ -262,38 +262,40 @@ package struct RecipientResult: Hashable, Sendable {
     @BoxedOptional package var greylistedSource: String? = nil
 
     package init(
-        recipient: UInt32, status: Status, code: UInt16 = 0, enhanced: String = "", reply: [UInt8] = [],
-        due: WallTime? = nil, tries: UInt32 = 0, isHeld: Bool = false
+        recipientIndex: UInt32, status: Status, code: UInt16 = 0, enhanced: String = "", reply: [UInt8] = [],
+        retryAt: WallTime? = nil, attemptCount: UInt32 = 0, isHeld: Bool = false
     ) {
-        self.recipient = recipient
+        self.recipientIndex = recipientIndex
         self.status = status
         self.code = code
         self.enhanced = enhanced
         self.reply = reply
-        self.due = due
-        self.tries = tries
+        self.retryAt = retryAt
+        self.attemptCount = attemptCount
         self.isHeld = isHeld
     }
 }
 
-/// A command on a message, issued by the operator or by the node itself (`by` is then "baton").
+/// A command on a message, issued by the operator or by the node itself (`issuedBy` is then "baton").
 package struct CommandRecord: Hashable, Sendable {
     package var message: MessageID
     /// Indices into the accept's recipients; empty means every unfinished one.
-    package var recipients: [UInt32]
+    package var recipientIndices: [UInt32]
     package var time: WallTime
-    package var by: String
+    package var issuedBy: String
     package var reason: String
     /// In a hold: the recipients were cancelled and can be restored until this time. Older readers see a plain hold.
     package var restorableUntil: WallTime?
     /// Only used with `restorableUntil`: whether the message has unfinished recipients besides the cancelled ones.
     package var isPartialRemoval = false
 
-    package init(message: MessageID, recipients: [UInt32] = [], time: WallTime, by: String, reason: String = "") {
+    package init(
+        message: MessageID, recipientIndices: [UInt32] = [], time: WallTime, issuedBy: String, reason: String = ""
+    ) {
         self.message = message
-        self.recipients = recipients
+        self.recipientIndices = recipientIndices
         self.time = time
-        self.by = by
+        self.issuedBy = issuedBy
         self.reason = reason
     }
 }

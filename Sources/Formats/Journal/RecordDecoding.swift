@@ -17,7 +17,7 @@ extension Frame {
     ) throws(MalformedBytes) -> Record {
         guard let known = FrameKind(rawValue: kind) else { return .unknown(kind: kind) }
         var reader = RecordReader(
-            fields: ByteReader(bytes, in: range ?? 0..<bytes.count), bodyOffset: offset, content: content)
+            bodyReader: ByteReader(bytes, in: range ?? 0..<bytes.count), bodyOffset: offset, contentMode: content)
         let record = try reader.readRecord(known)
         return record
     }
@@ -31,24 +31,24 @@ extension Frame {
 
 /// Decodes one frame's body. No allocation exceeds the body's size, even if the element counts in the body are wrong.
 private struct RecordReader {
-    var fields: ByteReader
+    var bodyReader: ByteReader
     /// The journal offset of the body, which starts at index `bodyStart` of the reader's bytes.
     let bodyOffset: UInt64
     let bodyStart: Int
-    let content: ContentDecodingMode
+    let contentMode: ContentDecodingMode
 
-    init(fields: ByteReader, bodyOffset: UInt64, content: ContentDecodingMode) {
-        self.fields = fields
+    init(bodyReader: ByteReader, bodyOffset: UInt64, contentMode: ContentDecodingMode) {
+        self.bodyReader = bodyReader
         self.bodyOffset = bodyOffset
-        bodyStart = fields.position
-        self.content = content
+        bodyStart = bodyReader.position
+        self.contentMode = contentMode
     }
 
     mutating func readRecord(_ kind: FrameKind) throws(MalformedBytes) -> Record {
         switch kind {
         case .open:
-            let record = OpenRecord(
-                cluster: try fields.readText(), origin: try readReplica(), replicas: try readReplicas(),
+            let record = JournalOpenRecord(
+                cluster: try bodyReader.readText(), origin: try readReplica(), replicas: try readReplicas(),
                 time: try readTime())
             try skipFields()
             return .open(record)
@@ -68,8 +68,8 @@ private struct RecordReader {
             return .retire
         case .checkpoint:
             var retained: [MessageID] = []
-            for _ in 0..<(try validatedCount(try fields.readVarint(), in: fields, each: 16)) {
-                retained.append(MessageID(try fields.readULID()))
+            for _ in 0..<(try validatedCount(try bodyReader.readVarint(), in: bodyReader, each: 16)) {
+                retained.append(MessageID(try bodyReader.readULID()))
             }
             try skipFields()
             return .checkpoint(retained: retained)
@@ -77,26 +77,28 @@ private struct RecordReader {
             try skipFields()
             return .gap
         case .position, .answered:
-            let offset = try fields.readOffsetOrEpoch()
+            let offset = try bodyReader.readOffsetOrEpoch()
             try skipFields()
             return kind == .position ? .position(offset) : .answered(upTo: offset)
         case .cursor:
-            let cursor = CursorRecord(try fields.readBytes(), isPaused: try fields.read(UInt8.self) != 0)
+            let cursor = ProducerCursorRecord(
+                try bodyReader.readBytes(), isPaused: try bodyReader.read(UInt8.self) != 0)
             try skipFields()
             return .cursor(cursor)
         case .body:
-            let stream = StreamID(try fields.readVarint())
-            return .body(stream, content == .kept ? Array(fields.bytes[fields.position..<fields.end]) : [])
+            let stream = StreamID(try bodyReader.readVarint())
+            return .body(
+                stream, contentMode == .kept ? Array(bodyReader.bytes[bodyReader.position..<bodyReader.end]) : [])
         case .abort:
-            let stream = StreamID(try fields.readVarint())
+            let stream = StreamID(try bodyReader.readVarint())
             try skipFields()
             return .abort(stream)
-        case .accept: return .accept(try readAccept(until: fields.end))
+        case .accept: return .accept(try readAccept(until: bodyReader.end))
         case .acceptWithCursor:
-            let cursor = try fields.readBytes()
+            let cursor = try bodyReader.readBytes()
             guard !cursor.isEmpty else { throw MalformedBytes("the cursor of an accept record is empty") }
-            var accept = try readAccept(until: fields.end)
-            accept.cursor = cursor
+            var accept = try readAccept(until: bodyReader.end)
+            accept.producerCursor = cursor
             return .accept(accept)
         case .attempt: return .attempt(try readAttempt())
         case .outcome: return .outcome(try readOutcome())
@@ -108,7 +110,7 @@ private struct RecordReader {
         case .uncertain: return .uncertain(try readCommand())
         case .redirect, .resend:
             let record = try readCommandFields()
-            let upstream = try fields.readText()
+            let upstream = try bodyReader.readText()
             try skipFields()
             return kind == .resend ? .resend(record, upstream: upstream) : .redirect(record, upstream: upstream)
         }
@@ -116,12 +118,12 @@ private struct RecordReader {
 
     private mutating func readAccept(until end: Int) throws(MalformedBytes) -> AcceptRecord {
         var accept = AcceptRecord(
-            id: MessageID(try fields.readULID()), time: try readTime(), reversePath: nil, recipients: [],
+            id: MessageID(try bodyReader.readULID()), time: try readTime(), reversePath: nil, recipients: [],
             content: .inline([]), size: 0)
         var hasContent = false
-        while fields.position < end {
-            let tag = try fields.readVarint()
-            let range = try fields.readStringRange()
+        while bodyReader.position < end {
+            let tag = try bodyReader.readVarint()
+            let range = try bodyReader.readStringRange()
             guard range.upperBound <= end else { throw MalformedBytes("a field extends beyond its record") }
             switch tag {
             case AcceptTag.reversePath: accept.reversePath = bytes(range)
@@ -129,16 +131,16 @@ private struct RecordReader {
             case AcceptTag.eightBit: accept.isEightBit = true
             case AcceptTag.internationalized: accept.isInternationalized = true
             case AcceptTag.prependedLength:
-                var value = ByteReader(fields.bytes, in: range)
+                var value = ByteReader(bodyReader.bytes, in: range)
                 accept.prependedLength = try value.readVarint()
             case AcceptTag.size:
-                var value = ByteReader(fields.bytes, in: range)
+                var value = ByteReader(bodyReader.bytes, in: range)
                 accept.size = try value.readVarint()
             case AcceptTag.fingerprint:
-                var value = ByteReader(fields.bytes, in: range)
+                var value = ByteReader(bodyReader.bytes, in: range)
                 // A fingerprint of an unknown kind, from a newer version, is ignored.
-                if let kind = Fingerprint.Kind(rawValue: try value.read(UInt8.self)) {
-                    accept.fingerprint = Fingerprint(kind, high: try value.read(), low: try value.read())
+                if let kind = MessageFingerprint.Kind(rawValue: try value.read(UInt8.self)) {
+                    accept.fingerprint = MessageFingerprint(kind, high: try value.read(), low: try value.read())
                 }
             case AcceptTag.messageIDField: accept.messageIDField = bytes(range)
             case AcceptTag.clientAddress: accept.clientAddress = text(range)
@@ -146,22 +148,22 @@ private struct RecordReader {
             case AcceptTag.user: accept.user = text(range)
             case AcceptTag.tls: accept.tls = text(range)
             case AcceptTag.originalMessageID:
-                var value = ByteReader(fields.bytes, in: range)
+                var value = ByteReader(bodyReader.bytes, in: range)
                 accept.originalMessageID = MessageID(try value.readULID())
-            case AcceptTag.uncertain: accept.isUncertain = true
+            case AcceptTag.uncertain: accept.mayHaveBeenDelivered = true
             case AcceptTag.headerField: accept.headerFields.append(bytes(range))
             case AcceptTag.authorHash:
-                var value = ByteReader(fields.bytes, in: range)
+                var value = ByteReader(bodyReader.bytes, in: range)
                 accept.authorHash = try narrow(try value.readVarint())
             case AcceptTag.repeatedContentHash:
-                var value = ByteReader(fields.bytes, in: range)
+                var value = ByteReader(bodyReader.bytes, in: range)
                 accept.repeatedContentHash = try narrow(try value.readVarint())
             case AcceptTag.pieces:
-                accept.content = try pieces(range)
+                accept.content = try readPieces(range)
                 hasContent = true
             case AcceptTag.content:
                 accept.content =
-                    switch content {
+                    switch contentMode {
                     case .kept: .inline(bytes(range))
                     case .located:
                         .range(
@@ -184,11 +186,11 @@ private struct RecordReader {
     private func readOption(
         _ tag: UInt64, _ range: Range<Int>, of recipients: Int, into options: inout EnvelopeOptions
     ) throws(MalformedBytes) -> Bool {
-        var value = ByteReader(fields.bytes, in: range)
+        var value = ByteReader(bodyReader.bytes, in: range)
         switch tag {
         case AcceptTag.returnedContent:
-            options.returned = .init(rawValue: try value.read())
-            return options.returned != nil
+            options.returnedContent = .init(rawValue: try value.read())
+            return options.returnedContent != nil
         case AcceptTag.envelopeID: options.envelopeID = bytes(range)
         case AcceptTag.transportSecurity:
             options.tls = .init(rawValue: try value.read())
@@ -210,58 +212,58 @@ private struct RecordReader {
         return true
     }
 
-    private func pieces(_ range: Range<Int>) throws(MalformedBytes) -> AcceptRecord.Content {
-        var reader = ByteReader(fields.bytes, in: range)
+    private func readPieces(_ range: Range<Int>) throws(MalformedBytes) -> AcceptRecord.Content {
+        var reader = ByteReader(bodyReader.bytes, in: range)
         let stream = StreamID(try reader.readVarint())
         let count = try validatedCount(try reader.readVarint(), in: reader, each: 2)
         var pieces: [ContentPiece] = []
         pieces.reserveCapacity(count)
         for _ in 0..<count {
             let offset = try reader.readOffsetOrEpoch()
-            pieces.append(ContentPiece(offset: offset, count: try narrow(try reader.readVarint())))
+            pieces.append(ContentPiece(offset: offset, byteCount: try narrow(try reader.readVarint())))
         }
         return .pieces(stream, pieces)
     }
 
     private mutating func readAttempt() throws(MalformedBytes) -> AttemptRecord {
         let record = AttemptRecord(
-            message: MessageID(try fields.readULID()), number: try narrow(try fields.readVarint()),
+            message: MessageID(try bodyReader.readULID()), number: try narrow(try bodyReader.readVarint()),
             time: try readTime(),
-            upstream: try fields.readText(), recipients: try readIndices())
+            upstream: try bodyReader.readText(), recipientIndices: try readIndices())
         try skipFields()
         return record
     }
 
     private mutating func readOutcome() throws(MalformedBytes) -> OutcomeRecord {
         var record = OutcomeRecord(
-            message: MessageID(try fields.readULID()), attempt: try narrow(try fields.readVarint()),
+            message: MessageID(try bodyReader.readULID()), attempt: try narrow(try bodyReader.readVarint()),
             time: try readTime(),
-            upstream: try fields.readText(), remote: try fields.readText(), results: [])
+            upstream: try bodyReader.readText(), remoteEndpoint: try bodyReader.readText(), results: [])
         // Each result takes at least five bytes: length, index, status, code and tries.
-        let count = try validatedCount(try fields.readVarint(), in: fields, each: 5)
+        let count = try validatedCount(try bodyReader.readVarint(), in: bodyReader, each: 5)
         record.results.reserveCapacity(count)
-        for _ in 0..<count { record.results.append(try result(try fields.readStringRange())) }
-        while !fields.isAtEnd {
-            let tag = try fields.readVarint()
-            let range = try fields.readStringRange()
+        for _ in 0..<count { record.results.append(try readRecipientResult(try bodyReader.readStringRange())) }
+        while !bodyReader.isAtEnd {
+            let tag = try bodyReader.readVarint()
+            let range = try bodyReader.readStringRange()
             if tag == OutcomeTag.notice {
                 var inner = self
-                inner.fields = ByteReader(fields.bytes, in: range)
+                inner.bodyReader = ByteReader(bodyReader.bytes, in: range)
                 record.notice = try inner.readAccept(until: range.upperBound)
             }
         }
         return record
     }
 
-    private func result(_ range: Range<Int>) throws(MalformedBytes) -> RecipientResult {
-        var reader = ByteReader(fields.bytes, in: range)
+    private func readRecipientResult(_ range: Range<Int>) throws(MalformedBytes) -> RecipientResult {
+        var reader = ByteReader(bodyReader.bytes, in: range)
         let recipient: UInt32 = try narrow(try reader.readVarint())
         guard let status = RecipientResult.Status(rawValue: try reader.read()) else {
             throw MalformedBytes("unknown recipient status")
         }
         var result = RecipientResult(
-            recipient: recipient, status: status, code: try narrow(try reader.readVarint()),
-            tries: try narrow(try reader.readVarint()))
+            recipientIndex: recipient, status: status, code: try narrow(try reader.readVarint()),
+            attemptCount: try narrow(try reader.readVarint()))
         while !reader.isAtEnd {
             let tag = try reader.readVarint()
             let value = try reader.readStringRange()
@@ -269,12 +271,12 @@ private struct RecordReader {
             case ResultTag.enhanced: result.enhanced = text(value)
             case ResultTag.reply: result.reply = bytes(value)
             case ResultTag.due:
-                var number = ByteReader(fields.bytes, in: value)
-                result.due = WallTime(milliseconds: Int64(bitPattern: try number.read(UInt64.self)))
+                var number = ByteReader(bodyReader.bytes, in: value)
+                result.retryAt = WallTime(milliseconds: Int64(bitPattern: try number.read(UInt64.self)))
             case ResultTag.held: result.isHeld = true
             case ResultTag.suppressed: result.isSuppressed = true
             case ResultTag.dsnDelegated: result.isDSNDelegated = true
-            case ResultTag.kept: result.isKeptForResend = true
+            case ResultTag.keptForResend: result.isKeptForResend = true
             case ResultTag.greylistedSource: result.greylistedSource = text(value)
             default: break
             }
@@ -284,31 +286,31 @@ private struct RecordReader {
 
     private mutating func readCommand() throws(MalformedBytes) -> CommandRecord {
         var record = try readCommandFields()
-        while !fields.isAtEnd {
-            let tag = try fields.readVarint()
-            let range = try fields.readStringRange()
+        while !bodyReader.isAtEnd {
+            let tag = try bodyReader.readVarint()
+            let range = try bodyReader.readStringRange()
             guard tag == CommandTag.removal || tag == CommandTag.partialRemoval else { continue }
             record.isPartialRemoval = tag == CommandTag.partialRemoval
-            var value = ByteReader(fields.bytes, in: range)
+            var value = ByteReader(bodyReader.bytes, in: range)
             record.restorableUntil = WallTime(milliseconds: Int64(bitPattern: try value.read(UInt64.self)))
         }
         return record
     }
 
     private mutating func readCommandFields() throws(MalformedBytes) -> CommandRecord {
-        let message = MessageID(try fields.readULID())
+        let message = MessageID(try bodyReader.readULID())
         let time = try readTime()
         return CommandRecord(
-            message: message, recipients: try readIndices(), time: time, by: try fields.readText(),
-            reason: try fields.readText())
+            message: message, recipientIndices: try readIndices(), time: time, issuedBy: try bodyReader.readText(),
+            reason: try bodyReader.readText())
     }
 
     private mutating func readReplica() throws(MalformedBytes) -> ReplicaID {
-        ReplicaID(node: try fields.readText(), disk: DiskID(try fields.readULID()))
+        ReplicaID(node: try bodyReader.readText(), disk: DiskID(try bodyReader.readULID()))
     }
 
     private mutating func readReplicas() throws(MalformedBytes) -> [ReplicaID] {
-        let count = try validatedCount(try fields.readVarint(), in: fields, each: 17)
+        let count = try validatedCount(try bodyReader.readVarint(), in: bodyReader, each: 17)
         var list: [ReplicaID] = []
         list.reserveCapacity(count)
         for _ in 0..<count { list.append(try readReplica()) }
@@ -316,22 +318,22 @@ private struct RecordReader {
     }
 
     private mutating func readIndices() throws(MalformedBytes) -> [UInt32] {
-        let count = try validatedCount(try fields.readVarint(), in: fields, each: 1)
+        let count = try validatedCount(try bodyReader.readVarint(), in: bodyReader, each: 1)
         var list: [UInt32] = []
         list.reserveCapacity(count)
-        for _ in 0..<count { list.append(try narrow(try fields.readVarint())) }
+        for _ in 0..<count { list.append(try narrow(try bodyReader.readVarint())) }
         return list
     }
 
     private mutating func readTime() throws(MalformedBytes) -> WallTime {
-        WallTime(milliseconds: Int64(bitPattern: try fields.read(UInt64.self)))
+        WallTime(milliseconds: Int64(bitPattern: try bodyReader.read(UInt64.self)))
     }
 
     /// Skips the tagged fields that newer versions may have added. Any other trailing bytes are malformed.
     private mutating func skipFields() throws(MalformedBytes) {
-        while !fields.isAtEnd {
-            _ = try fields.readVarint()
-            _ = try fields.readStringRange()
+        while !bodyReader.isAtEnd {
+            _ = try bodyReader.readVarint()
+            _ = try bodyReader.readStringRange()
         }
     }
 
@@ -348,9 +350,9 @@ private struct RecordReader {
         return narrow
     }
 
-    private func bytes(_ range: Range<Int>) -> [UInt8] { fields.bytes(in: range) }
+    private func bytes(_ range: Range<Int>) -> [UInt8] { bodyReader.bytes(in: range) }
 
-    private func text(_ range: Range<Int>) -> String { fields.text(in: range) }
+    private func text(_ range: Range<Int>) -> String { bodyReader.text(in: range) }
 }
 
 extension Frame {

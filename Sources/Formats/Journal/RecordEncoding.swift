@@ -68,7 +68,7 @@ extension AcceptRecord {
     }
 
     private func writeEnvelope<Sink: FieldSink>(to sink: inout Sink) {
-        if !cursor.isEmpty { sink.writeString(cursor) }
+        if !producerCursor.isEmpty { sink.writeString(producerCursor) }
         sink.writeID(id.ulid)
         sink.writeTime(time)
         if let reversePath { sink.writeField(AcceptTag.reversePath, reversePath) }
@@ -100,7 +100,7 @@ extension AcceptRecord {
             sink.writeVarint(16)
             sink.writeID(originalMessageID.ulid)
         }
-        sink.writeFlag(AcceptTag.uncertain, isUncertain)
+        sink.writeFlag(AcceptTag.uncertain, mayHaveBeenDelivered)
         for field in headerFields { sink.writeField(AcceptTag.headerField, field) }
         if authorHash != 0 {
             sink.writeVarint(AcceptTag.authorHash)
@@ -119,7 +119,7 @@ extension AcceptRecord {
 
 extension EnvelopeOptions {
     func write<Sink: FieldSink>(to sink: inout Sink) {
-        if let returned { sink.writeByteField(AcceptTag.returnedContent, returned.rawValue) }
+        if let returnedContent { sink.writeByteField(AcceptTag.returnedContent, returnedContent.rawValue) }
         sink.writeOptionalField(AcceptTag.envelopeID, envelopeID)
         if let tls { sink.writeByteField(AcceptTag.transportSecurity, tls.rawValue) }
         if let priority { sink.writeByteField(AcceptTag.priority, UInt8(bitPattern: priority)) }
@@ -150,7 +150,7 @@ extension AttemptRecord {
         sink.writeVarint(UInt64(number))
         sink.writeTime(time)
         sink.writeString(upstream)
-        sink.writeIndices(recipients)
+        sink.writeIndices(recipientIndices)
     }
 }
 
@@ -160,7 +160,7 @@ extension OutcomeRecord {
         sink.writeVarint(UInt64(attempt))
         sink.writeTime(time)
         sink.writeString(upstream)
-        sink.writeString(remote)
+        sink.writeString(remoteEndpoint)
         sink.writeVarint(UInt64(results.count))
         for result in results {
             var count = CountingSink()
@@ -180,21 +180,21 @@ extension OutcomeRecord {
 
 extension RecipientResult {
     func write<Sink: FieldSink>(to sink: inout Sink) {
-        sink.writeVarint(UInt64(recipient))
+        sink.writeVarint(UInt64(recipientIndex))
         sink.writeByte(status.rawValue)
         sink.writeVarint(UInt64(code))
-        sink.writeVarint(UInt64(tries))
+        sink.writeVarint(UInt64(attemptCount))
         sink.writeOptionalField(ResultTag.enhanced, enhanced)
         sink.writeOptionalField(ResultTag.reply, reply)
-        if let due {
+        if let retryAt {
             sink.writeVarint(ResultTag.due)
             sink.writeVarint(8)
-            sink.writeTime(due)
+            sink.writeTime(retryAt)
         }
         sink.writeFlag(ResultTag.held, isHeld)
         sink.writeFlag(ResultTag.suppressed, isSuppressed)
         sink.writeFlag(ResultTag.dsnDelegated, isDSNDelegated)
-        sink.writeFlag(ResultTag.kept, isKeptForResend)
+        sink.writeFlag(ResultTag.keptForResend, isKeptForResend)
         if let greylistedSource { sink.writeField(ResultTag.greylistedSource, Array(greylistedSource.utf8)) }
     }
 }
@@ -203,8 +203,8 @@ extension CommandRecord {
     func write<Sink: FieldSink>(to sink: inout Sink) {
         sink.writeID(message.ulid)
         sink.writeTime(time)
-        sink.writeIndices(recipients)
-        sink.writeString(by)
+        sink.writeIndices(recipientIndices)
+        sink.writeString(issuedBy)
         sink.writeString(reason)
         if let restorableUntil {
             sink.writeVarint(isPartialRemoval ? CommandTag.partialRemoval : CommandTag.removal)
@@ -236,7 +236,7 @@ extension FieldSink {
         writeVarint(UInt64(pieces.count))
         for piece in pieces {
             writeVarint(piece.offset)
-            writeVarint(UInt64(piece.count))
+            writeVarint(UInt64(piece.byteCount))
         }
     }
 }

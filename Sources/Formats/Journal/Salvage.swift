@@ -14,19 +14,19 @@ package struct SalvagedMessage: Hashable, Sendable {
     /// The unfinished recipients, in order of their indices.
     package var recipients: [SalvagedRecipient]
 
-    package var isUncertain: Bool { recipients.contains { $0.isUncertain } }
+    package var mayHaveBeenDelivered: Bool { recipients.contains { $0.mayHaveBeenDelivered } }
 }
 
 package struct SalvagedRecipient: Hashable, Sendable {
     package var index: UInt32
     /// The retry state from the last outcome.
-    package var tries: UInt32 = 0
-    package var due: WallTime?
+    package var attemptCount: UInt32 = 0
+    package var retryAt: WallTime?
     package var isHeld = false
     /// The upstream that the operator chose in place of the configured route.
-    package var redirect: String?
+    package var redirectUpstream: String?
     /// Whether the recipient may already have received the message.
-    package var isUncertain = false
+    package var mayHaveBeenDelivered = false
 }
 
 /// The messages that can and cannot be recovered from a damaged journal.
@@ -34,12 +34,12 @@ package struct SalvageReport: Hashable, Sendable {
     /// The recoverable messages, in the order of their acceptance.
     package var messages: [SalvagedMessage] = []
     /// Unfinished messages whose content lies partly in a damaged range.
-    package var unreadable: [MessageID] = []
+    package var messagesWithDamagedContent: [MessageID] = []
     /// Messages whose `accept` frame is lost, but which later frames show as attempted and unfinished. A lost message that no
     /// intact frame mentions cannot be listed.
-    package var lost: [MessageID] = []
+    package var messagesWithLostAccept: [MessageID] = []
     /// Frame kinds that this version does not know. If there are any, only a newer version may salvage the journal.
-    package var unknownKinds: Set<UInt8> = []
+    package var unknownFrameKinds: Set<UInt8> = []
     package var unexplainedPunches: [Range<UInt64>] = []
 }
 
@@ -79,11 +79,11 @@ package struct Salvage: Sendable {
     private var messages: [MessageID: Message] = [:]
     private var finished: Set<MessageID> = []
     /// Messages whose accept was not seen, with their recipients that are not known to be finished.
-    private var orphans: [MessageID: Set<UInt32>] = [:]
+    private var recipientsWithoutAccept: [MessageID: Set<UInt32>] = [:]
     /// Maps the start offset of each intact `body` frame's content to its end.
     private var bodyEndsByOffset: [UInt64: UInt64] = [:]
-    private var punched = PunchedBodies()
-    private var unknownKinds: Set<UInt8> = []
+    private var punched = PunchedBodyVerifier()
+    private var unknownFrameKinds: Set<UInt8> = []
 
     package init() {}
 
@@ -93,25 +93,26 @@ package struct Salvage: Sendable {
         case .accept(let accept): begin(accept, at: frame.offset)
         case .attempt(let attempt): begin(attempt, at: frame.offset)
         case .outcome(let outcome):
-            end(outcome, at: frame.offset)
+            endAttempt(outcome, at: frame.offset)
             if let notice = outcome.notice { begin(notice, at: frame.offset) }
         case .hold(let command): applyCommand(command, frame.offset) { $0?.isHeld = true }
         case .release(let command): applyCommand(command, frame.offset) { $0?.isHeld = false }
-        case .redirect(let command, let upstream): applyCommand(command, frame.offset) { $0?.redirect = upstream }
+        case .redirect(let command, let upstream):
+            applyCommand(command, frame.offset) { $0?.redirectUpstream = upstream }
         case .cancel(let command): applyCommand(command, frame.offset) { $0 = nil }
-        case .discard(let command): stopKeeping(command, isResent: false, frame.offset)
-        case .resend(let command, _): stopKeeping(command, isResent: true, frame.offset)
+        case .discard(let command): applyDiscardOrResend(command, isResent: false, frame.offset)
+        case .resend(let command, _): applyDiscardOrResend(command, isResent: true, frame.offset)
         case .body:
-            if let content = frame.content, !frame.isPunched {
+            if let content = frame.contentRange, !frame.isPunched {
                 bodyEndsByOffset[content.lowerBound] = content.upperBound
             }
-        case .unknown(let kind): unknownKinds.insert(kind)
+        case .unknown(let kind): unknownFrameKinds.insert(kind)
         case .checkpoint(let ids):
             // Messages that the checkpoint omits are finished, even if compaction dropped the frames that say so.
             let retained = Set(ids)
-            finished.formUnion(Set(messages.keys).union(orphans.keys).subtracting(retained))
+            finished.formUnion(Set(messages.keys).union(recipientsWithoutAccept.keys).subtracting(retained))
             messages = messages.filter { retained.contains($0.key) }
-            orphans = orphans.filter { retained.contains($0.key) }
+            recipientsWithoutAccept = recipientsWithoutAccept.filter { retained.contains($0.key) }
         case .open, .takeover, .replicas, .seal, .retire, .abort, .gap, .position, .cursor, .deferral: break
         case .answered, .uncertain: break
         }
@@ -119,62 +120,63 @@ package struct Salvage: Sendable {
 
     /// Produces the report from the added frames and the damage that the scan found.
     package consuming func finish(_ scan: ScanResult, tail: TailInterpretation) -> SalvageReport {
-        var report = SalvageReport(unknownKinds: unknownKinds, unexplainedPunches: punched.unexplainedFrames)
-        report.lost = orphans.filter { !$0.value.isEmpty }.keys.sorted()
+        var report = SalvageReport(
+            unknownFrameKinds: unknownFrameKinds, unexplainedPunches: punched.framesOfUnfinishedMessages)
+        report.messagesWithLostAccept = recipientsWithoutAccept.filter { !$0.value.isEmpty }.keys.sorted()
         let gaps = scan.damagedRanges.filter { gap in
-            gap.mayContainDeliveryFrame && (tail == .damaged || gap.at < scan.lastIntactFrameEnd)
+            gap.mayContainDeliveryFrame && (tail == .damaged || gap.startOffset < scan.lastIntactFrameEnd)
         }
         for message in messages.values.sorted(by: { ($0.offset, $0.accept.id) < ($1.offset, $1.accept.id) }) {
             if message.unfinishedCount == 0 { continue }
             guard hasContent(message.accept) else {
-                report.unreadable.append(message.accept.id)
+                report.messagesWithDamagedContent.append(message.accept.id)
                 continue
             }
             var recipients = message.recipients.compactMap { $0 }
             let (doubted, certainFrom) = (message.uncertainRecipients, message.firstCertainOffset(gaps))
             for position in recipients.indices {
                 let index = recipients[position].index
-                recipients[position].isUncertain =
+                recipients[position].mayHaveBeenDelivered =
                     doubted.contains(index) || message.lastSeenOffsets[Int(index)] < certainFrom
             }
             report.messages.append(
                 SalvagedMessage(accept: message.accept, offset: message.offset, recipients: recipients))
         }
-        report.unreadable.sort()
+        report.messagesWithDamagedContent.sort()
         return report
     }
 
     private mutating func begin(_ accept: AcceptRecord, at offset: UInt64) {
-        orphans[accept.id] = nil
+        recipientsWithoutAccept[accept.id] = nil
         guard messages[accept.id] == nil, !finished.contains(accept.id) else { return }
         let indices = accept.recipients.indices.map { UInt32($0) }
         var message = Message(
             accept: accept, offset: offset, recipients: indices.map { SalvagedRecipient(index: $0) },
             unfinishedCount: indices.count, lastSeenOffsets: indices.map { _ in offset })
-        if accept.isUncertain { message.possiblyDeliveredRecipients = Set(indices) }
+        if accept.mayHaveBeenDelivered { message.possiblyDeliveredRecipients = Set(indices) }
         messages[accept.id] = message
     }
 
     private mutating func begin(_ attempt: AttemptRecord, at offset: UInt64) {
         guard messages[attempt.message] != nil else {
             if !finished.contains(attempt.message) {
-                orphans[attempt.message, default: []].formUnion(attempt.recipients)
+                recipientsWithoutAccept[attempt.message, default: []].formUnion(attempt.recipientIndices)
             }
             return
         }
         messages[attempt.message]?.attempts.append(
-            Attempt(number: attempt.number, offset: offset, recipients: attempt.recipients))
-        update(attempt.message, attempt.recipients, offset) { $0?.isHeld = false }
+            Attempt(number: attempt.number, offset: offset, recipients: attempt.recipientIndices))
+        update(attempt.message, attempt.recipientIndices, offset) { $0?.isHeld = false }
     }
 
-    private mutating func end(_ outcome: OutcomeRecord, at offset: UInt64) {
+    private mutating func endAttempt(_ outcome: OutcomeRecord, at offset: UInt64) {
         guard messages[outcome.message] != nil else {
             if finished.contains(outcome.message) { return }
             for result in outcome.results {
                 if result.status.isFinal {
-                    orphans[outcome.message]?.remove(result.recipient)
+                    recipientsWithoutAccept[outcome.message]?.remove(result.recipientIndex)
                 } else {
-                    orphans[outcome.message, default: []].insert(result.recipient)
+                    recipientsWithoutAccept[outcome.message, default: []].insert(result.recipientIndex)
                 }
             }
             return
@@ -182,15 +184,15 @@ package struct Salvage: Sendable {
         if outcome.attempt > 0 { messages[outcome.message]?.completedAttemptNumbers.insert(outcome.attempt) }
         for result in outcome.results {
             if result.status == .unanswered {
-                messages[outcome.message]?.possiblyDeliveredRecipients.insert(result.recipient)
+                messages[outcome.message]?.possiblyDeliveredRecipients.insert(result.recipientIndex)
             }
-            if result.isKeptForResend { messages[outcome.message]?.keptRecipients.insert(result.recipient) }
-            update(outcome.message, [result.recipient], offset) { recipient in
+            if result.isKeptForResend { messages[outcome.message]?.keptRecipients.insert(result.recipientIndex) }
+            update(outcome.message, [result.recipientIndex], offset) { recipient in
                 guard !result.status.isFinal else { return recipient = nil }
-                recipient?.tries = result.tries
-                recipient?.due = result.due
+                recipient?.attemptCount = result.attemptCount
+                recipient?.retryAt = result.retryAt
                 recipient?.isHeld = result.isHeld
-                recipient?.redirect = nil
+                recipient?.redirectUpstream = nil
             }
         }
     }
@@ -201,19 +203,19 @@ package struct Salvage: Sendable {
         // Without the accept, a command does not show which recipients exist or are unfinished, so it is ignored.
         guard let message = messages[command.message] else { return }
         let all = message.accept.recipients.indices.map { UInt32($0) }
-        update(command.message, command.recipients.isEmpty ? all : command.recipients, offset, change)
+        update(command.message, command.recipientIndices.isEmpty ? all : command.recipientIndices, offset, change)
     }
 
-    private mutating func stopKeeping(_ command: CommandRecord, isResent: Bool, _ offset: UInt64) {
+    private mutating func applyDiscardOrResend(_ command: CommandRecord, isResent: Bool, _ offset: UInt64) {
         guard var message = messages.removeValue(forKey: command.message) else { return }
-        for recipient in command.recipients where Int(recipient) < message.recipients.count {
+        for recipient in command.recipientIndices where Int(recipient) < message.recipients.count {
             guard message.keptRecipients.remove(recipient) != nil, isResent else { continue }
             message.recipients[Int(recipient)] = SalvagedRecipient(index: recipient)
             message.unfinishedCount += 1
         }
         messages[command.message] = message
         // Even if the `outcome` frame was lost to damage, a `discard` frame proves that the recipient was delivered.
-        update(command.message, command.recipients, offset) { if !isResent { $0 = nil } }
+        update(command.message, command.recipientIndices, offset) { if !isResent { $0 = nil } }
     }
 
     /// Applies `change` to those of the recipients that are unfinished, and drops the message when none is left.
@@ -240,7 +242,7 @@ package struct Salvage: Sendable {
         guard case .pieces(_, let pieces) = accept.content else { return true }
         return pieces.allSatisfy { piece in
             guard let end = bodyEndsByOffset[piece.offset] else { return false }
-            return UInt64(piece.count) <= end - piece.offset
+            return UInt64(piece.byteCount) <= end - piece.offset
         }
     }
 }
@@ -255,14 +257,14 @@ extension Salvage.Message {
     /// A recipient is certain only if a frame at or after this offset shows it as unfinished, which proves that the damaged ranges
     /// hide no attempt or final result for it. `.max` if no frame can prove this.
     fileprivate func firstCertainOffset(_ gaps: [Damage]) -> UInt64 {
-        gaps.filter { $0.at > offset }.map { hasAllAttempts(across: $0) ? $0.end : .max }.max() ?? 0
+        gaps.filter { $0.startOffset > offset }.map { hasAllAttempts(across: $0) ? $0.end : .max }.max() ?? 0
     }
 
     /// Whether the attempt numbers before and after the damage show that each attempt in between is accounted for.
     private func hasAllAttempts(across gap: Damage) -> Bool {
         guard let next = attempts.filter({ $0.offset >= gap.end }).map(\.number).min() else { return false }
         let seen = Set(attempts.map(\.number)).union(completedAttemptNumbers)
-        let last = attempts.filter { $0.offset < gap.at }.map(\.number).max() ?? 0
+        let last = attempts.filter { $0.offset < gap.startOffset }.map(\.number).max() ?? 0
         return last < next && (last + 1..<next).allSatisfy { seen.contains($0) }
     }
 }
@@ -283,7 +285,7 @@ extension Damage {
 
     /// Whether the damaged range could have held an attempt, or a frame that finished a recipient.
     fileprivate var mayContainDeliveryFrame: Bool {
-        guard let lostFrameKinds else { return end - at >= Damage.minimumDeliveryFrameLength }
+        guard let lostFrameKinds else { return end - startOffset >= Damage.minimumDeliveryFrameLength }
         return lostFrameKinds.contains { kind in
             switch FrameKind(rawValue: kind) {
             case .attempt, .outcome, .cancel, nil: true

@@ -8,8 +8,8 @@ package struct MailAPIRequest: Sendable {
     package var query: [(name: String, value: String)]
     package var headers: [(name: String, value: String)]
     package var body: RequestBody
-    package var time: WallTime
-    package var client = ""
+    package var receivedAt: WallTime
+    package var clientAddress = ""
     /// The limit for each composed message, in bytes.
     package var maximumMessageSize = 50 << 20
     /// The SHA-256 of the body as it was sent, if `body` was decompressed.
@@ -18,14 +18,14 @@ package struct MailAPIRequest: Sendable {
 
     package init(
         method: String, path: String, query: [(name: String, value: String)] = [],
-        headers: [(name: String, value: String)] = [], body: RequestBody = RequestBody([]), time: WallTime
+        headers: [(name: String, value: String)] = [], body: RequestBody = RequestBody([]), receivedAt: WallTime
     ) {
         self.method = method
         self.path = path
         self.query = query
         self.headers = headers
         self.body = body
-        self.time = time
+        self.receivedAt = receivedAt
     }
 
     package func header(_ name: String) -> String? {

@@ -6,7 +6,7 @@ package struct MailCall: Sendable {
     /// Limits for all messages of a request together. The recipient and field limits bound memory use before composing begins.
     private static let maximumRecipients = 100_000
     private static let maximumFieldBytes = 32 << 20
-    private static let maximumBytes = 2 << 30
+    private static let maximumTotalMessageBytes = 2 << 30
     private static let maximumCopies = 10_000
     /// The limit on processing work, in `MailRequest.processingCost`. A size limit is not enough: small copies can be costly to build, for
     /// example if they replace many placeholders with empty text.
@@ -17,7 +17,7 @@ package struct MailCall: Sendable {
     /// True if the messages are sent all or none; false if each has its own result.
     package let isAllOrNothing: Bool
     /// The size of all messages, in bytes.
-    package private(set) var size = 0
+    package private(set) var totalMessageBytes = 0
     /// The `Action` of a request to SES v1. The XML elements of the response are named after it.
     var sesAction = ""
     private let maximumMessageSize: Int
@@ -39,7 +39,7 @@ package struct MailCall: Sendable {
             return
         }
         try mail.prepareForCopies()
-        for copy in try personalization.copies(of: mail) { try add(copy) }
+        for copy in try personalization.copyBuilders(of: mail) { try add(copy) }
     }
 
     /// Reads a message that was submitted over SMTP, and applies its control headers.
@@ -49,7 +49,8 @@ package struct MailCall: Sendable {
     ) throws(RequestError) {
         var mail = MailRequest()
         try mail.setRaw(
-            MessagePart(BodyFile(text: BodyText(body: content, range: content.fullRange, form: .plain)), "message"))
+            MessagePart(
+                EncodedContent(text: BodyText(body: content, range: content.fullRange, encoding: .plain)), "message"))
         (mail.envelopeSender, mail.obeysProviderHeaders) = (sender, obeysProviderHeaders)
         mail.to = try recipients.map { address throws(RequestError) in
             try Mailbox(address: address.description, "RCPT")
@@ -86,17 +87,19 @@ package struct MailCall: Sendable {
                 try mail.planTracking(defaults)
                 messages[index] = .success(mail)
                 let further = mail.trackingPlan == nil ? 0 : mail.recipients.count - 1
-                (size, processingCost) = (size + mail.size * further, processingCost + mail.processingCost * further)
+                (totalMessageBytes, processingCost) = (
+                    totalMessageBytes + mail.size * further, processingCost + mail.processingCost * further
+                )
             } catch {
                 if isAllOrNothing { throw error }
                 messages[index] = .failure(error)
             }
         }
-        guard copyCount <= MailCall.maximumCopies, size <= MailCall.maximumBytes else {
+        guard copyCount <= MailCall.maximumCopies, totalMessageBytes <= MailCall.maximumTotalMessageBytes else {
             throw RequestError(
                 .tooLarge,
-                "with a tracked copy for each recipient, there would be \(copyCount) messages of \(size) bytes in all, which is "
-                    + "more than \(MailCall.maximumCopies) messages or \(MailCall.maximumBytes) bytes: "
+                "with a tracked copy for each recipient, there would be \(copyCount) messages of \(totalMessageBytes) bytes in all, which is "
+                    + "more than \(MailCall.maximumCopies) messages or \(MailCall.maximumTotalMessageBytes) bytes: "
                     + "send to fewer recipients at once")
         }
         try checkTotals()
@@ -107,7 +110,8 @@ package struct MailCall: Sendable {
         let result = Result { () throws(RequestError) in
             var mail = try read()
             if let personalization = try mail.obeyControlHeaders() {
-                throw RequestError(.malformed, personalization.field, "cannot be used in a batch: send it by itself")
+                throw RequestError(
+                    .malformed, personalization.requestFieldName, "cannot be used in a batch: send it by itself")
             }
             try mail.check(maximumSize: maximumMessageSize)
             return mail
@@ -117,14 +121,15 @@ package struct MailCall: Sendable {
         guard case .success(let mail) = result else { return }
         recipientCount += mail.to.count + mail.cc.count + mail.bcc.count
         fieldBytes += mail.fieldBytes
-        size += mail.size
+        totalMessageBytes += mail.size
         processingCost += mail.processingCost
         try checkTotals()
     }
 
     private func checkTotals() throws(RequestError) {
         for (amount, limit, unit) in [
-            (recipientCount, MailCall.maximumRecipients, "recipients"), (size, MailCall.maximumBytes, "bytes"),
+            (recipientCount, MailCall.maximumRecipients, "recipients"),
+            (totalMessageBytes, MailCall.maximumTotalMessageBytes, "bytes"),
             (fieldBytes, MailCall.maximumFieldBytes, "bytes of header fields, labels and variables"),
             (processingCost, MailCall.maximumProcessingCost, "steps of decoding and substitution"),
         ] where amount > limit {
@@ -156,7 +161,7 @@ package struct AcceptedMail: Codable, Hashable, Sendable {
 
     /// The id as a UUID. A test message gets a UUID that belongs to no real message.
     func uuid(at index: Int, of request: MailAPIRequest) -> String {
-        (ULID(text: id) ?? ULID(high: UInt64(request.time.milliseconds) << 16, low: UInt64(index))).uuid
+        (ULID(text: id) ?? ULID(high: UInt64(request.receivedAt.milliseconds) << 16, low: UInt64(index))).uuid
     }
 }
 

@@ -56,7 +56,7 @@ package struct RequestError: Error, Codable, Hashable, Sendable {
         return error
     }
 
-    static let noUnsubscribeLinks =
+    static let noUnsubscribeLinksText =
         "unsubscribe links need tracking.url in the configuration and a finalized cluster (baton cluster finalize)"
 
     /// The error text, prefixed with the field.

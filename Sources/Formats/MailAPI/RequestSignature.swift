@@ -46,11 +46,11 @@ package struct RequestSignature: Hashable, Sendable {
                 .wrongKey, "X-Amz-Security-Token",
                 "temporary AWS role credentials cannot be verified; create a key with: baton key add NAME --ses")
         }
-        try checkTime(date, now: request.time)
+        try checkTime(date, now: request.receivedAt)
         var hash = SHA256()
         if request.compressedBodyHash == nil {
-            let text = BodyText(body: request.body, range: request.body.fullRange, form: .plain)
-            MessagePart.read(BodyFile(text: text)) { hash.update($0) }
+            let text = BodyText(body: request.body, range: request.body.fullRange, encoding: .plain)
+            MessagePart.read(EncodedContent(text: text)) { hash.update($0) }
         }
         let body = hexadecimal(request.compressedBodyHash ?? hash.finish())
         if let claimed = request.header("X-Amz-Content-SHA256"), claimed != body {

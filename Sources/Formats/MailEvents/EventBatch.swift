@@ -2,14 +2,14 @@ package import Primitives
 
 /// Encodes a batch of one user's events for storage. Each message's `MessageFacts` are written only once.
 package struct EventBatch: Sendable {
-    private static let format: UInt8 = 1
+    private static let formatVersion: UInt8 = 1
 
     private var writer = ByteWriter()
     private var messageIndices: [MessageFacts: Int] = [:]
     package private(set) var events: [MailEvent] = []
 
     package init(_ events: [MailEvent] = []) {
-        writer.write(EventBatch.format)
+        writer.write(EventBatch.formatVersion)
         for event in events { append(event) }
     }
 
@@ -30,7 +30,7 @@ package struct EventBatch: Sendable {
         }
         var texts = [
             event.kind.rawValue, event.cause.rawValue, event.recipient, event.upstream, event.enhanced, event.reply,
-            event.detail, event.userAgent, event.client, event.botKind,
+            event.linkOrListName, event.userAgent, event.visitorAddress, event.botKind,
         ]
         if let report = event.report {
             texts += [report.kind, "\(report.time.milliseconds)", report.source, report.host, report.node]
@@ -42,12 +42,12 @@ package struct EventBatch: Sendable {
 
     private mutating func write(_ facts: MessageFacts) {
         writer.write(facts.id.ulid)
-        writer.write(facts.request.ulid)
+        writer.write(facts.requestID.ulid)
         writer.write(facts.flags.rawValue)
         // One letter for each value of the metadata, if any is JSON. Earlier releases ignore it, and show JSON as a string.
         let types =
             facts.metadata.contains(where: \.isJSON) ? [String(facts.metadata.map { $0.isJSON ? "j" : "t" })] : []
-        write([facts.user, facts.sender, facts.messageID, facts.list] + types)
+        write([facts.user, facts.sender, facts.messageID, facts.unsubscribeList] + types)
         write(facts.tags)
         for pairs in [facts.metadata, facts.headers] { write(pairs.flatMap { [$0.name, $0.value] }) }
     }
@@ -60,7 +60,7 @@ package struct EventBatch: Sendable {
 
     package static func decode(_ bytes: [UInt8]) throws(MalformedBytes) -> [MailEvent] {
         var reader = ByteReader(bytes)
-        guard try reader.read(UInt8.self) == format else { throw MalformedBytes("unknown format of events") }
+        guard try reader.read(UInt8.self) == formatVersion else { throw MalformedBytes("unknown format of events") }
         var (messages, events) = ([MessageFacts](), [MailEvent]())
         while !reader.isAtEnd {
             let index = Int(clamping: try reader.readVarint())
@@ -73,10 +73,12 @@ package struct EventBatch: Sendable {
             var event = MailEvent(
                 kind, of: messages[index], to: texts[2], at: WallTime(milliseconds: Int64(time)), serial: serial)
             (event.cause, event.code) = (MailEvent.Cause(rawValue: texts[1]) ?? .none, Int(clamping: code))
-            (event.upstream, event.enhanced, event.reply, event.detail) = (texts[3], texts[4], texts[5], texts[6])
-            (event.userAgent, event.client, event.botKind) = (texts[7], texts[8], texts[9])
+            (event.upstream, event.enhanced, event.reply, event.linkOrListName) = (
+                texts[3], texts[4], texts[5], texts[6]
+            )
+            (event.userAgent, event.visitorAddress, event.botKind) = (texts[7], texts[8], texts[9])
             if texts.count >= 16, let time = Int64(texts[11]) {
-                var report = MailEvent.Report(kind: texts[10], at: WallTime(milliseconds: time))
+                var report = MailEvent.UpstreamReportDetails(kind: texts[10], at: WallTime(milliseconds: time))
                 (report.source, report.host, report.node) = (texts[12], texts[13], texts[14])
                 report.isSuperseded = !texts[15].isEmpty
                 event.report = report
@@ -93,7 +95,9 @@ package struct EventBatch: Sendable {
         let (id, request, flags) = try (reader.readULID(), reader.readULID(), reader.read(UInt8.self))
         let texts = try readTexts(&reader, atLeast: 4)
         var facts = MessageFacts(MessageID(id), user: texts[0], flags: MessageFacts.Flags(rawValue: flags))
-        (facts.request, facts.sender, facts.messageID, facts.list) = (MessageID(request), texts[1], texts[2], texts[3])
+        (facts.requestID, facts.sender, facts.messageID, facts.unsubscribeList) = (
+            MessageID(request), texts[1], texts[2], texts[3]
+        )
         facts.tags = try readTexts(&reader)
         facts.metadata = pairs(try readTexts(&reader))
         for (index, type) in zip(facts.metadata.indices, texts.dropFirst(4).first ?? "") {

@@ -4,25 +4,27 @@ package import Primitives
 extension MailEvent {
     private var isFailure: Bool { kind == .deferred || kind == .bounced || kind == .suppressed }
     private var isOpenOrClick: Bool { kind == .opened || kind == .clicked }
-    private var isSubscription: Bool { kind == .unsubscribed || kind == .resubscribed }
-    private var link: JSON { kind == .clicked ? .text(detail) : .absent }
+    private var isSubscriptionChange: Bool { kind == .unsubscribed || kind == .resubscribed }
+    private var clickedLink: JSON { kind == .clicked ? .text(linkOrListName) : .absent }
     private var isMachineGenerated: Bool { botKind == "apple" || botKind == "scanner" }
     /// The enhanced status code of a failure. Without one, "other undefined status" of the reply's class (RFC 3463 §3.1).
-    private var status: String {
+    private var enhancedStatus: String {
         !enhanced.isEmpty ? enhanced : code / 100 == 4 || kind == .deferred ? "4.0.0" : "5.0.0"
     }
     private var timestamp: JSON { .text(time.rfc3339) }
 
     package var standardPayload: JSON {
         let data = JSON.object([
-            "eventId": .text(id), "id": .text(message.id.description), "requestId": .text(message.request.description),
-            "messageId": .optional(message.messageID), "user": .optional(message.user),
-            "sender": .optional(message.sender),
+            "eventId": .text(id), "id": .text(message.id.description),
+            "requestId": .text(message.requestID.description),
+            "messageId": .textUnlessEmpty(message.messageID), "user": .textUnlessEmpty(message.user),
+            "sender": .textUnlessEmpty(message.sender),
             "recipient": .text(recipient), "tags": .texts(message.tags), "metadata": .pairs(message.metadata),
-            "list": .optional(isSubscription ? detail : message.list), "cause": .optional(cause.rawValue),
-            "upstream": .optional(upstream), "reply": .optional(replyLine), "url": link,
-            "userAgent": .optional(userAgent),
-            "ip": .optional(client), "machine": .optional(botKind),
+            "list": .textUnlessEmpty(isSubscriptionChange ? linkOrListName : message.unsubscribeList),
+            "cause": .textUnlessEmpty(cause.rawValue),
+            "upstream": .textUnlessEmpty(upstream), "reply": .textUnlessEmpty(replyLine), "url": clickedLink,
+            "userAgent": .textUnlessEmpty(userAgent),
+            "ip": .textUnlessEmpty(visitorAddress), "machine": .textUnlessEmpty(botKind),
         ])
         return .object(["type": .text("email." + kind.rawValue), "timestamp": timestamp, "data": data])
     }
@@ -44,16 +46,16 @@ extension MailEvent {
             case .complained: "spamreport"
             case .opened: "open"
             case .clicked: "click"
-            case .unsubscribed: detail == "*" ? "unsubscribe" : "group_unsubscribe"
+            case .unsubscribed: linkOrListName == "*" ? "unsubscribe" : "group_unsubscribe"
             case .resubscribed: "group_resubscribe"
             }
         let common = JSON.object([
             "event": .text(name), "email": .text(recipient), "timestamp": .number(time.milliseconds / 1000),
-            "sg_event_id": .text(id), "sg_message_id": .text("\(message.request).\(message.id)"),
-            "smtp-id": .optional(message.messageID), "category": .texts(message.tags), "url": link,
-            "useragent": .optional(userAgent), "ip": .optional(client),
-            "sg_machine_open": kind == .opened ? .flag(isMachineGenerated) : .absent,
-            "asm_group_id": Int(message.list).map { .number($0) } ?? .absent,
+            "sg_event_id": .text(id), "sg_message_id": .text("\(message.requestID).\(message.id)"),
+            "smtp-id": .textUnlessEmpty(message.messageID), "category": .texts(message.tags), "url": clickedLink,
+            "useragent": .textUnlessEmpty(userAgent), "ip": .textUnlessEmpty(visitorAddress),
+            "sg_machine_open": kind == .opened ? .bool(isMachineGenerated) : .absent,
+            "asm_group_id": Int(message.unsubscribeList).map { .number($0) } ?? .absent,
         ])
         let arguments = message.metadata.filter { !Self.sendGridKeys.contains($0.name) }
         return common.merging(sendGridResult).merging(.pairs(arguments))
@@ -64,20 +66,20 @@ extension MailEvent {
         case .bounced:
             // The listmonk application blocks the address unless the classification is "technical" or "content" (lower case).
             return .object([
-                "reason": .text(replyLine), "status": .text(status),
+                "reason": .text(replyLine), "status": .text(enhancedStatus),
                 "type": .text(cause == .hard ? "bounce" : "blocked"),
                 "bounce_classification": .text(cause == .hard ? "Invalid Address" : "technical"),
             ])
         case .suppressed:
             let reason = cause == .unsubscribe ? "Unsubscribed" : cause == .complaint ? "Spam Reporting" : "Bounced"
             return .object(["reason": .text(reason + " Address")])
-        default: return .object(["response": .optional(replyLine)])
+        default: return .object(["response": .textUnlessEmpty(replyLine)])
         }
     }
 
     // MARK: Mailgun
 
-    package var mailgunName: String? {
+    package var mailgunEventName: String? {
         kind == .resubscribed || !kind.isPublished ? nil : isFailure ? "failed" : kind.rawValue
     }
 
@@ -86,11 +88,11 @@ extension MailEvent {
     /// The Message-ID without angle brackets. All copies of a request report the same id: the one in the API response.
     package var mailgunMessageID: String {
         let id = message.messageID.trimmingScalars { $0 == "<" || $0 == ">" }
-        return id.removing(prefix: "\(message.id)@").map { "\(message.request)@\($0)" } ?? id
+        return id.removing(prefix: "\(message.id)@").map { "\(message.requestID)@\($0)" } ?? id
     }
 
     package var mailgunPayload: JSON? {
-        guard let mailgunName else { return nil }
+        guard let mailgunEventName else { return nil }
         // Ghost (the publishing platform) stops mailing an address when it sees Mailgun's own codes 605 and 607.
         let (reason, number): (String, Int) =
             switch cause {
@@ -104,19 +106,20 @@ extension MailEvent {
             }
         let status = JSON.object([
             "code": .number(number), "message": .text(replyLine), "description": .text(reply),
-            "enhanced-code": .optional(enhanced),
+            "enhanced-code": .textUnlessEmpty(enhanced),
         ])
         let bot = botKind == "proxy" ? "gmail" : botKind == "scanner" ? "generic" : botKind
         let fraction = String(1000 + time.milliseconds % 1000).dropFirst()
         return .object([
-            "event": .text(mailgunName), "id": .text(id),
+            "event": .text(mailgunEventName), "id": .text(id),
             "timestamp": .literal("\(time.milliseconds / 1000).\(fraction)"),
             "recipient": .text(recipient), "tags": .texts(message.tags), "user-variables": .pairs(message.metadata),
             "message": message.flags.contains(.test)
                 ? message.mailgunTestModeMessage(id: mailgunMessageID)
                 : .object(["headers": .object(["message-id": .text(mailgunMessageID), "to": .text(recipient)])]),
-            "severity": .optional(mailgunSeverity ?? ""), "reason": .optional(reason),
-            "delivery-status": isFailure || kind == .delivered ? status : .absent, "url": link, "ip": .optional(client),
+            "severity": .textUnlessEmpty(mailgunSeverity ?? ""), "reason": .textUnlessEmpty(reason),
+            "delivery-status": isFailure || kind == .delivered ? status : .absent, "url": clickedLink,
+            "ip": .textUnlessEmpty(visitorAddress),
             "client-info": isOpenOrClick ? .object(["user-agent": .text(userAgent), "bot": .text(bot)]) : .absent,
         ])
     }
@@ -138,21 +141,23 @@ extension MailEvent {
         case .opened, .clicked:
             own = .object([
                 "RecordType": .text(kind == .opened ? "Open" : "Click"), "ReceivedAt": timestamp,
-                "UserAgent": .text(userAgent), "OriginalLink": link,
+                "UserAgent": .text(userAgent), "OriginalLink": clickedLink,
             ])
         case .unsubscribed, .resubscribed:
             own = .object([
                 "RecordType": .text("SubscriptionChange"), "ChangedAt": timestamp, "Origin": .text("Recipient"),
-                "SuppressSending": .flag(kind == .unsubscribed),
+                "SuppressSending": .bool(kind == .unsubscribed),
                 "SuppressionReason": kind == .unsubscribed ? .text("ManualSuppression") : .absent,
             ])
         }
         return own.merging(
             .object([
-                "MessageID": .text(message.request.ulid.uuid), "Recipient": .text(recipient),
+                "MessageID": .text(message.requestID.ulid.uuid), "Recipient": .text(recipient),
                 "MessageStream": .text(
-                    message.list.isEmpty ? "outbound" : message.list == "*" ? "broadcast" : message.list),
-                "Tag": .optional(message.tags.first ?? ""), "Metadata": .pairs(message.metadata) { .text($0.value) },
+                    message.unsubscribeList.isEmpty
+                        ? "outbound" : message.unsubscribeList == "*" ? "broadcast" : message.unsubscribeList),
+                "Tag": .textUnlessEmpty(message.tags.first ?? ""),
+                "Metadata": .pairs(message.metadata) { .text($0.value) },
             ]))
     }
 
@@ -162,7 +167,7 @@ extension MailEvent {
             "TypeCode": .number(code), "ID": .number(digest.prefix(6).reduce(Int64(0)) { $0 << 8 | Int64($1) }),
             "Email": .text(recipient), "From": .text(message.sender), "BouncedAt": timestamp,
             "Description": .text(reply),
-            "Details": .text(replyLine), "Inactive": .flag(cause == .hard || kind == .complained),
+            "Details": .text(replyLine), "Inactive": .bool(cause == .hard || kind == .complained),
         ])
     }
 
@@ -173,11 +178,11 @@ extension MailEvent {
     }
 
     private var commonHeaders: JSON {
-        func text(_ name: String) -> JSON { .optional(message.header(name) ?? "") }
+        func text(_ name: String) -> JSON { .textUnlessEmpty(message.header(name) ?? "") }
         func addresses(_ name: String) -> JSON { message.header(name).map { .texts([$0]) } ?? .absent }
         return .object([
             "from": addresses("From"), "to": addresses("To"), "cc": addresses("Cc"), "replyTo": addresses("Reply-To"),
-            "date": text("Date"), "messageId": .optional(message.messageID), "subject": text("Subject"),
+            "date": text("Date"), "messageId": .textUnlessEmpty(message.messageID), "subject": text("Subject"),
         ])
     }
 
@@ -210,16 +215,18 @@ extension MailEvent {
             (name, own) = ("bounced", .object(["bounce": bounce]))
         case .opened, .clicked:
             let visit = JSON.object([
-                "link": link, "timestamp": timestamp, "userAgent": .text(userAgent), "ipAddress": .optional(client),
+                "link": clickedLink, "timestamp": timestamp, "userAgent": .text(userAgent),
+                "ipAddress": .textUnlessEmpty(visitorAddress),
             ])
             (name, own) = (kind.rawValue, .members([(kind == .opened ? "open" : "click", visit)]))
         }
         let data = JSON.object([
-            "email_id": .text(message.request.ulid.uuid), "created_at": .text(message.id.ulid.time.rfc3339),
+            "email_id": .text(message.requestID.ulid.uuid), "created_at": .text(message.id.ulid.time.rfc3339),
             "from": .text(message.header("From") ?? message.sender), "to": .texts([recipient]),
             "subject": .text(message.header("Subject") ?? ""),
-            "headers": list(of: message.headers.filter { !EchoedHeaders.standardNames.contains($0.name.lowercased()) }),
-            "message_id": .optional(message.messageID), "tags": .pairs(namedTags) { .text($0.value) },
+            "headers": list(
+                of: message.headers.filter { !EchoedHeaderScope.standardNames.contains($0.name.lowercased()) }),
+            "message_id": .textUnlessEmpty(message.messageID), "tags": .pairs(namedTags) { .text($0.value) },
         ])
         return .object(["type": .text("email." + name), "created_at": timestamp, "data": data.merging(own)])
     }
@@ -228,9 +235,11 @@ extension MailEvent {
     var sesPayload: JSON {
         let person = JSON.object(["emailAddress": .text(recipient)])
         let failed = JSON.list([
-            person.merging(.object(["status": .text(status), "diagnosticCode": .text(replyLine)]))
+            person.merging(.object(["status": .text(enhancedStatus), "diagnosticCode": .text(replyLine)]))
         ])
-        let visit = JSON.object(["userAgent": .text(userAgent), "ipAddress": .optional(client), "link": link])
+        let visit = JSON.object([
+            "userAgent": .text(userAgent), "ipAddress": .textUnlessEmpty(visitorAddress), "link": clickedLink,
+        ])
         let type: String
         let own: JSON
         switch kind {
@@ -253,11 +262,13 @@ extension MailEvent {
         case .opened: (type, own) = ("Open", visit)
         case .clicked: (type, own) = ("Click", visit)
         case .unsubscribed, .resubscribed:
-            let preferences = JSON.object(["unsubscribeAll": .flag(kind == .unsubscribed)])
-            (type, own) = ("Subscription", .object(["contactList": .text(detail), "newTopicPreferences": preferences]))
+            let preferences = JSON.object(["unsubscribeAll": .bool(kind == .unsubscribed)])
+            (type, own) = (
+                "Subscription", .object(["contactList": .text(linkOrListName), "newTopicPreferences": preferences])
+            )
         }
         let mail = JSON.object([
-            "messageId": .text(message.request.description), "timestamp": .text(message.id.ulid.time.rfc3339),
+            "messageId": .text(message.requestID.description), "timestamp": .text(message.id.ulid.time.rfc3339),
             "source": .text(message.sender), "destination": .texts([recipient]), "headers": list(of: message.headers),
             "commonHeaders": commonHeaders,
             "tags": .pairs(namedTags) { .texts([$0.value]) },

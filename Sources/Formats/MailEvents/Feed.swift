@@ -39,24 +39,26 @@ package struct FeedCursor: Hashable, Sendable, CustomStringConvertible {
 
     package var batch: String
     /// How many of the batch's events were read.
-    package var count: Int
+    package var readEventCount: Int
     /// Positions in the nodes' event logs, up to which the client has received every batch. The feed follows the first log, and
     /// falls back to the others if the first is lost. Empty in a time-based cursor, such as those of version 0.2.0.
-    package var positions: [FeedPosition] = []
+    package var nodeLogPositions: [FeedPosition] = []
 
-    package init(batch: String, count: Int) { (self.batch, self.count) = (batch, count) }
+    package init(batch: String, readEventCount: Int) { (self.batch, self.readEventCount) = (batch, readEventCount) }
 
     package init?(_ text: String) {
         let parts = text.split(separator: "_", maxSplits: FeedCursor.maximumPositions, omittingEmptySubsequences: false)
         guard let (batch, digits) = parts.first.flatMap({ String($0).split(atLast: "-") }), let count = UInt16(digits),
             (15...64).contains(batch.utf8.count), batch.utf8.allSatisfy("0123456789abcdef".utf8.contains)
         else { return nil }
-        self.init(batch: batch, count: Int(count))
-        positions = parts.dropFirst().compactMap { FeedPosition($0) }
-        guard positions.count == parts.count - 1 else { return nil }
+        self.init(batch: batch, readEventCount: Int(count))
+        nodeLogPositions = parts.dropFirst().compactMap { FeedPosition($0) }
+        guard nodeLogPositions.count == parts.count - 1 else { return nil }
     }
 
-    package var description: String { (["\(batch)-\(count)"] + positions.map(\.description)).joined(separator: "_") }
+    package var description: String {
+        (["\(batch)-\(readEventCount)"] + nodeLogPositions.map(\.description)).joined(separator: "_")
+    }
 }
 
 package struct FeedQuery: Sendable {

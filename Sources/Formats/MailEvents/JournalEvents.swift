@@ -9,15 +9,15 @@ package struct AcceptedMessage: Sendable {
     package let recipients: [String]
 
     /// - Parameter start: The first bytes of the content, if the events must include header fields.
-    package init(_ accept: AcceptRecord, start: [UInt8], echoing echoed: EchoedHeaders = .some) {
+    package init(_ accept: AcceptRecord, start: [UInt8], echoing echoed: EchoedHeaderScope = .some) {
         let fields = accept.headerFields
         var facts = MessageFacts(accept.id, user: accept.user)
         facts.sender = String(decoding: accept.reversePath ?? [], as: UTF8.self)
         facts.messageID = String(decoding: accept.messageIDField, as: UTF8.self)
         if let id = StoredField.request.values(in: fields).first.flatMap({ ULID(text: $0) }) {
-            facts.request = MessageID(id)
+            facts.requestID = MessageID(id)
         }
-        facts.list = StoredField.list.values(in: fields).first ?? ""
+        facts.unsubscribeList = StoredField.list.values(in: fields).first ?? ""
         facts.tags = StoredField.tag.values(in: fields)
         for words in StoredField.events.values(in: fields) {
             if words.contains(bytes: "opens") { facts.flags.insert(.tracksOpens) }
@@ -33,18 +33,18 @@ package struct AcceptedMessage: Sendable {
         }
     }
 
-    private static func headers(in start: [UInt8], _ echoed: EchoedHeaders) -> [MessageFacts.Pair] {
-        var room = EchoedHeaders.maximumBytes
+    private static func headers(in start: [UInt8], _ echoed: EchoedHeaderScope) -> [MessageFacts.Pair] {
+        var room = EchoedHeaderScope.maximumBytes
         return HeaderSection(ofStuffed: start, limit: start.count).fields.compactMap { name, value in
-            guard !EchoedHeaders.essentialNames.contains(name.lowercased()) else {
-                return .init(name, DecodedText.decoded(value))
+            guard !EchoedHeaderScope.essentialNames.contains(name.lowercased()) else {
+                return .init(name, EncodedWordDecoder.decoded(value))
             }
-            guard echoed == .all || !EchoedHeaders.standardNames.contains(name.lowercased()) else { return nil }
+            guard echoed == .all || !EchoedHeaderScope.standardNames.contains(name.lowercased()) else { return nil }
             let size = name.utf8.count + value.utf8.count
             // Omit `Received` and `DKIM-Signature`, because Baton adds them itself.
             guard size <= room, !["received", "dkim-signature"].contains(name.lowercased()) else { return nil }
             room -= size
-            return .init(name, DecodedText.decoded(value))
+            return .init(name, EncodedWordDecoder.decoded(value))
         }
     }
 
@@ -68,9 +68,9 @@ package struct AcceptedMessage: Sendable {
                 // No event, because another upstream is tried at once.
                 case .notSent: nil
                 }
-            guard let kind, result.recipient < recipients.count else { return nil }
+            guard let kind, result.recipientIndex < recipients.count else { return nil }
             var event = MailEvent(
-                kind, of: facts, to: recipients[Int(result.recipient)], at: outcome.time,
+                kind, of: facts, to: recipients[Int(result.recipientIndex)], at: outcome.time,
                 serial: kind == .deferred ? UInt64(clamping: outcome.time.milliseconds) : 0)
             event.cause = result.status == .expired ? .expired : result.status == .failed ? cause(result) : .none
             (event.upstream, event.code, event.enhanced) = (outcome.upstream, Int(result.code), result.enhanced)

@@ -1,7 +1,7 @@
 package import Primitives
 
 /// Which of a message's header fields its events must carry.
-package enum EchoedHeaders: Comparable, Sendable {
+package enum EchoedHeaderScope: Comparable, Sendable {
     case none
     /// None, but the metadata in them is read.
     case metadata
@@ -48,7 +48,7 @@ package struct MessageFacts: Hashable, Sendable {
 
     package var id: MessageID
     /// The id that was returned to the application. All copies of one request share it.
-    package var request: MessageID
+    package var requestID: MessageID
     package var flags: Flags = []
     /// The API key or SMTP user; empty for none.
     package var user: String
@@ -57,14 +57,14 @@ package struct MessageFacts: Hashable, Sendable {
     /// The Message-ID, with angle brackets.
     package var messageID = ""
     /// The mailing list from which recipients can unsubscribe; empty if there is none.
-    package var list = ""
+    package var unsubscribeList = ""
     package var tags: [String] = []
     package var metadata: [Pair] = []
     /// The header fields that a webhook's format needs. For a test message, the data that `markAsTestMessage` stores.
     package var headers: [Pair] = []
 
     package init(_ id: MessageID, user: String, flags: Flags = []) {
-        (self.id, request, self.user, self.flags) = (id, id, user, flags)
+        (self.id, requestID, self.user, self.flags) = (id, id, user, flags)
     }
 
     /// Hashes only the id, because `EventBatch` looks the facts up for every recipient, and labels can be long.
@@ -98,7 +98,7 @@ package struct MailEvent: Hashable, Sendable {
     }
 
     /// The details of an upstream's report that only the history needs.
-    package struct Report: Hashable, Sendable {
+    package struct UpstreamReportDetails: Hashable, Sendable {
         package var kind: String
         package var time: WallTime
         package var source = "", host = "", node = ""
@@ -121,13 +121,13 @@ package struct MailEvent: Hashable, Sendable {
     package var enhanced = ""
     package var reply = ""
     /// The target of a click, or the list of an unsubscription.
-    package var detail = ""
+    package var linkOrListName = ""
     package var userAgent = ""
     /// The IP address that opened or clicked; empty unless `tracking.storeAddresses` is set.
-    package var client = ""
+    package var visitorAddress = ""
     /// The kind of automated visitor: `apple`, `proxy` or `scanner`. Empty for a person.
     package var botKind = ""
-    @BoxedOptional package var report: Report? = nil
+    @BoxedOptional package var report: UpstreamReportDetails? = nil
 
     package init(_ kind: Kind, of message: MessageFacts, to recipient: String, at time: WallTime, serial: UInt64 = 0) {
         (self.kind, self.message, self.recipient, self.time, self.serial) = (kind, message, recipient, time, serial)

@@ -9,7 +9,7 @@ extension MessageFacts.Pair {
     package var label: String { "\(name)=\(value)" }
 
     /// The value of the `StoredField.metadata`; nil if the label is enough. Baton uses the name `batch_id` itself.
-    package var exactForm: String? {
+    package var unambiguousEncoding: String? {
         guard isJSON || name == "batch_id" || name.contains(bytes: "=") else { return nil }
         return "\(isJSON ? "json" : "text") \(name.utf8.count) \(label)"
     }

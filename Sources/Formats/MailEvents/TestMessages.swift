@@ -18,7 +18,7 @@ extension MessageFacts {
         let attachments = headers.filter { $0.name == MessageFacts.attachmentHeaderName }.compactMap {
             $0.value.split(atFirst: "\n")
         }
-        let fields = ["from", "to", "subject"].map { (name: $0, value: JSON.optional(header($0) ?? "")) }
+        let fields = ["from", "to", "subject"].map { (name: $0, value: JSON.textUnlessEmpty(header($0) ?? "")) }
         return .object([
             "headers": .members([("message-id", .text(id))] + fields),
             "scheduled-for": header(MessageFacts.scheduledHeaderName).flatMap { Int64($0) }.map(JSON.number) ?? .absent,

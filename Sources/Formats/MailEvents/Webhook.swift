@@ -7,7 +7,7 @@ package struct Webhook: Codable, Hashable, Sendable {
         case standard, sendgrid, mailgun, postmark, resend, ses
 
         package var hasBatches: Bool { self == .standard || self == .sendgrid }
-        package var echoedHeaders: EchoedHeaders {
+        package var echoedHeaders: EchoedHeaderScope {
             switch self {
             case .ses: .all
             case .resend: .some
@@ -47,7 +47,7 @@ package struct Webhook: Codable, Hashable, Sendable {
 
     package func covers(user: String) -> Bool { users.isEmpty || users.contains(user) }
 
-    package func wants(_ event: MailEvent) -> Bool {
+    package func shouldReceive(_ event: MailEvent) -> Bool {
         guard covers(user: event.message.user), events.contains(event.kind), !event.message.flags.contains(.test) else {
             return false
         }
@@ -75,11 +75,11 @@ package struct Webhook: Codable, Hashable, Sendable {
     }
 
     /// The host and port.
-    package var host: String { (authority.split(atLast: "@")?.after ?? authority).lowercased() }
+    package var hostAndPort: String { (authority.split(atLast: "@")?.after ?? authority).lowercased() }
 
     /// Why the URL cannot be used; nil if it can. Host names are checked when they are resolved.
     package var urlProblem: String? {
-        guard url.hasPrefix(bytes: "https://") || url.hasPrefix(bytes: "http://"), !host.isEmpty,
+        guard url.hasPrefix(bytes: "https://") || url.hasPrefix(bytes: "http://"), !hostAndPort.isEmpty,
             url.utf8.count <= 1000,
             url.utf8.allSatisfy({ $0 > 0x20 && $0 < 0x7f })
         else { return "expected a URL such as https://app.example.com/events, of up to 1000 ASCII characters" }
@@ -87,8 +87,9 @@ package struct Webhook: Codable, Hashable, Sendable {
         guard url.hasPrefix(bytes: "https://") else {
             return "plain HTTP needs --allow-private; otherwise use https://"
         }
-        let isPrivate = IPAddress(client: host).map { !$0.isPublic } ?? (host.split(bytes: ":").first == "localhost")
-        return isPrivate ? "\(host) is not a public address; to permit it, add --allow-private" : nil
+        let isPrivate =
+            IPAddress(client: hostAndPort).map { !$0.isPublic } ?? (hostAndPort.split(bytes: ":").first == "localhost")
+        return isPrivate ? "\(hostAndPort) is not a public address; to permit it, add --allow-private" : nil
     }
 
     // MARK: The secret

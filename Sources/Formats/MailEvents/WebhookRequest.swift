@@ -8,7 +8,7 @@ package struct WebhookRequest: Sendable {
     package var headers = ["Content-Type: application/json"]
     package var body: [UInt8] = []
 
-    /// - Parameter events: One event, or several if the webhook uses batches. All must pass `Webhook.wants`.
+    /// - Parameter events: One event, or several if the webhook uses batches. All must pass `Webhook.shouldReceive`.
     package init(_ events: [MailEvent], for webhook: Webhook, at now: WallTime) {
         let (event, timestamp) = (events[0], String(now.milliseconds / 1000))
         let mark = Activity.begin("webhook", of: event.message.id)

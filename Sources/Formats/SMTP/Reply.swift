@@ -53,11 +53,11 @@ package struct Reply: Hashable, Sendable, CustomStringConvertible {
     /// Three digits, 200 to 599.
     package var code: Int
     package var enhanced: EnhancedCode?
-    /// The text of all lines without codes, joined by `\n`; at most `Reply.maximumText` bytes.
+    /// The text of all lines without codes, joined by `\n`; at most `Reply.maximumTextLength` bytes.
     package var text: [UInt8]
 
     /// The text of a peer's reply is truncated to this many bytes.
-    package static let maximumText = 2048
+    package static let maximumTextLength = 2048
 
     package init(_ code: Int, _ enhanced: EnhancedCode? = nil, text: [UInt8]) {
         self.code = code
@@ -87,7 +87,7 @@ extension Reply {
 
     /// Whether this reply to RCPT means that the transaction is full (RFC 5321 §4.5.3.1.10, which says to treat 552 as 452). Both
     /// codes can also mean a full disk or mailbox, which only the enhanced code can distinguish.
-    package var saysTooManyRecipients: Bool {
+    package var indicatesFullTransaction: Bool {
         rejectsRecipientCount || enhanced == nil && (code == 452 || code == 552)
     }
 
@@ -115,7 +115,7 @@ extension Reply {
     package var deniesClientHost: Bool { text.contains(words: Array("client host rejected: access denied".utf8)) }
 
     /// Whether the text has an IP address in brackets, which is how providers name a client that they block or throttle.
-    package var namesIPAddress: Bool {
+    package var mentionsIPAddress: Bool {
         text.split(separator: UInt8(ascii: "["), omittingEmptySubsequences: false).dropFirst().contains { rest in
             let literal = rest.prefix { $0 != UInt8(ascii: "]") && $0 != UInt8(ascii: " ") }
             return IPAddress(withoutInterface: String(decoding: literal, as: UTF8.self)) != nil

@@ -3,7 +3,7 @@ package enum Dialect: String, Codable, CaseIterable, Sendable {
     case baton, sendgrid, ses, mailgun, postmark, resend
 
     /// Whether `{{name}}` escapes its value for HTML.
-    func escapes(in part: TemplatePart) -> Bool {
+    func escapesHTML(in part: TemplatePart) -> Bool {
         switch self {
         case .baton, .mailgun, .postmark: part == .html
         case .sendgrid: true
@@ -12,10 +12,10 @@ package enum Dialect: String, Codable, CaseIterable, Sendable {
     }
 
     /// Whether a message is rejected if a value that it prints is missing.
-    package var requiresValues: Bool { self == .ses || self == .resend }
+    package var rejectsMissingValues: Bool { self == .ses || self == .resend }
 
     /// The variables that mean an unsubscribe link unless the data defines them, each with the placeholder that it renders as.
-    package var unsubscribeNames: [String: String] {
+    package var unsubscribePlaceholders: [String: String] {
         switch self {
         case .baton: ["unsubscribe_url": "{{unsubscribe_url}}"]
         case .sendgrid:
@@ -28,8 +28,8 @@ package enum Dialect: String, Codable, CaseIterable, Sendable {
     }
 
     /// The names that rendering leaves as placeholders, for tracking to fill in.
-    var reservedNames: [String: String] {
-        unsubscribeNames.merging(self == .ses ? ["ses:openTracker": "{{ses:openTracker}}"] : [:]) { $1 }
+    var trackingPlaceholders: [String: String] {
+        unsubscribePlaceholders.merging(self == .ses ? ["ses:openTracker": "{{ses:openTracker}}"] : [:]) { $1 }
     }
 }
 

@@ -19,7 +19,7 @@ enum Helper: String, CaseIterable, Sendable {
     }
 
     /// - Parameter words: The helper's name and its arguments.
-    static func call(_ words: [Expression], _ options: [(name: String, value: Expression)], isBlock: Bool)
+    static func makeCallExpression(_ words: [Expression], _ options: [(name: String, value: Expression)], isBlock: Bool)
         throws(TemplateError) -> Expression
     {
         guard let helper = named(words[0]) else {
@@ -73,7 +73,8 @@ enum Helper: String, CaseIterable, Sendable {
             return first.text.isEmpty ? .text(fallback.removing(prefix: "default=") ?? fallback) : first
         case .formatDate:
             if first.text.isEmpty { return .null }
-            return .text(try DateFormat(first, offset: values.dropFirst(2).first?.text ?? "").text(values[1].text))
+            return .text(
+                try DateFormat(first, utcOffsetMinutes: values.dropFirst(2).first?.text ?? "").text(values[1].text))
         }
     }
 

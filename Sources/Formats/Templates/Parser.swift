@@ -56,7 +56,7 @@ struct Parser {
     private mutating func parseBlock(_ tag: Tag, openedBy opening: Tag, depth: Int) throws(TemplateError) -> Node {
         let head = try expression(tag, isBlock: true)
         var (program, end) = try parseNested(in: tag, depth: depth)
-        program.parameters = tag.parameters
+        program.blockParameters = tag.blockParameters
         var inverse = Program()
         if let otherwise = end, otherwise.kind == .otherwise {
             if otherwise.expressions.isEmpty {
@@ -101,7 +101,7 @@ struct Parser {
             guard case .literal = tag.expressions[0] else { return tag.expressions[0] }
             return .path(Path(name: tag.name))
         }
-        do { return try Helper.call(tag.expressions, tag.options, isBlock: isBlock) } catch {
+        do { return try Helper.makeCallExpression(tag.expressions, tag.options, isBlock: isBlock) } catch {
             throw self.error(error.text, tag)
         }
     }

@@ -8,7 +8,7 @@ struct Renderer {
     private static let bytesPerStep = 64
 
     private let dialect: Dialect
-    private let reservedNames: [String: String]
+    private let trackingPlaceholders: [String: String]
     private let limits: RenderingCost
     private(set) var cost = RenderingCost(steps: 0, bytes: 0)
     /// The variables that the template printed but the data lacks.
@@ -18,14 +18,14 @@ struct Renderer {
     private var depth = 0
 
     init(_ dialect: Dialect, limits: RenderingCost) {
-        (self.dialect, reservedNames, self.limits) = (dialect, dialect.reservedNames, limits)
+        (self.dialect, trackingPlaceholders, self.limits) = (dialect, dialect.trackingPlaceholders, limits)
     }
 
     /// - Parameter content: What `{{{@content}}}` stands for in a layout.
     mutating func render(_ program: Program, as part: TemplatePart, _ data: TemplateValue, content: String?)
         throws(TemplateError) -> String
     {
-        (output, escapesHTML) = ([], dialect.escapes(in: part))
+        (output, escapesHTML) = ([], dialect.escapesHTML(in: part))
         try run(program, in: Scope(frames: [.template(root: data, content: content)]), entering: data)
         return String(decoding: output, as: UTF8.self)
     }
@@ -41,7 +41,7 @@ struct Renderer {
         var scope = outer
         try spendSteps(on: context)
         if outer.contexts.last?.isIdentical(to: context) != true { scope.contexts.append(context) }
-        for (name, value) in zip(program.parameters, arguments) { scope.parameters[name] = value }
+        for (name, value) in zip(program.blockParameters, arguments) { scope.blockParameters[name] = value }
         try define(program.partials, in: &scope, seeing: outer)
         for node in program.nodes {
             switch node {
@@ -93,7 +93,7 @@ struct Renderer {
     {
         guard let value = try evaluate(expression, in: scope) else {
             guard case .path(let path) = expression else { return }
-            if let text = fallback ?? reservedNames[path.text] { return try write(text.utf8) }
+            if let text = fallback ?? trackingPlaceholders[path.text] { return try write(text.utf8) }
             if missingVariables.count < Renderer.maximumMissingVariables, !missingVariables.contains(path.text) {
                 missingVariables.append(path.text)
             }
@@ -162,7 +162,7 @@ struct Renderer {
         for (index, (key, value)) in entries.enumerated() {
             scope.frames.append(.iteration(index: index, key: key, isLast: index == entries.count - 1))
             // Allocate the arguments only for a loop that names them, as in `as |item index|`.
-            let arguments = body.parameters.isEmpty ? [] : [value, key ?? TemplateValue(index)]
+            let arguments = body.blockParameters.isEmpty ? [] : [value, key ?? TemplateValue(index)]
             try run(body, in: scope, entering: value, arguments: arguments)
             scope.frames.removeLast()
         }
@@ -178,13 +178,13 @@ struct Renderer {
         for name in Array(partials.keys) + scope.partials.keys {
             try spendSteps(1 + name.utf8.count / Renderer.bytesPerStep)
         }
-        for (name, program) in partials { scope.partials[name] = Scope.Closure(program, outer) }
+        for (name, program) in partials { scope.partials[name] = Scope.PartialClosure(program, outer) }
     }
 
     private mutating func include(_ partial: Partial, in scope: Scope) throws(TemplateError) {
         let nameValue = try evaluate(partial.name, in: scope) ?? .null
         try spendSteps(on: nameValue, withItems: true)
-        let (name, block) = (nameValue.text, partial.block.map { Scope.Closure($0, scope) })
+        let (name, block) = (nameValue.text, partial.block.map { Scope.PartialClosure($0, scope) })
         let isBlock = name == Scope.partialBlockName
         guard let closure = (isBlock ? scope.partialBlock : scope.partials[name]) ?? block else {
             throw TemplateError("there is no partial named \"\(name.prefix(100))\"; define it with {{#*inline}}")
@@ -227,7 +227,9 @@ struct Renderer {
 
     private mutating func write(_ bytes: some Collection<UInt8>) throws(TemplateError) {
         cost.bytes += bytes.count
-        guard cost.bytes <= limits.bytes else { throw .limit("the output is larger than \(limits.bytes) bytes") }
+        guard cost.bytes <= limits.bytes else {
+            throw .limitExceeded("the output is larger than \(limits.bytes) bytes")
+        }
         try spendSteps(1 + bytes.count / Renderer.bytesPerStep)
         output += bytes
     }
@@ -252,12 +254,14 @@ struct Renderer {
 
     private mutating func spendSteps(_ steps: Int) throws(TemplateError) {
         cost.steps += steps
-        guard cost.steps <= limits.steps else { throw .limit("rendering takes more than \(limits.steps) steps") }
+        guard cost.steps <= limits.steps else {
+            throw .limitExceeded("rendering takes more than \(limits.steps) steps")
+        }
     }
 }
 
 extension TemplateError {
-    fileprivate static func limit(_ text: String) -> TemplateError {
+    fileprivate static func limitExceeded(_ text: String) -> TemplateError {
         var error = TemplateError(text + "; use less data or fewer nested loops")
         error.exceedsLimit = true
         return error

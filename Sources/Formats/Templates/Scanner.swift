@@ -1,7 +1,7 @@
 internal import Primitives
 
 /// The text between tags.
-struct Content {
+struct LiteralText {
     let original: ArraySlice<UInt8>
     /// What remains of `original` after white space control.
     var bytes: ArraySlice<UInt8>
@@ -17,23 +17,23 @@ struct Tag {
     /// The first word, which is a helper, a path or a name, and the arguments after it.
     var expressions: [Expression] = []
     var options: [(name: String, value: Expression)] = []
-    var parameters: [String] = []
+    var blockParameters: [String] = []
     var fallback: String?
     /// Whether the tag has `{{~` or `~}}`, which remove the adjacent white space.
-    var stripsBefore = false
-    var stripsAfter = false
+    var stripsWhitespaceBefore = false
+    var stripsWhitespaceAfter = false
     var indent: [UInt8] = []
 }
 
 enum Token {
-    case content(Content)
+    case content(LiteralText)
     case tag(Tag)
 }
 
 /// Splits a template into content and tags, by the lexical rules of Handlebars 4.7.
 struct Scanner {
     static let maximumDepth = 32
-    private static let maximumName = 256
+    private static let maximumNameLength = 256
 
     let source: [UInt8]
     private var position = 0
@@ -41,7 +41,7 @@ struct Scanner {
 
     static func tokens(of source: [UInt8], in dialect: Dialect) throws(TemplateError) -> [Token] {
         var scanner = Scanner(source: source)
-        try dialect == .resend ? scanner.scanVariables() : scanner.scan()
+        try dialect == .resend ? scanner.scanResendTemplate() : scanner.scan()
         return scanner.tokens
     }
 
@@ -61,17 +61,17 @@ struct Scanner {
     }
 
     /// Scans a Resend template, whose only tags are `{{{NAME}}}` and `{{{NAME|fallback}}}`.
-    private mutating func scanVariables() throws(TemplateError) {
+    private mutating func scanResendTemplate() throws(TemplateError) {
         while let start = find("{{{", from: position) {
             addContent(upTo: start)
             guard let end = find("}}}", from: start) else { throw error("{{{ is not closed", at: start) }
             let text = String(decoding: source[(start + 3)..<end], as: UTF8.self)
             let name = (text.split(atFirst: "|")?.before ?? text).trimmingScalars { $0 == " " }
-            guard (1...Scanner.maximumName).contains(name.utf8.count),
+            guard (1...Scanner.maximumNameLength).contains(name.utf8.count),
                 name.utf8.allSatisfy({ Scanner.isNameByte($0) || $0 == 0x2e })
             else { throw error("expected {{{NAME}}} or {{{NAME|fallback}}}", at: start) }
             var path = Path(name: name)
-            path.names = name.split(bytes: ".", maxSplits: Scanner.maximumDepth)
+            path.segments = name.split(bytes: ".", maxSplits: Scanner.maximumDepth)
             tokens.append(
                 .tag(
                     Tag(
@@ -83,7 +83,7 @@ struct Scanner {
     }
 
     private mutating func addContent(upTo end: Int) {
-        if end > position { tokens.append(.content(Content(source[position..<end]))) }
+        if end > position { tokens.append(.content(LiteralText(source[position..<end]))) }
     }
 
     // MARK: Tags
@@ -92,19 +92,19 @@ struct Scanner {
         var tag = Tag(kind: .value, offset: position)
         if take("{{{{") { throw error("raw blocks are not supported; write \\{{ for literal braces", at: tag.offset) }
         position += 2
-        tag.stripsBefore = take("~")
+        tag.stripsWhitespaceBefore = take("~")
         if take("!") { return try scanComment(tag) }
         let isTriple = take("{")
         tag.kind = isTriple ? .raw : try scanTagKind()
         (tag.expressions, tag.options) = try scanArguments(depth: 0)
-        if [.open, .openInverse, .otherwise].contains(tag.kind) { tag.parameters = try scanBlockParameters() }
+        if [.open, .openInverse, .otherwise].contains(tag.kind) { tag.blockParameters = try scanBlockParameters() }
         if tag.kind == .openInverse, tag.expressions.isEmpty { tag.kind = .otherwise }
         if tag.expressions.isEmpty, tag.kind != .otherwise { throw error("expected a name") }
         if !isTriple, take("}}}") {
             throw error("expected }} but found }}}; put a space before a literal brace", at: position - 3)
         }
         let hasBrace = !isTriple || take("}")
-        tag.stripsAfter = take("~")
+        tag.stripsWhitespaceAfter = take("~")
         guard hasBrace, take("}}") else {
             throw position < source.count
                 ? error("expected \(isTriple ? "}}}" : "}}")") : error("{{ is not closed", at: tag.offset)
@@ -127,8 +127,8 @@ struct Scanner {
         tag.kind = .comment
         let (begin, isLong) = (position, source[position...].starts(with: "--".utf8))
         while let end = find("}}", from: position) {
-            tag.stripsAfter = source[end - 1] == 0x7e
-            let text = source[begin..<end].dropLast(tag.stripsAfter ? 1 : 0)
+            tag.stripsWhitespaceAfter = source[end - 1] == 0x7e
+            let text = source[begin..<end].dropLast(tag.stripsWhitespaceAfter ? 1 : 0)
             position = end + 1
             guard !isLong || text.suffix(2).elementsEqual("--".utf8) else { continue }
             position = end + 2
@@ -189,7 +189,7 @@ struct Scanner {
             }
             let (words, options) = try scanArguments(depth: depth + 1)
             guard !words.isEmpty, take(")") else { throw error("expected a helper with its arguments, and )") }
-            do { return try Helper.call(words, options, isBlock: false) } catch {
+            do { return try Helper.makeCallExpression(words, options, isBlock: false) } catch {
                 throw self.error(error.text, at: start)
             }
         }
@@ -220,11 +220,11 @@ struct Scanner {
         repeat {
             let isParent = take("..")
             if isParent || take(".") || takeWord("this", before: "./") {
-                guard path.names.isEmpty else { throw error("this and .. can only start a path", at: start) }
-                (path.isScoped, path.parentLevels) = (true, path.parentLevels + (isParent ? 1 : 0))
+                guard path.segments.isEmpty else { throw error("this and .. can only start a path", at: start) }
+                (path.startsWithThisOrDot, path.parentLevels) = (true, path.parentLevels + (isParent ? 1 : 0))
             } else {
-                guard path.names.count < Scanner.maximumDepth else { throw error("the path is too long", at: start) }
-                path.names.append(try scanName())
+                guard path.segments.count < Scanner.maximumDepth else { throw error("the path is too long", at: start) }
+                path.segments.append(try scanName())
             }
         } while take(".") || take("/")
         guard next.map({ Scanner.isSpace($0) || "=~})|".utf8.contains($0) }) ?? true else {
@@ -241,8 +241,8 @@ struct Scanner {
         let name =
             position > start
             ? String(decoding: source[start..<position], as: UTF8.self) : try scanQuotedText(until: 0x5d)
-        guard name.utf8.count <= Scanner.maximumName else {
-            throw error("a name has at most \(Scanner.maximumName) bytes", at: start)
+        guard name.utf8.count <= Scanner.maximumNameLength else {
+            throw error("a name has at most \(Scanner.maximumNameLength) bytes", at: start)
         }
         return name
     }

@@ -1,7 +1,7 @@
 /// The contexts, variables and partials that are visible at one point of a template.
 struct Scope {
     /// The body of a partial, with the names that were visible where it is defined.
-    final class Closure {
+    final class PartialClosure {
         let program: Program
         let scope: Scope
 
@@ -9,7 +9,7 @@ struct Scope {
     }
 
     /// Variables such as `@root` and `@index`. An enum, because building a dictionary for each loop iteration is slow.
-    enum Frame {
+    enum DataVariableFrame {
         case template(root: TemplateValue, content: String?)
         /// `key` is nil in a list, where `@key` is the index.
         case iteration(index: Int, key: TemplateValue?, isLast: Bool)
@@ -32,11 +32,11 @@ struct Scope {
     /// The stack of contexts: `this` is the last one, and `../` the one before it.
     var contexts: [TemplateValue] = []
     /// The `@` variables in scope: first those of the template, then those of each enclosing loop.
-    var frames: [Frame] = []
-    var parameters: [String: TemplateValue] = [:]
-    var partials: [String: Closure] = [:]
+    var frames: [DataVariableFrame] = []
+    var blockParameters: [String: TemplateValue] = [:]
+    var partials: [String: PartialClosure] = [:]
     /// What `{{> @partial-block}}` renders.
-    var partialBlock: Closure?
+    var partialBlock: PartialClosure?
 
     var this: TemplateValue { contexts.last ?? .null }
 
@@ -45,12 +45,12 @@ struct Scope {
     ///
     /// - Parameter stopsAtRoot: Whether `../` at the root stays at the root, as at Postmark.
     func intermediateValues(of path: Path, stopsAtRoot: Bool) -> [TemplateValue?] {
-        var names = path.names[...]
+        var names = path.segments[...]
         var value: TemplateValue?
         if path.isDataVariable {
             let name = names.popFirst() ?? ""
             value = frames.dropLast(path.parentLevels).last { $0[name] != nil }?[name]
-        } else if !path.isScoped, let parameter = names.first.flatMap({ parameters[$0] }) {
+        } else if !path.startsWithThisOrDot, let parameter = names.first.flatMap({ blockParameters[$0] }) {
             (value, names) = (parameter, names.dropFirst())
         } else {
             value = contexts.dropLast(path.parentLevels).last ?? (stopsAtRoot ? contexts.first : nil)

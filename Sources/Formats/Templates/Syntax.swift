@@ -2,7 +2,7 @@
 struct Program: Sendable {
     var nodes: [Node] = []
     /// The names in `as |item index|`.
-    var parameters: [String] = []
+    var blockParameters: [String] = []
     /// The partials that `{{#*inline "name"}}` defines here. They can be used before their definition.
     var partials: [String: Program] = [:]
 }
@@ -24,20 +24,20 @@ indirect enum Expression: Sendable {
 struct Path: Sendable {
     /// The path as the template spells it.
     var text = ""
-    var names: [String] = []
+    var segments: [String] = []
     /// The number of `../`.
     var parentLevels = 0
     /// Whether the path starts with `@`.
     var isDataVariable = false
     /// Whether the path starts with `this` or a dot, so that it cannot name a helper or a block parameter.
-    var isScoped = false
+    var startsWithThisOrDot = false
 
     init() {}
 
-    init(name: String) { (text, names) = (name, [name]) }
+    init(name: String) { (text, segments) = (name, [name]) }
 
     /// The name, if the path is a single plain word.
-    var simpleName: String? { names.count == 1 && !isScoped && !isDataVariable ? names[0] : nil }
+    var simpleName: String? { segments.count == 1 && !startsWithThisOrDot && !isDataVariable ? segments[0] : nil }
 }
 
 /// `{{> name context key=value}}`, or the block `{{#> name}}…{{/name}}`.

@@ -4,8 +4,8 @@ extension [Token] {
     mutating func stripWhitespace(removesLines: Bool) {
         for index in indices {
             guard case .tag(var tag) = self[index] else { continue }
-            if tag.stripsBefore { _ = trim(at: index - 1, fromEnd: true, while: Scanner.isSpace) }
-            if tag.stripsAfter { _ = trim(at: index + 1, fromEnd: false, while: Scanner.isSpace) }
+            if tag.stripsWhitespaceBefore { _ = trim(at: index - 1, fromEnd: true, while: Scanner.isSpace) }
+            if tag.stripsWhitespaceAfter { _ = trim(at: index + 1, fromEnd: false, while: Scanner.isSpace) }
             guard removesLines, tag.kind != .value, tag.kind != .raw, isAloneOnLine(at: index) else { continue }
             tag.indent = trim(at: index - 1, fromEnd: true) { $0 == 0x20 || $0 == 0x09 }
             self[index] = .tag(tag)

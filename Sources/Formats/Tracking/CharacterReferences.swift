@@ -3,7 +3,7 @@ internal import SMTP
 
 /// Decodes character references as in an attribute's value (HTML Standard, §13.2.5.72). An unknown one stays as it is.
 enum CharacterReferences {
-    private static let named: [String: [UInt8]] = Dictionary(
+    private static let bytesByEntityName: [String: [UInt8]] = Dictionary(
         uniqueKeysWithValues: table.utf8.split { $0 <= 0x20 }.map { entry in
             let parts = entry.split { $0 == 0x3a || $0 == 0x2b }.map { String(decoding: $0, as: UTF8.self) }
             return (parts[0], parts.dropFirst().flatMap { bytes(of: UInt32($0, radix: 16)) })
@@ -26,7 +26,9 @@ enum CharacterReferences {
         guard text.firstIndex(of: 0x26, from: 0) != nil else { return text }
         var (result, rest) = ([UInt8](), value)
         while let byte = rest.popFirst() {
-            if byte == 0x26, let character = rest.first == 0x23 ? takeNumber(&rest) : takeName(&rest) {
+            if byte == 0x26,
+                let character = rest.first == 0x23 ? takeNumericReference(&rest) : takeNamedReference(&rest)
+            {
                 result += character
             } else {
                 result.append(byte)
@@ -35,7 +37,7 @@ enum CharacterReferences {
         return result
     }
 
-    private static func takeNumber(_ rest: inout ArraySlice<UInt8>) -> [UInt8]? {
+    private static func takeNumericReference(_ rest: inout ArraySlice<UInt8>) -> [UInt8]? {
         let isHexadecimal = rest.dropFirst().first.map(lowercase) == 0x78
         let digits = rest.dropFirst(isHexadecimal ? 2 : 1).prefix {
             (0x30...0x39).contains($0) || isHexadecimal && (0x61...0x66).contains(lowercase($0))
@@ -54,11 +56,11 @@ enum CharacterReferences {
 
     private static let windows1252 = (UInt8(0x80)...0x9f).map { Charset.convert([$0], from: "windows-1252") }
 
-    private static func takeName(_ rest: inout ArraySlice<UInt8>) -> [UInt8]? {
+    private static func takeNamedReference(_ rest: inout ArraySlice<UInt8>) -> [UInt8]? {
         let name = rest.prefix { (0x30...0x39).contains($0) || (0x61...0x7a).contains(lowercase($0)) }
         let next = rest[name.endIndex...].first
         let text = String(decoding: name.prefix(32), as: UTF8.self)
-        guard next == 0x3b || next != 0x3d && legacyNames.contains(text), let character = named[text] else {
+        guard next == 0x3b || next != 0x3d && legacyNames.contains(text), let character = bytesByEntityName[text] else {
             return nil
         }
         rest = rest[name.endIndex...].dropFirst(next == 0x3b ? 1 : 0)

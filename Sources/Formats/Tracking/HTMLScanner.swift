@@ -26,7 +26,7 @@ package struct HTMLScanner: Sequence, IteratorProtocol {
         "script", "style", "textarea", "title", "xmp", "iframe", "noembed", "noframes",
     ]
     /// Names are truncated, and attributes are ignored, beyond these limits. No caller needs more.
-    private static let maximumName = 32
+    private static let maximumNameLength = 32
     private static let maximumAttributes = 100
 
     private let html: [UInt8]
@@ -90,7 +90,7 @@ package struct HTMLScanner: Sequence, IteratorProtocol {
         let start = position
         position += 1
         skip { $0.isHTMLSpace || isEnd($0) }
-        let count = Swift.min(position - start, Self.maximumName)
+        let count = Swift.min(position - start, Self.maximumNameLength)
         // Safe: it fills exactly the requested capacity. A short name then needs no allocation.
         return String(unsafeUninitializedCapacity: count) { name in
             for index in 0..<count { name[index] = lowercase(html[start + index]) }

@@ -21,7 +21,7 @@ package struct HTMLText {
     private var isSuperscriptNext = false
     /// The number of the next item in each open list; nil for bullets.
     private var itemNumbers: [Int?] = []
-    private var hidden = HiddenElement()
+    private var hidden = HiddenElementTracker()
 
     package var text: String { String(decoding: bytes, as: UTF8.self) }
 

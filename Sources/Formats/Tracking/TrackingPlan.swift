@@ -89,7 +89,8 @@ package struct TrackingPlan: Sendable {
         var hasPlaceholder = false
         body.forEachSection { content, number, _ in
             last = number
-            hasPlaceholder = hasPlaceholder || unsubscribe?.hasLink(in: content, isHTML: body.isHTML) == true
+            hasPlaceholder =
+                hasPlaceholder || unsubscribe?.hasUsablePlaceholder(in: content, isHTML: body.isHTML) == true
             guard body.isHTML else { return }
             if tagged == nil, pixelPlaceholder.flatMap(content.firstByteRange) != nil { tagged = number }
             for tag in HTMLScanner(content) {

@@ -16,20 +16,22 @@ package struct TrackingToken: Hashable, Sendable {
     package var user: String
     package var recipient: String
     /// The target of a click, or the list to unsubscribe from.
-    package var detail: String
+    package var linkOrListName: String
     /// The sender name shown on the unsubscribe page. Empty in open and click links, and in links from earlier versions.
-    package var sender = ""
+    package var senderDisplayName = ""
 
-    package init(_ kind: Kind, message: MessageID, user: String, recipient: String, detail: String) {
-        (self.kind, self.message, self.user, self.recipient, self.detail) = (kind, message, user, recipient, detail)
+    package init(_ kind: Kind, message: MessageID, user: String, recipient: String, linkOrListName: String) {
+        (self.kind, self.message, self.user, self.recipient, self.linkOrListName) = (
+            kind, message, user, recipient, linkOrListName
+        )
     }
 
     /// The token before encryption. Links in delivered mail depend on this layout, so new fields can only be appended.
     fileprivate var encoded: [UInt8] {
         var writer = ByteWriter()
         writer.write(message.ulid)
-        for text in [kind.rawValue, user, recipient, detail] { writer.writeString(text) }
-        if !sender.isEmpty { writer.writeString(sender) }
+        for text in [kind.rawValue, user, recipient, linkOrListName] { writer.writeString(text) }
+        if !senderDisplayName.isEmpty { writer.writeString(senderDisplayName) }
         return writer.bytes
     }
 
@@ -38,8 +40,8 @@ package struct TrackingToken: Hashable, Sendable {
         message = MessageID(try reader.readULID())
         guard let kind = Kind(rawValue: try reader.readText()) else { throw MalformedBytes("unknown kind of link") }
         self.kind = kind
-        (user, recipient, detail) = try (reader.readText(), reader.readText(), reader.readText())
-        if !reader.isAtEnd { sender = try reader.readText() }
+        (user, recipient, linkOrListName) = try (reader.readText(), reader.readText(), reader.readText())
+        if !reader.isAtEnd { senderDisplayName = try reader.readText() }
     }
 }
 

@@ -30,20 +30,20 @@ package struct UnsubscribeLinks: Sendable {
 
     /// Inserts the links into one section of a body. Call it for each section in turn.
     ///
-    /// - Parameter isEnd: Whether this section gets the footer. It is left out if `hasLink` finds a link in the section.
+    /// - Parameter isEnd: Whether this section gets the footer. It is left out if `hasUsablePlaceholder` finds a link in the section.
     mutating func apply(to body: [UInt8], isHTML: Bool, isUTF8: Bool, isEnd: Bool, _ link: TrackingPlan.LinkMaker)
         -> [UInt8]
     {
         let filled = fillPlaceholders(body, isHTML: isHTML, link)
-        guard isEnd, let footer, !hasLink(in: body, isHTML: isHTML) else { return filled }
-        var hidden = HiddenElement()
+        guard isEnd, let footer, !hasUsablePlaceholder(in: body, isHTML: isHTML) else { return filled }
+        var hidden = HiddenElementTracker()
         let end = isHTML ? filled.htmlBody { hidden.update(with: $0, in: filled) }.upperBound : filled.count
         let text = footer.text(isHTML: isHTML, isUTF8: isUTF8, link(.unsubscribe, list))
         return filled.applying([(end..<end, hidden.endTags + text)])
     }
 
     /// Whether the body has a placeholder that will become a usable link: visible, and not followed by text that extends the URL.
-    func hasLink(in body: [UInt8], isHTML: Bool) -> Bool {
+    func hasUsablePlaceholder(in body: [UInt8], isHTML: Bool) -> Bool {
         guard !placeholders.isEmpty else { return false }
         let text = isHTML ? visiblePart(of: body) : body
         return placeholders.map(BytePattern.init).contains { pattern in
@@ -62,7 +62,7 @@ package struct UnsubscribeLinks: Sendable {
     /// The text outside hidden elements, plus the `href` of each link that has visible text or an image.
     private func visiblePart(of html: [UInt8]) -> [UInt8] {
         var (visible, scanner) = ([UInt8](), HTMLScanner(html, readsConditionalComments: false))
-        var (target, hidden) = (Range<Int>?.none, HiddenElement())
+        var (target, hidden) = (Range<Int>?.none, HiddenElementTracker())
         func addTarget() { if let range = target.take() { visible += html[range] + [0x20] } }
         func add(_ range: Range<Int>) {
             guard !hidden.isOpen else { return }

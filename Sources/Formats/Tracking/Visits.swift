@@ -1,7 +1,7 @@
 internal import Primitives
 
 /// Who probably requested a pixel or followed a link. Scanners that imitate a browser cannot be told from people.
-package enum Visitor: String, Sendable {
+package enum VisitorKind: String, Sendable {
     case person = ""
     /// Apple Mail Privacy Protection, which also fetches the images of unread mail.
     case apple
@@ -9,7 +9,7 @@ package enum Visitor: String, Sendable {
     case proxy
     case scanner
 
-    private static let scanners = [
+    private static let scannerUserAgents = [
         "bot", "crawl", "spider", "scan", "preview", "headless", "curl/", "wget/", "python", "java/", "go-http",
         "libwww",
         "okhttp", "barracuda", "mimecast", "proofpoint", "symantec", "existence discovery",
@@ -22,7 +22,9 @@ package enum Visitor: String, Sendable {
         } else if ["googleimageproxy", "yahoomailproxy"].contains(where: agent.contains(bytes:)) {
             self = .proxy
         } else {
-            self = agent.isEmpty || Visitor.scanners.contains(where: agent.contains(bytes:)) ? .scanner : .person
+            self =
+                agent.isEmpty || VisitorKind.scannerUserAgents.contains(where: agent.contains(bytes:))
+                ? .scanner : .person
         }
     }
 }
@@ -30,9 +32,9 @@ package enum Visitor: String, Sendable {
 /// Limits the events recorded per tracking link, so that repeated requests cannot fill the disk.
 package struct VisitLimiter: Sendable {
     /// The most events per link and day.
-    package static let limit = 20
+    package static let maximumDailyEventsPerLink = 20
     /// Beyond this many links all counts are reset, which bounds memory.
-    private static let capacity = 500_000
+    private static let maximumTrackedLinks = 500_000
 
     private var counts: [Int: UInt8] = [:]
     private var day: Int64 = 0
@@ -40,9 +42,9 @@ package struct VisitLimiter: Sendable {
     package init() {}
 
     package mutating func admits(_ token: TrackingToken, onDay today: Int64) -> Bool {
-        if today != day || counts.count >= VisitLimiter.capacity { (counts, day) = ([:], today) }
+        if today != day || counts.count >= VisitLimiter.maximumTrackedLinks { (counts, day) = ([:], today) }
         let key = token.hashValue
-        guard counts[key, default: 0] < VisitLimiter.limit else { return false }
+        guard counts[key, default: 0] < VisitLimiter.maximumDailyEventsPerLink else { return false }
         counts[key, default: 0] += 1
         return true
     }

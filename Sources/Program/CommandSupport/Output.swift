@@ -10,7 +10,7 @@ package enum Output {
     package static let isTerminal = isatty(STDOUT_FILENO) == 1
 
     /// The width that output has to fit; nil in a pipe or file.
-    @TaskLocal package static var columns: Int?
+    @TaskLocal package static var widthLimit: Int?
 
     /// The width of the terminal on standard output, or `COLUMNS` if that is set; nil without a terminal.
     package static var terminalColumns: Int? {
@@ -118,5 +118,5 @@ package func percentage(_ share: Double?) -> String {
 
 package func formatSeconds(_ seconds: Double?) -> String {
     guard let seconds else { return "-" }
-    return Duration.nanoseconds(Int64(min(max(seconds, 0), 9e9) * 1e9)).short
+    return Duration.nanoseconds(Int64(min(max(seconds, 0), 9e9) * 1e9)).shortDescription
 }

@@ -3,9 +3,9 @@ package struct TextTable {
     package enum ColumnAlignment { case left, right }
 
     /// The width at which running text wraps. Tables use the whole terminal.
-    package static var width: Int { min(max(Output.columns ?? .max, 40), 100) }
+    package static var textWrapWidth: Int { min(max(Output.widthLimit ?? .max, 40), 100) }
     /// With less room than this, a last cell that does not fit goes below its row.
-    private static let narrowestWrappedColumn = 40
+    private static let minimumWrappedCellWidth = 40
 
     private var headers: [(text: String, side: ColumnAlignment)]
     private var rows: [[String]] = []
@@ -42,13 +42,14 @@ package struct TextTable {
     }
 
     private func wrap(_ lastCell: String, after start: String) -> [String] {
-        guard let columns = Output.columns, start.count + lastCell.count > columns, headers.last?.side == .left else {
+        guard let columns = Output.widthLimit, start.count + lastCell.count > columns, headers.last?.side == .left
+        else {
             return [start + lastCell]
         }
         // A dash means no value, which needs no line of its own.
         if lastCell == "-" { return [start] }
         let room = columns - start.count
-        guard room >= Self.narrowestWrappedColumn else {
+        guard room >= Self.minimumWrappedCellWidth else {
             return [start] + wordWrapped(lastCell, columns - 4).map { "    " + $0 }
         }
         let indent = String(repeating: " ", count: start.count)

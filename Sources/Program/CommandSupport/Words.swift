@@ -14,11 +14,11 @@ package func countWithNoun(_ count: Int, _ one: String, _ many: String? = nil) -
 }
 
 /// Joins the parts with ` · `, and starts a new line when a part would exceed the table width.
-package func wrapped(_ parts: [String], lead: String, indent: String) -> [String] {
+package func joinedAndWrapped(_ parts: [String], lead: String, indent: String) -> [String] {
     var lines = [lead]
     for (index, part) in parts.enumerated() {
         let separator = index == 0 ? "" : " · "
-        if let last = lines.last, last.count + separator.count + part.count <= TextTable.width {
+        if let last = lines.last, last.count + separator.count + part.count <= TextTable.textWrapWidth {
             lines[lines.count - 1] += separator + part
         } else {
             lines.append(indent + part)
@@ -51,10 +51,10 @@ package func briefDuration(_ seconds: Double) -> String {
     return whole < 86400 ? "\(whole / 3600)h" : "\(whole / 86400)d"
 }
 
-package func formatList(_ names: [String]) -> String { names.listed() }
+package func formatList(_ names: [String]) -> String { names.joinedAsList() }
 
 /// A final line that names the nodes that did not respond; empty if all did.
-package func silentNodesLine(_ silent: [String]) -> String {
+package func unresponsiveNodesLine(_ silent: [String]) -> String {
     silent.isEmpty ? "" : "no response from: \(silent.joined(separator: ", "))\n"
 }
 

@@ -14,19 +14,19 @@ struct ColumnLayout {
 
     private(set) var columns: [ImportColumn]
     private(set) var questions: [ImportQuestion] = []
-    private let content: ImportFile.Content
+    private let content: ImportFile.RecordKind
     private let options: ImportOptions
     /// The line of the header.
-    private let headerLine: Int
+    private let headerLineNumber: Int
 
     /// - Parameter isGarbled: Whether the encoding is unknown, so that only ASCII is readable.
     init(
-        _ surveys: [ColumnProfile], of content: ImportFile.Content, _ options: ImportOptions, headerLine: Int,
+        _ surveys: [ColumnProfile], of content: ImportFile.RecordKind, _ options: ImportOptions, headerLineNumber: Int,
         isGarbled: Bool
     ) throws(Malformed) {
         self.content = content
         self.options = options
-        self.headerLine = headerLine
+        self.headerLineNumber = headerLineNumber
         let headings = surveys.map(\.heading.text)
         columns = surveys.enumerated().map { index, survey in
             let text = survey.heading.text
@@ -36,26 +36,27 @@ struct ColumnLayout {
         }
         if content != .unsubscribes, headings == ["address", "user", "list", "at", "origin"] {
             throw Malformed(
-                line: headerLine, text: "this is an export of unsubscribes", advice: ["use baton unsubscribes import"])
+                line: headerLineNumber, text: "this is an export of unsubscribes",
+                advice: ["use baton unsubscribes import"])
         }
-        for (heading, use) in options.uses {
+        for (heading, use) in options.columnUses {
             for index in try indices(named: heading, by: "column") { columns[index].declaredUse = use }
         }
         try applyDeclaredConsent()
-        try chooseAddress()
-        chooseFields()
+        try chooseAddressColumn()
+        assignFieldsByHeading()
         chooseConsentRules()
         let suspects = flagPossibleConsentColumns()
         dropMisleadingFields()
-        if content == .contacts { try chooseAttributes(first: suspects) }
+        if content == .contacts { try chooseAttributeColumns(first: suspects) }
         for index in columns.indices {
-            if let question = columns[index].chooseFormat(options.dateOrder) { questions.append(question) }
+            if let question = columns[index].chooseDateOrNumberFormat(options.dateOrder) { questions.append(question) }
         }
     }
 
     // MARK: Finding columns
 
-    private var headings: String { columns.prefix(100).map(\.heading).joined(separator: ", ") }
+    private var headingListText: String { columns.prefix(100).map(\.heading).joined(separator: ", ") }
 
     private func indices(exactly text: String) -> [Int] {
         columns.indices.filter { columns[$0].profile.heading.text == text }
@@ -66,7 +67,8 @@ struct ColumnLayout {
         let numbered = columns.indices.filter { text == "#\($0 + 1)" }
         let similar = columns.indices.filter { columns[$0].profile.heading.normalizedName == name }
         if let found = [indices(exactly: text), numbered, similar].first(where: { !$0.isEmpty }) { return found }
-        throw Malformed(line: headerLine, text: "--\(option): no column is named \(text); the columns are \(headings)")
+        throw Malformed(
+            line: headerLineNumber, text: "--\(option): no column is named \(text); the columns are \(headingListText)")
     }
 
     private func unassignedColumnIndices(_ names: [String]) -> [Int] {
@@ -77,8 +79,8 @@ struct ColumnLayout {
 
     // MARK: Fields
 
-    private mutating func chooseAddress() throws(Malformed) {
-        let byContent = columns.indices.filter { columns[$0].isUnassigned && columns[$0].profile.hasAddresses }
+    private mutating func chooseAddressColumn() throws(Malformed) {
+        let byContent = columns.indices.filter { columns[$0].isUnassigned && columns[$0].profile.isMostlyAddresses }
         let byHeading = unassignedColumnIndices(Self.addressHeadings)
         var address =
             byHeading.first { columns[$0].profile.sample.contains { $0.contains(bytes: "@") } }
@@ -87,7 +89,9 @@ struct ColumnLayout {
         // The column of an account's owner repeats a few addresses.
         let candidates = byContent.sorted { columns[$0].profile.sample.count > columns[$1].profile.sample.count }
         if address == nil, candidates.count > 1 {
-            let shown = candidates.map { "\(columns[$0].title) \(groupedDigits(columns[$0].profile.addressCount))" }
+            let shown = candidates.map {
+                "\(columns[$0].quotedHeading) \(groupedDigits(columns[$0].profile.addressCount))"
+            }
             questions.append(
                 ImportQuestion(
                     "several columns have addresses: " + shown.joined(separator: " · "),
@@ -95,14 +99,15 @@ struct ColumnLayout {
         }
         guard let address = address ?? candidates.first else {
             throw Malformed(
-                line: headerLine, text: "name the column with the addresses with --email-column: \(headings)")
+                line: headerLineNumber,
+                text: "name the column with the addresses with --email-column: \(headingListText)")
         }
         columns[address].field = .address
         columns[address].declaredUse = nil
     }
 
     /// Finds the fields by their headings in Baton's and the providers' exports.
-    private mutating func chooseFields() {
+    private mutating func assignFieldsByHeading() {
         let plain = { (fields: [ImportFile.Field]) in fields.map { ($0, [$0.rawValue]) } + [(.at, Self.timeHeadings)] }
         let fields: [(ImportFile.Field, [String])] =
             switch content {
@@ -120,7 +125,7 @@ struct ColumnLayout {
 
     private mutating func dropMisleadingFields() {
         // If the file also lists subscribers, a creation time is the time of the sign-up, not of an opt-out.
-        let isMixed = columns.contains(where: \.hasSubscribers)
+        let isMixed = columns.contains(where: \.hasNonOptOutValues)
         for (index, column) in columns.enumerated() {
             if isMixed, column.field == .at, column.profile.heading.normalizedName != "at" {
                 columns[index].field = nil
@@ -145,17 +150,20 @@ struct ColumnLayout {
         for (index, given) in texts {
             let survey = columns[index].profile
             let declared = DeclaredConsent(given, among: survey.sample, of: content)
-            columns[index].rule = ConsentRule(declared)
+            columns[index].consentRule = ConsentRule(declared)
             let unused = declared.unmatchedPatterns(among: survey.sample + (survey.blankCount > 0 ? [""] : []))
-            guard survey.isSampleComplete, let value = unused.values.first else { continue }
-            let text = "--consent: no cell of \(columns[index].title) is \"\(value)\"; it has \(survey.summary)"
-            if unused.isAll { throw Malformed(line: headerLine, text: text) }
+            guard survey.sampleHasAllValues, let value = unused.values.first else { continue }
+            let text =
+                "--consent: no cell of \(columns[index].quotedHeading) is \"\(value)\"; it has \(survey.valueCountsSummary)"
+            if unused.isAll { throw Malformed(line: headerLineNumber, text: text) }
             columns[index].warnings.append(text)
         }
     }
 
     private mutating func chooseConsentRules() {
-        let isOwnExport = ["unsubscribed", ContactExport.originHeading].allSatisfy { !indices(exactly: $0).isEmpty }
+        let isOwnExport = ["unsubscribed", ContactExport.unsubscribeOriginHeading].allSatisfy {
+            !indices(exactly: $0).isEmpty
+        }
         let hasEmailOptOut = columns.contains {
             $0.profile.heading.normalizedName.contains(bytes: "email")
                 && ConsentRule($0.profile.heading)?.kind == .optOut
@@ -171,37 +179,38 @@ struct ColumnLayout {
                 columns[index].warnings.append(
                     "\(column.heading) is not read as consent, because baton's export has that in the column unsubscribed; "
                         + "if you have edited it, add \(option)")
-            } else if survey.heading.mayBePostal && hasEmailOptOut
-                || isOwnExport && survey.numbers.unclearValue(among: survey.filledCount) != nil
+            } else if survey.heading.mayReferToPostalMail && hasEmailOptOut
+                || isOwnExport
+                    && survey.decimalSeparatorDetector.valueWithAmbiguousSeparator(among: survey.filledCount) != nil
             {
                 columns[index].declaredUse = .text
-            } else if survey.heading.mayBePostal, survey.filledCount > 0 {
+            } else if survey.heading.mayReferToPostalMail, survey.filledCount > 0 {
                 columns[index].warnings.append(
                     "\(column.heading) is read as an opt-out; if it is about letters, add \(ImportOption.column(column.nameInOptions, "text"))"
                 )
             }
         }
-        for index in columns.indices { columns[index].chooseRule() }
-        let isAlone = columns.count { $0.rule != nil } == 1
-        for index in columns.indices { columns[index].adaptRule(to: options, isAlone: isAlone) }
+        for index in columns.indices { columns[index].chooseConsentRule() }
+        let isAlone = columns.count { $0.consentRule != nil } == 1
+        for index in columns.indices { columns[index].adaptConsentRule(to: options, isAlone: isAlone) }
     }
 
     /// Asks about each unexplained column that may express consent, and returns those.
     private mutating func flagPossibleConsentColumns() -> [Int] {
         // A file with origins is Baton's own export. It marks contacts who never subscribed, as a status column does.
-        let known = columns.compactMap { $0.field == .origin ? .status : $0.rule?.kind }
+        let known = columns.compactMap { $0.field == .origin ? .status : $0.consentRule?.kind }
         var suspects: [Int] = []
         for (index, column) in columns.enumerated() where column.isUnassigned {
             let advice = "if it marks an opt-out, add \(ImportOption.column(column.nameInOptions, "opt-out"))"
             // Without a consent column, a team keeps its opt-outs as notes.
             let hasNotes =
                 content == .contacts && known.isEmpty
-                && column.profile.sample.contains(where: YesNoAnswerDetector.refusesMail)
+                && column.profile.sample.contains(where: YesNoAnswerDetector.isOptOutNote)
             if hasNotes || column.profile.mayExpressConsent(beside: known) {
                 if !options.declaresConsent { suspects.append(index) }
                 guard column.profile.heading.suggestsOptOut else { continue }
                 columns[index].warnings.append("\(column.heading) is not read as consent; \(advice)")
-            } else if content == .contacts, column.profile.hasUnexplainedDates {
+            } else if content == .contacts, column.profile.mayHoldOptOutDates {
                 columns[index].warnings.append("\(column.heading): only some rows have a date; \(advice)")
             } else if known.isEmpty, !options.declaresConsent, column.profile.filledCount == 0,
                 ConsentRule(column.profile.heading)?.kind == .optIn
@@ -216,7 +225,7 @@ struct ColumnLayout {
     // MARK: Attributes
 
     /// - Parameter suspects: The columns that may become consent columns, which are always kept.
-    private mutating func chooseAttributes(first suspects: [Int]) throws(Malformed) {
+    private mutating func chooseAttributeColumns(first suspects: [Int]) throws(Malformed) {
         var kept = options.keptColumns.isEmpty ? Set(columns.indices) : []
         for text in options.keptColumns {
             for name in indices(exactly: text).isEmpty ? text.split(bytes: ",") : [text] {
@@ -225,7 +234,7 @@ struct ColumnLayout {
         }
         var taken = Set(Contact.reservedNames)
         for (index, column) in columns.enumerated() where column.field == nil && !column.isIgnored {
-            guard column.rule == nil || column.profile.heading.normalizedName != "unsubscribed" else { continue }
+            guard column.consentRule == nil || column.profile.heading.normalizedName != "unsubscribed" else { continue }
             let converted = Contact.attributeName(forHeading: column.profile.heading.text)
             let base = converted.isEmpty ? "column_\(index + 1)" : converted
             var (name, number) = (base.truncated(toBytes: Contact.maximumAttributeNameLength), 1)
@@ -233,14 +242,14 @@ struct ColumnLayout {
                 number += 1
                 name = "\(base.truncated(toBytes: Contact.maximumAttributeNameLength - 5))_\(number)"
             }
-            if column.profile.filledCount > 0, kept.contains(index) || column.rule != nil {
-                columns[index].attribute = name
+            if column.profile.filledCount > 0, kept.contains(index) || column.consentRule != nil {
+                columns[index].attributeName = name
             }
         }
-        let attributes = columns.indices.filter { columns[$0].attribute != nil }
+        let attributes = columns.indices.filter { columns[$0].attributeName != nil }
         guard attributes.count > Contact.maximumAttributes else { return }
         func rank(_ index: Int) -> Int {
-            columns[index].rule != nil || suspects.contains(index) ? .max : columns[index].profile.filledCount
+            columns[index].consentRule != nil || suspects.contains(index) ? .max : columns[index].profile.filledCount
         }
         let names = attributes.sorted { rank($0) > rank($1) }.prefix(Contact.maximumAttributes).sorted().map {
             columns[$0].nameInOptions.contains(bytes: ",") ? "#\($0 + 1)" : columns[$0].nameInOptions

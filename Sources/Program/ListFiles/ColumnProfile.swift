@@ -3,40 +3,40 @@ internal import Primitives
 
 /// Statistics about one column from the first pass over a file, and heuristics that infer its meaning from them.
 struct ColumnProfile {
-    private static let sampleSize = 500
+    private static let maximumSampleSize = 500
 
-    let heading: Heading
+    let heading: ColumnHeading
     private(set) var filledCount = 0, blankCount = 0, addressCount = 0
-    /// The column's first distinct values, up to `sampleSize` of them.
+    /// The column's first distinct values, up to `maximumSampleSize` of them.
     private(set) var sample: [String] = []
-    private(set) var dates = DateOrderDetector()
-    private(set) var numbers = DecimalSeparatorDetector()
+    private(set) var dateOrderDetector = DateOrderDetector()
+    private(set) var decimalSeparatorDetector = DecimalSeparatorDetector()
     /// The number of cells with each value of the sample.
     private var countsByValue: [String: Int] = [:]
 
-    init(_ heading: String) { self.heading = Heading(heading) }
+    init(_ heading: String) { self.heading = ColumnHeading(heading) }
 
     mutating func add(_ value: String, line: Int) {
         guard !value.isEmpty else { return blankCount += 1 }
         filledCount += 1
         if let index = countsByValue.index(forKey: value) {
             countsByValue.values[index] += 1
-        } else if isSampleComplete {
+        } else if sampleHasAllValues {
             countsByValue[value] = 1
             sample.append(value)
         }
-        numbers.add(value)
-        if DelimitedTable.isAddress(value) { addressCount += 1 } else { dates.add(value, line: line) }
+        decimalSeparatorDetector.add(value)
+        if DelimitedTable.isAddress(value) { addressCount += 1 } else { dateOrderDetector.add(value, line: line) }
     }
 
-    var isSampleComplete: Bool { sample.count < Self.sampleSize }
+    var sampleHasAllValues: Bool { sample.count < Self.maximumSampleSize }
 
     /// The values to show in a question: first those that suggest an opt-out, then the most frequent.
-    var typicalValues: [String] {
+    var exampleValuesForQuestion: [String] {
         let ranks = sample.map {
             (
                 value: $0,
-                rank: Heading(String($0.prefix(200))).suggestsOptOut || YesNoAnswerDetector.refusesMail($0)
+                rank: ColumnHeading(String($0.prefix(200))).suggestsOptOut || YesNoAnswerDetector.isOptOutNote($0)
                     ? .max : countsByValue[$0] ?? 0
             )
         }
@@ -44,8 +44,8 @@ struct ColumnProfile {
     }
 
     /// Such as `"Yes please" 8 · "No thanks" 4 · empty 1`.
-    var summary: String {
-        let shown = typicalValues.map {
+    var valueCountsSummary: String {
+        let shown = exampleValuesForQuestion.map {
             (name: $0.isEmpty ? "empty" : "\"\(truncatedLine($0, 200))\"", count: countsByValue[$0] ?? blankCount)
         }
         let rest = filledCount + blankCount - shown.reduce(0) { $0 + $1.count }
@@ -59,14 +59,18 @@ struct ColumnProfile {
             && normalizedValues.contains { !WordSet.yes.has($0) && !WordSet.no.has($0) && $0 != "ok" }
     }
 
-    var hasAddresses: Bool { addressCount > 0 && addressCount * 2 >= filledCount }
-    var hasDates: Bool { dates.count > 0 && dates.count * 2 >= filledCount - dates.nullValueCount }
+    var isMostlyAddresses: Bool { addressCount > 0 && addressCount * 2 >= filledCount }
+    var isMostlyDates: Bool {
+        dateOrderDetector.dateCount > 0
+            && dateOrderDetector.dateCount * 2 >= filledCount - dateOrderDetector.nullValueCount
+    }
 
     /// Whether only some rows have a date, as with the date of an opt-out, and the heading does not explain it.
-    var hasUnexplainedDates: Bool {
+    var mayHoldOptOutDates: Bool {
         let values = sample.filter { !ConsentRule.normalizedValue($0).isEmpty }
-        return dates.count > 0 && dates.count * 2 >= values.count && (blankCount > 0 || values.count < sample.count)
-            && !isUnrelatedToConsent && !WordSet.nonOptOutDateStems.occurs(in: heading.normalizedName)
+        return dateOrderDetector.dateCount > 0 && dateOrderDetector.dateCount * 2 >= values.count
+            && (blankCount > 0 || values.count < sample.count)
+            && !isUnrelatedToConsent && !WordSet.nonOptOutDateStems.anyWordOccurs(in: heading.normalizedName)
     }
 
     private var normalizedValues: Set<String> {
@@ -79,8 +83,8 @@ struct ColumnProfile {
         if heading.words.contains("postal") || heading.normalizedName.contains(bytes: "directmail") {
             return !heading.normalizedName.contains(bytes: "email")
         }
-        if WordSet.otherChannels.hasAny(of: heading.words) {
-            return !("mail newsletter" as WordSet).occurs(in: heading.normalizedName)
+        if WordSet.nonEmailChannelWords.hasAny(of: heading.words) {
+            return !("mail newsletter" as WordSet).anyWordOccurs(in: heading.normalizedName)
         }
         // In a bounce export, `status` holds the SMTP reply code.
         return heading.normalizedName == "status"
@@ -104,21 +108,21 @@ struct ColumnProfile {
     /// - Parameter known: The kinds of the file's consent columns. If there are any, this column may hold just a time or reason.
     func mayExpressConsent(beside known: [ConsentRule.Kind]) -> Bool {
         let (name, words, isConsentKnown) = (heading.normalizedName, Array(normalizedValues), !known.isEmpty)
-        guard !words.isEmpty, !isUnrelatedToConsent, !hasAddresses, !hasRegionCodes else { return false }
+        guard !words.isEmpty, !isUnrelatedToConsent, !isMostlyAddresses, !hasRegionCodes else { return false }
         if YesNoAnswerDetector(countsByValue, hasBlanks: blankCount > 0, under: heading).looksLikeYesNoAnswers,
             name != "state"
         {
             return true
         }
-        if heading.suggestsOptOut, sample.contains(where: { WrittenDate($0, allowingNumbers: true) != nil }),
+        if heading.suggestsOptOut, sample.contains(where: { FreeFormDate($0, allowingNumbers: true) != nil }),
             !WordSet.metadataHeadingWords.hasAny(of: heading.words)
         {
             return true
         }
         let isHarmless = heading.isUnrelatedToConsent
         let isAboutConsent =
-            WordSet.consentStems.occurs(in: name) || WordSet.optOutStems.occurs(in: name)
-            || WordSet.doNotContact.hasAny(of: heading.words)
+            WordSet.consentStems.anyWordOccurs(in: name) || WordSet.optOutStems.anyWordOccurs(in: name)
+            || WordSet.doNotContactAbbreviations.hasAny(of: heading.words)
         let isDetail =
             WordSet.metadataHeadingWords.hasAny(of: heading.words) || isConsentKnown && heading.words.contains("reason")
         // Yes and no values indicate a Boolean column in any heading language. A constant value such as 1 or x does not.
@@ -132,9 +136,9 @@ struct ColumnProfile {
         }
         if isDetail {
             let isLink = heading.words.contains(where: ["url", "link", "token"].contains)
-            return !isConsentKnown && !isLink && WordSet.optOutStems.occurs(in: name)
+            return !isConsentKnown && !isLink && WordSet.optOutStems.anyWordOccurs(in: name)
         }
-        if hasDates, !WordSet.optOutStems.occurs(in: name) {
+        if isMostlyDates, !WordSet.optOutStems.anyWordOccurs(in: name) {
             // Mailchimp leaves OPTIN_TIME empty for subscribers who were imported.
             if name == "optintime" || isConsentKnown && WordSet.updateHeadingWords.hasAny(of: heading.words) {
                 return false
@@ -151,11 +155,11 @@ struct ColumnProfile {
         let isMeasure =
             !heading.suggestsOptOut && (isCount || heading.words.last.map(WordSet.nonConsentHeadingWords.has) == true)
         if isAboutConsent && !isMeasure || WordSet.unsubscribed.hasAny(of: words) && words.count < 20 { return true }
-        if WordSet.subscribed.hasAny(of: words) || WordSet.optOutStems.occurs(in: words.joined(separator: " ")) {
+        if WordSet.subscribed.hasAny(of: words) || WordSet.optOutStems.anyWordOccurs(in: words.joined(separator: " ")) {
             return true
         }
-        guard !isHarmless, !hasDates, words.count < 20 else { return false }
-        if WordSet.statusStems.occurs(in: name) || WordSet.inactiveStatuses.hasAny(of: words)
+        guard !isHarmless, !isMostlyDates, words.count < 20 else { return false }
+        if WordSet.statusStems.anyWordOccurs(in: name) || WordSet.inactiveStatuses.hasAny(of: words)
             || WordSet.pendingStatuses.hasAny(of: words)
         {
             return true

@@ -23,7 +23,7 @@ struct ConsentRule {
         case optOut = "opt-out"
         case status
         /// Any text is the reason for an opt-out.
-        case reason = "opt-out-reason"
+        case optOutReason = "opt-out-reason"
     }
 
     let kind: Kind
@@ -33,27 +33,29 @@ struct ConsentRule {
     private var meaningOfActive = Consent.subscribed
     private var meaningOfBlank: Consent? = .unstated
     /// The meanings given with `--value`, keyed by the value as `normalizedValue` normalises it.
-    private var meanings: [String: Consent] = [:]
-    private(set) var declared: DeclaredConsent?
+    private var consentByValue: [String: Consent] = [:]
+    private(set) var declaredConsent: DeclaredConsent?
     /// The meaning of a value that is not understood.
-    private var fallback: Consent?
+    private var meaningOfUnknown: Consent?
 
     init(_ kind: Kind) { self.kind = kind }
 
     init(_ declared: DeclaredConsent) {
         kind = .status
-        self.declared = declared
+        self.declaredConsent = declared
     }
 
     /// Nil unless every word of the heading is recognised, because an unknown word could reverse its meaning.
-    init?(_ heading: Heading) {
+    init?(_ heading: ColumnHeading) {
         switch heading.normalizedName {
         case "emaildisabled", "cleantime", "deletedat", "invalidemailaddress", "emailaddressquarantined": kind = .optOut
         case _ where heading.normalizedName.hasPrefix("optedoutofemail"): kind = .optOut
-        case "emailsuppressions", "suppressionreason", "emailhardbouncereason": kind = .reason
+        case "emailsuppressions", "suppressionreason", "emailhardbouncereason": kind = .optOutReason
         case "newsletter", "marketing", "emailmarketing": kind = .optIn
         case "marketingcontactstatus":
-            (kind, meanings) = (.status, ["marketingcontact": .unstated, "nonmarketingcontact": .neverSubscribed])
+            (kind, consentByValue) = (
+                .status, ["marketingcontact": .unstated, "nonmarketingcontact": .neverSubscribed]
+            )
         case _ where WordSet.optOutHeadings.has(heading.nameWithoutFiller): kind = .optOut
         case _ where WordSet.timeHeadingWords.hasAny(of: heading.words): return nil
         case _ where heading.nameWithoutFiller == "subscribed": (kind, meaningOfNo) = (.optIn, .unsubscribed)
@@ -74,7 +76,7 @@ struct ConsentRule {
             if kind != .status, isAnswer, let own = consent(word) {
                 guard meaning > own, isAlone || own == .neverSubscribed else { continue }
             }
-            meanings[word] = meaning
+            consentByValue[word] = meaning
         }
         if kind == .optIn || kind == .status, values.contains(where: { consent($0) == .subscribed }) {
             meaningOfBlank = .neverSubscribed
@@ -86,17 +88,19 @@ struct ConsentRule {
 
     /// Gives unknown values a meaning, once the operator has declared the consent. Under an opt-out heading they never allow mail.
     mutating func resolveUnknownValues(hasEverybodyAgreed: Bool) {
-        fallback = kind == .status || kind == .optIn && hasEverybodyAgreed ? .unstated : .neverSubscribed
+        meaningOfUnknown = kind == .status || kind == .optIn && hasEverybodyAgreed ? .unstated : .neverSubscribed
     }
 
     /// Nil if the value is not understood.
-    func consent(_ value: String) -> Consent? { declared?.consent(value) ?? meaning(of: value) ?? fallback }
+    func consent(_ value: String) -> Consent? {
+        declaredConsent?.consent(value) ?? meaning(of: value) ?? meaningOfUnknown
+    }
 
     private func meaning(of value: String) -> Consent? {
         let word = Self.normalizedValue(value)
-        if let meaning = meanings[word] { return meaning }
+        if let meaning = consentByValue[word] { return meaning }
         if word.isEmpty { return meaningOfBlank }
-        if kind == .reason { return WordSet.no.has(word) ? .unstated : .unsubscribed }
+        if kind == .optOutReason { return WordSet.no.has(word) ? .unstated : .unsubscribed }
         let isYes: Bool
         switch word {
         case WordSet.unsubscribed: return .unsubscribed
@@ -110,11 +114,12 @@ struct ConsentRule {
         case WordSet.yes: isYes = true
         case WordSet.no: isYes = false
         case _ where kind == .status: return nil
-        case _ where WrittenDate(value, allowingNumbers: true) != nil: isYes = true
+        case _ where FreeFormDate(value, allowingNumbers: true) != nil: isYes = true
         default:
             // Brevo and Klaviyo list channels: `['email_marketing', 'sms_marketing']`.
-            let channels = Heading(value).words.filter { !["marketing", "transactional", "web"].contains($0) }
-            guard !channels.isEmpty, channels.allSatisfy({ $0 == "email" || WordSet.otherChannels.has($0) }) else {
+            let channels = ColumnHeading(value).words.filter { !["marketing", "transactional", "web"].contains($0) }
+            guard !channels.isEmpty, channels.allSatisfy({ $0 == "email" || WordSet.nonEmailChannelWords.has($0) })
+            else {
                 return nil
             }
             isYes = channels.contains("email")
@@ -124,7 +129,7 @@ struct ConsentRule {
     }
 
     /// Whether a never-subscribed value is an explicit no, as opposed to `pending` or a missing status.
-    func isRefusal(_ value: String) -> Bool {
+    func isExplicitNo(_ value: String) -> Bool {
         let word = Self.normalizedValue(value)
         return word.isEmpty ? kind == .optIn : !WordSet.pendingStatuses.has(word)
     }
@@ -140,7 +145,7 @@ struct ConsentRule {
 }
 
 /// A column's heading, split into words.
-struct Heading {
+struct ColumnHeading {
     let text: String
     /// The heading in lower case, with only its letters and digits.
     let normalizedName: String
@@ -153,11 +158,12 @@ struct Heading {
         words = spaced.lowercased().replacing(bytes: "whats app", with: "whatsapp")
             .split { !$0.isLetter && !$0.isNumber }.map(String.init)
         (self.text, normalizedName) = (text, words.joined())
-        nameWithoutFiller = words.filter { !WordSet.filler.has($0) && !WordSet.timeHeadingWords.has($0) }.joined()
+        nameWithoutFiller = words.filter { !WordSet.fillerHeadingWords.has($0) && !WordSet.timeHeadingWords.has($0) }
+            .joined()
     }
 
     /// In many CRMs, "Do Not Mail" is about letters.
-    var mayBePostal: Bool { normalizedName == "donotmail" }
+    var mayReferToPostalMail: Bool { normalizedName == "donotmail" }
 
     var isOptInTime: Bool {
         WordSet.timeHeadingWords.hasAny(of: words)
@@ -165,12 +171,14 @@ struct Heading {
     }
 
     var isUnrelatedToConsent: Bool {
-        WordSet.nonConsentHeadingWords.hasAny(of: words) && !WordSet.mailStems.occurs(in: normalizedName)
+        WordSet.nonConsentHeadingWords.hasAny(of: words)
+            && !WordSet.mailingHeadingStems.anyWordOccurs(in: normalizedName)
     }
 
     var suggestsOptOut: Bool {
-        WordSet.optOutStems.occurs(in: normalizedName) || WordSet.cancellationStems.occurs(in: normalizedName)
+        WordSet.optOutStems.anyWordOccurs(in: normalizedName)
+            || WordSet.cancellationStems.anyWordOccurs(in: normalizedName)
             || WordSet.cancellationWords.hasAny(of: words)
-            || WordSet.doNotContact.hasAny(of: words)
+            || WordSet.doNotContactAbbreviations.hasAny(of: words)
     }
 }

@@ -9,7 +9,7 @@ struct WordSet: ExpressibleByStringLiteral {
     func has(_ word: String) -> Bool { all.contains(word) }
     func hasAny(of words: [String]) -> Bool { words.contains(where: all.contains) }
 
-    func occurs(in text: String) -> Bool { all.contains { text.contains(bytes: $0) } }
+    func anyWordOccurs(in text: String) -> Bool { all.contains { text.contains(bytes: $0) } }
     func containsPrefixOf(_ text: String) -> Bool { all.contains { text.hasPrefix(bytes: $0) } }
 
     static func ~= (words: WordSet, word: String) -> Bool { words.has(word) }
@@ -55,7 +55,8 @@ extension WordSet {
     // MARK: Headings
 
     /// Words that do not change the meaning of a heading.
-    static let filler: WordSet = "e email emails mail marketing newsletter newsletters is has to from of for all hs"
+    static let fillerHeadingWords: WordSet =
+        "e email emails mail marketing newsletter newsletters is has to from of for all hs"
     static let timeHeadingWords: WordSet = "at on date time timestamp since am"
     static let updateHeadingWords: WordSet = "first last updated changed"
     static let optOutHeadings: WordSet = """
@@ -66,7 +67,7 @@ extension WordSet {
     static let statusHeadings: WordSet = """
         status subscriptionstatus subscriberstatus subscribertype consentstatus optinstatus statut
         """
-    static let otherChannels: WordSet = "sms whatsapp push phone call calls fax text cookie cookies"
+    static let nonEmailChannelWords: WordSet = "sms whatsapp push phone call calls fax text cookie cookies"
     /// Heading words of columns that hold only metadata about consent, such as `OPTIN_IP`.
     static let metadataHeadingWords: WordSet =
         "ip url link token id source method campaign country tier name count rate"
@@ -80,7 +81,7 @@ extension WordSet {
         paese kraj země ülke страна 国 国家 국가 nationality herkunft
         """
     /// Stems that suggest that a Boolean column is about consent, even if its heading has a `nonConsentHeadingWords` word.
-    static let mailStems: WordSet = """
+    static let mailingHeadingStems: WordSet = """
         mail contact kontakt market news promo offer send receiv activ abled valid confirm verif delet remov agree accept
         allow left cancel stop ban mute exclu dnc dnd paus archiv reach
         """
@@ -102,7 +103,7 @@ extension WordSet {
         """
     static let cancellationWords: WordSet = "stop stopped left leave leaving quit banned blocked cleaned objected"
     /// Abbreviations of "do not contact", "do not disturb", "do not email" and "do not mail".
-    static let doNotContact: WordSet = "dnc dnd dne dnm"
+    static let doNotContactAbbreviations: WordSet = "dnc dnd dne dnm"
     /// Heading stems of date columns that do not record opt-outs.
     static let nonOptOutDateStems: WordSet = """
         birth geburt creat added join sign regist confirm optin consent subscri updat chang modif order purchas open click

@@ -15,11 +15,11 @@ package struct ContactTable: Sendable {
     package private(set) var rows: [Row] = []
     private var json: [UInt8] = []
     package private(set) var rejectedRows: [(line: Int, text: String)] = []
-    package private(set) var attributes: [String] = []
+    package private(set) var attributeNames: [String] = []
 
-    package init(_ file: ImportFile, key: String, subscribers: Subscribers? = nil) throws {
-        let names = file.columns.map(\.attribute)
-        attributes = names.compactMap(\.self)
+    package init(_ file: ImportFile, key: String, subscribers: OptedInContacts? = nil) throws {
+        let names = file.columns.map(\.attributeName)
+        attributeNames = names.compactMap(\.self)
         try file.forEachRow { add($0, names, subscribers, key: key) }
         rows.sort { $0.id < $1.id }
     }
@@ -51,22 +51,25 @@ package struct ContactTable: Sendable {
     }
 
     private mutating func add(
-        _ row: ImportFile.Row, _ names: [String?], _ subscribers: Subscribers?, key: String
+        _ row: ImportFile.Row, _ names: [String?], _ subscribers: OptedInContacts?, key: String
     ) {
-        if let defect = row.defect { return rejectedRows.append((row.line, defect)) }
+        if let defect = row.skipReason { return rejectedRows.append((row.line, defect)) }
         var contact = ContactRequest(
-            address: row.address, attributes: [], consent: row.consent ?? .unstated, origin: row.origin,
-            time: row.fields[.at], isRefusal: row.isRefusal)
-        subscribers?.markWithdrawal(&contact, origin: "import")
+            address: row.address, attributes: [], consent: row.consent ?? .unstated, optOutOrigin: row.optOutOrigin,
+            optOutTime: row.fields[.at], hasExplicitNo: row.hasExplicitNo)
+        subscribers?.unsubscribeIfWithdrawn(&contact, origin: "import")
         // An empty cell leaves the stored value as it is.
         for case (let name?, let value) in zip(names, row.cells) where !value.isEmpty {
             contact.attributes.append((name, value))
         }
         // Check the size before sending, because one oversized row would make the node reject its whole request.
-        guard contact.attributes.reduce(row.address.utf8.count, { $0 + $1.value.utf8.count }) <= Contact.maximumSize
+        guard
+            contact.attributes.reduce(row.address.utf8.count, { $0 + $1.value.utf8.count })
+                <= Contact.maximumAttributeBytes
         else {
             let remark = contact.consent >= .neverSubscribed ? ImportFile.skippedOptOutWarning : ""
-            return rejectedRows.append((row.line, "the row has more than \(Contact.maximumSize) bytes" + remark))
+            return rejectedRows.append(
+                (row.line, "the row has more than \(Contact.maximumAttributeBytes) bytes" + remark))
         }
         let start = json.count
         json += contact.json.bytes

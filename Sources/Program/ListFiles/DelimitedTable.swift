@@ -18,19 +18,19 @@ package struct DelimitedTable {
         /// The possible remedies, if there are several.
         package var advice: [String] = []
 
-        var needsEncoding: Bool { advice == [TextEncoding.encodingOptionHint] }
+        var isUnknownEncoding: Bool { advice == [TextEncoding.encodingOptionHint] }
     }
 
     /// The column names in lower case, with only their letters and digits; nil if no row is a header.
-    package private(set) var header: Row?
+    package private(set) var normalizedHeader: Row?
     /// The column names as they appear in the file.
     private(set) var headings: [String] = []
     /// The titles and comments above the table.
     private(set) var preambleRows: [Row] = []
     /// The current batch of data rows, without blank rows.
-    package private(set) var rows: [Row] = []
+    package private(set) var batchRows: [Row] = []
     /// Why the text may be garbled.
-    private(set) var warning: String?
+    private(set) var encodingWarning: String?
     private let text: [UInt8]
     private let separator: UInt8
     private let batchSize: Int
@@ -51,7 +51,9 @@ package struct DelimitedTable {
             throw Malformed(line: 1, text: "this is a workbook or a ZIP archive; save or unpack it as CSV")
         }
         var text: [UInt8]
-        do throws(TextEncoding.UnknownEncodingError) { (text, warning) = try TextEncoding.decode(bytes, as: encoding) } catch {
+        do throws(TextEncoding.UnknownEncodingError) {
+            (text, encodingWarning) = try TextEncoding.decode(bytes, as: encoding)
+        } catch {
             throw Malformed(
                 line: error.line, text: error.text, advice: hasAddresses ? [TextEncoding.encodingOptionHint] : [])
         }
@@ -65,7 +67,7 @@ package struct DelimitedTable {
         var best: (separator: UInt8, index: Int, names: [String], score: Int)?
         for separator in separators {
             var start = (index: 0, line: 1)
-            let beginning = DelimitedTable.rows(
+            let beginning = DelimitedTable.parseRows(
                 text, separator, from: &start, limit: DelimitedTable.headerSearchRowLimit
             ).rows
             let data = beginning.filter { hasAddresses && $0.fields.contains(where: DelimitedTable.isAddress) }
@@ -86,7 +88,7 @@ package struct DelimitedTable {
         self.batchSize = batchSize
         separator = best?.separator ?? separators[0]
         if var best {
-            let top = DelimitedTable.rows(text, separator, from: &cursor, limit: best.index + 1)
+            let top = DelimitedTable.parseRows(text, separator, from: &cursor, limit: best.index + 1)
             if let line = top.unfinished { throw DelimitedTable.unclosedQuote(line) }
             while best.names.count > 1, top.rows[best.index].fields[best.names.count - 1].isEmpty {
                 best.names.removeLast()
@@ -95,23 +97,23 @@ package struct DelimitedTable {
                 throw Malformed(
                     line: top.rows[best.index].line, text: "expected at most \(DelimitedTable.maximumColumns) columns")
             }
-            header = Row(line: top.rows[best.index].line, fields: best.names)
+            normalizedHeader = Row(line: top.rows[best.index].line, fields: best.names)
             headings = Array(top.rows[best.index].fields.prefix(best.names.count))
             preambleRows = top.rows.dropLast()
         } else {
             var start = cursor
-            preambleRows = DelimitedTable.rows(
+            preambleRows = DelimitedTable.parseRows(
                 text, separator, from: &start, limit: DelimitedTable.headerSearchRowLimit
             ).rows
                 .prefix { $0.fields[0].hasPrefix(bytes: "#") }.filter { !$0.fields[0].contains(bytes: "@") }
         }
-        try readNext()
+        try readNextBatch()
     }
 
-    init(headings: [String], rows: [Row]) {
+    init(headings: [String], batchRows: [Row]) {
         (text, separator, batchSize) = ([], 0, 0)
-        (header, self.headings, self.rows) = (
-            Row(line: 1, fields: headings.map(DelimitedTable.normalizedName)), headings, rows
+        (normalizedHeader, self.headings, self.batchRows) = (
+            Row(line: 1, fields: headings.map(DelimitedTable.normalizedName)), headings, batchRows
         )
     }
 
@@ -119,9 +121,9 @@ package struct DelimitedTable {
     func forEachRow(_ visit: (Row) throws -> Void) throws {
         var table = self
         while true {
-            try table.rows.forEach(visit)
+            try table.batchRows.forEach(visit)
             guard table.cursor.index < text.count else { return }
-            try table.readNext()
+            try table.readNextBatch()
         }
     }
 
@@ -132,14 +134,14 @@ package struct DelimitedTable {
     }
 
     /// Replaces `rows` with the next batch.
-    private mutating func readNext() throws(Malformed) {
-        let (all, unfinished) = DelimitedTable.rows(text, separator, from: &cursor, limit: batchSize)
+    private mutating func readNextBatch() throws(Malformed) {
+        let (all, unfinished) = DelimitedTable.parseRows(text, separator, from: &cursor, limit: batchSize)
         if let unfinished { throw DelimitedTable.unclosedQuote(unfinished) }
-        guard let width = header?.fields.count else {
-            rows = all.filter { !$0.fields[0].hasPrefix(bytes: "#") }
+        guard let width = normalizedHeader?.fields.count else {
+            batchRows = all.filter { !$0.fields[0].hasPrefix(bytes: "#") }
             return
         }
-        rows = all.map { row in
+        batchRows = all.map { row in
             // Spreadsheets pad rows with empty fields to the width of the widest row.
             var row = row
             while row.fields.count > width, row.fields.last == "" { row.fields.removeLast() }
@@ -154,7 +156,7 @@ package struct DelimitedTable {
     static func normalizedName(_ text: String) -> String { text.lowercased().filter { $0.isLetter || $0.isNumber } }
 
     /// Parses up to `limit` non-blank rows. `unfinished` is the line of a row whose quoted field is never closed.
-    private static func rows(
+    private static func parseRows(
         _ text: [UInt8], _ separator: UInt8, from cursor: inout (index: Int, line: Int), limit: Int
     ) -> (rows: [Row], unfinished: Int?) {
         var rows: [Row] = []
@@ -217,6 +219,6 @@ package struct DelimitedTable {
 
     private static func trimmed(_ text: String) -> String {
         let text = text.trimmingScalars { $0 == " " || $0 == "\t" || $0 == "\u{a0}" }
-        return CSV.needsApostrophe(text) ? text.removing(prefix: "'") ?? text : text
+        return CSV.startsLikeFormula(text) ? text.removing(prefix: "'") ?? text : text
     }
 }

@@ -3,11 +3,11 @@ internal import Contacts
 internal import Primitives
 
 /// The reader of contacts, unsubscribes and suppressions (`importing.md`). It examines the whole file when it is created, and
-/// throws `OpenQuestions` if its meaning is in doubt.
+/// throws `UnansweredImportQuestions` if its meaning is in doubt.
 package struct ImportFile {
     package typealias Malformed = DelimitedTable.Malformed
 
-    package enum Content: CaseIterable, Sendable { case contacts, unsubscribes, suppressions }
+    package enum RecordKind: CaseIterable, Sendable { case contacts, unsubscribes, suppressions }
 
     /// A column with a fixed meaning.
     package enum Field: String { case address, user, list, at, origin, cause, reason, upstream, until }
@@ -15,7 +15,7 @@ package struct ImportFile {
     package struct Row {
         package let line: Int
         /// Why the row must be skipped.
-        package fileprivate(set) var defect: String?
+        package fileprivate(set) var skipReason: String?
         /// The row's consent; nil if the file has no consent column.
         package fileprivate(set) var consent: Consent?
         /// The values of the columns with a fixed meaning. Times are in RFC 3339 format, and an unreadable `at` is omitted.
@@ -23,15 +23,17 @@ package struct ImportFile {
         /// All cells of the row, with dates converted to ISO 8601, and numbers to the form that segments read.
         var cells: [String]
         /// Whether one of the row's cells is an explicit no, which withdraws an earlier opt-in.
-        var isRefusal = false
+        var hasExplicitNo = false
 
         package var address: String { fields[.address] ?? "" }
         /// The origin of the row's opt-out.
-        package var origin: String { consent == .neverSubscribed ? "never-subscribed" : fields[.origin] ?? "import" }
+        package var optOutOrigin: String {
+            consent == .neverSubscribed ? "never-subscribed" : fields[.origin] ?? "import"
+        }
     }
 
     /// Describes to the operator how a column is interpreted.
-    package struct Mapping: Codable, Sendable {
+    package struct ColumnInterpretation: Codable, Sendable {
         package var heading, use: String
         /// The number of cells that are not empty.
         package var values: Int
@@ -46,7 +48,7 @@ package struct ImportFile {
     private(set) var columns: [ImportColumn]
     /// The first text such as "Unsubscribed contacts": the sheet's name, a title above the table, the heading of the address column,
     /// or a section title between the rows.
-    private var optOutTitle: DelimitedTable.Row?
+    private var titleSuggestingOptOuts: DelimitedTable.Row?
     private var questions: [ImportQuestion] = []
     package private(set) var rowCount = 0
     /// Of the rows with a dated opt-out and a sign of a subscription: those who came back, and the lines of the others.
@@ -55,9 +57,10 @@ package struct ImportFile {
     /// For each column, the number of rows that it excludes although another column has their opt-in.
     private var overruledOptInsByColumn: [Int: Int] = [:]
 
-    package init(_ sheets: [Sheet], of content: Content, _ options: ImportOptions) throws {
+    package init(_ sheets: [Sheet], of content: RecordKind, _ options: ImportOptions) throws {
         let names = sheets.prefix(50).map(\.name).joined(separator: ", ")
-        var chosen = sheets.contains(where: \.hasAddresses) ? sheets.filter(\.hasAddresses) : Array(sheets.prefix(1))
+        var chosen =
+            sheets.contains(where: \.containsAtSign) ? sheets.filter(\.containsAtSign) : Array(sheets.prefix(1))
         if let name = options.sheet {
             chosen = sheets.filter { $0.name == name }
             if chosen.isEmpty { chosen = sheets.filter { $0.name.lowercased() == name.lowercased() } }
@@ -67,15 +70,15 @@ package struct ImportFile {
             }
         }
         guard chosen.count <= 1 else {
-            throw OpenQuestions(tables: try chosen.map { try Self.describe($0, of: content, options) })
+            throw UnansweredImportQuestions(tables: try chosen.map { try Self.describe($0, of: content, options) })
         }
         guard let sheet = chosen.first else { throw UnreadableFile.damagedWorkbook("it has no sheet") }
-        if let defect = sheet.defect { throw UnreadableFile(defect) }
+        if let defect = sheet.unreadableReason { throw UnreadableFile(defect) }
         try self.init(examining: sheet, of: content, options)
-        guard questions.isEmpty else { throw OpenQuestions(tables: [(nil, "", questions)]) }
+        guard questions.isEmpty else { throw UnansweredImportQuestions(tables: [(nil, "", questions)]) }
     }
 
-    private static func describe(_ sheet: Sheet, of content: Content, _ options: ImportOptions) throws -> (
+    private static func describe(_ sheet: Sheet, of content: RecordKind, _ options: ImportOptions) throws -> (
         ImportOption?, String, [ImportQuestion]
     ) {
         let choice = ImportOption("sheet", sheet.name)
@@ -99,9 +102,10 @@ package struct ImportFile {
             }
         }
         do {
-            return (try read(sheet.isConverted ? nil : options.encoding), nil)
+            return (try read(sheet.isConvertedToUTF8 ? nil : options.encoding), nil)
         } catch {
-            guard error.needsEncoding, options.encoding == nil, let table = try? read("ISO-8859-1"), table.header != nil
+            guard error.isUnknownEncoding, options.encoding == nil, let table = try? read("ISO-8859-1"),
+                table.normalizedHeader != nil
             else { throw error }
             return (
                 table,
@@ -112,16 +116,18 @@ package struct ImportFile {
         }
     }
 
-    private init(examining sheet: Sheet, of content: Content, _ options: ImportOptions) throws {
+    private init(examining sheet: Sheet, of content: RecordKind, _ options: ImportOptions) throws {
         let (table, encodingQuestion) = try Self.table(in: sheet, options)
         self.table = table
-        if table.header == nil, let first = table.rows.first, first.fields.count > 1 || !first.fields[0].contains("@") {
+        if table.normalizedHeader == nil, let first = table.batchRows.first,
+            first.fields.count > 1 || !first.fields[0].contains("@")
+        {
             throw Malformed(
                 line: first.line,
                 text: "expected a header with a column named address or email, or one address per line; "
                     + "columns must be separated by commas, semicolons, tabs or |")
         }
-        var surveys = (table.header == nil ? ["address"] : table.qualifiedHeadings).enumerated().map {
+        var surveys = (table.normalizedHeader == nil ? ["address"] : table.headingsWithGroupTitles).enumerated().map {
             ColumnProfile($1.isEmpty ? "column_\($0 + 1)" : $1)
         }
         // A line of text is a section's title if an address follows it; otherwise it is a footer.
@@ -137,31 +143,34 @@ package struct ImportFile {
             guard row.fields.count < surveys.count, row.fields.contains(where: DelimitedTable.isAddress) else { return }
             for index in row.fields.count..<surveys.count { surveys[index].add("", line: row.line) }
         }
-        let line = table.header?.line ?? 1
+        let line = table.normalizedHeader?.line ?? 1
         let layout = try ColumnLayout(
-            surveys, of: content, options, headerLine: line, isGarbled: encodingQuestion != nil)
+            surveys, of: content, options, headerLineNumber: line, isGarbled: encodingQuestion != nil)
         columns = layout.columns
         try countConsent()
         questions =
-            [encodingQuestion].compactMap(\.self) + columns.filter(\.hasUnclearCell).map(\.consentQuestion)
+            [encodingQuestion].compactMap(\.self) + columns.filter(\.hasUnknownConsentCell).map(\.consentQuestion)
             + layout.questions
         let address = columns.filter { $0.field == .address }.map(\.profile)
         rowCount = address.first?.filledCount ?? 0
         // A name such as "cleaned.csv" more often means a tidy file than one of opt-outs.
-        let name = WordSet.optOutStems.occurs(in: Heading(sheet.name).normalizedName) ? sheet.name : ""
+        let name = WordSet.optOutStems.anyWordOccurs(in: ColumnHeading(sheet.name).normalizedName) ? sheet.name : ""
         let titles =
             table.preambleRows + [
                 .init(line: line, fields: address.map(\.heading.text)), .init(line: 1, fields: [name]),
             ]
-        optOutTitle = titles.first(where: \.suggestsOptOuts) ?? section
-        if content == .contacts, let title = optOutTitle, !containsConsent(.unsubscribed), !options.hasEverybodyAgreed {
+        titleSuggestingOptOuts = titles.first(where: \.suggestsOptOuts) ?? section
+        if content == .contacts, let title = titleSuggestingOptOuts, !containsConsent(.unsubscribed),
+            !options.allContactsConsented
+        {
             throw Malformed(
                 line: title.line, text: "\"\(title.text)\" suggests that the contacts below it do not want mail",
                 advice: ["if so, give them to baton unsubscribes import", "otherwise, say so with --all-agreed"]
-                    + (questions.isEmpty ? [] : OpenQuestions(tables: [(nil, "", questions)]).lines(for: content)))
+                    + (questions.isEmpty
+                        ? [] : UnansweredImportQuestions(tables: [(nil, "", questions)]).lines(for: content)))
         }
         if content != .contacts, let section, titles.allSatisfy({ !$0.suggestsOptOuts }),
-            columns.allSatisfy({ $0.rule == nil })
+            columns.allSatisfy({ $0.consentRule == nil })
         {
             throw Malformed(
                 line: section.line, text: "\"\(section.text)\" suggests that the contacts above it still want mail",
@@ -169,9 +178,10 @@ package struct ImportFile {
         }
     }
 
-    package var mapping: [Mapping] { columns.map(\.mapping) }
+    package var columnInterpretations: [ColumnInterpretation] { columns.map(\.mapping) }
     package var warnings: [String] {
-        var warnings = ([table.rows.isEmpty ? "the file has no rows" : table.warning] + columns.map(\.dateWarning))
+        var warnings =
+            ([table.batchRows.isEmpty ? "the file has no rows" : table.encodingWarning] + columns.map(\.dateWarning))
             .compactMap(\.self)
         if resubscribedCount > 0 {
             warnings.append(
@@ -191,27 +201,33 @@ package struct ImportFile {
         return warnings + columns.flatMap(\.warnings)
     }
 
-    package var hasDisagreeingColumns: Bool { !overruledOptInsByColumn.isEmpty }
+    package var hasConflictingConsentColumns: Bool { !overruledOptInsByColumn.isEmpty }
 
     /// Whether nothing in the file says that its people have opted out, so that it may be a file of contacts.
-    package var lacksOptOuts: Bool { optOutTitle == nil && !has(.origin) && columns.allSatisfy { $0.rule == nil } }
+    package var lacksOptOuts: Bool {
+        titleSuggestingOptOuts == nil && !has(.origin) && columns.allSatisfy { $0.consentRule == nil }
+    }
 
     package func has(_ field: Field) -> Bool { columns.contains { $0.field == field } }
 
     /// The heading of the field's column, if that column contains any value other than `value`.
-    package func column(_ field: Field, contradicting value: String) -> String? {
+    package func columnHeading(_ field: Field, contradicting value: String) -> String? {
         columns.first { $0.field == field && $0.profile.sample.contains { $0 != value } }?.profile.heading.text
     }
 
-    package func forEachRow(_ visit: (Row) throws -> Void) throws { try table.forEachRow { try visit(read($0)) } }
+    package func forEachRow(_ visit: (Row) throws -> Void) throws {
+        try table.forEachRow { try visit(interpretRow($0)) }
+    }
 
     /// Whether some cell states this consent.
-    package func containsConsent(_ consent: Consent) -> Bool { mapping.contains { $0.consent?[consent.name] != nil } }
+    package func containsConsent(_ consent: Consent) -> Bool {
+        columnInterpretations.contains { $0.consent?[consent.name] != nil }
+    }
 
     /// Whether a column or a title says that the file is about consent, as opposed to bounces.
     package var isAboutConsent: Bool {
-        columns.contains { $0.rule != nil }
-            || WordSet.optOutStems.occurs(in: Heading(optOutTitle?.text ?? "").normalizedName)
+        columns.contains { $0.consentRule != nil }
+            || WordSet.optOutStems.anyWordOccurs(in: ColumnHeading(titleSuggestingOptOuts?.text ?? "").normalizedName)
     }
 
     /// Looks for an opt-out in a row with too many or too few cells, both in each consent column and shifted by the difference.
@@ -225,18 +241,18 @@ package struct ImportFile {
     }
 
     private mutating func countConsent() throws {
-        let indices = columns.indices.filter { columns[$0].rule != nil }
+        let indices = columns.indices.filter { columns[$0].consentRule != nil }
         guard !indices.isEmpty, let address = columns.firstIndex(where: { $0.field == .address }) else { return }
         try table.forEachRow { row in
             // A row without an address, such as a total, is skipped later.
-            guard isComplete(row), row.fields[address].contains(bytes: "@") else { return }
+            guard hasRequiredCells(row), row.fields[address].contains(bytes: "@") else { return }
             for index in indices { columns[index].countConsent(row.fields[index], line: row.line) }
             if indices.count > 1, indices.contains(where: { columns[$0].consent(row.fields[$0]) == .subscribed }) {
                 for index in indices where columns[index].isAmbiguousOptOut(row.fields[index]) {
                     overruledOptInsByColumn[index, default: 0] += 1
                 }
             }
-            let signs = indices.compactMap { signsOfResubscription(after: $0, in: row.fields) }
+            let signs = indices.compactMap { resubscriptionEvidenceCount(after: $0, in: row.fields) }
             if signs.contains(1) {
                 conflictingConsentLines.append(row.line)
             } else if signs.contains(2) {
@@ -247,11 +263,11 @@ package struct ImportFile {
 
     /// Exports keep the date of an opt-out when someone subscribes again. Counts the two signs of that: a status that says
     /// subscribed, and a later opt-in. Nil unless the cell at the index is a dated opt-out.
-    private func signsOfResubscription(after index: Int, in cells: [String]) -> Int? {
+    private func resubscriptionEvidenceCount(after index: Int, in cells: [String]) -> Int? {
         func time(_ index: Int) -> WallTime? {
             columns[index].date(cells[index]).flatMap { WallTime(date: Array($0.utf8)) }
         }
-        guard columns[index].rule?.kind == .optOut, let optOut = time(index) else { return nil }
+        guard columns[index].consentRule?.kind == .optOut, let optOut = time(index) else { return nil }
         let present = columns.indices.prefix(cells.count)
         let isSubscribed = present.contains {
             !columns[$0].isOptInTime && columns[$0].consent(cells[$0]) == .subscribed
@@ -261,17 +277,17 @@ package struct ImportFile {
     }
 
     /// A row may omit trailing empty cells, unless they belong to a consent column or the address column.
-    private func isComplete(_ row: DelimitedTable.Row) -> Bool {
+    private func hasRequiredCells(_ row: DelimitedTable.Row) -> Bool {
         row.fields.count == columns.count
             || row.fields.count < columns.count && row.fields.contains(where: DelimitedTable.isAddress)
-                && columns[row.fields.count...].allSatisfy { $0.rule == nil && $0.field != .address }
+                && columns[row.fields.count...].allSatisfy { $0.consentRule == nil && $0.field != .address }
     }
 
-    private func read(_ source: DelimitedTable.Row) -> Row {
+    private func interpretRow(_ source: DelimitedTable.Row) -> Row {
         var row = Row(line: source.line, cells: source.fields)
-        if !isComplete(source) {
-            row.defect = "expected \(columns.count) columns, got \(source.fields.count)"
-            if hasOptOut(misaligned: source.fields) { row.defect?.append(Self.skippedOptOutWarning) }
+        if !hasRequiredCells(source) {
+            row.skipReason = "expected \(columns.count) columns, got \(source.fields.count)"
+            if hasOptOut(misaligned: source.fields) { row.skipReason?.append(Self.skippedOptOutWarning) }
         }
         var optedOutAt: String?
         for (index, cell) in zip(columns.indices, source.fields) {
@@ -283,14 +299,17 @@ package struct ImportFile {
                     field == .address ? columns[index].address(cell) : field == .at ? time : time ?? cell
             }
             guard let consent = columns[index].consent(cell) else { continue }
-            if consent == .unsubscribed, signsOfResubscription(after: index, in: source.fields) == 2 { continue }
+            if consent == .unsubscribed, resubscriptionEvidenceCount(after: index, in: source.fields) == 2 { continue }
             row.consent = max(row.consent ?? consent, consent)
-            if consent == .neverSubscribed, columns[index].rule?.isRefusal(cell) == true { row.isRefusal = true }
+            if consent == .neverSubscribed, columns[index].consentRule?.isExplicitNo(cell) == true {
+                row.hasExplicitNo = true
+            }
             if consent == .unsubscribed { optedOutAt = optedOutAt ?? time }
         }
         if let optedOutAt { row.fields[.at] = optedOutAt }
-        if row.defect == nil, !row.address.contains(bytes: "@"), columns.contains(where: { $0.rule != nil }) {
-            row.defect = "expected an address, got \"\(row.address.prefix(100))\""
+        if row.skipReason == nil, !row.address.contains(bytes: "@"), columns.contains(where: { $0.consentRule != nil })
+        {
+            row.skipReason = "expected an address, got \"\(row.address.prefix(100))\""
         }
         return row
     }
@@ -298,12 +317,12 @@ package struct ImportFile {
 
 extension DelimitedTable {
     /// A merged cell above the header can reverse its meaning, as "Opted out of" does above "Newsletter".
-    fileprivate var qualifiedHeadings: [String] {
-        guard let above = preambleRows.last, above.line + 1 == header?.line else { return headings }
+    fileprivate var headingsWithGroupTitles: [String] {
+        guard let above = preambleRows.last, above.line + 1 == normalizedHeader?.line else { return headings }
         return headings.enumerated().map { index, heading in
-            guard ConsentRule(Heading(heading))?.kind == .optIn,
+            guard ConsentRule(ColumnHeading(heading))?.kind == .optIn,
                 let group = above.fields.prefix(index + 1).dropFirst().last(where: { !$0.isEmpty }),
-                Heading(group).suggestsOptOut
+                ColumnHeading(group).suggestsOptOut
             else { return heading }
             return "\(group) \(heading)"
         }
@@ -314,7 +333,7 @@ extension DelimitedTable.Row {
     fileprivate var text: String { String(fields.filter { !$0.isEmpty }.joined(separator: " ").prefix(200)) }
 
     fileprivate var suggestsOptOuts: Bool {
-        let title = Heading(text)
-        return title.suggestsOptOut || WordSet.neverSubscribed.occurs(in: title.normalizedName)
+        let title = ColumnHeading(text)
+        return title.suggestsOptOut || WordSet.neverSubscribed.anyWordOccurs(in: title.normalizedName)
     }
 }

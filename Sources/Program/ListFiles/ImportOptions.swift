@@ -28,21 +28,21 @@ package struct ImportOptions {
     enum ColumnUse {
         case ignore, text
         case consent(ConsentRule.Kind)
-        case date(WrittenDate.Order)
+        case date(FreeFormDate.Order)
         case number(DecimalSeparator)
     }
 
     private(set) var addressColumn, encoding, sheet: String?
-    private(set) var dateOrder: WrittenDate.Order?
-    private(set) var uses: [(heading: String, use: ColumnUse)] = []
+    private(set) var dateOrder: FreeFormDate.Order?
+    private(set) var columnUses: [(heading: String, use: ColumnUse)] = []
     private(set) var consentByValue: [String: Consent] = [:]
     /// The values of `--consent` and `--keep`. Only the file's headings show where to split them.
     private(set) var consentDeclarations: [String] = []
     private(set) var keptColumns: [String] = []
-    private(set) var hasEverybodyAgreed = false
+    private(set) var allContactsConsented = false
 
     /// Whether the operator has said who wants mail, so that no column is in doubt.
-    var declaresConsent: Bool { hasEverybodyAgreed || !consentDeclarations.isEmpty }
+    var declaresConsent: Bool { allContactsConsented || !consentDeclarations.isEmpty }
 
     package init(_ options: [ImportOption] = []) throws(CommandFailure) {
         for option in options { try add(option.name, option.value ?? "") }
@@ -57,7 +57,7 @@ package struct ImportOptions {
         case "column":
             let use: ColumnUse? =
                 ConsentRule.Kind(rawValue: word).map(ColumnUse.consent)
-                ?? WrittenDate.Order(rawValue: word).map(ColumnUse.date)
+                ?? FreeFormDate.Order(rawValue: word).map(ColumnUse.date)
             guard
                 let use = use ?? DecimalSeparator(rawValue: word).map(ColumnUse.number)
                     ?? ["ignore": .ignore, "text": .text][word]
@@ -66,21 +66,21 @@ package struct ImportOptions {
                     "HEADING=USE, where USE is opt-in, opt-out, opt-out-reason, status, text, ignore, dmy, mdy, ymd, "
                         + "decimal-point or decimal-comma")
             }
-            uses.append((subject, use))
+            columnUses.append((subject, use))
         case "value":
             guard let consent = Consent.allCases.first(where: { $0.name == word }) else {
                 throw failure("TEXT=subscribed, TEXT=never-subscribed or TEXT=unsubscribed")
             }
             consentByValue[ConsentRule.normalizedValue(subject)] = consent
         case "date-order":
-            dateOrder = WrittenDate.Order(rawValue: text)
+            dateOrder = FreeFormDate.Order(rawValue: text)
             if dateOrder == nil { throw failure("dmy, mdy or ymd") }
         case "consent":
             guard text.contains(bytes: "="), word != "VALUES" else {
                 throw failure("a heading and the values of those who want mail, such as 'Newsletter=Yes please|Sure'")
             }
             consentDeclarations.append(text)
-        case "all-agreed": hasEverybodyAgreed = true
+        case "all-agreed": allContactsConsented = true
         case "keep": keptColumns.append(text)
         case "email-column": addressColumn = text
         case "encoding": encoding = text

@@ -13,26 +13,26 @@ package struct ImportQuestion: Sendable {
     }
 
     package let text: String
-    package let form: AnswerKind
+    package let answerKind: AnswerKind
 
     init(_ text: String, _ form: AnswerKind) {
         self.text = text
-        self.form = form
+        self.answerKind = form
     }
 }
 
 /// All that stops an import, so that one more run is enough.
-package struct OpenQuestions: Error {
+package struct UnansweredImportQuestions: Error {
     /// If the file has several tables and none is chosen, each comes with the option that chooses it.
     package let tables: [(choice: ImportOption?, summary: String, questions: [ImportQuestion])]
 
-    package func lines(for content: ImportFile.Content) -> [String] {
+    package func lines(for content: ImportFile.RecordKind) -> [String] {
         var lines = tables.count > 1 ? ["The file has several tables; import one at a time."] : []
         var asksForConsent = false
         for (choice, summary, questions) in tables {
             var (options, columns) = (choice.map { [$0] } ?? [], [String]())
             for question in questions {
-                switch question.form {
+                switch question.answerKind {
                 case .consent(let column, _): columns.append(column)
                 case .choice(let choices): options += choices.prefix(1)
                 case .text(let option): options.append(option)

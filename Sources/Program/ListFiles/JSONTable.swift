@@ -75,6 +75,6 @@ extension DelimitedTable {
             throw Malformed(line: 1, text: "the JSON objects have too many different keys; convert the file to CSV")
         }
         let rows = list.enumerated().map { index, cells in Row(line: index + 1, fields: keys.map { cells[$0] ?? "" }) }
-        self.init(headings: keys.isEmpty ? ["address"] : keys, rows: rows)
+        self.init(headings: keys.isEmpty ? ["address"] : keys, batchRows: rows)
     }
 }

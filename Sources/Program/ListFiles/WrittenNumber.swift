@@ -5,7 +5,7 @@ enum DecimalSeparator: String, CaseIterable {
     case comma = "decimal-comma"
 
     /// The number as segments read it, with a point and without groups of digits; nil if it is not written with this sign.
-    func number(_ text: String) -> String? {
+    func normalizedNumber(_ text: String) -> String? {
         guard text.utf8.count <= 30, text.utf8.allSatisfy({ (0x2c...0x39).contains($0) }) else { return nil }
         let (sign, separator) = self == .point ? (".", ",") : (",", ".")
         let parts = (text.removing(prefix: "-") ?? text).split(bytes: sign, omittingEmptySubsequences: false)
@@ -22,17 +22,17 @@ enum DecimalSeparator: String, CaseIterable {
 struct DecimalSeparatorDetector {
     private var ambiguousValue: String?
     private var detectedSeparators: Set<DecimalSeparator> = []
-    private var count = 0
+    private var numericValueCount = 0
 
     mutating func add(_ text: String) {
-        if text.utf8.allSatisfy({ (0x30...0x39).contains($0) }) { return count += 1 }
-        let fitting = DecimalSeparator.allCases.filter { $0.number(text) != nil }
-        if !fitting.isEmpty { count += 1 }
+        if text.utf8.allSatisfy({ (0x30...0x39).contains($0) }) { return numericValueCount += 1 }
+        let fitting = DecimalSeparator.allCases.filter { $0.normalizedNumber(text) != nil }
+        if !fitting.isEmpty { numericValueCount += 1 }
         if fitting.count == 1 { detectedSeparators.insert(fitting[0]) }
         if fitting.count == 2, ambiguousValue == nil, text.contains(bytes: ".") { ambiguousValue = text }
     }
 
-    func unclearValue(among filled: Int) -> String? {
-        count * 2 > filled && detectedSeparators != [.point] ? ambiguousValue : nil
+    func valueWithAmbiguousSeparator(among filled: Int) -> String? {
+        numericValueCount * 2 > filled && detectedSeparators != [.point] ? ambiguousValue : nil
     }
 }

@@ -10,18 +10,18 @@ struct YesNoAnswerDetector {
     private static let mailWords: WordSet = "email emails mails mailing mailings newsletter newsletters"
     private static let removalWords: WordSet = "no remove stop"
 
-    private let heading: Heading
+    private let heading: ColumnHeading
     private let answers: [(words: [String], count: Int)]
     private let hasBlanks: Bool
 
-    init(_ counts: [String: Int], hasBlanks: Bool, under heading: Heading) {
+    init(_ counts: [String: Int], hasBlanks: Bool, under heading: ColumnHeading) {
         self.heading = heading
         self.hasBlanks = hasBlanks
         answers = counts.map { (Self.words(of: $0), $1) }
     }
 
     var looksLikeYesNoAnswers: Bool {
-        if isChoiceOfChannel { return true }
+        if asksForContactMethod { return true }
         // A word such as "name" explains a short heading, but not a sentence.
         if heading.words.count <= 3, heading.isUnrelatedToConsent { return false }
         let (yes, no) = (cellCount(startingWith: .yes), cellCount(startingWith: .no))
@@ -30,12 +30,12 @@ struct YesNoAnswerDetector {
         let isChoice = answers.count > 1 || hasBlanks
         let isSpoken = answers.contains { $0.words.count > 1 && Self.conversationalWords.hasAny(of: $0.words) }
         let isRefusal = answers.contains { $0.words.count == 1 && ["no", "never"].contains($0.words[0]) }
-        return isChoice && (asksYesOrNo || isSpoken || isRefusal || yes > 0 || hasOpposites)
+        return isChoice && (asksYesOrNo || isSpoken || isRefusal || yes > 0 || hasOppositeAnswers)
             || no > 0 && (isSpoken || asksYesOrNo)
     }
 
     /// Whether the text is a note such as "please remove from mailing list".
-    static func refusesMail(_ text: String) -> Bool {
+    static func isOptOutNote(_ text: String) -> Bool {
         guard !text.contains(where: "@/".contains) else { return false }
         let words = words(of: text)
         return words.indices.filter { mailWords.has(words[$0]) }.contains {
@@ -48,7 +48,7 @@ struct YesNoAnswerDetector {
     }
 
     /// Such as "How may we contact you?", with the answers "Email" and "Post".
-    private var isChoiceOfChannel: Bool {
+    private var asksForContactMethod: Bool {
         guard heading.words.contains("contact"), answers.count > 1,
             answers.contains(where: { $0.words.contains("email") })
         else { return false }
@@ -72,7 +72,7 @@ struct YesNoAnswerDetector {
     }
 
     /// Such as "Interested" and "Not interested", or "Agree" and "Disagree".
-    private var hasOpposites: Bool {
+    private var hasOppositeAnswers: Bool {
         answers.contains { one in
             answers.contains { other in
                 other.words.joined() == "dis" + one.words.joined()

@@ -8,10 +8,10 @@ class BufferedSocket: WatchedDescriptor {
     /// Bytes waiting to be sent by `flush`.
     var output: [UInt8] = []
     /// The total bytes written to the kernel, which tells whether a message's final dot was sent.
-    private(set) var sentBytes = 0
+    private(set) var totalBytesSent = 0
     private(set) var isClosed = false
     private var outputOffset = 0
-    private var isWatchingOutput = false
+    private var isWatchingWritability = false
     /// Input that `consumeInput` has not consumed yet, such as half a line.
     private var unconsumedInput: [UInt8] = []
     /// Nil without TLS.
@@ -23,7 +23,7 @@ class BufferedSocket: WatchedDescriptor {
         self.tls = tls
         isInHandshake = tls != nil
         super.init(descriptor: descriptor)
-        isWatchingOutput = isConnecting
+        isWatchingWritability = isConnecting
         loop.add(self, writable: isConnecting)
         var on: Int32 = 1
         setsockopt(descriptor, Int32(IPPROTO_TCP), TCP_NODELAY, &on, socklen_t(MemoryLayout<Int32>.size))
@@ -43,7 +43,7 @@ class BufferedSocket: WatchedDescriptor {
         switch tls?.read(into: loop.readBuffer) ?? receive() {
         case .transferred(let moved): count = moved
         case .wouldBlock: return
-        case .end: return disconnect("the peer closed the connection")
+        case .endOfStream: return disconnect("the peer closed the connection")
         case .failed(.reset(let number)): return disconnect(BufferedSocket.errorDescription(of: number))
         case .failed(let error): return disconnect(error.description)
         }
@@ -63,7 +63,7 @@ class BufferedSocket: WatchedDescriptor {
     private func receive() -> Connection.IOResult {
         let count = recv(descriptor, loop.readBuffer.baseAddress, loop.readBuffer.count, 0)
         if count > 0 { return .transferred(count) }
-        if count == 0 { return .end }
+        if count == 0 { return .endOfStream }
         return errno == EAGAIN || errno == EINTR ? .wouldBlock : .failed(.reset(errno))
     }
 
@@ -93,8 +93,8 @@ class BufferedSocket: WatchedDescriptor {
         case .done:
             isInHandshake = false
             flush()
-        case .needsInput: watchOutput(false)
-        case .needsWritableSocket: watchOutput(true)
+        case .needsInput: setWatchesWritability(false)
+        case .needsWritableSocket: setWatchesWritability(true)
         case .failed(let error): disconnect(error.description)
         }
     }
@@ -104,7 +104,7 @@ class BufferedSocket: WatchedDescriptor {
         tls?.recordReadiness(hasRoom: true)
         if isInHandshake { return continueHandshake() }
         if output.isEmpty {
-            watchOutput(false)
+            setWatchesWritability(false)
         } else {
             flush()
         }
@@ -118,20 +118,20 @@ class BufferedSocket: WatchedDescriptor {
                 return tls?.write(rest) ?? transmit(rest)
             }
             guard case .transferred(let count) = step else {
-                if case .wouldBlock = step { return watchOutput(true) }
+                if case .wouldBlock = step { return setWatchesWritability(true) }
                 // The write failed. The next read reports the error, after any data that the peer sent before it.
-                return watchOutput(false)
+                return setWatchesWritability(false)
             }
             outputOffset += count
-            sentBytes += count
+            totalBytesSent += count
         }
         output.removeAll(keepingCapacity: output.capacity < 1 << 20)
         outputOffset = 0
-        watchOutput(false)
+        setWatchesWritability(false)
     }
 
-    /// The value that `sentBytes` will have once the current `output` is sent.
-    final var queuedBytes: Int { sentBytes + output.count - outputOffset }
+    /// The value that `totalBytesSent` will have once the current `output` is sent.
+    final var totalBytesEnqueued: Int { totalBytesSent + output.count - outputOffset }
 
     final func close() {
         guard !isClosed else { return }
@@ -139,9 +139,9 @@ class BufferedSocket: WatchedDescriptor {
         loop.remove(self)
     }
 
-    private func watchOutput(_ wanted: Bool) {
-        guard wanted != isWatchingOutput, !isClosed else { return }
-        isWatchingOutput = wanted
+    private func setWatchesWritability(_ wanted: Bool) {
+        guard wanted != isWatchingWritability, !isClosed else { return }
+        isWatchingWritability = wanted
         loop.watch(self, writable: wanted)
     }
 

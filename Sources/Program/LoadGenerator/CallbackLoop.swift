@@ -19,8 +19,8 @@ final class CallbackLoop {
     /// Descriptors removed in this turn. They are closed at its end, so that their pending events cannot reach a new
     /// connection that reuses the number.
     private var descriptorsToClose: [Int32] = []
-    private static let eventsPerTurn = 256
-    private let events = UnsafeMutablePointer<epoll_event>.allocate(capacity: CallbackLoop.eventsPerTurn)
+    private static let maximumEventsPerWait = 256
+    private let events = UnsafeMutablePointer<epoll_event>.allocate(capacity: CallbackLoop.maximumEventsPerWait)
     /// The read buffer that all connections share, so that an idle connection needs none.
     let readBuffer = UnsafeMutableRawBufferPointer.allocate(byteCount: 256 << 10, alignment: 64)
 
@@ -56,7 +56,8 @@ final class CallbackLoop {
     func run() {
         while !isStopped {
             let count = Int(
-                epoll_wait(epoll, events, Int32(CallbackLoop.eventsPerTurn), timers.timeoutMilliseconds(from: now)))
+                epoll_wait(
+                    epoll, events, Int32(CallbackLoop.maximumEventsPerWait), timers.timeoutMilliseconds(from: now)))
             now = NanosecondClock.monotonic()
             for index in 0..<max(0, count) {
                 let event = events[index]

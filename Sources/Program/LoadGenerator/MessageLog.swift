@@ -60,7 +60,7 @@ final class SignalPipe: WatchedDescriptor {
         var ends: [Int32] = [-1, -1]
         pipe(&ends)
         for end in ends { _ = baton_fcntl(end, F_SETFL, Int32(O_NONBLOCK)) }
-        signalDescriptor.store(ends[1], ordering: .releasing)
+        signalPipeWriteEnd.store(ends[1], ordering: .releasing)
         super.init(descriptor: ends[0])
         loop.add(self)
         signal(SIGPIPE, SIG_IGN)
@@ -68,7 +68,7 @@ final class SignalPipe: WatchedDescriptor {
             signal(number) { number in
                 // A signal handler must not allocate or take locks.
                 var byte = UInt8(truncatingIfNeeded: number)
-                _ = write(signalDescriptor.load(ordering: .acquiring), &byte, 1)
+                _ = write(signalPipeWriteEnd.load(ordering: .acquiring), &byte, 1)
             }
         }
     }
@@ -82,7 +82,7 @@ final class SignalPipe: WatchedDescriptor {
 }
 
 /// The write end of the pipe from the signal handlers to the event loop.
-private let signalDescriptor = Atomic<Int32>(-1)
+private let signalPipeWriteEnd = Atomic<Int32>(-1)
 
 /// Prints a line unbuffered, so that a reader on a pipe sees it at once.
 func printLine(_ text: String, to descriptor: Int32 = 1) {
@@ -90,8 +90,8 @@ func printLine(_ text: String, to descriptor: Int32 = 1) {
 }
 
 /// A CSV field without line breaks, so that each message has exactly one line.
-func singleLineField(_ text: String) -> String {
-    CSV.field(text.utf8.contains { $0 < 0x20 } ? text.escapingScalars { $0 < " " ? " " : nil } : text)
+func singleLineCSVField(_ text: String) -> String {
+    CSV.encodeField(text.utf8.contains { $0 < 0x20 } ? text.escapingScalars { $0 < " " ? " " : nil } : text)
 }
 
 /// Formats a number with a fixed number of decimals, without Foundation.

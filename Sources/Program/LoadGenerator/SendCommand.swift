@@ -90,13 +90,13 @@ struct SendOptions {
     enum TLS { case off, implicit(TLSClientContext), starttls(TLSClientContext) }
 
     var servers: [SocketAddress] = []
-    var count: Int
+    var messageCount: Int
     /// The duration of `--for`, in nanoseconds.
     var durationNanoseconds: Int64?
     var firstMessageNumber: Int
     var sessionCount: Int
-    var size: Int
-    var rate: Double?
+    var messageSize: Int
+    var messagesPerSecond: Double?
     var from: String
     var to: [String]
     var messagesPerSession: Int?
@@ -115,11 +115,11 @@ struct SendOptions {
     init(_ given: inout OptionReader) {
         let limit = given.duration("for")
         self.durationNanoseconds = limit.map(\.nanoseconds)
-        count = given.integer("count", default: limit == nil ? 1 : .max, atLeast: 1)
+        messageCount = given.integer("count", default: limit == nil ? 1 : .max, atLeast: 1)
         firstMessageNumber = given.integer("first", default: 1, atMost: 1_000_000_000_000_000_000)
-        sessionCount = min(given.integer("sessions", default: 1, atLeast: 1, atMost: 1_000_000), count)
-        size = given.size("size", default: 4096)
-        rate = given.ratePerSecond("rate")
+        sessionCount = min(given.integer("sessions", default: 1, atLeast: 1, atMost: 1_000_000), messageCount)
+        messageSize = given.size("size", default: 4096)
+        messagesPerSecond = given.ratePerSecond("rate")
         from = given.text("from") ?? "sender%n@example.com"
         to = given.has("to") ? given.texts("to") : ["recipient%n@example.net"]
         messagesPerSession =

@@ -13,7 +13,7 @@ final class SendRun {
     }
 
     let options: SendOptions
-    let mail: TestMail
+    let mailGenerator: TestMailGenerator
     let loop = CallbackLoop()
     private(set) var statistics = SendStatistics()
     private let messageLog: MessageLog?
@@ -21,7 +21,7 @@ final class SendRun {
     private var sessions: [ObjectIdentifier: SendSession] = [:]
     private var idleSessions: [SendSession] = []
     private var isWakeUpScheduled = false
-    private var nextNumber: Int
+    private var nextMessageNumber: Int
     private var isStopping = false
     private var nextServerIndex = 0
     /// Messages to retry, oldest first, each with the earliest time for its retry.
@@ -38,9 +38,9 @@ final class SendRun {
     init(_ options: SendOptions, messageLog: MessageLog?) {
         self.options = options
         self.messageLog = messageLog
-        mail = TestMail(
-            seed: options.seed, from: options.from, to: options.to, size: options.size, runName: options.runName)
-        nextNumber = options.firstMessageNumber
+        mailGenerator = TestMailGenerator(
+            seed: options.seed, from: options.from, to: options.to, size: options.messageSize, runName: options.runName)
+        nextMessageNumber = options.firstMessageNumber
         startedAt = loop.now
         lastAcceptedAt = loop.now
     }
@@ -55,9 +55,9 @@ final class SendRun {
         }
         statistics.startedAt = NanosecondClock.wall()
         for _ in 0..<options.sessionCount { connect() }
-        watchProgress()
+        scheduleTimeoutCheck()
         loop.run()
-        for item in retryQueue { recordOutcome(item.message, "unsent", reply: "given up") }
+        for item in retryQueue { recordUnsent(item.message, "unsent", reply: "given up") }
         messageLog?.flush()
         statistics.endedAt = NanosecondClock.wall()
     }
@@ -65,7 +65,7 @@ final class SendRun {
     var elapsed: Double { Double(NanosecondClock.monotonic() - startedAt) / 1e9 }
 
     private var hasReachedSendLimit: Bool {
-        if nextNumber - options.firstMessageNumber >= options.count { return true }
+        if nextMessageNumber - options.firstMessageNumber >= options.messageCount { return true }
         guard let limit = options.durationNanoseconds else { return false }
         return loop.now - startedAt >= limit
     }
@@ -75,20 +75,20 @@ final class SendRun {
     // MARK: Scheduling
 
     /// Returns the next message that is due, retries first.
-    func next() -> Message? {
+    func takeDueMessage() -> Message? {
         if let first = retryQueue.first, first.from <= loop.now {
             retryQueue.removeFirst()
             inFlightCount += 1
             return first.message
         }
-        guard !isStopping, !hasReachedSendLimit, dueAt(nextNumber) <= loop.now else { return nil }
-        defer { nextNumber += 1 }
+        guard !isStopping, !hasReachedSendLimit, dueAt(nextMessageNumber) <= loop.now else { return nil }
+        defer { nextMessageNumber += 1 }
         inFlightCount += 1
-        return Message(number: nextNumber, firstAttemptAt: NanosecondClock.wall(), attemptCount: 0)
+        return Message(number: nextMessageNumber, firstAttemptAt: NanosecondClock.wall(), attemptCount: 0)
     }
 
     private func dueAt(_ number: Int) -> Int64 {
-        guard let rate = options.rate else { return 0 }
+        guard let rate = options.messagesPerSecond else { return 0 }
         return startedAt + Int64(clampedInteger(Double(number - options.firstMessageNumber) / rate * 1e9))
     }
 
@@ -101,13 +101,13 @@ final class SendRun {
     private func scheduleWakeUp() {
         guard !isWakeUpScheduled, !idleSessions.isEmpty else { return }
         var time = retryQueue.first?.from ?? .max
-        if !isStopping, !hasReachedSendLimit { time = min(time, dueAt(nextNumber)) }
+        if !isStopping, !hasReachedSendLimit { time = min(time, dueAt(nextMessageNumber)) }
         guard time != .max else { return }
         isWakeUpScheduled = true
         loop.runAfter(.nanoseconds(max(0, time - loop.now))) { [self] in
             isWakeUpScheduled = false
             // Wake the session that has been idle longest first, so that all sessions share the work.
-            let woken = idleSessions.prefix(options.rate == nil ? idleSessions.count : 1)
+            let woken = idleSessions.prefix(options.messagesPerSecond == nil ? idleSessions.count : 1)
             idleSessions.removeFirst(woken.count)
             for session in woken where !session.isClosed {
                 session.startNextTransaction()
@@ -133,7 +133,7 @@ final class SendRun {
             messageLog.add(
                 logLine(
                     transaction.message, "accepted", id: String(id), digest: transaction.digest, size: transaction.size,
-                    latency: latency, recipients: transaction.acceptedRecipients, reply: reply))
+                    latency: latency, recipients: transaction.acceptedRecipientCount, reply: reply))
         }
     }
 
@@ -145,7 +145,7 @@ final class SendRun {
             scheduleRetry(transaction.message)
         } else {
             inFlightCount -= 1
-            recordOutcome(transaction.message, "refused", reply: text)
+            recordUnsent(transaction.message, "refused", reply: text)
         }
     }
 
@@ -156,7 +156,7 @@ final class SendRun {
             scheduleRetry(transaction.message)
         } else {
             inFlightCount -= 1
-            recordOutcome(transaction.message, "interrupted", reply: why)
+            recordUnsent(transaction.message, "interrupted", reply: why)
         }
     }
 
@@ -171,7 +171,7 @@ final class SendRun {
                 messageLog.add(
                     logLine(
                         transaction.message, "unanswered", id: "", digest: transaction.digest, size: transaction.size,
-                        latency: loop.now - transaction.dotSentAt, recipients: transaction.acceptedRecipients,
+                        latency: loop.now - transaction.dotSentAt, recipients: transaction.acceptedRecipientCount,
                         reply: why))
             }
         }
@@ -185,7 +185,7 @@ final class SendRun {
         scheduleWakeUp()
     }
 
-    private func recordOutcome(_ message: Message, _ status: String, reply: String) {
+    private func recordUnsent(_ message: Message, _ status: String, reply: String) {
         statistics.unsentCount += 1
         if statistics.failureReason.isEmpty || status == "refused" { statistics.failureReason = reply }
         messageLog?.add(
@@ -201,9 +201,10 @@ final class SendRun {
     ) -> String {
         let times =
             "\(SendRun.formatTimestamp(message.firstAttemptAt)),\(SendRun.formatTimestamp(NanosecondClock.wall()))"
-        return "\(mail.runName)-\(message.number),\(id),\(status),\(times),\(fixedPoint(Double(latency) / 1e6, 3)),"
+        return
+            "\(mailGenerator.runName)-\(message.number),\(id),\(status),\(times),\(fixedPoint(Double(latency) / 1e6, 3)),"
             + "\(message.attemptCount + 1),\(recipients),\(String(digest, radix: 16)),\(size),"
-            + "\(singleLineField(mail.sender(message.number))),\(singleLineField(reply))\n"
+            + "\(singleLineCSVField(mailGenerator.sender(message.number))),\(singleLineCSVField(reply))\n"
     }
 
     private static func formatTimestamp(_ wall: Int64) -> String { fixedPoint(Double(wall) / 1e9, 6) }
@@ -250,22 +251,22 @@ final class SendRun {
     }
 
     /// Checks once a second for sessions that have timed out, and ends the run after `--give-up` without progress.
-    private func watchProgress() {
+    private func scheduleTimeoutCheck() {
         loop.runAfter(.seconds(1)) { [self] in
             let timeout = options.timeoutNanoseconds
-            for session in Array(sessions.values) where session.isWaiting {
-                if loop.now - session.lastProgressAt > timeout { session.giveUpWaiting() }
+            for session in Array(sessions.values) where session.isAwaitingReply {
+                if loop.now - session.lastProgressAt > timeout { session.closeAfterTimeout() }
             }
             // With a low `--rate`, no message may be due for a while, which is no reason to give up.
-            let isOverdue = !hasReachedSendLimit && dueAt(nextNumber) < loop.now - options.giveUpAfterNanoseconds
+            let isOverdue = !hasReachedSendLimit && dueAt(nextMessageNumber) < loop.now - options.giveUpAfterNanoseconds
             if loop.now - lastAcceptedAt > max(timeout, options.giveUpAfterNanoseconds),
                 inFlightCount > 0 || !retryQueue.isEmpty || isOverdue
             {
                 statistics.failureReason = "nothing accepted for \(options.giveUpAfterNanoseconds / 1_000_000_000) s"
-                for session in Array(sessions.values) { session.giveUpWaiting() }
+                for session in Array(sessions.values) { session.closeAfterTimeout() }
                 isStopping = true
             }
-            watchProgress()
+            scheduleTimeoutCheck()
         }
     }
 }

@@ -8,7 +8,7 @@ final class SendSession: BufferedSocket {
     /// The state of one message's SMTP transaction.
     struct Transaction {
         let message: SendRun.Message
-        var acceptedRecipients = 0
+        var acceptedRecipientCount = 0
         /// The first reply that rejected the sender, a recipient or the message.
         var rejection: (code: Int, text: String)?
         var digest: UInt32 = 0
@@ -22,15 +22,15 @@ final class SendSession: BufferedSocket {
 
     private unowned let run: SendRun
     private var awaitedReplies: [AwaitedReply] = []
-    /// `envelopeTransaction` is sending its envelope; `finishingTransaction` awaits the reply to its final dot.
-    private var envelopeTransaction: Transaction?
-    private var finishingTransaction: Transaction?
+    /// `transactionSendingEnvelope` is sending its envelope; `transactionAwaitingFinalReply` awaits the reply to its final dot.
+    private var transactionSendingEnvelope: Transaction?
+    private var transactionAwaitingFinalReply: Transaction?
     /// The commands that must wait for the reply to the previous command; used only without pipelining.
     private var pendingCommands: [(String, AwaitedReply)] = []
     private var usesPipelining = false
     private var pipelinesNextEnvelope = false
     private var isReady = false
-    private var mustReset = false
+    private var needsRSET = false
     private var messageCount = 0
     private(set) var lastProgressAt: Int64
 
@@ -41,27 +41,31 @@ final class SendSession: BufferedSocket {
         super.init(descriptor: descriptor, loop: run.loop, isConnecting: true, tls: tls)
     }
 
-    var isIdle: Bool { isReady && envelopeTransaction == nil && finishingTransaction == nil && awaitedReplies.isEmpty }
-    var isWaiting: Bool { !awaitedReplies.isEmpty }
+    var isIdle: Bool {
+        isReady && transactionSendingEnvelope == nil && transactionAwaitingFinalReply == nil && awaitedReplies.isEmpty
+    }
+    var isAwaitingReply: Bool { !awaitedReplies.isEmpty }
 
     /// Starts the next transaction if a message is due. The caller must call `flush`.
     func startNextTransaction() {
-        guard isReady, envelopeTransaction == nil, pendingCommands.isEmpty,
-            finishingTransaction == nil || pipelinesNextEnvelope
+        guard isReady, transactionSendingEnvelope == nil, pendingCommands.isEmpty,
+            transactionAwaitingFinalReply == nil || pipelinesNextEnvelope
         else {
             return
         }
         if let limit = run.options.messagesPerSession, messageCount >= limit {
-            if finishingTransaction == nil, awaitedReplies.isEmpty { sendCommand("QUIT", .quit) }
+            if transactionAwaitingFinalReply == nil, awaitedReplies.isEmpty { sendCommand("QUIT", .quit) }
             return
         }
-        guard let message = run.next() else { return run.park(self) }
+        guard let message = run.takeDueMessage() else { return run.park(self) }
         messageCount += 1
-        envelopeTransaction = Transaction(message: message)
-        if mustReset { sendCommand("RSET", .reset) }
-        mustReset = false
-        sendCommand("MAIL FROM:<\(run.mail.sender(message.number))>", .mail)
-        for recipient in run.mail.recipients(message.number) { sendCommand("RCPT TO:<\(recipient)>", .recipient) }
+        transactionSendingEnvelope = Transaction(message: message)
+        if needsRSET { sendCommand("RSET", .reset) }
+        needsRSET = false
+        sendCommand("MAIL FROM:<\(run.mailGenerator.sender(message.number))>", .mail)
+        for recipient in run.mailGenerator.recipients(message.number) {
+            sendCommand("RCPT TO:<\(recipient)>", .recipient)
+        }
         sendCommand("DATA", .data)
     }
 
@@ -86,9 +90,9 @@ final class SendSession: BufferedSocket {
                 break
             }
             if line.count > 3, line[3] == 0x2d {
-                recordExtension(line)
+                detectPipeliningSupport(line)
             } else {
-                recordExtension(line)
+                detectPipeliningSupport(line)
                 handleReply(code, line)
             }
         }
@@ -125,7 +129,11 @@ final class SendSession: BufferedSocket {
         case .mail:
             if !isPositive { recordRejection(code, line) }
         case .recipient:
-            if isPositive { envelopeTransaction?.acceptedRecipients += 1 } else { recordRejection(code, line) }
+            if isPositive {
+                transactionSendingEnvelope?.acceptedRecipientCount += 1
+            } else {
+                recordRejection(code, line)
+            }
         case .data: handleDataReply(code, line)
         case .dot: handleFinalReply(code, line)
         case .quit:
@@ -141,28 +149,30 @@ final class SendSession: BufferedSocket {
     }
 
     private func recordRejection(_ code: Int, _ line: UnsafeRawBufferPointer) {
-        if envelopeTransaction?.rejection == nil { envelopeTransaction?.rejection = (code, SendSession.text(line)) }
+        if transactionSendingEnvelope?.rejection == nil {
+            transactionSendingEnvelope?.rejection = (code, SendSession.text(line))
+        }
     }
 
     private func handleDataReply(_ code: Int, _ line: UnsafeRawBufferPointer) {
-        guard var transaction = envelopeTransaction else { return }
-        envelopeTransaction = nil
+        guard var transaction = transactionSendingEnvelope else { return }
+        transactionSendingEnvelope = nil
         guard code == 354 else {
             if transaction.rejection == nil { transaction.rejection = (code, SendSession.text(line)) }
-            mustReset = true
+            needsRSET = true
             return run.handleRejection(transaction)
         }
-        (transaction.digest, transaction.size) = run.mail.append(
+        (transaction.digest, transaction.size) = run.mailGenerator.appendMessage(
             transaction.message.number, stamp: transaction.message.firstAttemptAt, to: &output)
-        transaction.finalDotEndOffset = queuedBytes
+        transaction.finalDotEndOffset = totalBytesEnqueued
         transaction.dotSentAt = loop.now
         awaitedReplies.append(.dot)
-        finishingTransaction = transaction
+        transactionAwaitingFinalReply = transaction
     }
 
     private func handleFinalReply(_ code: Int, _ line: UnsafeRawBufferPointer) {
-        guard var transaction = finishingTransaction else { return }
-        finishingTransaction = nil
+        guard var transaction = transactionAwaitingFinalReply else { return }
+        transactionAwaitingFinalReply = nil
         if code < 400 {
             run.recordAcceptance(transaction, reply: SendSession.text(line))
         } else {
@@ -178,23 +188,23 @@ final class SendSession: BufferedSocket {
     }
 
     override func handleDisconnect(_ why: String) {
-        if let transaction = finishingTransaction {
+        if let transaction = transactionAwaitingFinalReply {
             // If the final dot is still in the output buffer, the server cannot have accepted the message.
-            if sentBytes >= transaction.finalDotEndOffset {
+            if totalBytesSent >= transaction.finalDotEndOffset {
                 run.handleMissingReply(transaction, why)
             } else {
                 run.handleInterruption(transaction, why)
             }
         }
-        if let transaction = envelopeTransaction { run.handleInterruption(transaction, why) }
-        finishingTransaction = nil
-        envelopeTransaction = nil
+        if let transaction = transactionSendingEnvelope { run.handleInterruption(transaction, why) }
+        transactionAwaitingFinalReply = nil
+        transactionSendingEnvelope = nil
         run.removeSession(self, why: why)
     }
 
-    func giveUpWaiting() { abandon("timed out waiting for a reply") }
+    func closeAfterTimeout() { abandon("timed out waiting for a reply") }
 
-    private func recordExtension(_ line: UnsafeRawBufferPointer) {
+    private func detectPipeliningSupport(_ line: UnsafeRawBufferPointer) {
         guard awaitedReplies.first == .ehlo, line.count >= 14 else { return }
         if SendSession.text(line).dropFirst(4).uppercased() == "PIPELINING" {
             usesPipelining = run.options.pipelining != .off

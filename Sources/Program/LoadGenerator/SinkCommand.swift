@@ -10,7 +10,7 @@ package enum SinkCommand {
             return 0
         }
         var replies = SinkReplies(seed: UInt64(given.integer("seed", default: 1)))
-        for text in given.texts("reply") where !replies.add(text) {
+        for text in given.texts("reply") where !replies.addRule(text) {
             given.recordInvalidValue(
                 "reply", text, "STAGE=CODE TEXT@PERCENT% with a stage of connect, ehlo, mail, rcpt, data, dot")
         }
@@ -39,7 +39,7 @@ package enum SinkCommand {
             return 2
         }
         let run = SinkRun(
-            replies: replies, delay: delay, ehloReply: extensions.filter { !without.contains($0) },
+            replies: replies, replyDelay: delay, ehloReply: extensions.filter { !without.contains($0) },
             messageLog: messageLog,
             saveDirectory: given.text("keep"), messageLimit: limit)
         if !given.has("json") {

@@ -5,7 +5,7 @@ internal import Primitives
 struct SinkReplies {
     enum Stage: String, CaseIterable { case connect, ehlo, mail, rcpt, data, dot }
 
-    enum Answer {
+    enum ScriptedAction {
         case reply([UInt8], code: Int)
         /// Closes the connection without a reply.
         case disconnect
@@ -17,10 +17,10 @@ struct SinkReplies {
 
     private struct Rule {
         let chance: Double
-        let answer: Answer
+        let answer: ScriptedAction
     }
 
-    private var rules = [[Rule]](repeating: [], count: Stage.allCases.count)
+    private var rulesByStage = [[Rule]](repeating: [], count: Stage.allCases.count)
     private var random: SeededRandom
     /// If set, the rules apply only while this file exists.
     var activationFile: String?
@@ -29,7 +29,7 @@ struct SinkReplies {
 
     /// Adds a rule such as `rcpt=450 4.7.1 text@20%`, `dot=drop@1%` or `data=silence`. Returns false if it is
     /// malformed.
-    mutating func add(_ text: String) -> Bool {
+    mutating func addRule(_ text: String) -> Bool {
         let halves = text.split(separator: "=", maxSplits: 1)
         guard halves.count == 2, let stage = Stage(rawValue: String(halves[0])) else { return false }
         var answer = halves[1]
@@ -53,13 +53,13 @@ struct SinkReplies {
             let line = answer.utf8.count < 5 ? "\(answer) as told" : String(answer)
             rule = Rule(chance: chance, answer: .reply(Array((line + "\r\n").utf8), code: code))
         }
-        rules[SinkReplies.index(stage)].append(rule)
+        rulesByStage[SinkReplies.index(stage)].append(rule)
         return true
     }
 
     /// Returns the answer of the first rule that triggers; nil for the default reply.
-    mutating func answer(at stage: Stage) -> Answer? {
-        let list = rules[SinkReplies.index(stage)]
+    mutating func answer(at stage: Stage) -> ScriptedAction? {
+        let list = rulesByStage[SinkReplies.index(stage)]
         if list.isEmpty { return nil }
         if let activationFile, access(activationFile, F_OK) != 0 { return nil }
         for rule in list where rule.chance >= 1 || random.chance(rule.chance) { return rule.answer }

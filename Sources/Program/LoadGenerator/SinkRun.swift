@@ -5,7 +5,7 @@ internal import Glibc
 final class SinkRun {
     let loop = CallbackLoop()
     var replies: SinkReplies
-    let delay: Duration
+    let replyDelay: Duration
     var statistics = SinkStatistics()
     /// The complete reply to EHLO.
     let ehloReply: [UInt8]
@@ -18,11 +18,12 @@ final class SinkRun {
     private var connectionCount = 0
 
     init(
-        replies: SinkReplies, delay: Duration, ehloReply: [String], messageLog: MessageLog?, saveDirectory: String?,
+        replies: SinkReplies, replyDelay: Duration, ehloReply: [String], messageLog: MessageLog?,
+        saveDirectory: String?,
         messageLimit: Int?
     ) {
         self.replies = replies
-        self.delay = delay
+        self.replyDelay = replyDelay
         self.messageLog = messageLog
         self.saveDirectory = saveDirectory
         self.messageLimit = messageLimit
@@ -44,7 +45,8 @@ final class SinkRun {
     static let logHeader = "number,time,from,recipients,digest,size,connection"
 
     func recordArrival(
-        _ content: SinkContent, from sender: [UInt8], to recipients: [UInt8], recipients count: Int, connection: Int
+        _ content: SinkMessageReader, from sender: [UInt8], to recipients: [UInt8], recipients count: Int,
+        connection: Int
     ) {
         let wall = NanosecondClock.wall()
         statistics.record(content, recipients: count, at: wall)
@@ -52,11 +54,11 @@ final class SinkRun {
         if let saveDirectory { save(content, in: saveDirectory) }
         if let messageLog {
             let number = String(decoding: content.messageNumber, as: UTF8.self)
-            let addresses = singleLineField(String(decoding: recipients, as: UTF8.self))
+            let addresses = singleLineCSVField(String(decoding: recipients, as: UTF8.self))
             messageLog.add(
-                "\(singleLineField(number)),\(fixedPoint(Double(wall) / 1e9, 6)),"
-                    + "\(singleLineField(String(decoding: sender, as: UTF8.self))),\(addresses),"
-                    + "\(String(content.checksum.value, radix: 16)),\(content.size),\(connection)\n")
+                "\(singleLineCSVField(number)),\(fixedPoint(Double(wall) / 1e9, 6)),"
+                    + "\(singleLineCSVField(String(decoding: sender, as: UTF8.self))),\(addresses),"
+                    + "\(String(content.checksum.value, radix: 16)),\(content.checksummedByteCount),\(connection)\n")
             // Before the reply, so that the file has every message that a client knows to be delivered.
             messageLog.flush()
         }
@@ -68,7 +70,7 @@ final class SinkRun {
 
     func addSession(_ descriptor: Int32) {
         connectionCount += 1
-        statistics.connections += 1
+        statistics.connectionCount += 1
         let session = SinkSession(descriptor: descriptor, run: self, connectionNumber: connectionCount)
         if !session.isClosed { sessions.insert(ObjectIdentifier(session)) }
         statistics.peakSessionCount = max(statistics.peakSessionCount, sessions.count)
@@ -77,7 +79,7 @@ final class SinkRun {
     func removeSession(_ session: SinkSession) { sessions.remove(ObjectIdentifier(session)) }
 
     /// Writes the message without dot-stuffing to `N.eml.part`, and renames it to `N.eml` when it is complete.
-    private func save(_ content: SinkContent, in directory: String) {
+    private func save(_ content: SinkMessageReader, in directory: String) {
         var mail: [UInt8] = []
         mail.reserveCapacity(content.savedContent.count)
         var isLineStart = true

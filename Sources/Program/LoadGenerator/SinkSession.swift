@@ -3,7 +3,7 @@ internal import Glibc
 
 /// One SMTP server connection of `baton sink`. It accepts everything unless a `--reply` rule triggers.
 final class SinkSession: BufferedSocket {
-    private enum State { case command, content(SinkContent) }
+    private enum State { case command, content(SinkMessageReader) }
 
     private unowned let run: SinkRun
     private let connectionNumber: Int
@@ -12,9 +12,9 @@ final class SinkSession: BufferedSocket {
     private var sender: [UInt8] = []
     private var recipients: [UInt8] = []
     private var recipientCount = 0
-    /// Whether to close the connection once its output is sent. Further input is ignored, as it is with `isSilent`.
+    /// Whether to close the connection once its output is sent. Further input is ignored, as it is with `hasStoppedReplying`.
     private var isClosing = false
-    private var isSilent = false
+    private var hasStoppedReplying = false
     /// A `lose` rule has triggered: the message is recorded, but gets no reply.
     private var omitsFinalReply = false
 
@@ -22,19 +22,19 @@ final class SinkSession: BufferedSocket {
         self.run = run
         self.connectionNumber = connectionNumber
         super.init(descriptor: descriptor, loop: run.loop)
-        if !applyRule(at: .connect) { appendReply("220 sink.invalid ESMTP baton sink\r\n") }
-        respond()
+        if !applyReplyRule(at: .connect) { appendReply("220 sink.invalid ESMTP baton sink\r\n") }
+        flushRepliesAfterDelay()
     }
 
     override func consumeInput(_ bytes: UnsafeRawBufferPointer) -> Int {
         var start = 0
-        while start < bytes.count, !isClosing, !isSilent, !isClosed {
+        while start < bytes.count, !isClosing, !hasStoppedReplying, !isClosed {
             let rest = UnsafeRawBufferPointer(rebasing: bytes[start...])
             switch state {
             case .command:
                 guard let end = memchr(rest.baseAddress.unsafelyUnwrapped, 0x0a, rest.count) else {
                     if rest.count > 8192 { replyAndClose("500 5.5.2 Line too long\r\n") }
-                    respond()
+                    flushRepliesAfterDelay()
                     return start
                 }
                 let length = UnsafeRawPointer(end) - rest.baseAddress.unsafelyUnwrapped + 1
@@ -48,26 +48,26 @@ final class SinkSession: BufferedSocket {
                     finishMessage(content)
                 } else {
                     state = .content(content)
-                    respond()
+                    flushRepliesAfterDelay()
                     return start
                 }
             }
         }
-        respond()
-        return isClosing || isSilent ? bytes.count : start
+        flushRepliesAfterDelay()
+        return isClosing || hasStoppedReplying ? bytes.count : start
     }
 
     private func handleCommand(_ line: UnsafeRawBufferPointer) {
         switch SinkSession.verb(line) {
         case "EHLO":
-            if !applyRule(at: .ehlo) { output.append(contentsOf: run.ehloReply) }
+            if !applyReplyRule(at: .ehlo) { output.append(contentsOf: run.ehloReply) }
             isInTransaction = false
         case "HELO":
-            if !applyRule(at: .ehlo) { appendReply("250 sink.invalid\r\n") }
+            if !applyReplyRule(at: .ehlo) { appendReply("250 sink.invalid\r\n") }
             isInTransaction = false
         case "MAIL":
             if isInTransaction { return appendReply("503 5.5.1 Nested MAIL\r\n") }
-            if applyRule(at: .mail) { return }
+            if applyReplyRule(at: .mail) { return }
             isInTransaction = true
             SinkSession.copyAddress(line, into: &sender)
             recipients.removeAll(keepingCapacity: true)
@@ -75,16 +75,16 @@ final class SinkSession: BufferedSocket {
             appendReply("250 2.1.0 Ok\r\n")
         case "RCPT":
             if !isInTransaction { return appendReply("503 5.5.1 MAIL first\r\n") }
-            if applyRule(at: .rcpt) { return }
+            if applyReplyRule(at: .rcpt) { return }
             if recipientCount > 0 { recipients.append(0x20) }
             recipientCount += 1
             SinkSession.copyAddress(line, into: &recipients, keeping: true)
             appendReply("250 2.1.5 Ok\r\n")
         case "DATA":
             if recipientCount == 0 || !isInTransaction { return appendReply("554 5.5.1 No valid recipients\r\n") }
-            if applyRule(at: .data) { return }
+            if applyReplyRule(at: .data) { return }
             appendReply("354 Go on\r\n")
-            state = .content(SinkContent(keeps: run.savesContent))
+            state = .content(SinkMessageReader(keeps: run.savesContent))
         case "RSET":
             isInTransaction = false
             appendReply("250 2.0.0 Ok\r\n")
@@ -94,9 +94,9 @@ final class SinkSession: BufferedSocket {
         }
     }
 
-    private func finishMessage(_ content: SinkContent) {
+    private func finishMessage(_ content: SinkMessageReader) {
         isInTransaction = false
-        if applyRule(at: .dot) {
+        if applyReplyRule(at: .dot) {
             if !omitsFinalReply { return }
             omitsFinalReply = false
             return run.recordArrival(
@@ -110,25 +110,25 @@ final class SinkSession: BufferedSocket {
     }
 
     /// Applies the `--reply` rule that triggers at this stage. Returns false if none does.
-    private func applyRule(at stage: SinkReplies.Stage) -> Bool {
+    private func applyReplyRule(at stage: SinkReplies.Stage) -> Bool {
         switch run.replies.answer(at: stage) {
         case nil: return false
         case .reply(let bytes, let code):
-            run.statistics.replies["\(stage.rawValue) \(code)", default: 0] += 1
+            run.statistics.scriptedReplyCounts["\(stage.rawValue) \(code)", default: 0] += 1
             output.append(contentsOf: bytes)
             if code == 421 || stage == .connect && code >= 400 { isClosing = true }
         case .acceptAndDisconnect:
-            run.statistics.replies["\(stage.rawValue) lose", default: 0] += 1
+            run.statistics.scriptedReplyCounts["\(stage.rawValue) lose", default: 0] += 1
             omitsFinalReply = true
             output.removeAll()
             isClosing = true
         case .disconnect:
-            run.statistics.replies["\(stage.rawValue) drop", default: 0] += 1
+            run.statistics.scriptedReplyCounts["\(stage.rawValue) drop", default: 0] += 1
             output.removeAll()
             isClosing = true
         case .neverReply:
-            run.statistics.replies["\(stage.rawValue) silence", default: 0] += 1
-            isSilent = true
+            run.statistics.scriptedReplyCounts["\(stage.rawValue) silence", default: 0] += 1
+            hasStoppedReplying = true
         }
         return true
     }
@@ -141,18 +141,18 @@ final class SinkSession: BufferedSocket {
     }
 
     /// Sends the buffered replies, at once or after `--delay`.
-    private func respond() {
-        guard run.delay > .zero, !output.isEmpty else { return send() }
+    private func flushRepliesAfterDelay() {
+        guard run.replyDelay > .zero, !output.isEmpty else { return flushReplies() }
         let replies = output
         output.removeAll(keepingCapacity: true)
-        loop.runAfter(run.delay) { [self] in
+        loop.runAfter(run.replyDelay) { [self] in
             if isClosed { return }
             output.append(contentsOf: replies)
-            send()
+            flushReplies()
         }
     }
 
-    private func send() {
+    private func flushReplies() {
         flush()
         if isClosing, output.isEmpty { end() }
     }

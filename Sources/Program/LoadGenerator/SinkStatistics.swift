@@ -2,15 +2,15 @@
 struct SinkStatistics {
     private(set) var arrivalCount = 0
     private(set) var bytes = 0
-    private(set) var recipients = 0
+    private(set) var recipientCount = 0
     /// The number of different numbered messages, over all runs of `baton send`.
     private(set) var distinctMessageCount = 0
     /// The number of arrivals of a message that had arrived before.
-    private(set) var duplicates = 0
-    var connections = 0
+    private(set) var duplicateCount = 0
+    var connectionCount = 0
     var peakSessionCount = 0
     /// How often each scripted reply was sent, by keys such as `rcpt 450`.
-    var replies: [String: Int] = [:]
+    var scriptedReplyCounts: [String: Int] = [:]
     private var latencies = LatencySamples()
     private var firstArrivalAt: Int64 = 0
     private var lastArrivalAt: Int64 = 0
@@ -21,13 +21,15 @@ struct SinkStatistics {
     private var currentRunArrivalCounts: [UInt8] = []
     private static let messageNumberLimit = 1 << 28
 
-    mutating func record(_ content: SinkContent, recipients count: Int, at wall: Int64) {
+    mutating func record(_ content: SinkMessageReader, recipients count: Int, at wall: Int64) {
         if arrivalCount == 0 { firstArrivalAt = wall }
         lastArrivalAt = wall
         arrivalCount += 1
-        bytes += content.size
-        recipients += count
-        if content.sentAt > 0 { latencies.add(nanoseconds: max(0, wall - content.sentAt &* 1000)) }
+        bytes += content.checksummedByteCount
+        recipientCount += count
+        if content.firstAttemptMicroseconds > 0 {
+            latencies.add(nanoseconds: max(0, wall - content.firstAttemptMicroseconds &* 1000))
+        }
         guard let dash = content.messageNumber.lastIndex(of: 0x2d) else { return }
         var number = 0
         for byte in content.messageNumber[(dash + 1)...] {
@@ -45,25 +47,25 @@ struct SinkStatistics {
                 contentsOf: repeatElement(
                     0, count: max(number + 1, 2 * currentRunArrivalCounts.count) - currentRunArrivalCounts.count))
         }
-        if currentRunArrivalCounts[number] == 0 { distinctMessageCount += 1 } else { duplicates += 1 }
+        if currentRunArrivalCounts[number] == 0 { distinctMessageCount += 1 } else { duplicateCount += 1 }
         if currentRunArrivalCounts[number] < .max { currentRunArrivalCounts[number] += 1 }
     }
 
     /// Seconds from the first arrival to the last.
-    private var seconds: Double { Double(lastArrivalAt - firstArrivalAt) / 1e9 }
+    private var arrivalSpanSeconds: Double { Double(lastArrivalAt - firstArrivalAt) / 1e9 }
 
     var text: String {
-        let rate = seconds > 0 ? Double(arrivalCount) / seconds : 0
+        let rate = arrivalSpanSeconds > 0 ? Double(arrivalCount) / arrivalSpanSeconds : 0
         let latency = latencies.quantiles([0.5, 0.99, 1])
         var lines = [
-            "arrived  \(arrivalCount) messages, \(recipients) recipients in \(fixedPoint(seconds)) s · "
-                + "\(fixedPoint(rate, 0))/s · \(connections) connections, at most \(peakSessionCount) concurrent",
-            "numbered \(distinctMessageCount) distinct · \(duplicates) duplicates",
+            "arrived  \(arrivalCount) messages, \(recipientCount) recipients in \(fixedPoint(arrivalSpanSeconds)) s · "
+                + "\(fixedPoint(rate, 0))/s · \(connectionCount) connections, at most \(peakSessionCount) concurrent",
+            "numbered \(distinctMessageCount) distinct · \(duplicateCount) duplicates",
             "latency  p50 \(fixedPoint(latency[0])) ms · p99 \(fixedPoint(latency[1])) ms · "
                 + "max \(fixedPoint(latency[2])) ms, from the first attempt of 'baton send' to arrival",
         ]
-        if !replies.isEmpty {
-            let scripted = replies.sorted { $0.key < $1.key }.map { "\($0.value) × \($0.key)" }
+        if !scriptedReplyCounts.isEmpty {
+            let scripted = scriptedReplyCounts.sorted { $0.key < $1.key }.map { "\($0.value) × \($0.key)" }
             lines.append("scripted " + scripted.joined(separator: ", "))
         }
         return lines.joined(separator: "\n")
@@ -71,10 +73,11 @@ struct SinkStatistics {
 
     var json: String {
         let latency = latencies.quantiles([0.5, 0.99, 1])
-        let scripted = replies.sorted { $0.key < $1.key }.map { "\"\($0.key)\": \($0.value)" }.joined(separator: ", ")
+        let scripted = scriptedReplyCounts.sorted { $0.key < $1.key }.map { "\"\($0.key)\": \($0.value)" }.joined(
+            separator: ", ")
         return """
-            {"arrived": \(arrivalCount), "recipients": \(recipients), "bytes": \(bytes), "distinct": \(distinctMessageCount), \
-            "again": \(duplicates), "connections": \(connections), "mostSessions": \(peakSessionCount), \
+            {"arrived": \(arrivalCount), "recipients": \(recipientCount), "bytes": \(bytes), "distinct": \(distinctMessageCount), \
+            "again": \(duplicateCount), "connections": \(connectionCount), "mostSessions": \(peakSessionCount), \
             "firstAt": \(fixedPoint(Double(firstArrivalAt) / 1e9, 6)), "lastAt": \(fixedPoint(Double(lastArrivalAt) / 1e9, 6)), \
             "told": {\(scripted)}, "latencyMilliseconds": {"p50": \(fixedPoint(latency[0], 3)), \
             "p99": \(fixedPoint(latency[1], 3)), "max": \(fixedPoint(latency[2], 3))}}

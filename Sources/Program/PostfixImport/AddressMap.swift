@@ -5,13 +5,13 @@ internal import SMTP
 
 /// A Postfix table that is keyed by mail address, represented as a list of patterns in which the first match wins.
 ///
-/// Postfix chains several such tables. The conversion runs each pattern's `sampleAddress` through the chain, and writes the result.
+/// Postfix chains several such tables. The conversion runs each pattern's `sampleMatchingAddress` through the chain, and writes the result.
 struct AddressMap {
     struct Rule {
         /// An address in lower case, or a pattern with `*`.
         var pattern: String
         var value: String
-        var origin: String
+        var sourceLocation: String
     }
 
     let rules: [Rule]
@@ -39,7 +39,7 @@ struct AddressMap {
 }
 
 extension String {
-    /// The text that replaces `*` in a `sampleAddress`. No real table has an entry for it.
+    /// The text that replaces `*` in a `sampleMatchingAddress`. No real table has an entry for it.
     static let wildcardPlaceholder = "x0-any"
 
     var isWildcard: Bool { contains(bytes: "*") }
@@ -47,13 +47,14 @@ extension String {
     var domainPart: String { split(atLast: "@")?.after ?? "" }
 
     /// An address that this pattern matches, but no narrower pattern does.
-    var sampleAddress: String { (self == "*" ? "*@*" : self).replacing(bytes: "*", with: .wildcardPlaceholder) }
+    var sampleMatchingAddress: String { (self == "*" ? "*@*" : self).replacing(bytes: "*", with: .wildcardPlaceholder) }
 
     /// Turns this address, the result of rewriting `pattern.sample`, into a target for Baton's configuration: `@domain` if the
     /// local part is unchanged. Nil if the configuration cannot express the result.
-    func asTarget(of pattern: String) -> String? {
+    func asRewriteTarget(of pattern: String) -> String? {
         let target =
-            pattern.localPart.isWildcard && localPart == pattern.sampleAddress.localPart ? "@" + domainPart : self
+            pattern.localPart.isWildcard && localPart == pattern.sampleMatchingAddress.localPart
+            ? "@" + domainPart : self
         return target.contains(bytes: .wildcardPlaceholder) || Address(addressOrDomain: target) == nil ? nil : target
     }
 }
@@ -68,14 +69,15 @@ extension Converter {
         var ranks: [[AddressMap.Rule]] = [[], [], []]
         for entry in table(parameter).entries {
             func add(_ pattern: String, rank: Int) {
-                ranks[rank].append(.init(pattern: pattern, value: entry.value, origin: entry.origin))
+                ranks[rank].append(.init(pattern: pattern, value: entry.value, sourceLocation: entry.sourceLocation))
             }
             if entry.isPattern {
                 if let pattern = addressPattern(entry, isNarrowed: isNarrowed) { add(pattern, rank: 0) }
             } else if entry.key.contains(where: "*?/".contains) || entry.key.hasSuffix("@") || entry.key.hasPrefix("!")
             {
                 addDifference(
-                    entry.origin, "not converted: this type of table has no patterns, so Postfix never matches it")
+                    entry.sourceLocation,
+                    "not converted: this type of table has no patterns, so Postfix never matches it")
             } else if entry.key.hasPrefix(bytes: "@") {
                 add("*" + entry.key, rank: 2)
             } else if entry.key.contains(bytes: "@") || entry.key == "<>" {
@@ -84,7 +86,8 @@ extension Converter {
                 !entry.value.contains(bytes: "@")
             {
                 addDifference(
-                    entry.origin, "not converted: Baton does not reject the unknown users of a virtual alias domain")
+                    entry.sourceLocation,
+                    "not converted: Baton does not reject the unknown users of a virtual alias domain")
             } else {
                 for domain in ([originDomain] + localDomains).unique { add("\(entry.key)@\(domain)", rank: 1) }
             }
@@ -96,7 +99,7 @@ extension Converter {
         if entry.key == "*" || entry.key == "*@*" { return "*" }
         guard var (local, domain) = entry.key.split(atLast: "@"), !local.isEmpty, !domain.isEmpty else {
             addDifference(
-                entry.origin, "not converted: the expression needs an @ between the local part and the domain")
+                entry.sourceLocation, "not converted: the expression needs an @ between the local part and the domain")
             return nil
         }
         guard isNarrowed else { return entry.key }
@@ -104,7 +107,8 @@ extension Converter {
         if domain != "*" { domain = domain.removing(suffix: "*") ?? domain }
         if "\(local)@\(domain)" != entry.key {
             addDifference(
-                entry.origin, "converted as \(local)@\(domain), although the expression also matches longer addresses")
+                entry.sourceLocation,
+                "converted as \(local)@\(domain), although the expression also matches longer addresses")
         }
         return "\(local)@\(domain)"
     }
@@ -122,7 +126,7 @@ extension Converter {
     }
 
     /// Repeats the lookup until nothing changes, as in canonical(5). Like Postfix, it stops after ten lookups.
-    func canonical(_ address: String, by maps: [AddressMap]) -> String {
+    func canonicalized(_ address: String, by maps: [AddressMap]) -> String {
         maps.reduce(address) { address, map in (0..<10).reduce(address) { address, _ in rewrite(address, by: map) } }
     }
 

@@ -5,29 +5,30 @@ final class Converter {
     let postfix: any PostfixInstallation
     /// The settings of main.cf.
     let mainParameters: Parameters
-    let services: [Service]
-    var files: [String: [UInt8]] = [:]
+    let services: [MasterCFService]
+    var generatedFiles: [String: [UInt8]] = [:]
     /// Patterns to which Postfix's restrictions limit senders and recipients.
-    var senderDomains: [String]?
+    var allowedSenderDomains: [String]?
     var allowedRecipients: [String]?
     /// The items for `smtp.rejectSenders`, for each access table.
-    var rejectedSenders: [[String]] = []
+    var rejectedSendersPerTable: [[String]] = []
     var tables: [String: LookupTable] = [:]
-    private(set) var differences: [String] = []
+    private(set) var behaviourDifferences: [String] = []
     private var reportedDifferences: Set<String> = []
     /// The settings that the conversion has read, prefixed with `SERVICE/TYPE/` if master.cf overrides them.
-    private let parameterUsage = Parameters.Usage()
+    private let parameterUsage = Parameters.ReadTracker()
 
     init(_ postfix: any PostfixInstallation) throws(ImportFailure) {
         self.postfix = postfix
         let (output, warnings) = try postfix.run("postconf", ["-x"])
-        mainParameters = Parameters(output, usage: parameterUsage)
-        services = Service.all(try postfix.run("postconf", ["-M"]).output, try postfix.run("postconf", ["-P"]).output)
+        mainParameters = Parameters(output, readTracker: parameterUsage)
+        services = MasterCFService.parseAll(
+            try postfix.run("postconf", ["-M"]).output, try postfix.run("postconf", ["-P"]).output)
         explicitSettings = Parameters.assignments(try postfix.run("postconf", ["-n"]).output)
         defaults = Dictionary(Parameters.assignments(try postfix.run("postconf", ["-d"]).output)) { $1 }
         guard !services.isEmpty else { throw ImportFailure("master.cf is missing or defines no service") }
-        try rejectAttachedOptions()
-        for warning in warnings.lines {
+        try rejectOverridesWithoutSpace()
+        for warning in warnings.nonEmptyTrimmedLines {
             // Omit the text after `=`, which may be a password.
             addDifference(
                 "postconf", String((warning.removing(prefix: "postconf: warning: ") ?? warning).prefix { $0 != "=" }))
@@ -35,9 +36,9 @@ final class Converter {
     }
 
     /// Postfix obeys `-oname=value`, but postconf misreads it, which could hide a restriction.
-    private func rejectAttachedOptions() throws(ImportFailure) {
+    private func rejectOverridesWithoutSpace() throws(ImportFailure) {
         let text = String(
-            decoding: try postfix.read(mainParameters.peek("config_directory") + "/master.cf"), as: UTF8.self)
+            decoding: try postfix.read(mainParameters.untrackedValue("config_directory") + "/master.cf"), as: UTF8.self)
         for (number, line) in text.logicalLines {
             let words = line.split(whereSeparator: \.isWhitespace).dropFirst(7)
             guard ["smtpd", "postscreen", "smtp", "cleanup"].contains(words.first),
@@ -52,16 +53,19 @@ final class Converter {
     private let defaults: [String: String]
 
     func addDifference(_ subject: String, _ text: String) {
-        if reportedDifferences.insert("\(subject): \(text)").inserted { differences.append("\(subject): \(text)") }
+        if reportedDifferences.insert("\(subject): \(text)").inserted {
+            behaviourDifferences.append("\(subject): \(text)")
+        }
     }
 
-    func isExplicit(_ name: String) -> Bool { explicitSettings.contains { $0.name == name } }
+    func isSetExplicitly(_ name: String) -> Bool { explicitSettings.contains { $0.name == name } }
 
     /// The settings as this service sees them. postconf applies the overrides, because other defaults depend on them.
-    func parameters(of service: Service) throws(ImportFailure) -> Parameters {
+    func parameters(of service: MasterCFService) throws(ImportFailure) -> Parameters {
         guard !service.overrides.isEmpty else { return mainParameters }
         let options = service.overrides.flatMap { ["-o", "\($0.name)=\($0.value)"] }
-        return Parameters(try postfix.run("postconf", ["-x"] + options).output, usage: parameterUsage, service: service)
+        return Parameters(
+            try postfix.run("postconf", ["-x"] + options).output, readTracker: parameterUsage, service: service)
     }
 
     /// `myorigin`, the domain for addresses without one. Debian also allows the path of a file that holds it.
@@ -102,7 +106,7 @@ final class Converter {
     }
 
     func words(inFile path: String) throws(ImportFailure) -> [String] {
-        try text(ofFile: path).lines.flatMap { $0.postfixListItems.prefix { !$0.hasPrefix("#") } }
+        try text(ofFile: path).nonEmptyTrimmedLines.flatMap { $0.postfixListItems.prefix { !$0.hasPrefix("#") } }
     }
 
     func matchesSubdomains(_ feature: String) -> Bool {
@@ -116,18 +120,20 @@ final class Converter {
             ("delay_warning_time", "delayWarning", 3600),
         ]
         for (name, key, unit) in times {
-            guard let seconds = seconds(name, unit: unit), seconds > 0 || key != "delayWarning" else { continue }
+            guard let seconds = secondsParameter(name, unit: unit), seconds > 0 || key != "delayWarning" else {
+                continue
+            }
             let limited = clamped(seconds, to: 10...60 * 86400, name, unit: " s")
             let (size, suffix) = [(86400, "d"), (3600, "h"), (60, "m")].first { limited % $0.0 == 0 } ?? (1, "s")
             members.append(.init(key, "\(limited / size)\(suffix)"))
         }
-        if mainParameters.isOn("soft_bounce") { members.append(.init("softBounce", .flag(true))) }
+        if mainParameters.isOn("soft_bounce") { members.append(.init("softBounce", .bool(true))) }
         return members
     }
 
     // MARK: Numbers
 
-    func number(_ name: String, of parameters: Parameters? = nil) -> Int? {
+    func integerParameter(_ name: String, of parameters: Parameters? = nil) -> Int? {
         let text = (parameters ?? mainParameters)[name]
         if Int(text) == nil, !text.isEmpty {
             addDifference("\(name) = \(text)", "not converted: expected a whole number")
@@ -138,7 +144,7 @@ final class Converter {
     /// Reads a Postfix time value, in seconds.
     ///
     /// - Parameter unit: The unit of a value that has none, in seconds.
-    func seconds(_ name: String, unit: Int) -> Int? {
+    func secondsParameter(_ name: String, unit: Int) -> Int? {
         let text = mainParameters[name]
         let size = text.last.flatMap { ["s": 1, "m": 60, "h": 3600, "d": 86400, "w": 604_800][$0] }
         if let count = UInt32(text.dropLast(size == nil ? 0 : 1)) { return Int(count) * (size ?? unit) }
@@ -155,7 +161,7 @@ final class Converter {
     // MARK: Unconverted settings
 
     /// Adds a note for every non-default setting that the conversion never read. Returns those that need no Baton equivalent.
-    func listRemainingSettings() -> [String] {
+    func reportUnconvertedSettings() -> [String] {
         var remaining = explicitSettings.filter {
             !parameterUsage.names.contains($0.name) && defaults[$0.name] != $0.value
         }
@@ -170,12 +176,12 @@ final class Converter {
             let isMacro =
                 defaults[name] == nil
                 && values.contains { $0.contains(bytes: "$\(name)") || $0.contains(bytes: "${\(name)}") }
-            if isMacro || KnownParameters.needsNoCounterpart(name) {
+            if isMacro || UnconvertedParameters.isIgnorable(name) {
                 ignored.append(label)
             } else {
                 let shown = name.contains(bytes: "password") ? label : "\(label) = \(value)"
                 let isOverridden = parameterUsage.names.contains { $0 != label && $0.hasSuffix("/" + name) }
-                let advice = isOverridden ? "master.cf overrides it" : KnownParameters.advice[name]
+                let advice = isOverridden ? "master.cf overrides it" : UnconvertedParameters.adviceByParameter[name]
                 addDifference(shown, "not converted" + (advice.map { "; \($0)" } ?? ""))
             }
         }

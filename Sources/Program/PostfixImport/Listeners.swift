@@ -8,9 +8,9 @@ extension Converter {
         var isLoopback: Bool
         var parameters: Parameters
         var access: RelayAccess
-        var clients: NetworkSet
+        var relayClients: NetworkSet
         var settings: [Setting]
-        var hasLogins: Bool
+        var allowsAuthenticatedRelay: Bool
     }
 
     func smtpSettings(relayFrom: [AddressRange]?, balancer: String?) throws(ImportFailure) -> [Setting] {
@@ -21,10 +21,10 @@ extension Converter {
         limitToRelayDomains(&candidates)
         let trusted =
             relayFrom.map { NetworkSet.loopback.union(NetworkSet($0)) }
-            ?? candidates.map(\.clients).first { !$0.isEmpty } ?? NetworkSet()
+            ?? candidates.map(\.relayClients).first { !$0.isEmpty } ?? NetworkSet()
         var listeners: [JSON] = []
         for listener in candidates {
-            guard let login = authentication(of: listener, trusted: trusted, isChosen: relayFrom != nil) else {
+            guard let login = authenticationSettings(of: listener, trusted: trusted, isChosen: relayFrom != nil) else {
                 continue
             }
             listeners += listener.addresses.map { .object([.init("address", $0)] + listener.settings + login) }
@@ -52,16 +52,18 @@ extension Converter {
         if mainParameters.isOn("append_dot_mydomain") {
             addDifference("append_dot_mydomain = yes", "not converted: domains without a dot stay as they are")
         }
-        if files["smtp.key"] != nil {
+        if generatedFiles["smtp.key"] != nil {
             members += [.init("certificateFile", "smtp.pem"), .init("privateKeyFile", "smtp.key")]
         }
-        if let senderDomains { members.append(.init("senderDomains", senderDomains)) }
-        if !rejectedSenders.isEmpty { members.append(.init("rejectSenders", Array(rejectedSenders.joined()))) }
-        if let size = number("message_size_limit") {
+        if let allowedSenderDomains { members.append(.init("senderDomains", allowedSenderDomains)) }
+        if !rejectedSendersPerTable.isEmpty {
+            members.append(.init("rejectSenders", Array(rejectedSendersPerTable.joined())))
+        }
+        if let size = integerParameter("message_size_limit") {
             let bytes = clamped(size == 0 ? 1 << 30 : size, to: 65536...1 << 30, "message_size_limit")
             members.append(.init("maximumMessageSize", bytes % (1 << 20) == 0 ? "\(bytes >> 20)MiB" : "\(bytes)B"))
         }
-        if let count = number("smtpd_recipient_limit"), count != 1000 {
+        if let count = integerParameter("smtpd_recipient_limit"), count != 1000 {
             members.append(
                 .init("maximumRecipients", .number(clamped(count, to: 100...50_000, "smtpd_recipient_limit"))))
         }
@@ -74,10 +76,12 @@ extension Converter {
         let domains = relayDomains.flatMap { patterns(ofDomain: $0, feature: "relay_domains") }.map(\.domainPart)
         let isPossible =
             allowedRecipients == nil && !domains.isEmpty
-            && listeners.allSatisfy { $0.clients.isEmpty && (!$0.hasLogins || $0.access.limitsLoginsToRelayDomains) }
+            && listeners.allSatisfy {
+                $0.relayClients.isEmpty && (!$0.allowsAuthenticatedRelay || $0.access.limitsLoginsToRelayDomains)
+            }
         for (index, listener) in listeners.enumerated() where !listener.access.relayDomainOnlyClients.isEmpty {
             if isPossible {
-                (listeners[index].clients, allowedRecipients) = (listener.access.relayDomainOnlyClients, domains)
+                (listeners[index].relayClients, allowedRecipients) = (listener.access.relayDomainOnlyClients, domains)
                 addDifference(
                     "relay_domains", "recipients.allow also applies to alias targets, bounces and local programs")
             } else {
@@ -91,31 +95,32 @@ extension Converter {
 
     /// A listener's login settings; nil if the listener must be left out. Baton has one `relayFrom` for all listeners,
     /// so a listener that trusts fewer clients must require logins.
-    private func authentication(of listener: Listener, trusted: NetworkSet, isChosen: Bool) -> [Setting]? {
+    private func authenticationSettings(of listener: Listener, trusted: NetworkSet, isChosen: Bool) -> [Setting]? {
         let reach: NetworkSet = listener.isLoopback ? .loopback : .all
-        let own = listener.clients.intersection(reach)
+        let own = listener.relayClients.intersection(reach)
         let (gained, lost) = (trusted.intersection(reach).subtracting(own), own.subtracting(trusted))
         // `--relay-from` overrides restrictions that could not be evaluated, but does not open a login-only service.
-        let isForLogins = listener.hasLogins && own.isEmpty && !(isChosen && listener.access.mayOmitClients)
+        let isForLogins =
+            listener.allowsAuthenticatedRelay && own.isEmpty && !(isChosen && listener.access.mayOmitClients)
         let needsLogin = isForLogins || !gained.isEmpty && !isChosen
-        if needsLogin, !listener.hasLogins {
+        if needsLogin, !listener.allowsAuthenticatedRelay {
             addDifference(listener.name, "not converted: smtp.relayFrom would let \(gained.summary) relay through it")
             return nil
         }
         if !(needsLogin ? own : lost).isEmpty {
             addDifference(listener.name, "\((needsLogin ? own : lost).summary) may no longer relay without a login")
         }
-        guard listener.hasLogins else { return [] }
+        guard listener.allowsAuthenticatedRelay else { return [] }
         addDifference(
             "smtpd_sasl_auth_enable",
             "the accounts were not converted; users from baton user add can log in from any address")
         let hasTLS = listener.settings.contains { $0.key == "tls" && $0.value != .text("optional") }
         let isCleartext = !listener.parameters.isOn("smtpd_tls_auth_only") && !hasTLS
         return [.init("authentication", needsLogin ? "required" : "optional")]
-            + (isCleartext ? [.init("authenticationWithoutTls", .flag(true))] : [])
+            + (isCleartext ? [.init("authenticationWithoutTls", .bool(true))] : [])
     }
 
-    private func listener(_ service: Service, balancer: String?) throws(ImportFailure) -> Listener? {
+    private func listener(_ service: MasterCFService, balancer: String?) throws(ImportFailure) -> Listener? {
         let name = "master.cf service \(service.name)"
         func skip(_ reason: String) -> Listener? {
             addDifference(name, "not converted: \(reason)")
@@ -136,10 +141,12 @@ extension Converter {
             return skip("it does not run smtpd")
         }
         let (host, portName) = service.name.split(atLast: ":") ?? ("", service.name)
-        guard let port = Service.port(portName) else { return skip("its port is not known; write it as a number") }
+        guard let port = MasterCFService.port(portName) else {
+            return skip("its port is not known; write it as a number")
+        }
         let hosts = addresses(host.isEmpty ? mainParameters["inet_interfaces"].postfixListItems : [host], of: name)
         guard !hosts.isEmpty else { return nil }
-        guard var settings = tls(parameters, of: name) else {
+        guard var settings = tlsSettings(parameters, of: name) else {
             return skip("it requires TLS, which could not be set up")
         }
         if !proxyProtocol.isEmpty {
@@ -149,16 +156,17 @@ extension Converter {
         let access = RelayAccess(self, parameters)
         let offersLogins = parameters.isOn("smtpd_sasl_auth_enable")
         let canLogIn = settings.contains { $0.key == "tls" } || !parameters.isOn("smtpd_tls_auth_only")
-        if offersLogins, !(access.permitsLogins && canLogIn) {
+        if offersLogins, !(access.permitsAuthenticatedClients && canLogIn) {
             addDifference(name, "logins were not converted, because they do not permit relaying or lack TLS")
         }
         return Listener(
             name: name, addresses: hosts.map { $0.contains(bytes: ":") ? "[\($0)]:\(port)" : "\($0):\(port)" },
             isLoopback: hosts.allSatisfy { IPAddress($0)?.isLoopback == true }, parameters: parameters, access: access,
-            clients: access.clients, settings: settings, hasLogins: offersLogins && access.permitsLogins && canLogIn)
+            relayClients: access.permittedClients, settings: settings,
+            allowsAuthenticatedRelay: offersLogins && access.permitsAuthenticatedClients && canLogIn)
     }
 
-    private func isDisabled(_ service: Service) -> Bool {
+    private func isDisabled(_ service: MasterCFService) -> Bool {
         let names = ["inet", "\(service.name)/inet", "\(service.name).inet", "*/inet", "\(service.name)/*", "*/*"]
         let match = mainParameters["master_service_disable"].postfixListItems.first {
             names.contains($0.removing(prefix: "!") ?? $0)
@@ -183,7 +191,7 @@ extension Converter {
     }
 
     /// A listener's TLS settings; nil if the listener requires TLS but TLS cannot be set up.
-    private func tls(_ parameters: Parameters, of service: String) -> [Setting]? {
+    private func tlsSettings(_ parameters: Parameters, of service: String) -> [Setting]? {
         let (level, isImplicit) = (parameters.tlsLevel(of: "smtpd"), parameters.isOn("smtpd_tls_wrappermode"))
         guard level != "none" || isImplicit else { return [] }
         let mode = isImplicit ? "implicit" : level == "may" ? "optional" : "required"
@@ -212,11 +220,11 @@ extension Converter {
         guard !certificate.isEmpty, certificate != "none" else { return false }
         do {
             let copies = [name + ".pem": try postfix.read(certificate), name + ".key": try postfix.read(key)]
-            if files[name + ".key"] == nil {
-                files.merge(copies) { $1 }
+            if generatedFiles[name + ".key"] == nil {
+                generatedFiles.merge(copies) { $1 }
                 addDifference(
                     certificate, "copied to \(name).pem and \(name).key; when you renew it, copy it again and reload")
-            } else if files[name + ".pem"] != copies[name + ".pem"] {
+            } else if generatedFiles[name + ".pem"] != copies[name + ".pem"] {
                 addDifference(certificate, "not converted: \(name).pem is used instead")
             }
             return true

@@ -8,11 +8,11 @@ package struct LookupTable {
         package var key: String
         package var value: String
         /// Names the table and the key or line. It never contains the value, which may be a password.
-        package var origin: String
+        package var sourceLocation: String
         /// Whether `key` is a pattern with `*`.
         package var isPattern = false
         /// Whether the entry is from a cidr table, the only type in which a key such as `10.0.0.0/8` matches.
-        var isNetwork = false
+        var isFromCIDRTable = false
 
         /// The action of an access table entry: the first word of the value. Only white space ends it, so `OK, reject` is not `OK`.
         var action: String { value.prefix { !$0.isWhitespace }.uppercased() }
@@ -22,7 +22,7 @@ package struct LookupTable {
     /// The lines and tables that could not be read.
     package private(set) var problems: [(origin: String, text: String)] = []
 
-    var isComplete: Bool { problems.isEmpty }
+    var wasFullyRead: Bool { problems.isEmpty }
 
     func entry(for key: String) -> Entry? {
         let key = key.lowercased()
@@ -61,21 +61,21 @@ package struct LookupTable {
         let flags = rest.prefix { !$0.properties.isWhitespace }
         let value = String(rest.dropFirst(flags.count)).trimmed
         guard flags.allSatisfy({ $0 == "i" }), !value.isEmpty,
-            let alternatives = RegularExpression.alternatives(of: expression)
+            let alternatives = RegexToWildcardConverter.alternatives(of: expression)
         else { return nil }
         var entries: [Entry] = []
         for alternative in alternatives {
             var result = ["${1}", "$(1)"].reduce(value) { $0.replacing(bytes: $1, with: "$1") }
-            if let group = alternative.firstGroup, !group.contains(bytes: "*") {
+            if let group = alternative.firstCaptureGroup, !group.contains(bytes: "*") {
                 result = result.replacing(bytes: "$1", with: group)
-            } else if alternative.firstGroup == "*", alternative.pattern.hasPrefix(bytes: "*@"),
+            } else if alternative.firstCaptureGroup == "*", alternative.pattern.hasPrefix(bytes: "*@"),
                 expression.drop(while: { $0 == "^" }).hasPrefix("("), let domain = result.removing(prefix: "$1@")
             {
                 // The first group captures the local part, so `$1@domain` replaces only the domain.
                 result = "@" + domain
             }
             guard !result.contains(bytes: "$") else { return nil }
-            entries.append(Entry(key: alternative.pattern, value: result, origin: origin, isPattern: true))
+            entries.append(Entry(key: alternative.pattern, value: result, sourceLocation: origin, isPattern: true))
         }
         return entries
     }
@@ -86,7 +86,7 @@ package struct LookupTable {
             let (origin, key) = ("\(name), line \(number)", line.prefix { !$0.isWhitespace })
             let value = String(line.dropFirst(key.count)).trimmed
             if problems.isEmpty, NetworkSet(network: String(key)) != nil, !value.isEmpty {
-                entries.append(Entry(key: String(key), value: value, origin: origin, isNetwork: true))
+                entries.append(Entry(key: String(key), value: value, sourceLocation: origin, isFromCIDRTable: true))
             } else {
                 let reason = problems.isEmpty ? "expected a network and a result" : "it follows such a line"
                 problems.append((origin, "not converted: \(reason)"))
@@ -96,27 +96,28 @@ package struct LookupTable {
 
     /// Parses the output of `postmap -s`.
     fileprivate init(listing: String, name: String) {
-        entries = listing.lines.compactMap { $0.split(atFirst: "\t") }
-            .map { Entry(key: $0.before.lowercased(), value: $0.after, origin: "\(name), key \($0.before)") }
+        entries = listing.nonEmptyTrimmedLines.compactMap { $0.split(atFirst: "\t") }
+            .map { Entry(key: $0.before.lowercased(), value: $0.after, sourceLocation: "\(name), key \($0.before)") }
             .sorted { $0.key < $1.key }
     }
 
     fileprivate init(inline items: String, name: String) {
         for (key, value) in items.withoutBraces.postfixListItems.compactMap({ $0.withoutBraces.split(atFirst: "=") }) {
             entries.append(
-                Entry(key: key.trimmed.lowercased(), value: value.trimmed, origin: "\(name), key \(key.trimmed)"))
+                Entry(
+                    key: key.trimmed.lowercased(), value: value.trimmed, sourceLocation: "\(name), key \(key.trimmed)"))
         }
     }
 
     fileprivate init(constant: String, name: String) {
-        entries = [Entry(key: "*", value: constant.withoutBraces, origin: name, isPattern: true)]
+        entries = [Entry(key: "*", value: constant.withoutBraces, sourceLocation: name, isPattern: true)]
     }
 
     fileprivate init(unreadable name: String, _ reason: String) { problems = [(name, "not converted: \(reason)")] }
 }
 
 extension Converter {
-    static let indexedTypes: Set = ["hash", "btree", "lmdb", "cdb", "dbm", "sdbm"]
+    static let indexedTableTypes: Set = ["hash", "btree", "lmdb", "cdb", "dbm", "sdbm"]
 
     /// The entries of all tables that a parameter lists.
     func table(_ parameter: String, of parameters: Parameters? = nil) -> LookupTable {
@@ -164,7 +165,7 @@ extension Converter {
         case "inline": return LookupTable(inline: source, name: name)
         case "static": return LookupTable(constant: source, name: name)
         case "texthash": return try readSource(source, name: name, allowsDuplicates: false)
-        case _ where Self.indexedTypes.contains(type): break
+        case _ where Self.indexedTableTypes.contains(type): break
         default: throw ImportFailure("Baton cannot read tables of this type")
         }
         // Convert the compiled table, because Postfix uses it even if the source file was edited later.
@@ -197,7 +198,7 @@ extension Converter {
             throw ImportFailure(
                 "it has a duplicate key, so Postfix cannot use it; postmap -s texthash:\(path) shows the line")
         }
-        for warning in warnings.lines where warning.contains(bytes: postfix.locate(path) + ",") {
+        for warning in warnings.nonEmptyTrimmedLines where warning.contains(bytes: postfix.locate(path) + ",") {
             // Omit the quoted part of the warning: it is the table's line, which may hold a password.
             addDifference(name, String((warning.split(atFirst: ",")?.after ?? "").prefix { $0 != "\"" }).trimmed)
         }

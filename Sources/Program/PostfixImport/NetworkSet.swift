@@ -5,31 +5,31 @@ package import Primitives
 /// It is an immutable binary trie, so adding or removing one network takes at most one step per address bit, whatever the
 /// size of the set. Networks are listed in the order in which they were added, which is that of Postfix's files.
 package struct NetworkSet {
-    private struct Block {
+    private struct CIDRBlock {
         var isIPv6: Bool
         /// The address, aligned to the most significant bit.
-        var bits: UInt128
+        var addressBits: UInt128
         var prefixLength: Int
         /// The network's position in insertion order. The parts of a split network keep its rank, and are listed by address.
         var insertionOrder = 0
 
-        var sortKey: (Int, UInt128) { (insertionOrder, bits) }
+        var sortKey: (Int, UInt128) { (insertionOrder, addressBits) }
     }
 
     /// The root branches by address family, and each further level by one address bit.
     private enum Trie {
         case empty
-        case leaf(Block)
+        case leaf(CIDRBlock)
         indirect case branch(Trie, Trie)
 
         var isEmpty: Bool { if case .empty = self { true } else { false } }
 
         /// Inserts the block, replacing any networks inside it. Changes nothing if a network already contains it.
-        func inserting(_ block: Block, depth: Int = -1) -> Trie {
+        func inserting(_ block: CIDRBlock, depth: Int = -1) -> Trie {
             if case .leaf = self { return self }
             if depth == block.prefixLength { return .leaf(block) }
             let (low, high) = halves
-            let isHigh = depth < 0 ? block.isIPv6 : block.bits >> (127 - depth) & 1 == 1
+            let isHigh = depth < 0 ? block.isIPv6 : block.addressBits >> (127 - depth) & 1 == 1
             return isHigh
                 ? .branch(low, high.inserting(block, depth: depth + 1))
                 : .branch(low.inserting(block, depth: depth + 1), high)
@@ -46,7 +46,7 @@ package struct NetworkSet {
         }
 
         /// Visits the networks of the intersection, each with the network of this trie that contains it.
-        func forEachOverlap(with other: Trie, _ visit: (_ own: Block, _ common: Block) -> Void) {
+        func forEachOverlap(with other: Trie, _ visit: (_ own: CIDRBlock, _ common: CIDRBlock) -> Void) {
             switch (self, other) {
             case (.empty, _), (_, .empty): break
             case (_, .leaf): forEach { visit($0, $0) }
@@ -57,7 +57,7 @@ package struct NetworkSet {
             }
         }
 
-        func forEach(_ visit: (Block) -> Void) {
+        func forEach(_ visit: (CIDRBlock) -> Void) {
             switch self {
             case .empty: break
             case .leaf(let block): visit(block)
@@ -74,7 +74,7 @@ package struct NetworkSet {
             case .leaf(let block):
                 var (low, high) = (block, block)
                 (low.prefixLength, high.prefixLength) = (block.prefixLength + 1, block.prefixLength + 1)
-                high.bits |= 1 << (127 - block.prefixLength)
+                high.addressBits |= 1 << (127 - block.prefixLength)
                 return (.leaf(low), .leaf(high))
             }
         }
@@ -84,12 +84,12 @@ package struct NetworkSet {
     static var loopback: NetworkSet { NetworkSet(["127.0.0.0/8", "::1"].compactMap(AddressRange.init)) }
 
     private var trie = Trie.empty
-    private var nextRank = 0
+    private var nextInsertionOrder = 0
 
     package init(_ ranges: [AddressRange] = []) {
         for range in ranges {
             var block = Self.block(range)
-            block.bits &= ~(UInt128.max >> block.prefixLength)
+            block.addressBits &= ~(UInt128.max >> block.prefixLength)
             insert(block)
         }
     }
@@ -98,27 +98,27 @@ package struct NetworkSet {
     package init?(network text: String) {
         guard let range = AddressRange(text.withoutBrackets) else { return nil }
         let block = Self.block(range)
-        guard block.bits << range.prefixLength == 0 else { return nil }
+        guard block.addressBits << range.prefixLength == 0 else { return nil }
         insert(block)
     }
 
-    private mutating func insert(_ block: Block) {
+    private mutating func insert(_ block: CIDRBlock) {
         var block = block
-        block.insertionOrder = nextRank
-        (trie, nextRank) = (trie.inserting(block), nextRank + 1)
+        block.insertionOrder = nextInsertionOrder
+        (trie, nextInsertionOrder) = (trie.inserting(block), nextInsertionOrder + 1)
     }
 
-    private var blocks: [Block] {
-        var blocks: [Block] = []
+    private var blocks: [CIDRBlock] {
+        var blocks: [CIDRBlock] = []
         trie.forEach { blocks.append($0) }
         return blocks.sorted { $0.sortKey < $1.sortKey }
     }
 
-    private static func block(_ range: AddressRange) -> Block {
+    private static func block(_ range: AddressRange) -> CIDRBlock {
         switch range.base {
-        case .v4(let bits): Block(isIPv6: false, bits: UInt128(bits) << 96, prefixLength: range.prefixLength)
+        case .v4(let bits): CIDRBlock(isIPv6: false, addressBits: UInt128(bits) << 96, prefixLength: range.prefixLength)
         case .v6(let high, let low, _):
-            Block(isIPv6: true, bits: UInt128(high) << 64 | UInt128(low), prefixLength: range.prefixLength)
+            CIDRBlock(isIPv6: true, addressBits: UInt128(high) << 64 | UInt128(low), prefixLength: range.prefixLength)
         }
     }
 
@@ -128,8 +128,8 @@ package struct NetworkSet {
         blocks.map { block in
             let base: IPAddress =
                 block.isIPv6
-                ? .v6(high: UInt64(block.bits >> 64), low: UInt64(truncatingIfNeeded: block.bits))
-                : .v4(UInt32(block.bits >> 96))
+                ? .v6(high: UInt64(block.addressBits >> 64), low: UInt64(truncatingIfNeeded: block.addressBits))
+                : .v4(UInt32(block.addressBits >> 96))
             return block.prefixLength == (block.isIPv6 ? 128 : 32) ? "\(base)" : "\(base)/\(block.prefixLength)"
         }
     }
@@ -147,7 +147,7 @@ package struct NetworkSet {
     package func union(_ other: NetworkSet) -> NetworkSet { other.blocks.reduce(into: self) { $0.insert($1) } }
 
     package func intersection(_ other: NetworkSet) -> NetworkSet {
-        var overlaps: [(own: Block, common: Block)] = []
+        var overlaps: [(own: CIDRBlock, common: CIDRBlock)] = []
         trie.forEachOverlap(with: other.trie) { overlaps.append(($0, $1)) }
         overlaps.sort { a, b in
             a.own.sortKey == b.own.sortKey ? a.common.sortKey < b.common.sortKey : a.own.sortKey < b.own.sortKey

@@ -5,10 +5,10 @@ package struct PostfixConversion {
     /// Sections of the configuration file, without `node` and `cluster`.
     package private(set) var configurationLines: [String] = []
     /// The content of the password, certificate, key and alias files that `configurationLines` refers to, by file name.
-    package let files: [String: [UInt8]]
+    package let generatedFiles: [String: [UInt8]]
     /// What will behave differently. Each note starts with the setting or table entry that it concerns, and none
     /// contains a password.
-    package let differences: [String]
+    package let behaviourDifferences: [String]
     /// Settings of Postfix's own installation and tuning, which need no counterpart.
     package let ignoredSettings: [String]
 
@@ -20,22 +20,22 @@ package struct PostfixConversion {
     ) throws(ImportFailure) {
         let converter = try Converter(postfix)
         var server = try converter.smtpSettings(relayFrom: relayFrom, balancer: balancer)
-        let transports = Transports(converter)
+        let transports = TransportConverter(converter)
         let senders = SenderRewriting(converter)
-        let (upstreams, routes) = try transports.convert(renamedSenders: senders.renamedOnDelivery)
-        let headers = HeaderChecks(converter)
-        if headers.hidesClient { server.append(.init("hideClient", .flag(true))) }
+        let (upstreams, routes) = try transports.convert(renamedSenders: senders.sendersRewrittenByGenericMap)
+        let headers = HeaderChecksConverter(converter)
+        if headers.hidesClientInReceived { server.append(.init("hideClient", .bool(true))) }
         let sections: [Setting] = [
             .init("smtp", .object(server)), .init("upstreams", .list(upstreams)), .init("routes", .list(routes)),
             .init("rewrite", .list(headers.rules + senders.rules)),
-            .init("dkim", .list(OpenDKIM(converter)?.keys() ?? [])),
+            .init("dkim", .list(OpenDKIMConverter(converter)?.convertKeys() ?? [])),
             .init("recipients", .object(RecipientRewriting(converter, transports).recipientSettings())),
             .init("delivery", .object(converter.deliverySettings())),
         ]
         for section in sections where !section.value.isEmpty || section.key == "upstreams" {
             configurationLines += section.lines(indent: "  ")
         }
-        ignoredSettings = converter.listRemainingSettings()
-        (files, differences) = (converter.files, converter.differences)
+        ignoredSettings = converter.reportUnconvertedSettings()
+        (generatedFiles, behaviourDifferences) = (converter.generatedFiles, converter.behaviourDifferences)
     }
 }

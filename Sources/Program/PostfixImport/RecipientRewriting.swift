@@ -6,14 +6,14 @@ internal import SMTP
 /// `recipients` section.
 struct RecipientRewriting {
     private let converter: Converter
-    private let transports: Transports
+    private let transports: TransportConverter
     private let canonicalMaps: [AddressMap]
     private let virtualAliasMap: AddressMap
     private let genericMap: AddressMap
     /// The targets of `alias_maps`, by local part.
     private var localAliases: [String: [String]] = [:]
 
-    init(_ converter: Converter, _ transports: Transports) {
+    init(_ converter: Converter, _ transports: TransportConverter) {
         (self.converter, self.transports) = (converter, transports)
         canonicalMaps = converter.canonicalMaps(for: "envelope_recipient", isNarrowed: true)
         virtualAliasMap = converter.addressMap("virtual_alias_maps")
@@ -28,9 +28,9 @@ struct RecipientRewriting {
         converter.addDifference(
             "mydestination = \(domains.joined(separator: ", "))",
             "Baton has no mailboxes: mail to these domains is relayed, and accepted only from clients that may relay")
-        for reference in references where reference != "nis:mail.aliases" || converter.isExplicit("alias_maps") {
+        for reference in references where reference != "nis:mail.aliases" || converter.isSetExplicitly("alias_maps") {
             let name = "alias_maps \(reference)"
-            guard let (type, path) = reference.split(atFirst: ":"), Converter.indexedTypes.contains(type) else {
+            guard let (type, path) = reference.split(atFirst: ":"), Converter.indexedTableTypes.contains(type) else {
                 converter.addDifference(name, "not converted: Baton cannot read tables of this type")
                 continue
             }
@@ -66,7 +66,8 @@ struct RecipientRewriting {
         for alias in aliases { policy.aliases[address(alias.name)] = alias.targets.map(address) }
         aliases.removeAll { alias in
             let isLoop =
-                (try? policy.aliases.expand(address(alias.name).completed(by: address("*".sampleAddress)))) == nil
+                (try? policy.aliases.expand(address(alias.name).completed(by: address("*".sampleMatchingAddress))))
+                == nil
             if isLoop {
                 converter.addDifference(
                     "the recipient \(alias.name)", "not converted: as an alias it would loop, or be too large")
@@ -74,17 +75,17 @@ struct RecipientRewriting {
             }
             return isLoop
         }
-        verify(policy, patterns + aliases.flatMap(\.targets).filter { !$0.hasPrefix(bytes: "@") })
+        reportAliasDifferences(policy, patterns + aliases.flatMap(\.targets).filter { !$0.hasPrefix(bytes: "@") })
 
         var members: [Setting] = []
         let lines = aliases.flatMap { Setting($0.name, $0.targets).lines(indent: "  ") }
         if lines.count > 100 {
-            converter.files["aliases.json5"] = Array((["{"] + lines + ["}\n"]).joined(separator: "\n").utf8)
+            converter.generatedFiles["aliases.json5"] = Array((["{"] + lines + ["}\n"]).joined(separator: "\n").utf8)
             members.append(.init("aliasesFile", "aliases.json5"))
         } else if !aliases.isEmpty {
             members.append(.init("aliases", .object(aliases.map { .init($0.name, $0.targets) })))
         }
-        members += delimiterSettings(hasAliases: !aliases.isEmpty) + archiveSettings(policy)
+        members += recipientDelimiterSettings(hasAliases: !aliases.isEmpty) + alwaysBCCSettings(policy)
         if !allowed.isEmpty { members.append(.init("allow", allowed)) }
         if let redirect = policy.redirect { members.append(.init("redirect", redirect.description)) }
         return members
@@ -94,12 +95,12 @@ struct RecipientRewriting {
 
     private func alias(for pattern: String) -> (name: String, targets: [String])? {
         let name = pattern.hasPrefix(bytes: "*@") ? String(pattern.dropFirst()) : pattern
-        guard let results = finalRecipients(of: pattern.sampleAddress) else {
+        guard let results = finalRecipients(of: pattern.sampleMatchingAddress) else {
             converter.addDifference(
                 "the recipient \(pattern)", "not converted: its aliases form a loop, or are too large")
             return nil
         }
-        let targets = results.compactMap { $0.asTarget(of: pattern) }
+        let targets = results.compactMap { $0.asRewriteTarget(of: pattern) }
         guard !name.isWildcard, Address(addressOrDomain: name) != nil, targets.count == results.count, !targets.isEmpty
         else {
             converter.addDifference(
@@ -110,8 +111,8 @@ struct RecipientRewriting {
     }
 
     private func catchAll() -> Address? {
-        let results = finalRecipients(of: "*".sampleAddress) ?? []
-        guard let first = results.first?.asTarget(of: "*"), !first.hasPrefix(bytes: "@") else {
+        let results = finalRecipients(of: "*".sampleMatchingAddress) ?? []
+        guard let first = results.first?.asRewriteTarget(of: "*"), !first.hasPrefix(bytes: "@") else {
             converter.addDifference(
                 "the recipient *", "not converted: mail now goes to the recipients that clients name")
             return nil
@@ -123,10 +124,10 @@ struct RecipientRewriting {
     }
 
     /// Adds a note wherever Baton's single, recursive alias table gives a different result from Postfix's chain of maps.
-    private func verify(_ policy: RecipientPolicy, _ patterns: [String]) {
+    private func reportAliasDifferences(_ policy: RecipientPolicy, _ patterns: [String]) {
         for pattern in patterns.unique {
-            guard let expected = finalRecipients(of: pattern.sampleAddress),
-                let actual = try? policy.destinations(of: address(pattern.sampleAddress)),
+            guard let expected = finalRecipients(of: pattern.sampleMatchingAddress),
+                let actual = try? policy.destinations(of: address(pattern.sampleMatchingAddress)),
                 Set(actual.map(\.lookupKey)) != Set(expected.map { address($0).lookupKey })
             else { continue }
             let (was, now) = (expected.joined(separator: ", "), actual.map(\.description).joined(separator: ", "))
@@ -136,7 +137,7 @@ struct RecipientRewriting {
         }
     }
 
-    private func delimiterSettings(hasAliases: Bool) -> [Setting] {
+    private func recipientDelimiterSettings(hasAliases: Bool) -> [Setting] {
         let delimiter = converter.mainParameters["recipient_delimiter"]
         guard hasAliases, !delimiter.isEmpty else { return [] }
         guard delimiter.allSatisfy("+-=_.#~".contains) else {
@@ -151,7 +152,7 @@ struct RecipientRewriting {
         return [.init("delimiter", delimiter)]
     }
 
-    private func archiveSettings(_ policy: RecipientPolicy) -> [Setting] {
+    private func alwaysBCCSettings(_ policy: RecipientPolicy) -> [Setting] {
         let value = converter.mainParameters["always_bcc"]
         guard !value.isEmpty else { return [] }
         let addresses =
@@ -191,11 +192,13 @@ struct RecipientRewriting {
                 if forwards.contains(where: { $0.lowercased() == key }) {
                     found.append(isLocal ? own : applyGenericMap(own))
                 }
-                targets += forwards.filter { $0.lowercased() != key }.map { converter.canonical($0, by: canonicalMaps) }
+                targets += forwards.filter { $0.lowercased() != key }.map {
+                    converter.canonicalized($0, by: canonicalMaps)
+                }
             }
             return targets.allSatisfy { expand($0, path: path + [key]) }
         }
-        return expand(converter.canonical(recipient, by: canonicalMaps), path: []) ? found.unique : nil
+        return expand(converter.canonicalized(recipient, by: canonicalMaps), path: []) ? found.unique : nil
     }
 
     private func applyGenericMap(_ recipient: String) -> String {

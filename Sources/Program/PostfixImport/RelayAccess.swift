@@ -7,7 +7,7 @@ internal import Routing
 /// The result may omit such clients, but never includes others. If a rule cannot be evaluated and might reject a
 /// client, all clients that no earlier rule has permitted are omitted.
 struct RelayAccess {
-    private static let stages = ["client", "helo", "sender", "relay", "recipient", "data", "end_of_data"]
+    private static let restrictionStages = ["client", "helo", "sender", "relay", "recipient", "data", "end_of_data"]
     private static let rejectingRestrictions: Set = [
         "reject", "defer", "defer_if_permit", "reject_unauth_destination", "defer_unauth_destination",
     ]
@@ -23,14 +23,14 @@ struct RelayAccess {
 
     private let converter: Converter
     private let parameters: Parameters
-    private let ownNetworks: NetworkSet
+    private let myNetworks: NetworkSet
     /// The clients listed in `mynetworks` or an access table. Only these are converted, even if Postfix lets others relay.
     private var listedClients: NetworkSet
     private var unconvertedRules: [(subject: String, clients: NetworkSet)] = []
-    private(set) var clients = NetworkSet.all
+    private(set) var permittedClients = NetworkSet.all
     /// Further clients, which may send only to `relay_domains`.
     private(set) var relayDomainOnlyClients = NetworkSet()
-    private(set) var permitsLogins = false
+    private(set) var permitsAuthenticatedClients = false
     /// Whether clients with a login may send only to `relay_domains`.
     private(set) var limitsLoginsToRelayDomains = false
     /// Whether Postfix might let some clients relay that are missing from `clients`.
@@ -38,35 +38,35 @@ struct RelayAccess {
 
     init(_ converter: Converter, _ parameters: Parameters) {
         (self.converter, self.parameters) = (converter, parameters)
-        ownNetworks = converter.ownNetworks(parameters)
-        listedClients = ownNetworks
+        myNetworks = converter.myNetworks(parameters)
+        listedClients = myNetworks
         var isGuarded = false
         var possible = NetworkSet.all
-        for stage in Self.stages {
+        for stage in Self.restrictionStages {
             let name = "smtpd_\(stage)_restrictions"
             let words = parameters[name].postfixListItems
-            let (earlier, passing) = (unconvertedRules.count, evaluate(words, name))
-            clients = clients.intersection(passing)
+            let (earlier, passing) = (unconvertedRules.count, evaluateRestrictions(words, name))
+            permittedClients = permittedClients.intersection(passing)
             possible = possible.intersection(unconvertedRules[earlier...].reduce(passing) { $0.union($1.clients) })
             guard stage == "relay" || stage == "recipient" else { continue }
             if words.contains(where: { Self.rejectingRestrictions.contains($0.lowercased()) }) { isGuarded = true }
-            if words.contains("permit_sasl_authenticated") { permitsLogins = true }
+            if words.contains("permit_sasl_authenticated") { permitsAuthenticatedClients = true }
         }
         possible = possible.subtracting(relayDomainOnlyClients)
         if !isGuarded {
             unconvertedRules.append(
-                ("smtpd_relay_restrictions (without a reject, so that Postfix refuses all mail)", clients))
-            clients = NetworkSet()
+                ("smtpd_relay_restrictions (without a reject, so that Postfix refuses all mail)", permittedClients))
+            permittedClients = NetworkSet()
         }
-        (clients, relayDomainOnlyClients) = (
-            clients.subtracting(relayDomainOnlyClients),
-            listedClients.intersection(clients).intersection(relayDomainOnlyClients)
+        (permittedClients, relayDomainOnlyClients) = (
+            permittedClients.subtracting(relayDomainOnlyClients),
+            listedClients.intersection(permittedClients).intersection(relayDomainOnlyClients)
         )
-        if !clients.subtracting(listedClients).isEmpty {
+        if !permittedClients.subtracting(listedClients).isEmpty {
             converter.addDifference(
                 "smtpd_relay_restrictions", "Postfix may relay for clients outside mynetworks; Baton does not")
         }
-        clients = listedClients.intersection(clients)
+        permittedClients = listedClients.intersection(permittedClients)
         mayOmitClients = !listedClients.intersection(possible).isEmpty && !unconvertedRules.isEmpty
         for rule in unconvertedRules {
             let lost = listedClients.intersection(rule.clients)
@@ -76,7 +76,7 @@ struct RelayAccess {
     }
 
     /// Returns the clients that pass one list of restrictions regardless of their sender and recipients.
-    private mutating func evaluate(_ words: [String], _ name: String) -> NetworkSet {
+    private mutating func evaluateRestrictions(_ words: [String], _ name: String) -> NetworkSet {
         var (permitted, undecided) = (NetworkSet(), NetworkSet.all)
         var rest = words[...]
         var isWarning = false
@@ -90,14 +90,14 @@ struct RelayAccess {
             case "warn_if_reject", "permit_sasl_authenticated": break
             case "permit": return permitted.union(undecided)
             case "permit_mynetworks":
-                permitted = permitted.union(ownNetworks.intersection(undecided))
-                undecided = undecided.subtracting(ownNetworks)
+                permitted = permitted.union(myNetworks.intersection(undecided))
+                undecided = undecided.subtracting(myNetworks)
             case "reject_unauth_destination", "defer_unauth_destination", "permit_auth_destination":
                 let permits = word.hasPrefix(bytes: "permit")
                 if isWarning || permits && !Self.rejectingRestrictions.contains(rest.first?.lowercased() ?? "") {
                     fallthrough
                 }
-                guard concernsClients, !parameters.peek("relay_domains").isEmpty else { return permitted }
+                guard concernsClients, !parameters.untrackedValue("relay_domains").isEmpty else { return permitted }
                 relayDomainOnlyClients = relayDomainOnlyClients.union(undecided)
                 if concernsLogins { limitsLoginsToRelayDomains = true }
                 if permits { return permitted.union(undecided) }
@@ -107,7 +107,9 @@ struct RelayAccess {
                 converter.addDifference(subject, "not converted")
             case _ where Self.rejectingRestrictions.contains(word): return permitted
             case "check_client_access":
-                if checkClients(converter.table(named: argument, in: name), &permitted, &undecided) { continue }
+                if applyClientAccessTable(converter.table(named: argument, in: name), &permitted, &undecided) {
+                    continue
+                }
                 unconvertedRules.append((subject, undecided))
                 return permitted
             case "check_sender_access", "check_recipient_access", "check_helo_access":
@@ -118,13 +120,13 @@ struct RelayAccess {
                 if isExclusive, convertAllowList(table, isSender: word == "check_sender_access", next: rest.first) {
                     return permitted.union(undecided)
                 }
-                if table.isComplete, table.entries.allSatisfy({ ["OK", "DUNNO"].contains($0.action) }) {
+                if table.wasFullyRead, table.entries.allSatisfy({ ["OK", "DUNNO"].contains($0.action) }) {
                     converter.addDifference(subject, "not converted: its entries no longer permit anything")
                     continue
                 }
                 let isReached = concernsClients || concernsLogins && parameters.isOn("smtpd_sasl_auth_enable")
                 if word == "check_sender_access", isReached, rest.first?.lowercased() != "reject",
-                    converter.rejectSenders(in: table)
+                    converter.convertSenderRejections(in: table)
                 {
                     converter.addDifference(
                         subject, "smtp.rejectSenders applies to all clients, but not to the null sender")
@@ -140,27 +142,29 @@ struct RelayAccess {
     }
 
     /// Applies an access(5) table. Returns false if it may reject clients by something other than their IP address.
-    private mutating func checkClients(
+    private mutating func applyClientAccessTable(
         _ table: LookupTable, _ permitted: inout NetworkSet, _ undecided: inout NetworkSet
     ) -> Bool {
         var rules: [(clients: NetworkSet, entry: LookupTable.Entry, rank: Int)] = []
-        var isComplete = table.isComplete
+        var isComplete = table.wasFullyRead
         for entry in table.entries {
             let octets = entry.key.split(bytes: ".")
             let prefix = (octets + ["0", "0", "0"]).prefix(4).joined(separator: ".") + "/\(octets.count * 8)"
-            if entry.isNetwork, let clients = NetworkSet(network: entry.key) {
+            if entry.isFromCIDRTable, let clients = NetworkSet(network: entry.key) {
                 rules.append((clients, entry, 0))
             } else if entry.key.contains(bytes: "/") {
-                converter.addDifference(entry.origin, "not converted: Postfix matches networks only in cidr tables")
+                converter.addDifference(
+                    entry.sourceLocation, "not converted: Postfix matches networks only in cidr tables")
             } else if let clients = NetworkSet(network: entry.key) {
                 rules.append((clients, entry, 0))
             } else if !entry.isPattern, let clients = NetworkSet(network: prefix) {
                 // Postfix looks up the whole address first, and then shorter and shorter prefixes of its octets.
                 rules.append((clients, entry, 4 - octets.count))
             } else if entry.action == "OK" {
-                converter.addDifference(entry.origin, "not converted: Baton identifies clients by address")
+                converter.addDifference(entry.sourceLocation, "not converted: Baton identifies clients by address")
             } else {
-                converter.addDifference(entry.origin, "not converted: it may reject clients, but is not an address")
+                converter.addDifference(
+                    entry.sourceLocation, "not converted: it may reject clients, but is not an address")
                 isComplete = false
             }
         }
@@ -178,7 +182,7 @@ struct RelayAccess {
             if entry.action == "OK" {
                 permitted = permitted.union(matched)
             } else if !entry.isRejection {
-                unconvertedRules.append((entry.origin, matched))
+                unconvertedRules.append((entry.sourceLocation, matched))
             }
         }
         return true
@@ -192,7 +196,7 @@ struct RelayAccess {
         } else if next?.lowercased() != "reject" {
             return false
         }
-        guard table.isComplete, entries.allSatisfy({ $0.action == "OK" }) else { return false }
+        guard table.wasFullyRead, entries.allSatisfy({ $0.action == "OK" }) else { return false }
         let patterns = entries.flatMap { entry -> [String] in
             if entry.isPattern, let domain = entry.key.removing(prefix: "*@") { return [domain] }
             if !isSender, entry.key.contains(bytes: "@"), !entry.key.hasPrefix(bytes: "@") {
@@ -202,14 +206,14 @@ struct RelayAccess {
                 return [entry.key] + (converter.matchesSubdomains("smtpd_access_maps") ? ["*." + entry.key] : [])
             }
             converter.addDifference(
-                entry.origin, "not converted to \(isSender ? "smtp.senderDomains" : "recipients.allow")")
+                entry.sourceLocation, "not converted to \(isSender ? "smtp.senderDomains" : "recipients.allow")")
             return []
         }
         // Baton has one sender list and one recipient list for all listeners, so a second, different table cannot be converted.
-        let earlier = isSender ? converter.senderDomains : converter.allowedRecipients
+        let earlier = isSender ? converter.allowedSenderDomains : converter.allowedRecipients
         guard !patterns.isEmpty, earlier == nil || earlier == patterns else { return false }
         if isSender {
-            converter.senderDomains = patterns
+            converter.allowedSenderDomains = patterns
             converter.addDifference(
                 "check_sender_access", "smtp.senderDomains applies to all clients, and accepts the null sender")
         } else {
@@ -229,7 +233,7 @@ extension LookupTable.Entry {
 
 extension Converter {
     /// The networks of `mynetworks`, a list in which the first match decides.
-    fileprivate func ownNetworks(_ parameters: Parameters) -> NetworkSet {
+    fileprivate func myNetworks(_ parameters: Parameters) -> NetworkSet {
         var (networks, excluded) = (NetworkSet(), NetworkSet())
         func add(_ clients: NetworkSet, isExcluded: Bool) {
             if isExcluded {
@@ -257,13 +261,14 @@ extension Converter {
                     }
                 } else if pattern.contains(bytes: ":"), !pattern.hasPrefix(bytes: "[") {
                     let table = table(named: pattern, in: "mynetworks")
-                    isKnown = table.isComplete
+                    isKnown = table.wasFullyRead
                     for entry in table.entries {
-                        if entry.isNetwork || IPAddress(entry.key) != nil, let clients = NetworkSet(network: entry.key)
+                        if entry.isFromCIDRTable || IPAddress(entry.key) != nil,
+                            let clients = NetworkSet(network: entry.key)
                         {
                             add(clients, isExcluded: isExcluded)
                         } else {
-                            addDifference(entry.origin, "not converted: expected a single address")
+                            addDifference(entry.sourceLocation, "not converted: expected a single address")
                             isKnown = false
                         }
                     }
@@ -283,7 +288,8 @@ extension Converter {
         }
         parameters.markConverted("mynetworks_style")
         let derived = networks.subtracting(.loopback)
-        guard !isExplicit("mynetworks"), parameters.peek("mynetworks") == mainParameters.peek("mynetworks"),
+        guard !isSetExplicitly("mynetworks"),
+            parameters.untrackedValue("mynetworks") == mainParameters.untrackedValue("mynetworks"),
             !derived.isEmpty
         else {
             return networks

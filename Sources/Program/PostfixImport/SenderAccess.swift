@@ -3,30 +3,30 @@ internal import Primitives
 
 extension Converter {
     /// Adds an access(5) table to `smtp.rejectSenders`. Returns false if the setting cannot express all of its rejections.
-    func rejectSenders(in table: LookupTable) -> Bool {
+    func convertSenderRejections(in table: LookupTable) -> Bool {
         var ranked: [(rank: Int, item: String)] = []
         for entry in table.entries {
             let isException = ["OK", "DUNNO"].contains(entry.action)
             guard isException || entry.key != "<>" && (entry.isRejection || entry.action == "DISCARD"),
                 let patterns = senderPatterns(entry)
             else {
-                addDifference(entry.origin, "not converted: smtp.rejectSenders cannot express it")
+                addDifference(entry.sourceLocation, "not converted: smtp.rejectSenders cannot express it")
                 return false
             }
             if patterns.isEmpty, !isException {
-                addDifference(entry.origin, "not converted: Postfix never matches this key")
+                addDifference(entry.sourceLocation, "not converted: Postfix never matches this key")
             }
             if !isException, entry.action != "REJECT", !entry.action.hasPrefix("5") {
-                addDifference(entry.origin, "\(entry.action) becomes a permanent rejection")
+                addDifference(entry.sourceLocation, "\(entry.action) becomes a permanent rejection")
             }
             ranked += patterns.map { ($0.rank, (isException ? "!" : "") + $0.pattern) }
         }
         let items = ranked.sorted { $0.rank < $1.rank }.map(\.item)
-        guard table.isComplete, !rejectedSenders.contains(items) else { return table.isComplete }
+        guard table.wasFullyRead, !rejectedSendersPerTable.contains(items) else { return table.wasFullyRead }
         // An exception would also override all later tables, so only the last table may have exceptions.
         func hasExceptions(_ items: [String]) -> Bool { items.contains { $0.hasPrefix(bytes: "!") } }
-        if hasExceptions(items), rejectedSenders.contains(where: hasExceptions) { return false }
-        rejectedSenders.insert(items, at: hasExceptions(items) ? rejectedSenders.count : 0)
+        if hasExceptions(items), rejectedSendersPerTable.contains(where: hasExceptions) { return false }
+        rejectedSendersPerTable.insert(items, at: hasExceptions(items) ? rejectedSendersPerTable.count : 0)
         return true
     }
 

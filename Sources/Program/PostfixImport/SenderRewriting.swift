@@ -5,7 +5,7 @@ internal import SMTP
 struct SenderRewriting {
     private(set) var rules: [JSON] = []
     /// Senders that a generic map rewrites. Postfix routes them by the original address, but Baton by the rewritten one.
-    private(set) var renamedOnDelivery: [(pattern: String, before: String, after: String)] = []
+    private(set) var sendersRewrittenByGenericMap: [(pattern: String, before: String, after: String)] = []
 
     init(_ converter: Converter) {
         let generic = converter.addressMap("smtp_generic_maps", isNarrowed: false)
@@ -15,15 +15,16 @@ struct SenderRewriting {
         let clients = converter.mainParameters["local_header_rewrite_clients"].postfixListItems
         let rewritesAllHeaders =
             clients.contains("static:all") || clients.contains("permit_mynetworks")
-            || !converter.mainParameters.peek("remote_header_rewrite_domain").isEmpty
+            || !converter.mainParameters.untrackedValue("remote_header_rewrite_domain").isEmpty
         let patterns = AddressMap.patterns(of: envelopeMaps + headerMaps + [generic]).filter { $0 != "<>" }
         for pattern in patterns {
-            let queued = converter.canonical(pattern.sampleAddress, by: envelopeMaps)
+            let queued = converter.canonicalized(pattern.sampleMatchingAddress, by: envelopeMaps)
             let sent = converter.rewrite(queued, by: generic)
-            if sent != queued { renamedOnDelivery.append((pattern, queued, sent)) }
-            let localAuthor = converter.rewrite(converter.canonical(pattern.sampleAddress, by: headerMaps), by: generic)
-            let remoteAuthor = converter.rewrite(pattern.sampleAddress, by: generic)
-            guard let sender = sent.asTarget(of: pattern) else {
+            if sent != queued { sendersRewrittenByGenericMap.append((pattern, queued, sent)) }
+            let localAuthor = converter.rewrite(
+                converter.canonicalized(pattern.sampleMatchingAddress, by: headerMaps), by: generic)
+            let remoteAuthor = converter.rewrite(pattern.sampleMatchingAddress, by: generic)
+            guard let sender = sent.asRewriteTarget(of: pattern) else {
                 converter.addDifference(
                     "the sender \(pattern)", "not converted: its replacement is not an address or @domain")
                 continue
@@ -31,7 +32,7 @@ struct SenderRewriting {
             func add(author: String, client: [Setting] = []) {
                 var members = (pattern == "*" ? [] : [Setting("sender", pattern)]) + client
                 members.append(.init("envelopeSender", sender))
-                if author != pattern.sampleAddress, let address = author.asTarget(of: pattern) {
+                if author != pattern.sampleMatchingAddress, let address = author.asRewriteTarget(of: pattern) {
                     members.append(.init("fromAddress", address))
                 }
                 rules.append(.object(members))
@@ -46,29 +47,30 @@ struct SenderRewriting {
         converter.addDifference(
             "address rewriting",
             "Baton rewrites From only together with the envelope sender, and no other header field")
-        if patterns.contains(where: { !$0.localPart.isWildcard }) { converter.reportSenderExtensions() }
+        if patterns.contains(where: { !$0.localPart.isWildcard }) { converter.warnOfSenderAddressExtensions() }
     }
 }
 
 extension Converter {
     fileprivate func senderMaps(_ addressClass: String) -> [AddressMap] {
         var maps = canonicalMaps(for: addressClass, isNarrowed: false)
-        let domains = mainParameters.peek("masquerade_domains").lowercased().postfixListItems
+        let domains = mainParameters.untrackedValue("masquerade_domains").lowercased().postfixListItems
         // Postfix masquerades to the first matching domain. A recursive map does the same only if no domain is another's subdomain.
         let isSimple = !domains.contains { domain in
             domain.hasPrefix("!") || domains.contains { domain.hasSuffix("." + $0) }
         }
-        if isSimple, mainParameters.peek("masquerade_exceptions").isEmpty,
-            mainParameters.peek("masquerade_classes").postfixListItems.contains(addressClass)
+        if isSimple, mainParameters.untrackedValue("masquerade_exceptions").isEmpty,
+            mainParameters.untrackedValue("masquerade_classes").postfixListItems.contains(addressClass)
         {
             mainParameters.markConverted("masquerade_domains")
             maps.append(
-                AddressMap(domains.map { .init(pattern: "*@*." + $0, value: "@" + $0, origin: "masquerade_domains") }))
+                AddressMap(
+                    domains.map { .init(pattern: "*@*." + $0, value: "@" + $0, sourceLocation: "masquerade_domains") }))
         }
         return maps
     }
 
-    func reportSenderExtensions() {
+    func warnOfSenderAddressExtensions() {
         let delimiter = mainParameters["recipient_delimiter"]
         guard let first = delimiter.first else { return }
         addDifference(

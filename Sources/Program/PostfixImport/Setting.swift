@@ -9,7 +9,7 @@ struct Setting: Hashable {
     init(_ key: String, _ text: String) { self.init(key, .text(text)) }
     init(_ key: String, _ texts: [String]) { self.init(key, .texts(texts)) }
 
-    func lines(indent: String) -> [String] { value.lines(after: label(key), indent: indent) }
+    func lines(indent: String) -> [String] { value.lines(after: formattedKey(key), indent: indent) }
 }
 
 extension JSON {
@@ -17,18 +17,19 @@ extension JSON {
 
     var isEmpty: Bool { self == .list([]) || self == .members([]) }
 
-    private var inline: String {
+    private var singleLineText: String {
         switch self {
         case .text(let text): quoted(text)
-        case .list(let items): "[" + items.map(\.inline).joined(separator: ", ") + "]"
-        case .members(let members): "{ " + members.map { label($0) + $1.inline }.joined(separator: ", ") + " }"
-        case .literal, .flag, .null, .absent: String(decoding: bytes, as: UTF8.self)
+        case .list(let items): "[" + items.map(\.singleLineText).joined(separator: ", ") + "]"
+        case .members(let members):
+            "{ " + members.map { formattedKey($0) + $1.singleLineText }.joined(separator: ", ") + " }"
+        case .literal, .bool, .null, .absent: String(decoding: bytes, as: UTF8.self)
         }
     }
 
     /// The value on one line if that is short enough, and otherwise with each item on lines of its own.
     fileprivate func lines(after label: String, indent: String) -> [String] {
-        let (line, inner) = (indent + label + inline + ",", indent + "  ")
+        let (line, inner) = (indent + label + singleLineText + ",", indent + "  ")
         switch self {
         case .list(let items) where line.count > 120:
             return [indent + label + "["] + items.flatMap { $0.lines(after: "", indent: inner) } + [indent + "],"]
@@ -40,7 +41,7 @@ extension JSON {
     }
 }
 
-private func label(_ key: String) -> String {
+private func formattedKey(_ key: String) -> String {
     (key.allSatisfy { $0.isASCII && $0.isLetter } ? key : quoted(key)) + ": "
 }
 

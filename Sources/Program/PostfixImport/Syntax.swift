@@ -3,7 +3,7 @@ internal import Primitives
 /// The syntax that Postfix's files have in common.
 extension String {
     var trimmed: String { trimmingScalars { $0.properties.isWhitespace } }
-    var lines: [String] { split(bytes: "\n").map(\.trimmed).filter { !$0.isEmpty } }
+    var nonEmptyTrimmedLines: [String] { split(bytes: "\n").map(\.trimmed).filter { !$0.isEmpty } }
 
     /// The items of a Postfix list, which are separated by commas and white space outside braces.
     var postfixListItems: [String] {

@@ -35,7 +35,7 @@ package struct SendmailAliases {
         for (number, line) in Self.logicalLines(text) {
             let parts = Self.split(line, at: ":")
             let name = Self.unquoted(parts[0])
-            guard parts.count > 1, !name.isEmpty, let key = localName(name)?.lowercased() else {
+            guard parts.count > 1, !name.isEmpty, let key = localPartIfOnThisHost(name)?.lowercased() else {
                 warnings.append("line \(number) is ignored: expected a local name, a colon and addresses")
                 continue
             }
@@ -48,7 +48,7 @@ package struct SendmailAliases {
     package var names: [String] { entries.keys.sorted() }
 
     /// The local part of an address on this host; nil for any other address.
-    func localName(_ address: String) -> String? {
+    func localPartIfOnThisHost(_ address: String) -> String? {
         let parsed = Address(parsed: Array(address.utf8))
         guard ["", "localhost", domain.lowercased()].contains(parsed.domainKey) else { return nil }
         return String(decoding: parsed.localPart, as: UTF8.self)
@@ -63,12 +63,12 @@ package struct SendmailAliases {
             guard seen.insert(target).inserted else { continue }
             switch target {
             case .address(let address):
-                if let name = localName(address) {
+                if let name = localPartIfOnThisHost(address) {
                     pending += targets(ofUser: name).reversed()
                 } else {
                     result.addresses.append(address)
                 }
-            case .user(let name): result.addresses.append(localName(name).map { "\($0)@\(domain)" } ?? name)
+            case .user(let name): result.addresses.append(localPartIfOnThisHost(name).map { "\($0)@\(domain)" } ?? name)
             case .include(let path):
                 do throws(CommandFailure) {
                     pending += Self.lines(try readFile(path)).flatMap(Self.targets).reversed()
@@ -89,7 +89,7 @@ package struct SendmailAliases {
         guard let targets = entries[Self.unquoted(name).lowercased()], !targets.isEmpty else { return [.user(name)] }
         // An alias that lists itself also delivers to the user.
         return targets.map { target in
-            guard case .address(let address) = target, let own = localName(address) else { return target }
+            guard case .address(let address) = target, let own = localPartIfOnThisHost(address) else { return target }
             return own.lowercased() == name.lowercased() ? .user(own) : target
         }
     }

@@ -54,16 +54,16 @@ package enum SendmailCommand {
         if let error = settings.error, options.task != .send, options.task != .checkAliases {
             throw CommandFailure(error, exitStatus: EX_CONFIG)
         }
-        if [.send, .verify, .checkAliases].contains(options.task) {
+        if [.send, .verifyRecipients, .checkAliases].contains(options.task) {
             for warning in settings.aliases.warnings { warn("\(settings.aliasesFile), \(warning)") }
         }
         switch options.task {
         case .send: return try send(options, mailer)
-        case .serve: try SendmailServer(mailer: mailer, options: options).run()
-        case .flush: return try mailer.flush()
+        case .serveSMTP: try SendmailServer(mailer: mailer, options: options).run()
+        case .flushSpool: return try mailer.flushSpool()
         case .resend(let name): return try mailer.resend(name, options)
-        case .list: try mailer.list()
-        case .verify:
+        case .listSpool: try mailer.printSpool()
+        case .verifyRecipients:
             let outcome = verify(options.recipients, mailer)
             for address in outcome.pendingRecipients { Output.writeLine(printable(address)) }
             return outcome.rejected.isEmpty ? 0 : EX_NOUSER
@@ -87,8 +87,8 @@ package enum SendmailCommand {
     }
 
     private static func verify(_ recipients: [String], _ mailer: SendmailMailer) -> SendmailOutcome {
-        var outcome = mailer.expand(recipients)
-        outcome.validate(sender: "")
+        var outcome = mailer.expandAliases(recipients)
+        outcome.rejectMalformedAddresses(sender: "")
         for line in outcome.diagnostics { warn(line) }
         return outcome
     }

@@ -23,21 +23,22 @@ struct SendmailMailer {
         let ownName = options.sender == nil ? user.map { String(cString: $0.pw_gecos).prefix { $0 != "," } } : nil
         let sender = settings.qualified(options.sender ?? login)
         let authors = [sender, settings.qualified(login)].compactMap { try? Address(path: $0.utf8, isLenient: true) }
-        let defaults = MessageRepair.Defaults(
-            domain: settings.domain, author: authors.first, authorName: options.fullName ?? String(ownName ?? ""))
+        let defaults = MessageRepair.AddressDefaults(
+            domain: settings.defaultDomain, author: authors.first,
+            authorName: options.senderFullName ?? String(ownName ?? ""))
         let id = "\(Clock.wall().milliseconds).\(String(randomBits(), radix: 36))@\(settings.hostname)"
         let message = SendmailMessage(text, defaults: defaults, id: id, date: Clock.wall())
         return SendmailSubmission(
             sender: sender,
             recipients: options.recipients + (options.readsRecipientsFromHeader ? message.recipients : []),
-            notify: options.notify?.rawValue, returned: options.dsnReturn?.rawValue,
+            notify: options.dsnNotify?.rawValue, returned: options.dsnReturn?.rawValue,
             envelopeID: options.envelopeID.isEmpty ? nil : options.envelopeID, content: message.content)
     }
 
     /// Sends a new message; throws if a part of it could be neither sent nor stored.
     func submit(_ letter: SendmailSubmission) throws(CommandFailure) -> SendmailOutcome {
         if let error = settings.error { throw hold(letter, forSettingsError: error) }
-        var outcome = expand(letter.recipients)
+        var outcome = expandAliases(letter.recipients)
         deliver(letter, &outcome)
         do {
             try handleUnaccepted(letter, &outcome, arrival: Clock.wall())
@@ -54,28 +55,30 @@ struct SendmailMailer {
 
     private func hold(_ letter: SendmailSubmission, forSettingsError reason: String) -> CommandFailure {
         var held = letter
-        held.recipients = letter.recipients.map { settings.aliases.localName($0) ?? $0 }
+        held.recipients = letter.recipients.map { settings.aliases.localPartIfOnThisHost($0) ?? $0 }
         held.holdReason = reason
         do {
-            return CommandFailure("\(reason); \(Self.holdNotice(heldAs: try spool.add(held)))", exitStatus: EX_CONFIG)
+            return CommandFailure(
+                "\(reason); \(Self.heldMessageNotice(heldAs: try spool.add(held)))", exitStatus: EX_CONFIG)
         } catch {
             return CommandFailure("\(reason); the message cannot be spooled: \(error.text)", exitStatus: EX_CONFIG)
         }
     }
 
-    private static func holdNotice(heldAs name: String) -> String {
+    private static func heldMessageNotice(heldAs name: String) -> String {
         "the message is held; to resend it: sendmail -qI \(name)"
     }
 
     /// Expands aliases. An alias that fails is recorded without its domain, so that a resend expands it again (see `pending`).
-    func expand(_ recipients: [String]) -> SendmailOutcome {
+    func expandAliases(_ recipients: [String]) -> SendmailOutcome {
         var outcome = SendmailOutcome()
         for recipient in recipients {
-            let expansion = settings.expand(recipient)
+            let expansion = settings.expandAliases(recipient)
             outcome.pendingRecipients += expansion.addresses
             outcome.diagnostics += expansion.warnings.map { "\(recipient): \($0)" }
             if let failure = expansion.failure {
-                outcome.reject(settings.aliases.localName(recipient) ?? recipient, Reply(550, 5, 2, 4, failure))
+                outcome.reject(
+                    settings.aliases.localPartIfOnThisHost(recipient) ?? recipient, Reply(550, 5, 2, 4, failure))
             }
         }
         return outcome
@@ -84,7 +87,7 @@ struct SendmailMailer {
     /// Offers the waiting recipients to each server in turn. A server that did not reply to the final dot may have
     /// accepted the message, but the nodes recognize a second submission as a duplicate.
     func deliver(_ letter: SendmailSubmission, _ outcome: inout SendmailOutcome) {
-        outcome.validate(sender: letter.sender)
+        outcome.rejectMalformedAddresses(sender: letter.sender)
         var isReachable = outcome.pendingRecipients.isEmpty
         for server in settings.servers {
             // A server may close the session at its error or message limit, so reconnect while there is progress.
@@ -101,10 +104,10 @@ struct SendmailMailer {
                 }
             }
         }
-        outcome.isUnreachable = !isReachable
+        outcome.areAllServersUnreachable = !isReachable
     }
 
-    /// Bounces, holds or spools the recipients that were not accepted. If it throws, `outcome.unsettled` lists the unhandled ones.
+    /// Bounces, holds or spools the recipients that were not accepted. If it throws, `outcome.unhandledRecipients` lists the unhandled ones.
     func handleUnaccepted(_ letter: SendmailSubmission, _ outcome: inout SendmailOutcome, arrival: WallTime)
         throws(CommandFailure)
     {
@@ -121,12 +124,12 @@ struct SendmailMailer {
         // Do not bounce a message that was already held, because its sender has been notified before.
         let isReturned = letter.holdReason == nil && bounce(letter, &outcome, arrival: arrival)
         if name == nil, !isReturned { name = try spool.add(rest) }
-        if let name { outcome.diagnostics.append(Self.holdNotice(heldAs: name)) }
+        if let name { outcome.diagnostics.append(Self.heldMessageNotice(heldAs: name)) }
     }
 
     /// Notifies the sender of the rejected recipients; false if that is unwanted or impossible.
     private func bounce(_ letter: SendmailSubmission, _ outcome: inout SendmailOutcome, arrival: WallTime) -> Bool {
-        guard letter.recipientOptions.wants(.failure),
+        guard letter.recipientOptions.wantsNotification(.failure),
             let sender = try? Address(path: letter.sender.utf8, isLenient: true)
         else { return false }
         let now = Clock.wall()
@@ -136,7 +139,7 @@ struct SendmailMailer {
             && letter.returned != EnvelopeOptions.ReturnedContent.header.rawValue
             && !outcome.rejected.contains { $0.reply.code == 552 }
         var report = DeliveryReport(
-            id: id, date: now, from: Address(parsed: Array("postmaster@\(settings.domain)".utf8)), to: sender,
+            id: id, date: now, from: Address(parsed: Array("postmaster@\(settings.defaultDomain)".utf8)), to: sender,
             reportingHost: settings.hostname, originalID: id, arrival: arrival,
             recipients: outcome.rejected.map {
                 .init(Address(parsed: Array($0.address.utf8)), .refused, reply: $0.reply)
@@ -144,7 +147,7 @@ struct SendmailMailer {
             original: returnsWhole ? .whole(letter.content) : .header(letter.content))
         report.envelopeID = XText.encode((letter.envelopeID ?? "").utf8)
         var notice = SendmailSubmission(sender: "", recipients: [], content: report.content().bytes)
-        var delivery = expand([letter.sender])
+        var delivery = expandAliases([letter.sender])
         deliver(notice, &delivery)
         guard !delivery.pendingRecipients.isEmpty else { return delivery.acceptedCount > 0 }
         notice.recipients = delivery.pendingRecipients

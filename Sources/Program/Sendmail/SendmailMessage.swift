@@ -12,7 +12,7 @@ struct SendmailMessage {
     /// Fields that are private, or that only final delivery should write.
     private static let removedFields = ["bcc", "resent-bcc", "return-path", "content-length"]
 
-    init(_ text: [UInt8], defaults: MessageRepair.Defaults, id: String, date: WallTime) {
+    init(_ text: [UInt8], defaults: MessageRepair.AddressDefaults, id: String, date: WallTime) {
         var content = DotStuffing.stuffed(MessageRepair.repaired(text, defaults: defaults))
         func fields(_ names: [String]) -> [Range<Int>] {
             names.flatMap { HeaderSection.fieldRanges(of: Array($0.utf8), inStuffed: content) }

@@ -5,20 +5,20 @@ internal import SMTP
 /// The options of `sendmail` that programs use, as getopt reads them: `-fann@example.com`, `-f ann@example.com`, `-ti`.
 struct SendmailOptions: Equatable {
     enum Task: Equatable {
-        case send, serve, flush, list, verify, checkAliases
+        case send, serveSMTP, flushSpool, listSpool, verifyRecipients, checkAliases
         case resend(String)
     }
 
     var task = Task.send
     /// The envelope sender. Nil means the calling user, and empty the null reverse-path.
     var sender: String?
-    var fullName: String?
+    var senderFullName: String?
     /// `-t`: also reads recipients from the header.
     var readsRecipientsFromHeader = false
     /// `-i`: a line with a single dot does not end the message.
     var ignoresDots = false
     var recipients: [String] = []
-    var notify: RecipientOptions.Notify?
+    var dsnNotify: RecipientOptions.Notify?
     var dsnReturn: EnvelopeOptions.ReturnedContent?
     var envelopeID = ""
     var settingsFile = "/etc/baton-sendmail.conf"
@@ -46,7 +46,7 @@ struct SendmailOptions: Equatable {
                     letters = ""
                 } else if letter == "q" {
                     // An interval, as in `-q30m`, is ignored: a systemd timer runs the queue.
-                    task = .flush
+                    task = .flushSpool
                     letters = ""
                 } else if Self.optionsWithValue.contains(letter) {
                     guard let value = letters.isEmpty ? rest.popFirst() : String(letters) else {
@@ -73,18 +73,22 @@ struct SendmailOptions: Equatable {
     private mutating func apply(_ letter: Character, _ value: String) throws(UsageError) {
         switch letter {
         case "f", "r": setSender(value)
-        case "F": fullName = value
+        case "F": senderFullName = value
         case "C": settingsFile = value
         case "V": envelopeID = value
         case "o" where value == "i": ignoresDots = true
-        case "N": notify = try Self.parseNotify(value)
+        case "N": dsnNotify = try Self.parseNotify(value)
         case "R":
             guard let what = ["full": EnvelopeOptions.ReturnedContent.whole, "hdrs": .header][value] else {
                 throw UsageError("-R: expected full or hdrs, got \(value)")
             }
             dsnReturn = what
         case "b":
-            guard let task = ["m": Task.send, "s": .serve, "p": .list, "v": .verify, "i": .checkAliases][value] else {
+            guard
+                let task = [
+                    "m": Task.send, "s": .serveSMTP, "p": .listSpool, "v": .verifyRecipients, "i": .checkAliases,
+                ][value]
+            else {
                 throw UsageError("-b\(value) is not supported; use -bm, -bs, -bp, -bv or -bi")
             }
             self.task = task
@@ -98,7 +102,7 @@ struct SendmailOptions: Equatable {
         let bracket = bytes.lastIndex(of: UInt8(ascii: "<")) ?? 0
         sender = MailboxList.addresses(in: bytes[bracket...]).first ?? ""
         let name = bytes[..<bracket].split(whereSeparator: " \"".utf8.contains).joined(separator: [0x20])
-        if fullName == nil, !Array(name).isEmpty { fullName = String(decoding: Array(name), as: UTF8.self) }
+        if senderFullName == nil, !Array(name).isEmpty { senderFullName = String(decoding: Array(name), as: UTF8.self) }
     }
 
     private static func parseNotify(_ value: String) throws(UsageError) -> RecipientOptions.Notify {

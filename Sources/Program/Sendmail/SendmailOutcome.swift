@@ -19,7 +19,7 @@ struct SendmailOutcome {
     /// The waiting recipients are in a new spool file.
     var isSpooled = false
     /// No server answered.
-    var isUnreachable = false
+    var areAllServersUnreachable = false
     /// Lines for standard error.
     var diagnostics: [String] = []
     private var hasMalformedAddress = false
@@ -40,7 +40,7 @@ struct SendmailOutcome {
     }
 
     /// Drops duplicates and rejects malformed recipients, or all of them if the sender is malformed.
-    mutating func validate(sender: String) {
+    mutating func rejectMalformedAddresses(sender: String) {
         let recipients = pendingRecipients
         var seen: Set<String> = []
         pendingRecipients = []

@@ -7,21 +7,21 @@ internal import Primitives
 /// The commands on spooled messages: `-q`, `-qI` and `-bp`.
 extension SendmailMailer {
     /// Sends the waiting messages, oldest first. A failure of one does not stop the others.
-    func flush() throws -> Int32 {
+    func flushSpool() throws -> Int32 {
         var status: Int32 = 0
-        for name in try spool.names where !name.hasSuffix(SendmailSpool.heldSuffix) {
-            guard let entry = spool.open(name) else { continue }
+        for name in try spool.messageFileNames where !name.hasSuffix(SendmailSpool.heldSuffix) {
+            guard let entry = spool.openAndLock(name) else { continue }
             defer { close(entry.descriptor) }
             var outcome = initialOutcome(entry.submission)
             deliver(entry.submission, &outcome)
             guard outcome.acceptedCount + outcome.rejected.count > 0 || outcome.pendingRecipients.isEmpty else {
                 SendmailCommand.warn(
-                    "\(outcome.isUnreachable ? "all messages stay in the spool" : "\(name) stays in the spool"): \(outcome.deferralReason)"
+                    "\(outcome.areAllServersUnreachable ? "all messages stay in the spool" : "\(name) stays in the spool"): \(outcome.deferralReason)"
                 )
-                if outcome.isUnreachable { break } else { continue }
+                if outcome.areAllServersUnreachable { break } else { continue }
             }
             do {
-                try finish(entry, entry.submission, &outcome)
+                try updateSpoolEntry(entry, entry.submission, &outcome)
             } catch {
                 SendmailCommand.warn("\(name): \(error.text)")
                 status = error.exitStatus
@@ -32,26 +32,26 @@ extension SendmailMailer {
 
     /// Sends one message, even a held one. The options may replace its sender and recipients.
     func resend(_ name: String, _ options: SendmailOptions) throws -> Int32 {
-        guard try spool.names.contains(name), let entry = spool.open(name) else {
+        guard try spool.messageFileNames.contains(name), let entry = spool.openAndLock(name) else {
             throw CommandFailure(
                 "\(name) is not in the spool or cannot be read; see: sendmail -bp", exitStatus: EX_NOINPUT)
         }
         defer { close(entry.descriptor) }
         var letter = entry.submission
         letter.sender = options.sender.map(settings.qualified) ?? letter.sender
-        var outcome = options.recipients.isEmpty ? initialOutcome(letter) : expand(options.recipients)
+        var outcome = options.recipients.isEmpty ? initialOutcome(letter) : expandAliases(options.recipients)
         deliver(letter, &outcome)
         if !outcome.pendingRecipients.isEmpty {
             outcome.diagnostics.append("stays in the spool: \(outcome.deferralReason)")
         }
-        try finish(entry, letter, &outcome)
+        try updateSpoolEntry(entry, letter, &outcome)
         return outcome.exitStatus
     }
 
-    func list() throws {
-        let names = try spool.names
+    func printSpool() throws {
+        let names = try spool.messageFileNames
         for name in names {
-            guard let entry = spool.open(name) else {
+            guard let entry = spool.openAndLock(name) else {
                 Output.writeLine(printable("\(name)  being sent, damaged, or not readable by this user"))
                 continue
             }
@@ -71,12 +71,12 @@ extension SendmailMailer {
 
     /// Expands only the recipients without a domain; the others were expanded before they were spooled.
     private func initialOutcome(_ letter: SendmailSubmission) -> SendmailOutcome {
-        var outcome = expand(letter.recipients.filter { settings.qualified($0) != $0 })
+        var outcome = expandAliases(letter.recipients.filter { settings.qualified($0) != $0 })
         outcome.pendingRecipients += letter.recipients.filter { settings.qualified($0) == $0 }
         return outcome
     }
 
-    private func finish(
+    private func updateSpoolEntry(
         _ entry: SendmailSpool.Entry, _ letter: SendmailSubmission, _ outcome: inout SendmailOutcome
     ) throws(CommandFailure) {
         defer { for line in outcome.diagnostics { SendmailCommand.warn("\(entry.name): \(line)") } }

@@ -15,8 +15,8 @@ struct SendmailServer {
     func run() throws(CommandFailure) {
         var policy = ServerPolicy(
             hostname: mailer.settings.hostname, maximumMessageSize: .max, maximumRecipients: Int(Int32.max),
-            mayRelay: true, maximumErrors: .max, maximumIdleCommands: .max)
-        policy.domain = Array(mailer.settings.domain.utf8)
+            mayRelay: true, maximumErrors: .max, maximumNonMailCommands: .max)
+        policy.defaultAddressDomain = Array(mailer.settings.defaultDomain.utf8)
         policy.offersDSN = false
         var session = ServerSession(policy: policy, client: ClientInfo(address: "127.0.0.1"))
         var input = SendmailInput()

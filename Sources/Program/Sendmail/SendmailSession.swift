@@ -13,13 +13,13 @@ enum SendmailSession {
     /// Returns the outcomes of the recipients that were tried; throws if the session could not be opened.
     static func send(
         _ letter: SendmailSubmission, to recipients: [String], at server: HostPort, helo: String
-    ) throws(UpstreamFailure) -> [String: RecipientResult.Outcome] {
+    ) throws(ConnectionSetupFailure) -> [String: RecipientResult.Outcome] {
         let timeouts = ClientTimeouts()
         let descriptor: Int32
         do throws(BlockingConnection.ConnectError) {
             descriptor = try BlockingConnection.open(server.host, String(server.port), timeout: timeouts.connect)
         } catch {
-            throw UpstreamFailure(stage: .connect, text: error.text)
+            throw ConnectionSetupFailure(stage: .connect, text: error.text)
         }
         defer { close(descriptor) }
         var session = ClientSession(ClientSession.Configuration(helo: helo))

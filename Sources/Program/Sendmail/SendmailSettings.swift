@@ -11,7 +11,7 @@ struct SendmailSettings {
     private(set) var servers: [HostPort] = []
     private(set) var spoolDirectory = "/var/spool/baton"
     /// The domain that is appended to addresses without one.
-    private(set) var domain = ""
+    private(set) var defaultDomain = ""
     private(set) var aliasesFile = "/etc/aliases"
     private(set) var aliases = SendmailAliases()
     /// The first error in the file. The other lines still apply, so that a message can be held in the right spool.
@@ -27,21 +27,23 @@ struct SendmailSettings {
             }
         }
         if servers.isEmpty { servers = [HostPort(host: "127.0.0.1", port: 2525)] }
-        if domain.isEmpty {
+        if defaultDomain.isEmpty {
             let name = String(decoding: FileContent.read("/etc/mailname") ?? [], as: UTF8.self)
-            domain = name.split(whereSeparator: \.isWhitespace).first.map(String.init) ?? ownHostName()
+            defaultDomain = name.split(whereSeparator: \.isWhitespace).first.map(String.init) ?? ownHostName()
         }
-        aliases = SendmailAliases(readTextIfPresent(aliasesFile), domain: domain)
+        aliases = SendmailAliases(readTextIfPresent(aliasesFile), domain: defaultDomain)
     }
 
     /// Our name in EHLO and `Message-ID`, which must be ASCII.
-    var hostname: String { domain.utf8.allSatisfy { $0 > 0x20 && $0 < 0x7f } ? domain : "localhost" }
+    var hostname: String { defaultDomain.utf8.allSatisfy { $0 > 0x20 && $0 < 0x7f } ? defaultDomain : "localhost" }
 
     func qualified(_ address: String) -> String {
-        address.isEmpty || address.utf8.contains(UInt8(ascii: "@")) ? address : "\(address)@\(domain)"
+        address.isEmpty || address.utf8.contains(UInt8(ascii: "@")) ? address : "\(address)@\(defaultDomain)"
     }
 
-    func expand(_ address: String) -> SendmailAliases.Expansion { aliases.expand(address, readFile: Self.readText) }
+    func expandAliases(_ address: String) -> SendmailAliases.Expansion {
+        aliases.expand(address, readFile: Self.readText)
+    }
 
     /// Returns what is wrong with the setting, if anything.
     private mutating func set(_ key: String, to value: String) -> String? {
@@ -53,7 +55,7 @@ struct SendmailSettings {
             guard (try? Address(path: "a@\(value)".utf8, isLenient: true)) != nil else {
                 return "expected a domain name, got \(value)"
             }
-            domain = value
+            defaultDomain = value
         case "spool": spoolDirectory = value
         case "aliases": aliasesFile = value
         default: return "\(key) is not a known setting; expected server, spool, domain or aliases"

@@ -32,13 +32,13 @@ struct SendmailSpool {
         let file = try letter.envelopeLine() + [0x0a] + letter.content
         let (path, temporary) = ("\(directory)/\(name)", "\(directory)/.\(name)")
         guard FileContent.create(file, at: temporary), rename(temporary, path) == 0 else {
-            let failure = failure(path)
+            let failure = errnoFailure(path)
             unlink(temporary)
             throw failure
         }
         let folder = Glibc.open(directory, O_RDONLY | O_CLOEXEC)
         defer { close(folder) }
-        guard folder >= 0, fsync(folder) == 0 else { throw failure(directory) }
+        guard folder >= 0, fsync(folder) == 0 else { throw errnoFailure(directory) }
         return name
     }
 
@@ -50,21 +50,21 @@ struct SendmailSpool {
         guard line.count <= entry.envelopeLength, recipients != entry.submission.recipients else { return }
         line += repeatElement(0x20, count: entry.envelopeLength - line.count)
         guard pwrite(entry.descriptor, line, line.count, 0) == line.count, fsync(entry.descriptor) == 0 else {
-            throw failure("\(directory)/\(entry.name)")
+            throw errnoFailure("\(directory)/\(entry.name)")
         }
     }
 
-    private func failure(_ path: String) -> CommandFailure {
+    private func errnoFailure(_ path: String) -> CommandFailure {
         CommandFailure("\(path): \(String(cString: strerror(errno)))", exitStatus: EX_TEMPFAIL)
     }
 
     /// The names of the spooled messages, oldest first.
-    var names: [String] {
+    var messageFileNames: [String] {
         get throws(FileError) { try directoryEntries(directory).filter { !$0.hasPrefix(".") }.sorted() }
     }
 
     /// Opens and locks a message; nil if it is gone or another process has the lock. Refuses links, which any user can create.
-    func open(_ name: String) -> Entry? {
+    func openAndLock(_ name: String) -> Entry? {
         let descriptor = Glibc.open("\(directory)/\(name)", O_RDWR | O_CLOEXEC | O_NOFOLLOW | O_NONBLOCK)
         guard descriptor >= 0 else { return nil }
         var status = stat()
@@ -82,6 +82,6 @@ struct SendmailSpool {
     }
 
     func remove(_ name: String) throws(CommandFailure) {
-        guard unlink("\(directory)/\(name)") == 0 else { throw failure("\(directory)/\(name)") }
+        guard unlink("\(directory)/\(name)") == 0 else { throw errnoFailure("\(directory)/\(name)") }
     }
 }

@@ -43,7 +43,7 @@ extension SendmailSubmission {
     /// Builds an SMTP transaction for the given recipients. The caller must have checked their syntax.
     func request(id: UInt64, to recipients: [String]) -> TransactionRequest {
         var options = EnvelopeOptions()
-        options.returned = returned.flatMap(EnvelopeOptions.ReturnedContent.init)
+        options.returnedContent = returned.flatMap(EnvelopeOptions.ReturnedContent.init)
         // Sanitize or drop an ID that is invalid as ENVID (RFC 3461 §4.4), so that it cannot make the message fail.
         let encoded = XText.encode((envelopeID ?? "").utf8.map { (0x20...0x7e).contains($0) ? $0 : UInt8(ascii: "?") })
         if encoded.count <= 100 { options.envelopeID = encoded }

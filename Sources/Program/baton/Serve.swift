@@ -44,12 +44,12 @@ func serve(configurationFile path: String) async throws -> Int32 {
     let tracking: TrackingServer
     let files = ConfigurationFiles(path: path, runner.handle)
     do {
-        var features = Features(runner.handle)
+        var features = NodeSubsystems(runner.handle)
         features.configuration = files
         let services = features.services
         feedback = try FeedbackServer(configuration, services: services)
         sending = try SendingServer(
-            configuration, pipeline: runner.handle.pipeline, keys: runner.handle.keys,
+            configuration, pipeline: runner.handle.pipeline, keys: runner.handle.sendingKeys,
             idempotencyLog: services.idempotencyLog, cluster: features.sending)
         tracking = try TrackingServer(configuration, broadcasts: features.broadcasts, services: services)
         await JoinSettings.serveToJoiningHosts(path, services)
@@ -64,10 +64,11 @@ func serve(configurationFile path: String) async throws -> Int32 {
             "baton: \(configuration.node.dataDirectory) is read-only, so no mail is accepted; for details, run: baton status --socket \(admin.unixSocketPath.shellQuoted)"
         )
     }
-    await runner.handle.watch(admin.clients + [sending.clients, feedback.clients, tracking.clients])
+    await runner.handle.includeInDrain(
+        admin.clientsOfListeners + [sending.clients, feedback.clients, tracking.clients])
     runner.handle.watchCertificates(with: [admin.tcpServer, sending.server, feedback.server, tracking.server])
-    ServiceManager.link(adminSocket: admin.unixSocketPath)
-    ServiceManager.startWatchdogHeartbeats(runner.loop)
+    SystemdIntegration.link(adminSocket: admin.unixSocketPath)
+    SystemdIntegration.startWatchdogHeartbeats(runner.loop)
     try await runUntilShutdown(
         files, runner, Servers(admin: admin, feedback: feedback, sending: sending, tracking: tracking))
     // The admin API stays up during the drain, so that load balancers can see it. Process exit closes the socket.
@@ -88,7 +89,7 @@ private func runUntilShutdown(_ files: ConfigurationFiles, _ runner: NodeRunner,
     let handle = runner.handle
     await files.start { try await activate($0, isCheck: $1, handle, servers) }
     // Report readiness without waiting for a majority, because a cluster's first node has none until a second node starts.
-    ServiceManager.notify("READY=1")
+    SystemdIntegration.notify("READY=1")
     let (stream, continuation) = AsyncStream<Int32>.makeStream()
     let watcher = loop.spawn { loop in
         guard let signals = try? Signals(on: loop) else { return continuation.finish() }
@@ -97,7 +98,7 @@ private func runUntilShutdown(_ files: ConfigurationFiles, _ runner: NodeRunner,
     defer { watcher.cancel() }
     for await signal in stream {
         guard signal == SIGHUP else {
-            ServiceManager.notify("STOPPING=1")
+            SystemdIntegration.notify("STOPPING=1")
             await handle.drainToStop()
             await servers.feedback.stop()
             await servers.sending.stop()

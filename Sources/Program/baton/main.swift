@@ -6,7 +6,7 @@ internal import Glibc
 internal import Platform
 internal import Relay
 
-SystemAuthorities.exportToEnvironment()
+SystemCABundle.exportToEnvironment()
 
 // Block signals before any thread starts, because a thread without the mask would receive them. Only `serve` reads
 // signals.
@@ -18,13 +18,13 @@ if CommandLine.arguments.dropFirst().first == "serve" {
 // Writing to a closed pipe or connection must fail with an error, not kill the process.
 signal(SIGPIPE, SIG_IGN)
 
-OpenFiles.raiseLimit()
+FileDescriptors.raiseLimit()
 
 let commandLineArguments = Array(CommandLine.arguments.dropFirst())
 // The task is detached because an `await` here would put the main thread into `dispatch_main`. That waits with all
 // signals unblocked (`sigsuspend` with an empty set), so SIGTERM would kill the node without a drain.
 Task.detached {
-    let status = await Output.$columns.withValue(Output.terminalColumns) {
+    let status = await Output.$widthLimit.withValue(Output.terminalColumns) {
         await Baton.run(commandLineArguments, serve: serve)
     }
     exit(status)

@@ -12,11 +12,11 @@ struct Claim: Sendable {
         /// The claimant waits for its promise to itself to be synced.
         case promising
         /// `Claim` was sent, and the claimant collects the grants.
-        case asking
+        case collectingGrants
         /// The claimant fetches missing frames from the replica with the best copy, which granted `offer`.
-        case fetching(from: ReplicaID, offer: ClaimAnswers.Offer)
+        case fetching(from: ReplicaID, offer: ClaimAnswers.CopyState)
         /// The copy is complete, and the claimant waits for it to be synced.
-        case completing
+        case syncingCopy
         /// Slow disks delayed the grants until their lease had expired, so the claim waits for the replicas to renew it.
         case renewing
     }
@@ -30,25 +30,25 @@ struct Claim: Sendable {
     var deadline: Instant
     var probedAt: Instant
     /// When `Claim` was sent to each replica.
-    var askedAt: [ReplicaID: Instant] = [:]
-    var grants: [ReplicaID: ClaimAnswers.Offer] = [:]
+    var claimSentAt: [ReplicaID: Instant] = [:]
+    var grants: [ReplicaID: ClaimAnswers.CopyState] = [:]
     /// For each other replica, until when its grant counts towards this node's lease if the claim succeeds.
     var grantValidUntil: [ReplicaID: Instant] = [:]
     /// What the *witnesses* report about their copies. These are nodes outside the known replica set that may have been
     /// added to it. Their answers do not count as grants.
-    var witnessOffers: [ReplicaID: ClaimAnswers.Offer] = [:]
+    var witnessOffers: [ReplicaID: ClaimAnswers.CopyState] = [:]
     var witnessesAskedAt: Instant?
     /// For each replica that refused, the time until its current promise expires; zero if it refused for another reason.
-    var refusals: [ReplicaID: Duration] = [:]
+    var promiseTimeLeftByRefuser: [ReplicaID: Duration] = [:]
 
-    var isMajorityImpossible: Bool { replicas.count - refusals.count <= replicas.count / 2 }
+    var isMajorityImpossible: Bool { replicas.count - promiseTimeLeftByRefuser.count <= replicas.count / 2 }
 
     /// Whether the grants suffice for `set`: from a majority with whole (undamaged) copies, or from all members.
     ///
     /// - Parameter witnesses: Nodes that may have joined the set without this copy knowing. Grants from all members suffice only
     ///   after these have answered. Nil if the cluster's current nodes are not known.
     func isGranted(by set: [ReplicaID], witnesses: [ReplicaID]?, _ settings: ClusterSettings) -> Bool {
-        var whole = set.count(where: { grants[$0]?.isWhole == true })
+        var whole = set.count(where: { grants[$0]?.isUndamaged == true })
         if settings.has(.minorityClaim) { whole += 1 }
         guard whole <= set.count / 2 else { return true }
         return isGranted(byAll: set) && haveAnswered(witnesses)
@@ -57,7 +57,7 @@ struct Claim: Sendable {
     /// Whether the grants of the surviving half of a replica set suffice. Committed frames are on more than half of the disks, so
     /// at least one survivor has those frames, provided that no surviving copy is damaged.
     func isGranted(byHalf set: [ReplicaID], witnesses: [ReplicaID]?) -> Bool {
-        set.allSatisfy { grants[$0]?.isWhole == true } && haveAnswered(witnesses)
+        set.allSatisfy { grants[$0]?.isUndamaged == true } && haveAnswered(witnesses)
     }
 
     private func haveAnswered(_ witnesses: [ReplicaID]?) -> Bool {

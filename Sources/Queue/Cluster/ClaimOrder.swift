@@ -9,12 +9,12 @@ package enum ClaimOrder {
     /// Ranks the candidates by rendezvous hash. A dead owner's journals thus spread evenly, and all nodes agree on the
     /// order without communicating.
     package static func order(_ candidates: some Sequence<ReplicaID>, for journal: JournalID) -> [ReplicaID] {
-        let weighted = candidates.map { (weight: weight(of: $0, for: journal), replica: $0) }
+        let weighted = candidates.map { (weight: rendezvousHash(of: $0, for: journal), replica: $0) }
         return weighted.sorted { $0.weight == $1.weight ? $0.replica < $1.replica : $0.weight > $1.weight }
             .map(\.replica)
     }
 
-    static func weight(of candidate: ReplicaID, for journal: JournalID) -> UInt64 {
+    static func rendezvousHash(of candidate: ReplicaID, for journal: JournalID) -> UInt64 {
         var checksum = CRC32C()
         checksum.update(candidate.node.utf8)
         // SplitMix64's finalizer: a checksum's bits alone are too regular to rank by.
@@ -29,12 +29,12 @@ package enum ClaimOrder {
         of me: ReplicaID, among candidates: some Sequence<ReplicaID>, for journal: JournalID
     ) -> Duration {
         let rank = order(candidates, for: journal).firstIndex(of: me) ?? 0
-        return ClusterSettings.rankDelay * rank
+        return ClusterSettings.claimDelayPerRank * rank
     }
 }
 
 /// How long to wait before the next claim of one journal.
-package struct BackOff: Hashable, Sendable {
+package struct ClaimBackoff: Hashable, Sendable {
     private var failures = 0
 
     package mutating func reset() { failures = 0 }
@@ -43,14 +43,15 @@ package struct BackOff: Hashable, Sendable {
     /// not much beyond that expiry.
     package mutating func nextDelayForPromiseEnding(in expiresIn: Duration) -> Duration {
         defer { failures += 1 }
-        let step = ClusterSettings.firstRetry * (1 << min(failures, 6))
-        return min(step, max(expiresIn, ClusterSettings.firstRetry))
+        let step = ClusterSettings.initialClaimRetryDelay * (1 << min(failures, 6))
+        return min(step, max(expiresIn, ClusterSettings.initialClaimRetryDelay))
     }
 
     /// The delay after any other failure: exponential backoff with jitter. `chance` is a random fraction from 0 to 1.
     package mutating func nextDelayAfterFailure(chance: Double) -> Duration {
         defer { failures += 1 }
-        let step = min(ClusterSettings.firstRetry * (1 << min(failures + 1, 8)), ClusterSettings.maximumBackOff)
+        let step = min(
+            ClusterSettings.initialClaimRetryDelay * (1 << min(failures + 1, 8)), ClusterSettings.maximumBackOff)
         return step / 2 + .nanoseconds(Int64(Double(step.nanoseconds) * chance))
     }
 }

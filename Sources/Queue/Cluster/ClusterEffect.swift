@@ -7,11 +7,11 @@ package enum ClusterEffect: Sendable {
 
     // Notifications for `Node`.
     /// This node now owns the journal at this epoch. It must append `open` if the journal is empty, or else `takeover`.
-    indirect case won(JournalID, epoch: UInt64, isEmpty: Bool, from: Predecessor)
+    indirect case ownershipWon(JournalID, epoch: UInt64, isEmpty: Bool, from: PreviousOwnerExit)
     /// Everything below this offset is committed.
     case committed(JournalID, epoch: UInt64, upTo: UInt64)
     /// This node is no longer the journal's owner or claimant.
-    case lost(JournalID, epoch: UInt64, LossReason)
+    case ownershipLost(JournalID, epoch: UInt64, OwnershipLossReason)
     /// Frames from another node were added to the local copy. `Node` updates its message index from them.
     case replicated(JournalID, offset: UInt64, [UInt8], [FrameSummary])
     /// The local copy was truncated at this offset.
@@ -20,11 +20,11 @@ package enum ClusterEffect: Sendable {
     case retired(JournalID)
     indirect case lateOutcome(LateOutcome)
     /// The last known process of this peer, and every earlier one, is proved dead.
-    case died(ReplicaID)
+    case peerDied(ReplicaID)
     /// This node's disk was reverted: `witness` has seen a later state of it. `Node` must call `recordRevertTime`.
-    case reverted(witness: ReplicaID)
-    indirect case asked(ReplicaID, Ask)
-    indirect case answered(ReplicaID, Answer)
+    case ownDiskReverted(witness: ReplicaID)
+    indirect case requestReceived(ReplicaID, Ask)
+    indirect case answerReceived(ReplicaID, Answer)
 }
 
 /// Network and disk I/O that the state machine requests. The host (`NodeHost` or the simulator) performs the requests in order.
@@ -40,11 +40,11 @@ package enum ClusterRequest: Sendable {
     case rememberPeerDisk(ReplicaID)
 
     /// Continuing would violate an invariant. The process must exit with this message.
-    case stop(String)
+    case exitProcess(String)
 }
 
 /// How the previous owner's epoch ended, as far as the new owner knows.
-package enum Predecessor: Hashable, Sendable {
+package enum PreviousOwnerExit: Hashable, Sendable {
     /// The previous owner sent `Release`. Its process may still learn outcomes, and sends them as `LateOutcome`.
     case released(ReplicaID)
     /// The previous owner died or let its lease expire, or there was none.
@@ -52,7 +52,7 @@ package enum Predecessor: Hashable, Sendable {
 }
 
 /// Why an owner or claimant stopped.
-package enum LossReason: Hashable, Sendable {
+package enum OwnershipLossReason: Hashable, Sendable {
     case leaseLapsed
     /// A replica has promised this higher epoch.
     case fenced(by: UInt64)
@@ -63,13 +63,13 @@ package enum LossReason: Hashable, Sendable {
 }
 
 /// The context in which one event is handled: its time, the settings, and the effects produced so far.
-package struct ClusterTurn: Sendable {
+package struct ClusterEventContext: Sendable {
     /// The clock, read after the event occurred.
     package let now: Instant
     package let settings: ClusterSettings
     package var effects: [ClusterEffect] = []
     /// Journals in which this disk has just voted with a copy that no owner has confirmed since this process started.
-    var uncheckedVotes: [JournalID] = []
+    var journalsWithUncheckedVotes: [JournalID] = []
 
     mutating func send(_ message: Message, to peer: ReplicaID) { addRequest(.send(peer, message)) }
 

@@ -2,7 +2,7 @@ package import Primitives
 
 /// One node's state machine for the ownership and replication of all journals (`protocol.md`).
 ///
-/// It holds a `Replica` for each journal on this disk, the tombstones, the gossip state and a `ProcessWatch` for each
+/// It holds a `Replica` for each journal on this disk, the tombstones, the gossip state and a `PeerDeathDetector` for each
 /// peer. It turns an event and the time into effects. It uses no I/O, clock or randomness, so the same events at the
 /// same times give the same effects.
 ///
@@ -16,29 +16,29 @@ package struct ClusterNode: Sendable {
     /// Every (node, disk id) that this node has met. The host persists the set.
     package internal(set) var knownDisks: Set<ReplicaID> = []
     /// The most recently seen disk of each other node, by node name. New journals use only these disks.
-    private(set) var currentDisks: [String: ReplicaID] = [:]
+    private(set) var currentDisksByNode: [String: ReplicaID] = [:]
 
-    var burials: [JournalID: Burial] = [:]
-    var recentlyBuried = RecentlyBuried()
-    var processWatches: [ReplicaID: ProcessWatch] = [:]
+    var pendingDeletions: [JournalID: PendingJournalDeletion] = [:]
+    var recentlyDeletedJournals = RecentlyDeletedJournals()
+    var processWatches: [ReplicaID: PeerDeathDetector] = [:]
     /// For each peer, the epoch that each journal had promised to that peer when the test connection to the peer began.
-    var promisedAtPortProbe: [ReplicaID: [JournalID: UInt64]] = [:]
+    var promisedEpochsAtPortProbe: [ReplicaID: [JournalID: UInt64]] = [:]
     var incarnations: [ReplicaID: UInt64] = [:]
     /// Nil until the stored progress is recovered.
-    var revertWatch: RevertWatch?
+    var revertWatch: DiskRevertDetector?
     var nextHeartbeat: Instant
     /// The last tick that checked the timers of all journals (`sweepInterval`).
-    package internal(set) var sweptAt: Instant
+    package internal(set) var lastTimerSweepAt: Instant
     /// The journals with frames appended since the last flush.
-    private var unflushed: [JournalID] = []
+    private var unflushedJournals: [JournalID] = []
     var mayClaim = true
-    private let layout = AddressOnly()
+    private let layout = InPlaceAccessMarker()
 
     package init(settings: ClusterSettings, at now: Instant) {
         self.settings = settings
         gossip = Gossip(me: settings.me, incarnation: settings.incarnation, at: now)
         nextHeartbeat = now
-        sweptAt = now
+        lastTimerSweepAt = now
     }
 
     package var me: ReplicaID { settings.me }
@@ -46,7 +46,7 @@ package struct ClusterNode: Sendable {
     // MARK: Start-up
 
     /// Restores a journal at start-up from its scanned, synced copy and its stored promise.
-    package mutating func recover(_ journal: JournalID, copy: JournalCopy, promise: Promise?, at now: Instant) {
+    package mutating func recover(_ journal: JournalID, copy: JournalCopyIndex, promise: Promise?, at now: Instant) {
         journals[journal] = Replica(
             journal: journal, me: me, copy: copy, promise: promise, settings: settings, at: now)
     }
@@ -62,17 +62,17 @@ package struct ClusterNode: Sendable {
     /// Records a peer's disk. Returns true if the disk was unknown.
     @discardableResult
     mutating func registerDisk(_ disk: ReplicaID) -> Bool {
-        if disk.node != me.node { currentDisks[disk.node] = disk }
+        if disk.node != me.node { currentDisksByNode[disk.node] = disk }
         return knownDisks.insert(disk).inserted
     }
 
     /// The most recently seen disk of each other node.
-    package var otherNodes: [ReplicaID] { currentDisks.values.sorted() }
+    package var otherNodes: [ReplicaID] { currentDisksByNode.values.sorted() }
 
     // MARK: Queries and direct commands
 
     /// The nodes that are alive according to gossip, including this one.
-    package func live(at now: Instant) -> [ReplicaID] { gossip.live(within: settings.lease, at: now) }
+    package func liveNodes(at now: Instant) -> [ReplicaID] { gossip.liveNodes(within: settings.lease, at: now) }
 
     /// Whether this node owns the journal and its lease stays valid for at least `margin`.
     package func holdsLease(_ journal: JournalID, for margin: Duration, at now: Instant) -> Bool {
@@ -84,7 +84,9 @@ package struct ClusterNode: Sendable {
 
     /// The offset up to which an owned journal is synced on this node's disk; 0 if it is not owned. The commit offset
     /// may be higher, because other replicas can form a majority.
-    package func storedEnd(of journal: JournalID) -> UInt64 { journals[journal]?.owner?.acknowledged(by: me) ?? 0 }
+    package func storedEnd(of journal: JournalID) -> UInt64 {
+        journals[journal]?.owner?.offsetAcknowledged(by: me) ?? 0
+    }
 
     /// The epoch that this disk has promised, or 0. It is called for every message; `mutating` avoids copying the
     /// replica.
@@ -114,26 +116,26 @@ package struct ClusterNode: Sendable {
 
     /// Forgets a disk that the operator declared lost. New journals do not use it, and tombstones stop waiting for it.
     package mutating func forget(_ disk: ReplicaID, at now: Instant) -> [ClusterEffect] {
-        var turn = ClusterTurn(now: now, settings: settings)
+        var turn = ClusterEventContext(now: now, settings: settings)
         knownDisks.remove(disk)
-        if currentDisks[disk.node] == disk { currentDisks[disk.node] = nil }
+        if currentDisksByNode[disk.node] == disk { currentDisksByNode[disk.node] = nil }
         gossip.forget(disk)
         processWatches[disk] = nil
-        revertWatch?.progress.peers[disk] = nil
-        for journal in tombstones.keys.sorted() { tombstoneAnswered(journal, by: disk, &turn) }
+        revertWatch?.progress.lastMarksByPeer[disk] = nil
+        for journal in tombstones.keys.sorted() { acknowledgeTombstone(journal, by: disk, &turn) }
         return turn.effects
     }
 
     /// Lets `successor` claim the journal before the other replicas do, once `epoch` is released.
     package mutating func nominate(_ successor: ReplicaID, for journal: JournalID, after epoch: UInt64) {
-        journals[journal]?.nominee = (epoch, successor)
+        journals[journal]?.nominatedSuccessor = (epoch, successor)
     }
 
     /// Like the event `release`, but the `untold` replicas get no `Release`, so they refuse claims until their promises expire.
     package mutating func release(
         _ journal: JournalID, withoutTelling untold: [ReplicaID], at now: Instant
     ) -> [ClusterEffect] {
-        var turn = ClusterTurn(now: now, settings: settings)
+        var turn = ClusterEventContext(now: now, settings: settings)
         journals[journal]?.release(withoutTelling: untold, &turn)
         return turn.effects
     }
@@ -141,9 +143,9 @@ package struct ClusterNode: Sendable {
     // MARK: Events
 
     package mutating func handle(_ event: ClusterEvent, at now: Instant) -> [ClusterEffect] {
-        var turn = ClusterTurn(now: now, settings: settings)
+        var turn = ClusterEventContext(now: now, settings: settings)
         switch event {
-        case .greeted(let peer, let incarnation): handleHello(peer, incarnation, &turn)
+        case .peerConnected(let peer, let incarnation): handleHello(peer, incarnation, &turn)
         case .disconnected(let peer, let end): handleDisconnect(peer, end, &turn)
         case .portProbed(let peer, let result):
             let verdict = processWatches[peer]?.handlePortProbeResult(result, at: now) ?? .nothing
@@ -155,7 +157,7 @@ package struct ClusterNode: Sendable {
             recordContact(at: now)
             if reportWaitEnd(at: now) != nil, mayDestroyCopy(message) { break }
             handleMessage(message, from: sender, incarnation: incarnation, &turn)
-        case .progressStored: progressStored(at: now)
+        case .progressStored: handleProgressStored(at: now)
         case .stored(let journal, let mark): handleStored(journal, through: mark, &turn)
         case .read(let request, let bytes):
             switch request.purpose {
@@ -165,46 +167,48 @@ package struct ClusterNode: Sendable {
         case .open(let journal, let replicas): open(journal, replicas, &turn)
         case .append(let journal, let bytes, let hasClusterFrames):
             journals[journal]?.append(bytes, hasClusterFrames: hasClusterFrames, &turn)
-            if unflushed.last != journal { unflushed.append(journal) }
+            if unflushedJournals.last != journal { unflushedJournals.append(journal) }
         case .flush:
-            for journal in unflushed { journals[journal]?.flush(&turn) }
-            unflushed.removeAll(keepingCapacity: true)
-        case .join(let journal, let replica): journals[journal]?.join(replica, &turn)
-        case .healRate(let rate): settings.healRate = max(1, rate)
-        case .failover(let lease, let isFast):
+            for journal in unflushedJournals { journals[journal]?.flush(&turn) }
+            unflushedJournals.removeAll(keepingCapacity: true)
+        case .setJoiningReplica(let journal, let replica): journals[journal]?.setJoiningReplica(replica, &turn)
+        case .setHealRate(let rate): settings.healRate = max(1, rate)
+        case .configureFailover(let lease, let isFast):
             settings.change(lease: lease)
             nextHeartbeat = min(nextHeartbeat, now + settings.heartbeatInterval)
             settings.isFastFailover = isFast
         case .abandonDisks(let journal, let disks): journals[journal]?.abandonedDisks = disks
         case .release(let journal): journals[journal]?.release(&turn)
         case .broadcastLateOutcome(let outcome): broadcast(outcome, &turn)
-        case .mayClaim(let may): mayClaim = may
+        case .setClaimsEnabled(let may): mayClaim = may
         // `Node` handles this event.
         case .versionActive: break
         case .tick: tick(&turn)
         }
-        if !turn.uncheckedVotes.isEmpty { recordVotes(in: turn.uncheckedVotes) }
+        if !turn.journalsWithUncheckedVotes.isEmpty { recordUncheckedVotes(in: turn.journalsWithUncheckedVotes) }
         return merged(turn.effects)
     }
 
-    private mutating func open(_ journal: JournalID, _ replicas: [ReplicaID], _ turn: inout ClusterTurn) {
+    private mutating func open(_ journal: JournalID, _ replicas: [ReplicaID], _ turn: inout ClusterEventContext) {
         precondition(journals[journal] == nil && replicas.contains(me) && Set(replicas).count == replicas.count)
         var replica = Replica(
-            journal: journal, me: me, copy: JournalCopy(), promise: nil, settings: settings, at: turn.now)
+            journal: journal, me: me, copy: JournalCopyIndex(), promise: nil, settings: settings, at: turn.now)
         replica.initialReplicas = replicas
         replica.startClaim(probesFirst: false, &turn)
         journals[journal] = replica
     }
 
-    private mutating func handleStored(_ journal: JournalID, through mark: DiskMark, _ turn: inout ClusterTurn) {
+    private mutating func handleStored(
+        _ journal: JournalID, through mark: DiskWriteSequence, _ turn: inout ClusterEventContext
+    ) {
         revertWatch?.hasWritten = true
-        if burials[journal] != nil { return burialStored(journal, through: mark, &turn) }
+        if pendingDeletions[journal] != nil { return handleTombstoneStored(journal, through: mark, &turn) }
         journals[journal]?.handleStored(through: mark, &turn)
-        buryIfRetired(journal, &turn)
+        deleteJournalIfRetired(journal, &turn)
     }
 
     /// Keeps a late outcome locally and sends it to the journal's other replicas.
-    private mutating func broadcast(_ outcome: LateOutcome, _ turn: inout ClusterTurn) {
+    private mutating func broadcast(_ outcome: LateOutcome, _ turn: inout ClusterEventContext) {
         lateOutcomes.keep(outcome)
         for replica in journals[outcome.journal]?.replicas ?? [] where replica != me {
             turn.send(.lateOutcome(outcome), to: replica)

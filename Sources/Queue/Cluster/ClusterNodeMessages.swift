@@ -3,7 +3,7 @@ internal import Primitives
 /// Dispatches peer messages to the journals' replicas, and answers for journals that this node has no copy of.
 extension ClusterNode {
     mutating func handleMessage(
-        _ message: Message, from sender: ReplicaID, incarnation: UInt64, _ turn: inout ClusterTurn
+        _ message: Message, from sender: ReplicaID, incarnation: UInt64, _ turn: inout ClusterEventContext
     ) {
         switch message {
         case .pulse(let pulse): handleHeartbeat(pulse, from: sender, incarnation: incarnation, &turn)
@@ -14,11 +14,11 @@ extension ClusterNode {
             journals[append.journal]?.handleAppend(append, from: sender, incarnation: incarnation, &turn)
         case .durable(let durable):
             journals[durable.journal]?.handleDurable(durable, from: sender, &turn)
-            buryIfRetired(durable.journal, &turn)
+            deleteJournalIfRetired(durable.journal, &turn)
         case .mismatch(let mismatch):
             journals[mismatch.journal]?.handleAppendMismatch(mismatch, from: sender, &turn)
             journals[mismatch.journal]?.handleFetchMismatch(mismatch, from: sender, &turn)
-        case .fenced(let fenced): journals[fenced.journal]?.handleFenced(fenced.epoch, by: fenced.promised, &turn)
+        case .fenced(let fenced): journals[fenced.journal]?.handleFenced(fenced.epoch, by: fenced.promisedEpoch, &turn)
         case .probe(let request): handleProbe(request, by: sender, &turn)
         case .claim(let request): handleClaim(request, by: sender, incarnation: incarnation, &turn)
         case .claimAnswers(let answers):
@@ -27,7 +27,7 @@ extension ClusterNode {
                     handleBuried(journal, from: sender, &turn)
                 } else {
                     journals[item.journal]?.handleClaimAnswer(item, sentAt: answers.sentAt, by: sender, &turn)
-                    buryIfRetired(item.journal, &turn)
+                    deleteJournalIfRetired(item.journal, &turn)
                 }
             }
         case .fetch(let fetch): journals[fetch.journal]?.handleFetch(fetch, by: sender, &turn)
@@ -40,44 +40,47 @@ extension ClusterNode {
             if journals[outcome.journal] != nil, lateOutcomes.keep(outcome) {
                 turn.effects.append(.lateOutcome(outcome))
             }
-        case .ask(let ask): turn.effects.append(.asked(sender, ask))
-        case .answer(let answer): turn.effects.append(.answered(sender, answer))
+        case .ask(let ask): turn.effects.append(.requestReceived(sender, ask))
+        case .answer(let answer): turn.effects.append(.answerReceived(sender, answer))
         case .possibleAccepts, .taken, .findKey, .unknownKey, .recordsDigest, .recordsDelta, .store, .notHere: break
         }
     }
 
     /// Whether the journal still accepts frames. For a buried journal it replies `Buried`; during a burial it sends no
     /// reply.
-    private func acceptsFrames(_ journal: JournalID, _ sender: ReplicaID, _ turn: inout ClusterTurn) -> Bool {
-        if isBuried(journal) {
+    private func acceptsFrames(_ journal: JournalID, _ sender: ReplicaID, _ turn: inout ClusterEventContext) -> Bool {
+        if isJournalDeleted(journal) {
             turn.send(.buried(journal), to: sender)
             return false
         }
-        return burials[journal] == nil
+        return pendingDeletions[journal] == nil
     }
 
     /// Creates an empty replica of the journal if this disk has none. A peer's message has shown that this disk should hold one.
-    private mutating func ensureReplica(_ journal: JournalID, isOpening: Bool = false, _ turn: inout ClusterTurn) {
+    private mutating func ensureReplica(
+        _ journal: JournalID, isOpening: Bool = false, _ turn: inout ClusterEventContext
+    ) {
         guard journals[journal] == nil else { return }
         journals[journal] = Replica(
-            journal: journal, me: me, copy: JournalCopy(), promise: nil, settings: settings, at: turn.now)
-        if !isOpening, mayHaveLost(journal) { journals[journal]?.distrustCopy(&turn) }
+            journal: journal, me: me, copy: JournalCopyIndex(), promise: nil, settings: settings, at: turn.now)
+        if !isOpening, mayHaveLostCopy(journal) { journals[journal]?.markDamagedUnlessCaughtUp(&turn) }
     }
 
     /// Refuses to vote while a peer may still report a revert of this disk. New journals are exempt: they have no frames to lose.
-    private func refusalWhileWaiting(_ item: ClaimRequest.Item, at now: Instant) -> ClaimAnswers.Item? {
-        guard !item.isOpening, let end = reportWaitEnd(at: now) else { return nil }
+    private func refusalDuringRevertCheck(_ item: ClaimRequest.Item, at now: Instant) -> ClaimAnswers.Item? {
+        guard !item.isForNewJournal, let end = reportWaitEnd(at: now) else { return nil }
         return .refused(item.journal, epoch: item.epoch, promised: 0, expiresIn: end - now)
     }
 
-    private mutating func handleProbe(_ request: ClaimRequest, by sender: ReplicaID, _ turn: inout ClusterTurn) {
+    private mutating func handleProbe(_ request: ClaimRequest, by sender: ReplicaID, _ turn: inout ClusterEventContext)
+    {
         var items: [ClaimAnswers.Item] = []
-        for item in request.items where burials[item.journal] == nil {
-            if isBuried(item.journal) {
+        for item in request.items where pendingDeletions[item.journal] == nil {
+            if isJournalDeleted(item.journal) {
                 items.append(.buried(item.journal))
                 continue
             }
-            if let refusal = refusalWhileWaiting(item, at: turn.now) {
+            if let refusal = refusalDuringRevertCheck(item, at: turn.now) {
                 items.append(refusal)
                 continue
             }
@@ -95,14 +98,16 @@ extension ClusterNode {
     }
 
     private mutating func handleClaim(
-        _ request: ClaimRequest, by sender: ReplicaID, incarnation: UInt64, _ turn: inout ClusterTurn
+        _ request: ClaimRequest, by sender: ReplicaID, incarnation: UInt64, _ turn: inout ClusterEventContext
     ) {
-        for item in request.items where burials[item.journal] == nil {
-            if let refusal = isBuried(item.journal) ? .buried(item.journal) : refusalWhileWaiting(item, at: turn.now) {
+        for item in request.items where pendingDeletions[item.journal] == nil {
+            if let refusal = isJournalDeleted(item.journal)
+                ? .buried(item.journal) : refusalDuringRevertCheck(item, at: turn.now)
+            {
                 turn.send(.claimAnswers(ClaimAnswers(sentAt: request.sentAt, items: [refusal])), to: sender)
                 continue
             }
-            ensureReplica(item.journal, isOpening: item.isOpening, &turn)
+            ensureReplica(item.journal, isOpening: item.isForNewJournal, &turn)
             journals[item.journal]?.handleClaim(
                 item, sentAt: request.sentAt, by: sender, incarnation: incarnation, &turn)
         }
@@ -110,7 +115,7 @@ extension ClusterNode {
 }
 
 extension ClaimRequest.Item {
-    fileprivate var isOpening: Bool { epoch == 1 }
+    fileprivate var isForNewJournal: Bool { epoch == 1 }
 }
 
 extension ClaimAnswers.Item {

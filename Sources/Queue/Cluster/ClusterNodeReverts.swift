@@ -1,21 +1,21 @@
 package import Primitives
 
 /// The state for detecting reverted disks, this node's or a peer's. A disk is reverted when it returns to an earlier state.
-struct RevertWatch: Sendable {
+struct DiskRevertDetector: Sendable {
     static let storeInterval = Duration.seconds(1)
 
     var progress: DiskProgress
     /// The entries of `progress.runs` that are synced to this disk. Only these are announced to peers.
-    var announced: [ProgressMark]
+    var announcedMarks: [ProgressMark]
     /// The progress most recently submitted for writing. While that write is in flight, `storingSince` is its start time.
-    var stored: DiskProgress
+    var lastSubmittedProgress: DiskProgress
     var storingSince: Instant?
-    var nextStore: Instant
+    var nextProgressWriteAt: Instant
     var hasWritten = false
 
     /// Peers that have recorded a progress mark of this process, which shows that they found no unrepaired revert of this disk.
     var confirmingPeers: Set<String> = []
-    /// For each reverted peer, the progress mark that its disk lost. An entry means that `rescueCopy` has run for that revert.
+    /// For each reverted peer, the progress mark that its disk lost. An entry means that `setCopyAsideForRequeue` has run for that revert.
     var rescuedRevertMarks: [ReplicaID: ProgressMark] = [:]
     /// For each peer, the local journals that its last progress report listed as unknown.
     var unknownJournalsByPeer: [String: Set<JournalID>] = [:]
@@ -35,8 +35,9 @@ extension ClusterNode {
     package mutating func recover(_ stored: DiskProgress, previousIncarnation: UInt64, at now: Instant) {
         var progress = stored
         progress.beginRun(settings.incarnation, after: previousIncarnation)
-        revertWatch = RevertWatch(
-            progress: progress, announced: stored.runs, stored: stored, nextStore: now, reportWaitPeriod: now..<now,
+        revertWatch = DiskRevertDetector(
+            progress: progress, announcedMarks: stored.lastMarksOfRuns, lastSubmittedProgress: stored,
+            nextProgressWriteAt: now, reportWaitPeriod: now..<now,
             lastContact: now)
         beginWaitingForReports(at: now)
     }
@@ -45,7 +46,7 @@ extension ClusterNode {
     package mutating func recordRevertTime(_ time: WallTime) { revertWatch?.progress.revertedAt = time }
 
     /// Whether the journal is older than this disk's last revert, which may therefore have deleted the local copy.
-    func mayHaveLost(_ journal: JournalID) -> Bool {
+    func mayHaveLostCopy(_ journal: JournalID) -> Bool {
         guard let time = revertWatch?.progress.revertedAt, !settings.has(.revertedJournalUnknown) else { return false }
         return journal.ulid.time < time || journal.ulid.time.agrees(with: time)
     }
@@ -61,7 +62,7 @@ extension ClusterNode {
 
     private mutating func beginWaitingForReports(at now: Instant) {
         guard !settings.has(.noWitnessWait) else { return }
-        let (nodes, end) = (Set(currentDisks.keys), now + min(settings.lease, .seconds(2)))
+        let (nodes, end) = (Set(currentDisksByNode.keys), now + min(settings.lease, .seconds(2)))
         revertWatch?.awaitedPeers = nodes
         revertWatch?.reportWaitPeriod = now..<end
         nextHeartbeat = now
@@ -92,105 +93,117 @@ extension ClusterNode {
         guard let revertWatch else { return nil }
         let isConfirmed = revertWatch.confirmingPeers.contains(peer.node)
         return ProgressReport(
-            runs: isConfirmed ? revertWatch.announced.suffix(1) : revertWatch.announced,
-            highestLostMark: revertWatch.stored.highestLostMark,
+            lastMarksOfRuns: isConfirmed ? revertWatch.announcedMarks.suffix(1) : revertWatch.announcedMarks,
+            highestLostMark: revertWatch.lastSubmittedProgress.highestLostMark,
             uncheckedVotes: isConfirmed ? [] : revertWatch.progress.uncheckedVotes.sorted(),
-            lastSeenReceiverMark: revertWatch.progress.peers[peer] ?? .zero,
+            lastSeenReceiverMark: revertWatch.progress.lastMarksByPeer[peer] ?? .zero,
             unknownJournals: pulse.renewals.filter { $0.epoch == 0 && journals[$0.journal]?.isBlank ?? true }.map(
                 \.journal))
     }
 
     /// Checks both nodes' disks for reverts. `report` is nil if the peer runs an older release.
     mutating func handle(
-        _ report: ProgressReport?, from peer: ReplicaID, incarnation: UInt64, _ turn: inout ClusterTurn
+        _ report: ProgressReport?, from peer: ReplicaID, incarnation: UInt64, _ turn: inout ClusterEventContext
     ) {
         guard revertWatch != nil else { return }
         revertWatch?.awaitedPeers.remove(peer.node)
         if let report {
             checkOwnDisk(against: report.lastSeenReceiverMark, of: peer, &turn)
             checkDisk(of: peer, incarnation: incarnation, report, &turn)
-            buryForgotten(report.unknownJournals, reportedBy: peer, &turn)
+            deleteJournalsUnknownToPeers(report.unknownJournals, reportedBy: peer, &turn)
         }
         guard report.map({ $0.lastSeenReceiverMark.incarnation == settings.incarnation }) ?? true else { return }
         revertWatch?.confirmingPeers.insert(peer.node)
-        if isConfirmedByAll { revertWatch?.progress.uncheckedVotes = [] }
+        if isDiskConfirmedByAllPeers { revertWatch?.progress.uncheckedVotes = [] }
     }
 
-    private var isConfirmedByAll: Bool { revertWatch?.confirmingPeers.isSuperset(of: currentDisks.keys) ?? true }
+    private var isDiskConfirmedByAllPeers: Bool {
+        revertWatch?.confirmingPeers.isSuperset(of: currentDisksByNode.keys) ?? true
+    }
 
-    mutating func recordVotes(in voted: [JournalID]) {
-        guard !isConfirmedByAll, let lost = revertWatch?.progress.highestLostMark,
+    mutating func recordUncheckedVotes(in voted: [JournalID]) {
+        guard !isDiskConfirmedByAllPeers, let lost = revertWatch?.progress.highestLostMark,
             let count = revertWatch?.progress.uncheckedVotes.count
         else {
             return
         }
         let votes = voted.map { UncheckedVote(journal: $0, incarnation: settings.incarnation, highestLostMark: lost) }
-        revertWatch?.progress.uncheckedVotes.formUnion(votes.prefix(max(0, DiskProgress.maximumVotes - count)))
+        revertWatch?.progress.uncheckedVotes.formUnion(votes.prefix(max(0, DiskProgress.maximumUncheckedVotes - count)))
     }
 
-    private mutating func checkOwnDisk(against seen: ProgressMark, of witness: ReplicaID, _ turn: inout ClusterTurn) {
-        guard let progress = revertWatch?.progress, !progress.runs.includes(seen), seen > progress.highestLostMark
+    private mutating func checkOwnDisk(
+        against seen: ProgressMark, of witness: ReplicaID, _ turn: inout ClusterEventContext
+    ) {
+        guard let progress = revertWatch?.progress, !progress.lastMarksOfRuns.includes(seen),
+            seen > progress.highestLostMark
         else { return }
         guard seen.incarnation != settings.incarnation else {
             return turn.addRequest(
-                .stop("node \(witness.node) has seen a later state of this process: a snapshot was resumed"))
+                .exitProcess("node \(witness.node) has seen a later state of this process: a snapshot was resumed"))
         }
         revertWatch?.progress.highestLostMark = seen
         // Store `lost` only after the copies are marked as damaged: once `lost` is announced, the witness stops its reports.
-        revertWatch?.nextStore = turn.now + RevertWatch.storeInterval
-        turn.effects.append(.reverted(witness: witness))
+        revertWatch?.nextProgressWriteAt = turn.now + DiskRevertDetector.storeInterval
+        turn.effects.append(.ownDiskReverted(witness: witness))
         guard !settings.has(.revertedVotes) else { return }
-        for journal in journals.keys { journals[journal]?.distrustCopy(&turn) }
+        for journal in journals.keys { journals[journal]?.markDamagedUnlessCaughtUp(&turn) }
     }
 
     private mutating func checkDisk(
-        of peer: ReplicaID, incarnation: UInt64, _ report: ProgressReport, _ turn: inout ClusterTurn
+        of peer: ReplicaID, incarnation: UInt64, _ report: ProgressReport, _ turn: inout ClusterEventContext
     ) {
-        guard let latest = report.runs.last, let since = revertWatch?.reportWaitPeriod.lowerBound else { return }
-        let seen = revertWatch?.progress.peers[peer] ?? .zero
+        guard let latest = report.lastMarksOfRuns.last, let since = revertWatch?.reportWaitPeriod.lowerBound else {
+            return
+        }
+        let seen = revertWatch?.progress.lastMarksByPeer[peer] ?? .zero
         // A lower mark from the same process indicates a delayed message, not a revert.
-        if seen.incarnation != incarnation, !report.runs.includes(seen) {
+        if seen.incarnation != incarnation, !report.lastMarksOfRuns.includes(seen) {
             if revertWatch?.rescuedRevertMarks.updateValue(seen, forKey: peer) != seen {
                 for journal in report.journalsVotedIn(after: seen) {
-                    journals[journal]?.rescueCopy(unlessCaughtUpSince: since, &turn)
+                    journals[journal]?.setCopyAsideForRequeue(unlessCaughtUpSince: since, &turn)
                 }
             }
             guard seen <= report.highestLostMark else { return }
         }
-        revertWatch?.progress.peers[peer] = max(seen, latest)
+        revertWatch?.progress.lastMarksByPeer[peer] = max(seen, latest)
     }
 
     /// Buries journals that a revert restored and that no peer knows. A claim cannot bury them all: a joining disk never claims.
-    private mutating func buryForgotten(_ unknown: [JournalID], reportedBy peer: ReplicaID, _ turn: inout ClusterTurn) {
-        let candidates = unknown.filter(mayHaveLost)
+    private mutating func deleteJournalsUnknownToPeers(
+        _ unknown: [JournalID], reportedBy peer: ReplicaID, _ turn: inout ClusterEventContext
+    ) {
+        let candidates = unknown.filter(mayHaveLostCopy)
         revertWatch?.unknownJournalsByPeer[peer.node] = Set(candidates)
         for journal in candidates
-        where currentDisks.keys.allSatisfy({ revertWatch?.unknownJournalsByPeer[$0]?.contains(journal) == true }) {
-            guard journals[journal]?.isOutdated == true else { continue }
+        where currentDisksByNode.keys.allSatisfy({ revertWatch?.unknownJournalsByPeer[$0]?.contains(journal) == true })
+        {
+            guard journals[journal]?.mayHaveLostFrames == true else { continue }
             journals[journal]?.markObsolete(rescuing: true, &turn)
-            buryIfRetired(journal, &turn)
+            deleteJournalIfRetired(journal, &turn)
         }
     }
 
     // MARK: Storing
 
-    mutating func storeProgressIfDue(_ turn: inout ClusterTurn) {
-        guard var watch = revertWatch, !currentDisks.isEmpty, watch.storingSince == nil, turn.now >= watch.nextStore
+    mutating func storeProgressIfDue(_ turn: inout ClusterEventContext) {
+        guard var watch = revertWatch, !currentDisksByNode.isEmpty, watch.storingSince == nil,
+            turn.now >= watch.nextProgressWriteAt
         else {
             return
         }
-        if watch.hasWritten { watch.progress.runs[watch.progress.runs.count - 1].step += 1 }
-        guard watch.progress != watch.stored else { return }
-        (watch.stored, watch.storingSince, watch.hasWritten) = (watch.progress, turn.now, false)
+        if watch.hasWritten { watch.progress.lastMarksOfRuns[watch.progress.lastMarksOfRuns.count - 1].step += 1 }
+        guard watch.progress != watch.lastSubmittedProgress else { return }
+        (watch.lastSubmittedProgress, watch.storingSince, watch.hasWritten) = (watch.progress, turn.now, false)
         revertWatch = watch
         turn.addRequest(disk: .storeProgress(watch.progress))
     }
 
-    mutating func progressStored(at now: Instant) {
+    mutating func handleProgressStored(at now: Instant) {
         guard var watch = revertWatch, let since = watch.storingSince.take() else { return }
-        watch.announced = watch.stored.runs
+        watch.announcedMarks = watch.lastSubmittedProgress.lastMarksOfRuns
         // Store less often on a slow disk, to leave it time for mail. Longer intervals let more reverts go undetected.
-        watch.nextStore = max(watch.nextStore, since + max(RevertWatch.storeInterval, (now - since) * 4))
+        watch.nextProgressWriteAt = max(
+            watch.nextProgressWriteAt, since + max(DiskRevertDetector.storeInterval, (now - since) * 4))
         revertWatch = watch
     }
 }
@@ -198,31 +211,33 @@ extension ClusterNode {
 extension Replica {
     fileprivate var isBlank: Bool { copy.isEmpty && initialReplicas == nil }
     /// Whether the copy may have lost frames, and no owner has confirmed it since this process started.
-    fileprivate var isOutdated: Bool { !copy.isWhole && caughtUpAt == nil }
+    fileprivate var mayHaveLostFrames: Bool { !copy.isUndamaged && caughtUpAt == nil }
 
     /// - Parameter rescuing: True if the journal may not have been retired. Its unfinished messages are then queued again.
-    mutating func markObsolete(rescuing: Bool, _ turn: inout ClusterTurn) {
-        if rescuing, !copy.isEmpty { turn.addRequest(disk: .rescue(journal)) }
-        isObsolete = true
+    mutating func markObsolete(rescuing: Bool, _ turn: inout ClusterEventContext) {
+        if rescuing, !copy.isEmpty { turn.addRequest(disk: .setAsideForRequeue(journal)) }
+        isDeletedByPeers = true
     }
 
     /// Marks a copy on a reverted disk as damaged, unless an owner has confirmed it since this process started.
-    mutating func distrustCopy(_ turn: inout ClusterTurn) {
-        guard caughtUpAt == nil, copy.isWhole else { return }
+    mutating func markDamagedUnlessCaughtUp(_ turn: inout ClusterEventContext) {
+        guard caughtUpAt == nil, copy.isUndamaged else { return }
         if isClaiming { abandonClaim(&turn) }
-        copy.isWhole = false
+        copy.isUndamaged = false
         turn.addRequest(disk: .markDamaged(journal))
     }
 
     /// Sets the copy aside, because a reverted disk has voted in the journal. The journal may have continued without frames that
     /// this copy holds as committed, and may have reused one of this copy's epochs, so log matching cannot repair the copy.
-    fileprivate mutating func rescueCopy(unlessCaughtUpSince since: Instant, _ turn: inout ClusterTurn) {
+    fileprivate mutating func setCopyAsideForRequeue(
+        unlessCaughtUpSince since: Instant, _ turn: inout ClusterEventContext
+    ) {
         guard owner == nil, !copy.isEmpty, caughtUpAt.map({ $0 < since }) ?? true else { return }
         if isClaiming { abandonClaim(&turn) }
-        copy.isWhole = false
+        copy.isUndamaged = false
         turn.addRequest(disk: .markDamaged(journal))
-        turn.addRequest(disk: .rescue(journal))
-        (committed, committedWhenCaughtUp) = (0, 0)
+        turn.addRequest(disk: .setAsideForRequeue(journal))
+        (committedOffset, committedWhenCaughtUp) = (0, 0)
         truncate(to: 0, &turn)
     }
 }

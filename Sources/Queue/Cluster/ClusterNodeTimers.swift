@@ -3,19 +3,19 @@ package import Primitives
 /// Timers: heartbeats, lease renewals and expiry, and the scheduling of claims (`protocol.md`, 'Lease', 'Who
 /// claims', 'Gossip').
 extension ClusterNode {
-    mutating func tick(_ turn: inout ClusterTurn) {
+    mutating func tick(_ turn: inout ClusterEventContext) {
         for peer in processWatches.keys.sorted() {
             let verdict = processWatches[peer]?.tick(at: turn.now) ?? .nothing
             act(on: verdict, about: peer, &turn)
         }
-        if let sweepInterval, turn.now < min(sweptAt + sweepInterval, nextHeartbeat) { return }
-        sweptAt = turn.now
+        if let timerSweepInterval, turn.now < min(lastTimerSweepAt + timerSweepInterval, nextHeartbeat) { return }
+        lastTimerSweepAt = turn.now
         var waiting: [(due: Instant, journal: JournalID)] = []
         // Check the leases before the heartbeat is sent, so that an owner whose lease has expired does not renew it.
         for journal in journals.keys {
             journals[journal]?.ownerTick(&turn)
             journals[journal]?.claimTick(&turn)
-            guard let due = claimDue(journal, turn.now), due <= turn.now else { continue }
+            guard let due = nextClaimTime(journal, turn.now), due <= turn.now else { continue }
             if hasManyJournals { waiting.append((due, journal)) } else { startClaim(journal, &turn) }
         }
         if !waiting.isEmpty {
@@ -29,17 +29,17 @@ extension ClusterNode {
 
     private static let maximumClaims = 512
 
-    private mutating func startClaim(_ journal: JournalID, _ turn: inout ClusterTurn) {
+    private mutating func startClaim(_ journal: JournalID, _ turn: inout ClusterEventContext) {
         let present = otherNodes
         journals[journal]?.currentNodes = present
-        let isReverted = mayHaveLost(journal)
-        journals[journal]?.isReverted = isReverted
+        let isReverted = mayHaveLostCopy(journal)
+        journals[journal]?.wasDiskReverted = isReverted
         journals[journal]?.startClaim(&turn)
     }
 
     /// With many journals, their timers are checked at this interval instead of in every turn. That can delay a claim or a resend,
     /// but is safe for leases: a delivery checks the lease again before it sends the final dot of DATA.
-    private var sweepInterval: Duration? { hasManyJournals ? settings.heartbeatInterval / 2 : nil }
+    private var timerSweepInterval: Duration? { hasManyJournals ? settings.heartbeatInterval / 2 : nil }
 
     package var hasManyJournals: Bool { journals.keys.count > 128 }
 
@@ -48,17 +48,17 @@ extension ClusterNode {
         var next = nextHeartbeat
         let settings = settings
         for watch in processWatches.values { if let deadline = watch.deadline { next = min(next, deadline) } }
-        if let sweepInterval { return min(next, sweptAt + sweepInterval) }
+        if let timerSweepInterval { return min(next, lastTimerSweepAt + timerSweepInterval) }
         for journal in journals.keys {
             if let deadline = journals[journal]?.deadline(settings, now) { next = min(next, deadline) }
-            if let due = claimDue(journal, now) { next = min(next, due) }
+            if let due = nextClaimTime(journal, now) { next = min(next, due) }
         }
         return next
     }
 
     // MARK: Heartbeats
 
-    private mutating func sendHeartbeats(_ turn: inout ClusterTurn) {
+    private mutating func sendHeartbeats(_ turn: inout ClusterEventContext) {
         nextHeartbeat = turn.now + settings.heartbeatInterval
         gossip.advanceHeartbeat(at: turn.now)
         let digest = gossip.digest()
@@ -76,38 +76,39 @@ extension ClusterNode {
     }
 
     mutating func handleHeartbeat(
-        _ pulse: Heartbeat, from sender: ReplicaID, incarnation: UInt64, _ turn: inout ClusterTurn
+        _ pulse: Heartbeat, from sender: ReplicaID, incarnation: UInt64, _ turn: inout ClusterEventContext
     ) {
         var reply = HeartbeatReply(
-            sentAt: pulse.sentAt, digest: gossip.digest(), deltas: gossip.deltas(for: pulse.digest), renewed: [],
-            lost: [], progress: progressReport(for: sender, answering: pulse))
+            sentAt: pulse.sentAt, digest: gossip.digest(), deltas: gossip.deltas(for: pulse.digest), renewedLeases: [],
+            lostLeases: [], progress: progressReport(for: sender, answering: pulse))
         for item in pulse.renewals {
-            if item.epoch == 0, journals[item.journal]?.declaresUnwanted(sender, turn) == true {
-                reply.unwanted.append(item.journal)
+            if item.epoch == 0, journals[item.journal]?.declareCopyUnwanted(sender, turn) == true {
+                reply.unwantedCopies.append(item.journal)
                 continue
             }
             switch journals[item.journal]?.renew(item.epoch, from: sender, incarnation: incarnation, &turn) {
-            case .renewed: reply.renewed.append(item)
+            case .renewed: reply.renewedLeases.append(item)
             case .lost(let promised):
-                reply.lost.append(HeartbeatReply.Lost(journal: item.journal, epoch: item.epoch, promised: promised))
+                reply.lostLeases.append(
+                    HeartbeatReply.LostLease(journal: item.journal, epoch: item.epoch, promisedEpoch: promised))
             case .nothing, nil:
-                if isBuried(item.journal) { turn.send(.buried(item.journal), to: sender) }
+                if isJournalDeleted(item.journal) { turn.send(.buried(item.journal), to: sender) }
             }
         }
         turn.send(.pulseReply(reply), to: sender)
     }
 
     mutating func handleHeartbeatReply(
-        _ reply: HeartbeatReply, from sender: ReplicaID, incarnation: UInt64, _ turn: inout ClusterTurn
+        _ reply: HeartbeatReply, from sender: ReplicaID, incarnation: UInt64, _ turn: inout ClusterEventContext
     ) {
         handle(reply.progress, from: sender, incarnation: incarnation, &turn)
         gossip.merge(reply.deltas, at: turn.now)
-        for item in reply.renewed {
+        for item in reply.renewedLeases {
             journals[item.journal]?.recordRenewal(item.epoch, by: sender, sentAt: reply.sentAt, turn)
             journals[item.journal]?.completeIfRenewed(&turn)
         }
-        for lost in reply.lost { journals[lost.journal]?.handleFenced(lost.epoch, by: lost.promised, &turn) }
-        for journal in reply.unwanted where reportWaitEnd(at: turn.now) == nil {
+        for lost in reply.lostLeases { journals[lost.journal]?.handleFenced(lost.epoch, by: lost.promisedEpoch, &turn) }
+        for journal in reply.unwantedCopies where reportWaitEnd(at: turn.now) == nil {
             if settings.has(.removedBuries) { handleBuried(journal, from: sender, &turn) }
             journals[journal]?.deleteUnwantedCopy(askedAt: reply.sentAt, &turn)
         }
@@ -117,10 +118,10 @@ extension ClusterNode {
 
     /// When this node should start claiming the journal. Nil while its promise to the current owner is still in force, or if it
     /// may not claim the journal.
-    mutating func claimDue(_ journal: JournalID, _ now: Instant) -> Instant? {
+    mutating func nextClaimTime(_ journal: JournalID, _ now: Instant) -> Instant? {
         // Most journals have an owner, and `ownerlessSince` detects that without copying the replica.
         guard mayClaim, let ended = journals[journal]?.ownerlessSince(now), var replica = journals[journal],
-            !replica.copy.isEmpty || replica.initialReplicas != nil, !replica.copy.hasUnknownKinds,
+            !replica.copy.isEmpty || replica.initialReplicas != nil, !replica.copy.hasUnknownFrameKinds,
             replica.replicas.contains(me)
         else { return nil }
         replica.currentNodes = otherNodes
@@ -129,13 +130,15 @@ extension ClusterNode {
         // Give a claimant that this node supported time to finish (more if disks are slow), or the claims abort each other.
         let courtesy = ClusterSettings.delayAfterSupportingClaim + settings.disks.ownWriteLatency * 4
         let polite = replica.supportedOtherClaimAt.map { $0 + courtesy } ?? ended
-        return max(ended + rankDelay(replica, now), polite, replica.notBefore, reportWaitEnd(at: now) ?? ended)
+        return max(ended + rankDelay(replica, now), polite, replica.earliestClaimAt, reportWaitEnd(at: now) ?? ended)
     }
 
     /// Whether a majority of the voting members is connected. If half of the set is lost, all nodes must be connected.
     private func isQuorumConnected(_ replica: Replica) -> Bool {
-        guard replica.lostHalf.isEmpty else { return replica.copy.isWhole && otherNodes.allSatisfy(isConnected) }
-        let members = replica.members
+        guard replica.replacedHalfOfReplicas.isEmpty else {
+            return replica.copy.isUndamaged && otherNodes.allSatisfy(isConnected)
+        }
+        let members = replica.votingReplicas
         return members.count { $0 == me || isConnected($0) } > members.count / 2
     }
 
@@ -151,7 +154,7 @@ extension ClusterNode {
             candidate == me || (candidate != owner && gossip.isAlive(candidate, within: settings.lease, at: now))
         }
         let delay = ClaimOrder.delay(of: me, among: candidates, for: replica.journal)
-        guard let (epoch, successor) = replica.nominee, epoch == replica.promisedEpoch,
+        guard let (epoch, successor) = replica.nominatedSuccessor, epoch == replica.promisedEpoch,
             owner == me || replica.lastRelease?.epoch == epoch, candidates.contains(successor)
         else { return delay }
         // The successor gets a head start of one lease, because it may need grants from replicas that got no `Release`.
@@ -180,7 +183,7 @@ extension Replica {
         return promiseEndedAt(now)
     }
 
-    /// This replica's next timer, not counting the time to claim an ownerless journal (`claimDue`).
+    /// This replica's next timer, not counting the time to claim an ownerless journal (`nextClaimTime`).
     fileprivate mutating func deadline(_ settings: ClusterSettings, _ now: Instant) -> Instant? {
         switch role {
         case .claiming(let claim): return claim.deadline
@@ -190,14 +193,15 @@ extension Replica {
                 next = min(next, moved + settings.resendInterval)
             }
             if let joining = ownership.owner.joining, let progress = ownership.peers[joining.replica],
-                !progress.isReading, progress.nextSendOffset < ownership.unsentOffset, ownership.pausedUntil > now
+                !progress.isReadingCatchUpChunk, progress.nextSendOffset < ownership.unsentOffset,
+                ownership.joinThrottledUntil > now
             {
-                next = min(next, ownership.pausedUntil)
+                next = min(next, ownership.joinThrottledUntil)
             }
             return next
         case .follower:
             guard case .binding(let until) = promiseState, let promise else { return nil }
-            // Once the promise has expired, `claimDue` supplies the next deadline, if there is one.
+            // Once the promise has expired, `nextClaimTime` supplies the next deadline, if there is one.
             let end = max(until, upSince + promise.lease)
             return end > now ? end : nil
         }

@@ -8,14 +8,14 @@ package import Primitives
 /// version from that disk. A version vector with one time per disk therefore says which writes a node has. Peers send the missing
 /// writes in bounded parts; repeated, late or reordered parts are harmless.
 ///
-/// A node announces and forwards only what is synced on its disk. The host writes what `fileToStore` returns and calls `markStored`
-/// when it is durable. A command completes when a majority has its version on disk (`isHeld`).
+/// A node announces and forwards only what is synced on its disk. The host writes what `takeNextFileWrite` returns and calls `markStored`
+/// when it is durable. A command completes when a majority has its version on disk (`isStored`).
 ///
-/// A removed record is a marker without a value. An expired record is hidden at once and deleted after `retention`,
+/// A removed record is a marker without a value. An expired record is hidden at once and deleted after `expiredRecordRetention`,
 /// unless it is of one of the `permanentKinds`.
 package struct ClusterRecords: Sendable {
     /// A class of records with its own size limits, so that a long suppression list leaves room for the operator's commands.
-    package enum Budget: Hashable, Sendable, CaseIterable {
+    package enum SizeBudget: Hashable, Sendable, CaseIterable {
         case control, suppressions
 
         init(of key: String) { self = key.hasPrefix(bytes: "suppression/") ? .suppressions : .control }
@@ -28,10 +28,10 @@ package struct ClusterRecords: Sendable {
     package static let maximumRecords = 100_000
     /// The limit per budget for keys and values together. It bounds the cost of rewriting the file.
     package static let maximumBytes = 32 << 20
-    package static let maximumKey = 255
-    package static let maximumValue = 4096
+    package static let maximumKeyBytes = 255
+    package static let maximumValueBytes = 4096
     /// How long an expired record is kept, so that it still overrides older values on nodes that were down.
-    package static let retention = Duration.days(7)
+    package static let expiredRecordRetention = Duration.days(7)
     /// The kinds whose removal markers are never deleted, so that a node cannot revive a record however long it was down.
     static let permanentKinds: Set = [
         "key", "user", "dkim", "dkim-active", "rule", "webhook", "alert", "upstream", "drain",
@@ -44,13 +44,13 @@ package struct ClusterRecords: Sendable {
 
     package let me: ReplicaID
     /// All records, including unsynced ones. Local queries read this table.
-    private(set) var current = RecordsTable()
+    private(set) var currentTable = RecordsTable()
     /// The records that are synced to disk. Only these are announced and sent to peers.
-    private(set) var durable = RecordsTable()
-    /// The write in flight: the changes that are added to `durable` when it completes.
-    private var writeInFlight: (mark: DiskMark, records: [ClusterRecord], heads: [ReplicaID: WallTime])?
-    private var lastMark = DiskMark(0)
-    private var isChanged = false
+    private(set) var durableTable = RecordsTable()
+    /// The write in flight: the changes that are added to `durableTable` when it completes.
+    private var writeInFlight: (mark: DiskWriteSequence, records: [ClusterRecord], heads: [ReplicaID: WallTime])?
+    private var lastMark = DiskWriteSequence(0)
+    private var hasUnwrittenChanges = false
     /// The keys of the records that changed since the last write began.
     private var unwrittenKeys: Set<String> = []
     /// The length of the file. It is 0 until this process has written it, which makes the first write a full rewrite.
@@ -63,11 +63,11 @@ package struct ClusterRecords: Sendable {
     private var peerDigests: [ReplicaID: RecordsDigest] = [:]
     /// The progress of each peer's multi-part delta: the version vector of its first part, and the key hash at which its latest
     /// part ended.
-    private var partialDeltas: [ReplicaID: (claims: [RecordsDigest.Head], upTo: UInt32)] = [:]
+    private var partialDeltas: [ReplicaID: (claims: [RecordsDigest.WriterVersion], upTo: UInt32)] = [:]
     /// The highest version of this disk's own writes that a peer has reported; new versions must exceed it. This value is ahead of
     /// the local file only after the disk was rolled back.
     private var highestOwnVersionAtPeers = WallTime(milliseconds: 0)
-    private var clockSteps: UInt64 = 0
+    private var clockStepCount: UInt64 = 0
 
     package init(me: ReplicaID) { self.me = me }
 
@@ -75,19 +75,19 @@ package struct ClusterRecords: Sendable {
     /// cache.
     package init(me: ReplicaID, file bytes: [UInt8]) throws(RecordsError) {
         self.me = me
-        current = try RecordsTable(file: bytes)
-        durable = current
+        currentTable = try RecordsTable(file: bytes)
+        durableTable = currentTable
     }
 
     // MARK: Queries
 
     /// The value, unless the record was removed or has expired.
     package func value(_ key: String, at now: WallTime) -> [UInt8]? {
-        current.records[key].flatMap { $0.isVisible(at: now) ? $0.value : nil }
+        currentTable.records[key].flatMap { $0.isVisible(at: now) ? $0.value : nil }
     }
 
     /// The stored record, even if it is a removal marker or has expired.
-    package func record(_ key: String) -> ClusterRecord? { current.records[key] }
+    package func record(_ key: String) -> ClusterRecord? { currentTable.records[key] }
 
     package func records(prefix: String, at now: WallTime) -> [ClusterRecord] {
         unsortedRecords(prefix: prefix, at: now).sorted { $0.key < $1.key }
@@ -96,50 +96,50 @@ package struct ClusterRecords: Sendable {
     /// Like `records(prefix:at:)`, but unsorted. If the prefix contains a slash, only records of that kind are scanned.
     package func unsortedRecords(prefix: String, at now: WallTime) -> [ClusterRecord] {
         guard prefix.unicodeScalars.contains("/") else {
-            return current.records.values.filter { $0.key.hasPrefix(bytes: prefix) && $0.isVisible(at: now) }
+            return currentTable.records.values.filter { $0.key.hasPrefix(bytes: prefix) && $0.isVisible(at: now) }
         }
-        let keys = current.kinds[RecordsTable.kind(of: prefix)]?.keys ?? []
+        let keys = currentTable.kinds[RecordsTable.kind(of: prefix)]?.keys ?? []
         return keys.lazy.filter { $0.hasPrefix(bytes: prefix) }.compactMap { key in
-            current.records[key].flatMap { $0.isVisible(at: now) ? $0 : nil }
+            currentTable.records[key].flatMap { $0.isVisible(at: now) ? $0 : nil }
         }
     }
 
     /// All records of a kind, including removal markers and expired ones, in no order.
     package func all(ofKind kind: String) -> [ClusterRecord] {
-        current.kinds[kind]?.keys.compactMap { current.records[$0] } ?? []
+        currentTable.kinds[kind]?.keys.compactMap { currentTable.records[$0] } ?? []
     }
 
     /// Counts the visible records of a kind, such as `suppression`. It visits each record of that kind.
     package func count(ofKind kind: String, at now: WallTime) -> Int {
-        current.kinds[kind]?.keys.count { current.records[$0]?.isVisible(at: now) ?? false } ?? 0
+        currentTable.kinds[kind]?.keys.count { currentTable.records[$0]?.isVisible(at: now) ?? false } ?? 0
     }
 
     /// A counter that increases whenever a record of this kind changes, or the clock steps. Reaching an expiry time does not
     /// increase it.
     package func changeCount(ofKind kind: String) -> UInt64 {
-        current.kinds[kind].map { $0.changeCount + clockSteps } ?? 0
+        currentTable.kinds[kind].map { $0.changeCount + clockStepCount } ?? 0
     }
 
     /// Invalidates caches of the records, because records that had expired by the wrong clock may be in force again.
-    package mutating func recordClockStep() { clockSteps += 1 }
+    package mutating func recordClockStep() { clockStepCount += 1 }
 
     /// Whether any record of this kind exists, including removed and expired ones.
-    package func has(kind: String) -> Bool { !(current.kinds[kind]?.keys.isEmpty ?? true) }
+    package func has(kind: String) -> Bool { !(currentTable.kinds[kind]?.keys.isEmpty ?? true) }
 
     /// How full a budget is, 0 to 1: by number or by bytes, whichever is nearer to its limit.
-    package func fullness(of budget: Budget) -> Double {
-        let usage = current.usage(of: budget)
+    package func fullness(of budget: SizeBudget) -> Double {
+        let usage = currentTable.usage(of: budget)
         return max(
             Double(usage.count) / Double(ClusterRecords.maximumRecords),
             Double(usage.bytes) / Double(ClusterRecords.maximumBytes))
     }
 
     /// The number of records, including removal markers.
-    package var count: Int { current.records.count }
+    package var count: Int { currentTable.records.count }
 
     // MARK: Writing
 
-    /// Writes a record; nil or an empty value removes it. Pass the returned version to `isHeld` to await replication.
+    /// Writes a record; nil or an empty value removes it. Pass the returned version to `isStored` to await replication.
     ///
     /// - Parameter expiry: When the value expires; nil for never. A removal marker never expires before its version's
     ///   time.
@@ -152,22 +152,22 @@ package struct ClusterRecords: Sendable {
     /// Writes several records atomically. They share one version, so that thousands of writes do not push the version
     /// ahead of the clock. Of two writes to one key, the later wins.
     package mutating func set(_ writes: [RecordWrite], at now: WallTime) throws(RecordsError) -> RecordVersion {
-        var above = max(current.latestWriteTime(me), highestOwnVersionAtPeers)
-        var growth: [Budget: RecordsTable.Usage] = [:]
+        var above = max(currentTable.latestWriteTime(me), highestOwnVersionAtPeers)
+        var growth: [SizeBudget: RecordsTable.Usage] = [:]
         for write in writes {
-            guard (1...ClusterRecords.maximumKey).contains(write.key.utf8.count) else {
+            guard (1...ClusterRecords.maximumKeyBytes).contains(write.key.utf8.count) else {
                 throw .keyLength(write.key.utf8.count)
             }
-            guard write.value.count <= ClusterRecords.maximumValue else { throw .valueLength(write.value.count) }
-            let old = current.records[write.key]
-            growth[Budget(of: write.key), default: .init()].add(
+            guard write.value.count <= ClusterRecords.maximumValueBytes else { throw .valueLength(write.value.count) }
+            let old = currentTable.records[write.key]
+            growth[SizeBudget(of: write.key), default: .init()].add(
                 count: old == nil ? 1 : 0, bytes: max(0, ClusterRecord.size(write.key, write.value) - (old?.size ?? 0)))
             if let old { above = max(above, old.version.wall) }
         }
         let wall = max(now, above + .milliseconds(1))
         guard wall <= ClusterRecords.maximumWallTime else { throw .clock }
-        for (budget, more) in growth where !current.usage(of: budget).hasRoom(for: more) { throw .full(budget) }
-        guard current.advanceHead(me, through: wall) else { throw .full(.control) }
+        for (budget, more) in growth where !currentTable.usage(of: budget).hasRoom(for: more) { throw .full(budget) }
+        guard currentTable.advanceWriterVersion(me, through: wall) else { throw .full(.control) }
         let version = RecordVersion(wall: wall, node: me)
         for write in writes {
             let end = write.value.isEmpty ? max(write.expiry ?? wall, wall) : write.expiry
@@ -175,36 +175,36 @@ package struct ClusterRecords: Sendable {
                 key: write.key, value: write.value, version: version,
                 // Times are stored unsigned, and 0 stands for no expiry.
                 expiry: end.map { min(max($0, WallTime(milliseconds: 1)), ClusterRecords.maximumWallTime) })
-            current.put(record)
+            currentTable.put(record)
             unwrittenKeys.insert(record.key)
         }
-        isChanged = true
+        hasUnwrittenChanges = true
         return version
     }
 
-    /// Deletes records that expired more than `retention` ago. Peers do not resend them, because the version vector
+    /// Deletes records that expired more than `expiredRecordRetention` ago. Peers do not resend them, because the version vector
     /// still covers them.
     package mutating func expire(at now: WallTime) {
-        let before = now + (.zero - ClusterRecords.retention)
-        _ = durable.forget(expiredBefore: before)
-        if current.forget(expiredBefore: before) { isChanged = true }
+        let before = now + (.zero - ClusterRecords.expiredRecordRetention)
+        _ = durableTable.forget(expiredBefore: before)
+        if currentTable.forget(expiredBefore: before) { hasUnwrittenChanges = true }
     }
 
     /// Deletes records that have moved to the suppression store, unless they have been replaced since.
     package mutating func drop(_ records: [ClusterRecord]) {
         for record in records {
-            current.remove(record)
-            durable.remove(record)
+            currentTable.remove(record)
+            durableTable.remove(record)
         }
         // An append cannot delete records from the file, so force a full rewrite once no record of this kind is left.
         guard let last = records.last, !has(kind: RecordsTable.kind(of: last.key)) else { return }
-        (fileEnd, isChanged) = (0, true)
+        (fileEnd, hasUnwrittenChanges) = (0, true)
     }
 
     // MARK: Persistence
 
     package struct RecordsFileWrite: Sendable {
-        package var mark: DiskMark
+        package var mark: DiskWriteSequence
         /// The file offset to write at. At 0 the bytes replace the file atomically (write a temporary file, sync,
         /// rename, sync the directory). Otherwise they are appended and synced.
         package var offset: UInt64
@@ -213,31 +213,31 @@ package struct ClusterRecords: Sendable {
 
     /// Returns the next write, or nil if nothing changed or a write is in flight. Call `markStored(through:)` when it is
     /// synced.
-    package mutating func fileToStore() -> RecordsFileWrite? {
-        guard isChanged, writeInFlight == nil else { return nil }
+    package mutating func takeNextFileWrite() -> RecordsFileWrite? {
+        guard hasUnwrittenChanges, writeInFlight == nil else { return nil }
         lastMark.number += 1
-        let changed = unwrittenKeys.compactMap { current.records[$0] }
-        writeInFlight = (lastMark, changed, current.heads)
+        let changed = unwrittenKeys.compactMap { currentTable.records[$0] }
+        writeInFlight = (lastMark, changed, currentTable.versionVector)
         unwrittenKeys = []
-        isChanged = false
+        hasUnwrittenChanges = false
         // Append until the changes are as large as the snapshot. Then rewrite the file, which makes it shorter and
         // faster to load.
         if fileEnd > 0, fileEnd - snapshotEnd < max(snapshotEnd, ClusterRecords.minimumBytesBeforeRewrite) {
-            let part = RecordsTable.encodePart(current.digest.heads, changed)
+            let part = RecordsTable.encodePart(currentTable.digest.heads, changed)
             defer { fileEnd += UInt64(part.count) }
             return RecordsFileWrite(mark: lastMark, offset: fileEnd, bytes: part)
         }
-        let whole = current.encoded()
+        let whole = currentTable.encoded()
         fileEnd = UInt64(whole.count)
         snapshotEnd = fileEnd
         return RecordsFileWrite(mark: lastMark, offset: 0, bytes: whole)
     }
 
     /// Completes the write in flight. Its records may now be announced and sent to peers.
-    package mutating func markStored(through mark: DiskMark) {
+    package mutating func markStored(through mark: DiskWriteSequence) {
         guard let written = writeInFlight, written.mark <= mark else { return }
-        for record in written.records { durable.put(record) }
-        durable.replaceHeads(written.heads)
+        for record in written.records { durableTable.put(record) }
+        durableTable.replaceVersionVector(written.heads)
         writeInFlight = nil
     }
 
@@ -246,17 +246,17 @@ package struct ClusterRecords: Sendable {
     /// The version vector of this node's disk. It is sent to every peer with each heartbeat, and after each completed
     /// write.
     package func digest(for peer: ReplicaID) -> RecordsDigest {
-        var digest = durable.digest
+        var digest = durableTable.digest
         digest.afterKeyHash = partialDeltas[peer]?.upTo
         return digest
     }
 
     /// The synced records that the digest's sender lacks, up to `RecordsDelta.maximumBytes`; nil if it lacks none.
-    package func delta(for digest: RecordsDigest) -> RecordsDelta? { durable.delta(for: digest) }
+    package func delta(for digest: RecordsDigest) -> RecordsDelta? { durableTable.delta(for: digest) }
 
     /// Like `delta(for:)`, using the peer's last digest. A peer that has sent none is assumed to have nothing.
     package func delta(forPeer peer: ReplicaID) -> RecordsDelta? {
-        durable.delta(for: peerDigests[peer] ?? RecordsDigest(heads: []))
+        durableTable.delta(for: peerDigests[peer] ?? RecordsDigest(heads: []))
     }
 
     package enum MergeResult: Hashable, Sendable {
@@ -264,23 +264,23 @@ package struct ClusterRecords: Sendable {
         /// The caller must store the file, and then send this node's digest to all peers.
         case changed
         /// The delta has more parts. The caller must send this node's digest to the peer at once, to request the next.
-        case wantsMore
+        case needsNextPart
     }
 
     package mutating func merge(_ delta: RecordsDelta, from peer: ReplicaID) -> MergeResult {
         var results: Set<RecordsTable.MergeResult> = []
         for record in delta.records where record.version.wall <= ClusterRecords.maximumWallTime {
-            let taken = current.merge(record)
+            let taken = currentTable.merge(record)
             if taken == .new { unwrittenKeys.insert(record.key) }
             results.insert(taken)
         }
-        let wasChanged = isChanged
-        if results.contains(.new) { isChanged = true }
+        let wasChanged = hasUnwrittenChanges
+        if results.contains(.new) { hasUnwrittenChanges = true }
         let taken: MergeResult = results.contains(.new) ? .changed : .nothing
         // If a record did not fit, leave the version vector unchanged, so that the record is requested again later.
         guard !results.contains(.refused) else { return taken }
 
-        let claims: [RecordsDigest.Head]
+        let claims: [RecordsDigest.WriterVersion]
         switch (partialDeltas[peer], delta.afterKeyHash) {
         case (nil, nil): claims = delta.senderHeads
         case (let earlier?, let after?) where earlier.upTo == after:
@@ -296,13 +296,13 @@ package struct ClusterRecords: Sendable {
             guard partialDeltas[peer] != nil || partialDeltas.count < ClusterRecords.maximumPeers else { return taken }
             partialDeltas[peer] = (claims, upTo)
             // The version vector advances only with the last part, so the file is not worth writing yet.
-            isChanged = wasChanged
-            return .wantsMore
+            hasUnwrittenChanges = wasChanged
+            return .needsNextPart
         }
         partialDeltas[peer] = nil
-        let isMore = claims.map { current.advanceHead($0.node, through: $0.through) }.contains(true)
+        let isMore = claims.map { currentTable.advanceWriterVersion($0.node, through: $0.through) }.contains(true)
         guard isMore else { return taken }
-        isChanged = true
+        hasUnwrittenChanges = true
         return .changed
     }
 
@@ -319,13 +319,13 @@ package struct ClusterRecords: Sendable {
 
     /// Whether this node has every write of other nodes that the digest announces.
     package func covers(_ digest: RecordsDigest) -> Bool {
-        digest.heads.allSatisfy { $0.node == me || current.latestWriteTime($0.node) >= $0.through }
+        digest.heads.allSatisfy { $0.node == me || currentTable.latestWriteTime($0.node) >= $0.through }
     }
 
     /// Whether a majority of the known nodes, counting this one, has this version or its replacement on disk. A node
     /// with several known disks counts once, if any of them has it.
-    package func isHeld(_ version: RecordVersion, byMajorityOf known: some Sequence<ReplicaID>) -> Bool {
-        var holders: [String: Bool] = [me.node: durable.latestWriteTime(version.node) >= version.wall]
+    package func isStored(_ version: RecordVersion, byMajorityOf known: some Sequence<ReplicaID>) -> Bool {
+        var holders: [String: Bool] = [me.node: durableTable.latestWriteTime(version.node) >= version.wall]
         for peer in known where peer.node != me.node {
             let holds = (peerDigests[peer]?.latestWriteTime(version.node) ?? WallTime(milliseconds: 0)) >= version.wall
             holders[peer.node] = holders[peer.node] ?? false || holds
@@ -399,14 +399,16 @@ package struct ClusterRecord: Hashable, Sendable {
 package enum RecordsError: Error, Hashable, Sendable, CustomStringConvertible {
     case keyLength(Int)
     case valueLength(Int)
-    case full(ClusterRecords.Budget)
+    case full(ClusterRecords.SizeBudget)
     case clock
     case unreadable(String)
 
     package var description: String {
         switch self {
-        case .keyLength(let count): "a record's name must have 1 to \(ClusterRecords.maximumKey) bytes, got \(count)"
-        case .valueLength(let count): "a record can hold at most \(ClusterRecords.maximumValue) bytes, got \(count)"
+        case .keyLength(let count):
+            "a record's name must have 1 to \(ClusterRecords.maximumKeyBytes) bytes, got \(count)"
+        case .valueLength(let count):
+            "a record can hold at most \(ClusterRecords.maximumValueBytes) bytes, got \(count)"
         case .full(let budget):
             "the cluster's \(budget.name) are full (the limit is \(ClusterRecords.maximumRecords) "
                 + "records or \(ClusterRecords.maximumBytes >> 20) MiB)"

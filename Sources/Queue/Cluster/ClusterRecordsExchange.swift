@@ -4,20 +4,20 @@ package import Primitives
 package struct RecordsDigest: Hashable, Sendable {
     static let noWritesTime = WallTime(milliseconds: 0)
 
-    package struct Head: Hashable, Sendable {
+    package struct WriterVersion: Hashable, Sendable {
         package var node: ReplicaID
         package var through: WallTime
     }
 
     /// One entry per writer, sorted by writer.
-    package private(set) var heads: [Head]
+    package private(set) var heads: [WriterVersion]
     /// Requests the next part of a multi-part delta: the `RecordsDelta.upToKeyHash` of the last part received.
     package var afterKeyHash: UInt32?
 
-    package init(heads: [Head], afterKeyHash: UInt32? = nil) {
+    package init(heads: [WriterVersion], afterKeyHash: UInt32? = nil) {
         var known: [ReplicaID: WallTime] = [:]
         for head in heads { known[head.node] = max(head.through, known[head.node] ?? head.through) }
-        self.heads = known.map { Head(node: $0.key, through: $0.value) }.sorted { $0.node < $1.node }
+        self.heads = known.map { WriterVersion(node: $0.key, through: $0.value) }.sorted { $0.node < $1.node }
         self.afterKeyHash = afterKeyHash
     }
 
@@ -46,7 +46,7 @@ package struct RecordsDelta: Hashable, Sendable {
     package static let maximumBytes = 64 << 10
 
     /// The sender's version vector.
-    package var senderHeads: [RecordsDigest.Head]
+    package var senderHeads: [RecordsDigest.WriterVersion]
     /// The key hash at which the previous part ended; nil in the first part.
     package var afterKeyHash: UInt32?
     /// The key hash at which this part ends; nil in the last part.
@@ -90,7 +90,7 @@ extension RecordsDelta {
 }
 
 extension ByteWriter {
-    mutating func write(_ heads: [RecordsDigest.Head]) {
+    mutating func write(_ heads: [RecordsDigest.WriterVersion]) {
         writeList(heads) { writer, head in
             writer.write(head.node)
             writer.writeVarint(UInt64(head.through.milliseconds))
@@ -118,9 +118,9 @@ extension ByteWriter {
 }
 
 extension ByteReader {
-    mutating func readHeads() throws(MalformedBytes) -> [RecordsDigest.Head] {
+    mutating func readHeads() throws(MalformedBytes) -> [RecordsDigest.WriterVersion] {
         try readList { reader throws(MalformedBytes) in
-            RecordsDigest.Head(node: try reader.readReplica(), through: try reader.readRecordTime())
+            RecordsDigest.WriterVersion(node: try reader.readReplica(), through: try reader.readRecordTime())
         }
     }
 
@@ -140,13 +140,13 @@ extension ByteReader {
 
     private mutating func readRecord(by node: ReplicaID) throws(MalformedBytes) -> ClusterRecord {
         let key = try readText()
-        guard (1...ClusterRecords.maximumKey).contains(key.utf8.count) else {
+        guard (1...ClusterRecords.maximumKeyBytes).contains(key.utf8.count) else {
             throw MalformedBytes("invalid record name length of \(key.utf8.count) bytes")
         }
         let wall = try readRecordTime()
         let expiry = try readRecordTime()
         let value = try readBytes()
-        guard value.count <= ClusterRecords.maximumValue else {
+        guard value.count <= ClusterRecords.maximumValueBytes else {
             throw MalformedBytes("invalid record size of \(value.count) bytes")
         }
         return ClusterRecord(

@@ -16,7 +16,7 @@ extension RecordsTable {
         [RecordsTable.format] + RecordsTable.encodePart(digest.heads, Array(records.values), reserving: bytes)
     }
 
-    static func encodePart(_ heads: [RecordsDigest.Head], _ records: [ClusterRecord], reserving bytes: Int = 0)
+    static func encodePart(_ heads: [RecordsDigest.WriterVersion], _ records: [ClusterRecord], reserving bytes: Int = 0)
         -> [UInt8]
     {
         var writer = ByteWriter(reserving: partHeaderSize + bytes + heads.count * 64)
@@ -93,6 +93,6 @@ extension RecordsTable {
         let records = try reader.readRecords()
         guard reader.isAtEnd else { throw MalformedBytes("unexpected data after the last record") }
         for record in records { put(record) }
-        replaceHeads(Dictionary(heads.map { ($0.node, $0.through) }) { max($0, $1) })
+        replaceVersionVector(Dictionary(heads.map { ($0.node, $0.through) }) { max($0, $1) })
     }
 }

@@ -4,12 +4,12 @@ internal import Primitives
 /// `heads`, unless the write was superseded or expired long ago.
 struct RecordsTable: Sendable {
     /// The most writers in the version vector. When it is full, the least recent writer that has no records is evicted.
-    static let maximumOrigins = 1024
+    static let maximumWriters = 1024
     /// Records from peers may exceed a budget by this factor, because each side of a partition can fill the whole budget.
     static let peerBudgetFactor = 2
 
     /// The records of one kind. The kind is the part of a key before the first slash, such as `suppression` or `drain`.
-    struct Kind: Sendable {
+    struct KindIndex: Sendable {
         var keys: Set<String> = []
         /// How often a record of this kind was changed or deleted.
         var changeCount: UInt64 = 0
@@ -38,22 +38,22 @@ struct RecordsTable: Sendable {
     }
 
     private(set) var records: [String: ClusterRecord] = [:]
-    private(set) var kinds: [String: Kind] = [:]
-    private(set) var heads: [ReplicaID: WallTime] = [:]
-    private var budgets: [ClusterRecords.Budget: Usage] = [:]
+    private(set) var kinds: [String: KindIndex] = [:]
+    private(set) var versionVector: [ReplicaID: WallTime] = [:]
+    private var usageByBudget: [ClusterRecords.SizeBudget: Usage] = [:]
     /// The most recent changes, in order of arrival. A delta can nearly always be built from these, without scanning all records.
-    private var recent: [(version: RecordVersion, key: String)] = []
-    private static let recentLimit = 1024
-    /// For each writer, the newest version that has been dropped from `recent`.
+    private var recentChanges: [(version: RecordVersion, key: String)] = []
+    private static let maximumRecentChanges = 1024
+    /// For each writer, the newest version that has been dropped from `recentChanges`.
     private var newestEvictedVersions: [ReplicaID: WallTime] = [:]
     /// No record expires before this.
     private var firstExpiry = ClusterRecords.maximumWallTime
 
-    func latestWriteTime(_ node: ReplicaID) -> WallTime { heads[node] ?? WallTime(milliseconds: 0) }
+    func latestWriteTime(_ node: ReplicaID) -> WallTime { versionVector[node] ?? WallTime(milliseconds: 0) }
 
-    func usage(of budget: ClusterRecords.Budget) -> Usage { budgets[budget] ?? Usage() }
+    func usage(of budget: ClusterRecords.SizeBudget) -> Usage { usageByBudget[budget] ?? Usage() }
 
-    var bytes: Int { budgets.values.reduce(0) { $0 + $1.bytes } }
+    var bytes: Int { usageByBudget.values.reduce(0) { $0 + $1.bytes } }
 
     // MARK: Changing
 
@@ -75,38 +75,38 @@ struct RecordsTable: Sendable {
     /// Stores a record unconditionally, ignoring versions and budgets.
     mutating func put(_ record: ClusterRecord) {
         let old = records.updateValue(record, forKey: record.key)
-        budgets[.init(of: record.key), default: Usage()]
+        usageByBudget[.init(of: record.key), default: Usage()]
             .add(count: old == nil ? 1 : 0, bytes: record.size - (old?.size ?? 0))
-        recent.append((record.version, record.key))
-        if recent.count >= 2 * RecordsTable.recentLimit { forgetRecent() }
+        recentChanges.append((record.version, record.key))
+        if recentChanges.count >= 2 * RecordsTable.maximumRecentChanges { forgetRecentChanges() }
         if let expiry = record.expiry, !record.isPermanent { firstExpiry = min(firstExpiry, expiry) }
-        kinds[RecordsTable.kind(of: record.key), default: Kind()].recordChange(record.key, isNew: old == nil)
+        kinds[RecordsTable.kind(of: record.key), default: KindIndex()].recordChange(record.key, isNew: old == nil)
     }
 
-    private mutating func forgetRecent() {
-        for (version, _) in recent.prefix(RecordsTable.recentLimit) {
+    private mutating func forgetRecentChanges() {
+        for (version, _) in recentChanges.prefix(RecordsTable.maximumRecentChanges) {
             newestEvictedVersions[version.node] = max(version.wall, newestEvictedVersions[version.node] ?? version.wall)
         }
-        recent.removeFirst(RecordsTable.recentLimit)
+        recentChanges.removeFirst(RecordsTable.maximumRecentChanges)
     }
 
     static func kind(of key: String) -> String { String(key.unicodeScalars.prefix { $0 != "/" }) }
 
     /// Replaces the version vector with the one that was written to the file.
-    mutating func replaceHeads(_ heads: [ReplicaID: WallTime]) { self.heads = heads }
+    mutating func replaceVersionVector(_ heads: [ReplicaID: WallTime]) { self.versionVector = heads }
 
     /// Advances a writer's head to `wall`. Returns false if the head is already there, or the vector has no room for
     /// the writer.
-    mutating func advanceHead(_ node: ReplicaID, through wall: WallTime) -> Bool {
+    mutating func advanceWriterVersion(_ node: ReplicaID, through wall: WallTime) -> Bool {
         guard wall > latestWriteTime(node) else { return false }
-        if heads[node] == nil, heads.count >= RecordsTable.maximumOrigins {
+        if versionVector[node] == nil, versionVector.count >= RecordsTable.maximumWriters {
             let writers = Set(records.values.lazy.map(\.version.node))
-            let silent = heads.filter { !writers.contains($0.key) }.min { $0.value < $1.value }
+            let silent = versionVector.filter { !writers.contains($0.key) }.min { $0.value < $1.value }
             // No entry can be evicted, so this writer gets none. Peers keep resending its records: slow, but nothing is lost.
             guard let silent else { return false }
-            heads[silent.key] = nil
+            versionVector[silent.key] = nil
         }
-        heads[node] = wall
+        versionVector[node] = wall
         return true
     }
 
@@ -127,7 +127,7 @@ struct RecordsTable: Sendable {
     mutating func remove(_ record: ClusterRecord) {
         guard records[record.key]?.version == record.version else { return }
         records[record.key] = nil
-        budgets[.init(of: record.key)]?.add(count: -1, bytes: -record.size)
+        usageByBudget[.init(of: record.key)]?.add(count: -1, bytes: -record.size)
         let kind = RecordsTable.kind(of: record.key)
         kinds[kind]?.keys.remove(record.key)
         kinds[kind]?.changeCount += 1
@@ -136,7 +136,7 @@ struct RecordsTable: Sendable {
     // MARK: Replication
 
     var digest: RecordsDigest {
-        RecordsDigest(heads: heads.map { RecordsDigest.Head(node: $0.key, through: $0.value) })
+        RecordsDigest(heads: versionVector.map { RecordsDigest.WriterVersion(node: $0.key, through: $0.value) })
     }
 
     /// The next part of the records that the digest's sender lacks, ordered by key hash and starting after
@@ -153,7 +153,7 @@ struct RecordsTable: Sendable {
             if digest.afterKeyHash.map({ place > $0 }) ?? true { lacking.append((place, record.key)) }
         }
         if newestEvictedVersions.allSatisfy({ known[$0.key] ?? RecordsDigest.noWritesTime >= $0.value }) {
-            for key in Set(recent.map(\.key)) { if let record = records[key] { visit(at: record) } }
+            for key in Set(recentChanges.map(\.key)) { if let record = records[key] { visit(at: record) } }
         } else {
             for record in records.values { visit(at: record) }
         }

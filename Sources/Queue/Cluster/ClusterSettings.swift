@@ -40,11 +40,11 @@ package struct ClusterSettings: Sendable {
     package var resendInterval: Duration { lease / 4 }
 
     /// The delay between the claims of two candidates of adjacent rank.
-    package static let rankDelay = Duration.milliseconds(150)
+    package static let claimDelayPerRank = Duration.milliseconds(150)
     /// How long a replica delays its own claim after it has supported another claimant.
     package static let delayAfterSupportingClaim = Duration.milliseconds(300)
     /// The first retry delay after a probe was refused because of a promise that expires soon.
-    package static let firstRetry = Duration.milliseconds(25)
+    package static let initialClaimRetryDelay = Duration.milliseconds(25)
     package static let maximumBackOff = Duration.seconds(2)
     /// A delivery may send the final dot of DATA only if at least this much of the lease remains.
     package static let leaseSafetyMargin = Duration.milliseconds(200)

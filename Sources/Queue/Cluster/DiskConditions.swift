@@ -23,7 +23,7 @@ extension ClusterNode {
     /// Whether a write of frames, a promise or a tombstone is still waiting for the disk. `mutating` avoids copying the replicas.
     package mutating func isWaitingForDisk() -> Bool {
         for journal in journals.keys where journals[journal]?.isWaitingForDisk() == true { return true }
-        return !burials.isEmpty
+        return !pendingDeletions.isEmpty
     }
 }
 

@@ -27,39 +27,42 @@ struct UncheckedVote: Hashable, Comparable, Sendable {
 /// What a disk stores about its own progress and about that of its peers' disks (`protocol.md`, 'Reverted disk').
 package struct DiskProgress: Hashable, Sendable {
     private static let maximumRuns = 32
-    static let maximumVotes = 4096
+    static let maximumUncheckedVotes = 4096
 
     /// The last mark of each recent process on this disk, oldest first.
-    package internal(set) var runs: [ProgressMark] = []
+    package internal(set) var lastMarksOfRuns: [ProgressMark] = []
     /// The highest mark that this disk is known to have lost.
     package internal(set) var highestLostMark = ProgressMark.zero
     /// This disk may have lost its copies of the journals that were opened before this time.
     var revertedAt: WallTime?
     var uncheckedVotes: Set<UncheckedVote> = []
     /// The last mark that each peer announced.
-    package internal(set) var peers: [ReplicaID: ProgressMark] = [:]
+    package internal(set) var lastMarksByPeer: [ReplicaID: ProgressMark] = [:]
 
     package init() {}
 
     /// - Parameter previous: The previous incarnation. If it stored no mark, as in older releases, one with step `.max` is added.
     mutating func beginRun(_ incarnation: UInt64, after previous: UInt64) {
-        if previous > runs.last?.incarnation ?? 0 { runs.append(ProgressMark(incarnation: previous, step: .max)) }
-        runs = runs.suffix(DiskProgress.maximumRuns - 1) + [ProgressMark(incarnation: incarnation, step: 0)]
+        if previous > lastMarksOfRuns.last?.incarnation ?? 0 {
+            lastMarksOfRuns.append(ProgressMark(incarnation: previous, step: .max))
+        }
+        lastMarksOfRuns =
+            lastMarksOfRuns.suffix(DiskProgress.maximumRuns - 1) + [ProgressMark(incarnation: incarnation, step: 0)]
     }
 
     package func write(to writer: inout ByteWriter) {
-        writer.writeList(runs) { $0.write($1) }
+        writer.writeList(lastMarksOfRuns) { $0.write($1) }
         writer.write(highestLostMark)
         writer.write(revertedAt?.milliseconds ?? 0)
         writer.writeList(uncheckedVotes.sorted()) { $0.write($1) }
-        writer.writeList(peers.sorted { $0.key < $1.key }) { writer, peer in
+        writer.writeList(lastMarksByPeer.sorted { $0.key < $1.key }) { writer, peer in
             writer.write(peer.key)
             writer.write(peer.value)
         }
     }
 
     package init(from reader: inout ByteReader) throws(MalformedBytes) {
-        runs = try reader.readList { reader throws(MalformedBytes) in try reader.readMark() }
+        lastMarksOfRuns = try reader.readList { reader throws(MalformedBytes) in try reader.readMark() }
         highestLostMark = try reader.readMark()
         let time: Int64 = try reader.read()
         revertedAt = time == 0 ? nil : WallTime(milliseconds: time)
@@ -67,14 +70,14 @@ package struct DiskProgress: Hashable, Sendable {
         let marks = try reader.readList { reader throws(MalformedBytes) in
             (try reader.readReplica(), try reader.readMark())
         }
-        peers = Dictionary(marks, uniquingKeysWith: max)
+        lastMarksByPeer = Dictionary(marks, uniquingKeysWith: max)
     }
 }
 
 /// The part of `DiskProgress` that a node sends with each `HeartbeatReply`.
 package struct ProgressReport: Hashable, Sendable {
-    /// The sender's `DiskProgress.runs`, as far as they are synced to its disk.
-    var runs: [ProgressMark]
+    /// The sender's `DiskProgress.lastMarksOfRuns`, as far as they are synced to its disk.
+    var lastMarksOfRuns: [ProgressMark]
     var highestLostMark: ProgressMark
     var uncheckedVotes: [UncheckedVote]
     /// The last mark that the sender has seen of the receiver's disk.
@@ -85,15 +88,15 @@ package struct ProgressReport: Hashable, Sendable {
     /// The journals in which the sender voted after a revert had removed `mark` from its disk, but before it knew of the revert.
     func journalsVotedIn(after mark: ProgressMark) -> [JournalID] {
         // Skip votes cast after this revert, or a later one, was repaired. Marks with no run between them belong to one revert.
-        let snapshot = runs.last { $0 < mark }
+        let snapshot = lastMarksOfRuns.last { $0 < mark }
         return uncheckedVotes.filter { vote in
             vote.incarnation > mark.incarnation && vote.highestLostMark < mark
-                && runs.last { $0 < vote.highestLostMark } != snapshot
+                && lastMarksOfRuns.last { $0 < vote.highestLostMark } != snapshot
         }.map(\.journal)
     }
 
     func write(to writer: inout ByteWriter) {
-        writer.writeList(runs) { $0.write($1) }
+        writer.writeList(lastMarksOfRuns) { $0.write($1) }
         writer.write(highestLostMark)
         writer.writeList(uncheckedVotes) { $0.write($1) }
         writer.write(lastSeenReceiverMark)
@@ -133,7 +136,7 @@ extension ByteReader {
 
     mutating func readProgressReport() throws(MalformedBytes) -> ProgressReport {
         ProgressReport(
-            runs: try readList { reader throws(MalformedBytes) in try reader.readMark() },
+            lastMarksOfRuns: try readList { reader throws(MalformedBytes) in try reader.readMark() },
             highestLostMark: try readMark(),
             uncheckedVotes: try readList { reader throws(MalformedBytes) in try reader.readVote() },
             lastSeenReceiverMark: try readMark(),

@@ -38,9 +38,10 @@ package struct EpochRuns: Hashable, Sendable {
     }
 
     /// The offset to try after a `Mismatch`. It is a frame boundary in this copy, and possibly in the peer's.
-    func boundary(for mismatch: Mismatch) -> UInt64 {
-        let hint = min(mismatch.hint, end)
-        return hint == mismatch.hint && epoch(endingAt: hint) == mismatch.hintEpoch ? hint : runStart(endingAt: hint)
+    func retryOffset(for mismatch: Mismatch) -> UInt64 {
+        let hint = min(mismatch.retryOffset, end)
+        return hint == mismatch.retryOffset && epoch(endingAt: hint) == mismatch.epochAtRetryOffset
+            ? hint : runStart(endingAt: hint)
     }
 
     package mutating func append(count: UInt64, epoch: UInt64) {

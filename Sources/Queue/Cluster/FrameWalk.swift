@@ -100,12 +100,14 @@ extension ReadRequest {
     }
 
     /// If `offset` lies inside a gap, as when the receiver's copy ends among compacted frames, returns the rest of that gap.
-    private func enclosingGap<Failure>(_ read: (UInt64, Int) throws(Failure) -> [UInt8]) throws(Failure) -> Gap? {
+    private func enclosingGap<Failure>(_ read: (UInt64, Int) throws(Failure) -> [UInt8]) throws(Failure)
+        -> CompactionGap?
+    {
         var start: UInt64 = 0
         while start < offset, let header = header(try read(start, FrameHeader.size), at: 0, start) {
             start += UInt64(header.frameLength)
             if header.isGap, start >= offset + UInt64(FrameHeader.size) {
-                return Gap(offset..<start, epoch: header.epoch)
+                return CompactionGap(offset..<start, epoch: header.epoch)
             }
         }
         return nil

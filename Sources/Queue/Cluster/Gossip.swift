@@ -29,13 +29,13 @@ package struct GossipDelta: Hashable, Sendable {
 /// (`L`). Safety never depends on gossip.
 package struct Gossip: Sendable {
     /// The most record bytes in one reply. A longer record is sent on its own.
-    static let maximumDelta = 64 << 10
+    static let maximumDeltaBytes = 64 << 10
     /// A longer value is published as empty, meaning "unknown", so that a heartbeat never exceeds the message size limit.
-    static let maximumValue = 1 << 20
+    static let maximumValueBytes = 1 << 20
     /// The most nodes that are tracked; further ones are ignored. No real cluster has that many.
     static let maximumNodes = 1024
     /// The most keys per node. Each of up to 64 upstreams has four, and about a dozen more describe the node.
-    static let maximumRecords = 512
+    static let maximumRecordsPerNode = 512
 
     private struct KnownNodeState: Sendable {
         var incarnation: UInt64
@@ -59,9 +59,9 @@ package struct Gossip: Sendable {
     // MARK: This node's own records
 
     package mutating func set(_ key: String, to value: [UInt8]) {
-        let value = value.count <= Gossip.maximumValue ? value : []
+        let value = value.count <= Gossip.maximumValueBytes ? value : []
         guard var own = nodes[me], own.records[key]?.value != value else { return }
-        precondition(own.records[key] != nil || own.records.count < Gossip.maximumRecords)
+        precondition(own.records[key] != nil || own.records.count < Gossip.maximumRecordsPerNode)
         own.version += 1
         own.records[key] = GossipRecord(key: key, version: own.version, value: value)
         nodes[me] = own
@@ -90,7 +90,7 @@ package struct Gossip: Sendable {
     }
 
     /// The time since the node's version last changed; nil for an unknown node.
-    package func silence(of node: ReplicaID, at now: Instant) -> Duration? {
+    package func timeSinceLastUpdate(of node: ReplicaID, at now: Instant) -> Duration? {
         nodes[node].map { now - $0.versionChangedAt }
     }
 
@@ -105,7 +105,7 @@ package struct Gossip: Sendable {
     /// Whether the node's version has changed since it was first heard of. That first version may be of any age.
     package func hasVersionChanged(_ node: ReplicaID) -> Bool { nodes[node]?.hasVersionChanged == true }
 
-    package func live(within lease: Duration, at now: Instant) -> [ReplicaID] {
+    package func liveNodes(within lease: Duration, at now: Instant) -> [ReplicaID] {
         knownNodes.filter { isAlive($0, within: lease, at: now) }
     }
 
@@ -130,11 +130,11 @@ package struct Gossip: Sendable {
             .sorted { $0.node < $1.node }
     }
 
-    /// The records that the sender of this digest lacks, up to `maximumDelta` bytes.
+    /// The records that the sender of this digest lacks, up to `maximumDeltaBytes` bytes.
     package func deltas(for digest: [GossipDigest]) -> [GossipDelta] {
         var theirs: [ReplicaID: GossipDigest] = [:]
         for entry in digest { theirs[entry.node] = entry }
-        var room = Gossip.maximumDelta
+        var room = Gossip.maximumDeltaBytes
         var deltas: [GossipDelta] = []
         for (node, mine) in nodes.sorted(by: { $0.key < $1.key }) {
             let their = theirs[node]
@@ -182,7 +182,7 @@ package struct Gossip: Sendable {
 
     private static func merge(_ records: [GossipRecord], into known: inout [String: GossipRecord]) {
         for record in records where record.version > known[record.key]?.version ?? 0 {
-            guard known[record.key] != nil || known.count < maximumRecords else { continue }
+            guard known[record.key] != nil || known.count < maximumRecordsPerNode else { continue }
             known[record.key] = record
         }
     }

@@ -6,7 +6,7 @@ package import Primitives
 package struct Hello: Hashable, Sendable {
     static let kind: UInt8 = 0xff
     /// The maximum length of each text field, in bytes.
-    static let maximumText = 255
+    static let maximumTextBytes = 255
 
     package var cluster: String
     package var from: ReplicaID
@@ -23,9 +23,9 @@ package struct Hello: Hashable, Sendable {
     package var protocols: ClosedRange<UInt32>
     package var formats: ClosedRange<UInt32>
     /// The sender's system clock, without any correction (`protocol.md`, 'Time').
-    package var wall: WallTime
+    package var systemTime: WallTime
     /// Why the sender refuses the connection, worded for the receiver's log; empty if it accepts. It is truncated to
-    /// `maximumText` bytes.
+    /// `maximumTextBytes` bytes.
     package var refusal: String
     /// The reason for the refusal as a code. Older versions do not send it.
     package var refusalCause = RefusalCause.other
@@ -35,7 +35,7 @@ package struct Hello: Hashable, Sendable {
     package init(
         cluster: String, from: ReplicaID, toNode: String, toDisk: DiskID?, incarnation: UInt64,
         previousIncarnation: UInt64, address: String, protocols: ClosedRange<UInt32>, formats: ClosedRange<UInt32>,
-        wall: WallTime, refusal: String = "", refusalCause: RefusalCause = .other
+        systemTime: WallTime, refusal: String = "", refusalCause: RefusalCause = .other
     ) {
         self.cluster = cluster
         self.from = from
@@ -46,7 +46,7 @@ package struct Hello: Hashable, Sendable {
         self.address = address
         self.protocols = protocols
         self.formats = formats
-        self.wall = wall
+        self.systemTime = systemTime
         self.refusal = refusal
         self.refusalCause = refusalCause
     }
@@ -62,16 +62,16 @@ package struct Hello: Hashable, Sendable {
     func write(to writer: inout ByteWriter) {
         writer.writeString(cluster)
         writer.write(from)
-        writer.writeString(toNode.utf8.characterSafePrefix(Hello.maximumText))
+        writer.writeString(toNode.utf8.characterSafePrefix(Hello.maximumTextBytes))
         writer.write(toDisk?.bits ?? .zero)
         writer.write(incarnation)
         writer.write(previousIncarnation)
-        writer.writeString(address.utf8.characterSafePrefix(Hello.maximumText))
+        writer.writeString(address.utf8.characterSafePrefix(Hello.maximumTextBytes))
         for number in [protocols.lowerBound, protocols.upperBound, formats.lowerBound, formats.upperBound] {
             writer.write(number)
         }
-        writer.write(wall.milliseconds)
-        writer.writeString(refusal.utf8.characterSafePrefix(Hello.maximumText))
+        writer.write(systemTime.milliseconds)
+        writer.writeString(refusal.utf8.characterSafePrefix(Hello.maximumTextBytes))
         writer.write(refusalCause.rawValue)
     }
 
@@ -86,7 +86,7 @@ package struct Hello: Hashable, Sendable {
         address = try reader.readShortText()
         protocols = try reader.readRange()
         formats = try reader.readRange()
-        wall = WallTime(milliseconds: try reader.read())
+        systemTime = WallTime(milliseconds: try reader.read())
         refusal = try reader.readShortText()
         if !reader.isAtEnd { refusalCause = RefusalCause(rawValue: try reader.read()) ?? .other }
     }
@@ -95,7 +95,7 @@ package struct Hello: Hashable, Sendable {
 extension ByteReader {
     fileprivate mutating func readShortText() throws(MalformedBytes) -> String {
         let range = try readStringRange()
-        guard range.count <= Hello.maximumText else {
+        guard range.count <= Hello.maximumTextBytes else {
             throw MalformedBytes("invalid name length of \(range.count) bytes")
         }
         return String(decoding: bytes[range], as: UTF8.self)
@@ -124,7 +124,7 @@ package struct HelloValidator: Sendable {
         case forgotten
         /// A live node of the same name has another disk.
         case nameTaken(by: ReplicaID)
-        /// The peer runs a release before `VersionGate.oldestPeer`.
+        /// The peer runs a release before `VersionGate.oldestSupportedPeer`.
         case tooOld
         case noSharedProtocol(ClosedRange<UInt32>)
         /// The two ends have different active versions. The one that is behind adopts the higher version and sends

@@ -20,17 +20,17 @@ package struct JournalOwner: Sendable {
     }
 
     /// A node that is receiving a copy, and becomes a replica once the copy is complete (`protocol.md`, 'Healing').
-    package struct Joining: Hashable, Sendable {
+    package struct JoiningReplica: Hashable, Sendable {
         package let replica: ReplicaID
-        package fileprivate(set) var durable: UInt64 = 0
+        package fileprivate(set) var durableOffset: UInt64 = 0
         fileprivate var grantValidUntil = Instant(nanoseconds: .min)
     }
 
     package let journal: JournalID
     package private(set) var replicas: [ReplicaID]
     /// The node being added. It does not yet count towards commits or the lease.
-    package private(set) var joining: Joining?
-    private var declaredUnwantedAt: [ReplicaID: Instant] = [:]
+    package private(set) var joining: JoiningReplica?
+    private var copyDeclaredUnwantedAt: [ReplicaID: Instant] = [:]
     /// Where the last `replicas` frame of this epoch ends.
     private var replicaSetChangeOffset: UInt64 = 0
     package let me: ReplicaID
@@ -38,13 +38,13 @@ package struct JournalOwner: Sendable {
     package private(set) var epoch: UInt64
     /// Where the next frame goes.
     package private(set) var end: UInt64
-    package private(set) var committed: UInt64
+    package private(set) var committedOffset: UInt64
     /// The lease duration that this epoch's claim requested.
     package let lease: Duration
     /// The end of this epoch's first frame. Lower offsets are committed only together with it.
     private var firstOwnFrameEnd = UInt64.max
     /// How far each replica holds the journal durably in this epoch, in the order of `replicas`.
-    private var durable: [UInt64]
+    private var durableOffsets: [UInt64]
     /// Until when each replica's grant or renewal counts towards the lease, in the order of `replicas`.
     private var grantValidUntil: [Instant]
 
@@ -61,8 +61,8 @@ package struct JournalOwner: Sendable {
         self.end = end
         self.epoch = epoch
         self.lease = lease
-        committed = 0
-        durable = Array(repeating: 0, count: replicas.count)
+        committedOffset = 0
+        durableOffsets = Array(repeating: 0, count: replicas.count)
         grantValidUntil = replicas.map { bound[$0] ?? Instant(nanoseconds: .min) }
     }
 
@@ -86,10 +86,10 @@ package struct JournalOwner: Sendable {
 
     /// Records that a replica has synced everything below `offset`. Returns true if the commit offset advanced.
     package mutating func recordDurable(at replica: ReplicaID, upTo offset: UInt64) -> Bool {
-        if replica == joining?.replica { joining?.durable = offset }
+        if replica == joining?.replica { joining?.durableOffset = offset }
         guard let index = replicas.firstIndex(of: replica) else { return false }
         precondition(offset <= end, "durable beyond what was appended")
-        durable[index] = max(durable[index], offset)
+        durableOffsets[index] = max(durableOffsets[index], offset)
         return commit(own: firstOwnFrameEnd)
     }
 
@@ -97,50 +97,50 @@ package struct JournalOwner: Sendable {
     mutating func commitAnyEpoch() -> Bool { commit(own: 0) }
 
     private mutating func commit(own firstOwnEnd: UInt64) -> Bool {
-        let held = replicas.count == 1 ? durable[0] : durable.sorted(by: >)[majority - 1]
-        guard held > committed, held >= firstOwnEnd else { return false }
-        committed = held
+        let held = replicas.count == 1 ? durableOffsets[0] : durableOffsets.sorted(by: >)[majority - 1]
+        guard held > committedOffset, held >= firstOwnEnd else { return false }
+        committedOffset = held
         if phase == .takingOver { phase = .active }
         return true
     }
 
-    package func acknowledged(by replica: ReplicaID) -> UInt64 {
-        if let joining, joining.replica == replica { return joining.durable }
-        return replicas.firstIndex(of: replica).map { durable[$0] } ?? 0
+    package func offsetAcknowledged(by replica: ReplicaID) -> UInt64 {
+        if let joining, joining.replica == replica { return joining.durableOffset }
+        return replicas.firstIndex(of: replica).map { durableOffsets[$0] } ?? 0
     }
 
     // MARK: The replica set
 
     /// Whether the set may change now: one member at a time, each change committed before the next, and none before
     /// this epoch has committed a frame of its own (Ongaro 2014, §4.1, and his correction of 10 July 2015).
-    package var mayChangeReplicaSet: Bool { phase == .active && isChangeCommitted }
-    package var isChangeCommitted: Bool { committed >= replicaSetChangeOffset }
+    package var mayChangeReplicaSet: Bool { phase == .active && isReplicaSetCommitted }
+    package var isReplicaSetCommitted: Bool { committedOffset >= replicaSetChangeOffset }
 
     /// Whether to tell a disk to delete its copy. True if the disk is neither a replica nor joining, and the current replica set is
     /// committed.
-    mutating func declaresUnwanted(_ replica: ReplicaID, at now: Instant) -> Bool {
+    mutating func declareCopyUnwanted(_ replica: ReplicaID, at now: Instant) -> Bool {
         guard mayChangeReplicaSet, !replicas.contains(replica), joining?.replica != replica else { return false }
         // Keep the earliest time. The disk asks again after deleting its copy, and each new time would make `mayJoin` wait longer.
-        declaredUnwantedAt[replica] = declaredUnwantedAt[replica] ?? now
+        copyDeclaredUnwantedAt[replica] = copyDeclaredUnwantedAt[replica] ?? now
         return true
     }
 
     /// Whether a disk may join. A disk that was told to delete its copy must wait, because its acknowledgements for the old copy
     /// may still be in flight on an older connection, and would be counted for the new copy.
     package func mayJoin(_ replica: ReplicaID, at now: Instant) -> Bool {
-        declaredUnwantedAt[replica].map { now - $0 >= .seconds(5) } ?? true
+        copyDeclaredUnwantedAt[replica].map { now - $0 >= .seconds(5) } ?? true
     }
 
     /// Sets the joining node; nil cancels the join.
-    mutating func join(_ replica: ReplicaID?) {
+    mutating func setJoiningReplica(_ replica: ReplicaID?) {
         precondition(replica.map { !replicas.contains($0) } ?? true, "a replica can't join")
-        joining = replica.map { Joining(replica: $0) }
-        if let replica { declaredUnwantedAt[replica] = nil }
+        joining = replica.map { JoiningReplica(replica: $0) }
+        if let replica { copyDeclaredUnwantedAt[replica] = nil }
     }
 
     /// Whether the joining node has synced everything that is committed, and has renewed the lease.
-    package func isJoined(at now: Instant) -> Bool {
-        joining.map { $0.durable >= committed && $0.grantValidUntil > now } ?? false
+    package func isJoiningReplicaReady(at now: Instant) -> Bool {
+        joining.map { $0.durableOffset >= committedOffset && $0.grantValidUntil > now } ?? false
     }
 
     /// Whether the lease would still be valid if the replica set were `set`.
@@ -156,13 +156,13 @@ package struct JournalOwner: Sendable {
     /// Applies a new replica set as soon as its `replicas` frame is appended, committed or not (Ongaro 2014, §4.1).
     mutating func change(to set: [ReplicaID]) {
         let members = set.map { replica -> (durable: UInt64, countedUntil: Instant) in
-            if let index = replicas.firstIndex(of: replica) { return (durable[index], grantValidUntil[index]) }
+            if let index = replicas.firstIndex(of: replica) { return (durableOffsets[index], grantValidUntil[index]) }
             guard let joining, joining.replica == replica else { return (0, Instant(nanoseconds: .min)) }
-            return (joining.durable, joining.grantValidUntil)
+            return (joining.durableOffset, joining.grantValidUntil)
         }
         if let joining, set.contains(joining.replica) { self.joining = nil }
         replicas = set
-        durable = members.map(\.durable)
+        durableOffsets = members.map(\.durable)
         grantValidUntil = members.map(\.countedUntil)
         replicaSetChangeOffset = end
     }

@@ -21,12 +21,12 @@ package enum Message: Hashable, Sendable {
     case bury(JournalID, [ReplicaID])
     case lateOutcome(LateOutcome)
     /// Fingerprints of the last mail that the disconnected node `by` may have accepted. Its clients may resubmit it to any node.
-    case possibleAccepts([Fingerprint], by: ReplicaID)
+    case possibleAccepts([MessageFingerprint], by: ReplicaID)
     /// Reports mail whose `accept` frames in this journal are committed, so that the receiver recognises resubmissions.
     case taken(JournalID, [ConfirmedAccept])
     /// Looks up an idempotency key at one of its home nodes, which store it. The answer is `taken` or `unknownKey`.
-    case findKey(Fingerprint)
-    case unknownKey(Fingerprint)
+    case findKey(MessageFingerprint)
+    case unknownKey(MessageFingerprint)
     case ask(Ask)
     case answer(Answer)
     /// The version vector of the cluster records on the sender's disk. It accompanies each heartbeat.
@@ -56,20 +56,20 @@ package struct Heartbeat: Hashable, Sendable {
 }
 
 package struct HeartbeatReply: Hashable, Sendable {
-    package struct Lost: Hashable, Sendable {
+    package struct LostLease: Hashable, Sendable {
         package var journal: JournalID
         package var epoch: UInt64
-        package var promised: UInt64
+        package var promisedEpoch: UInt64
     }
 
     package var sentAt: Instant
     package var digest: [GossipDigest]
     package var deltas: [GossipDelta]
-    package var renewed: [JournalEpoch]
-    package var lost: [Lost]
+    package var renewedLeases: [JournalEpoch]
+    package var lostLeases: [LostLease]
     /// The journals whose copies the receiver should delete; the sender owns them. This answers renewals with epoch 0, which ask
     /// whether a copy is still needed.
-    package var unwanted: [JournalID] = []
+    package var unwantedCopies: [JournalID] = []
     /// Nil from nodes before 0.3.0.
     package var progress: ProgressReport?
 }
@@ -84,7 +84,7 @@ package struct Append: Hashable, Sendable {
     package var lease: Duration
     package var previousOffset: UInt64
     package var previousEpoch: UInt64
-    package var committed: UInt64
+    package var committedOffset: UInt64
     /// Where the owner's journal ended when this was sent.
     package var ownerEnd: UInt64
     package var bytes: [UInt8]
@@ -97,21 +97,21 @@ package struct Durable: Hashable, Sendable {
     package var end: UInt64
 }
 
-/// The replica lacks the frame that precedes the sent ones. The sender should retry from `hint`, where a frame of
-/// `hintEpoch` ends in the replica's copy. That is a frame boundary in the sender's copy only if the epochs match.
+/// The replica lacks the frame that precedes the sent ones. The sender should retry from `retryOffset`, where a frame of
+/// `epochAtRetryOffset` ends in the replica's copy. That is a frame boundary in the sender's copy only if the epochs match.
 package struct Mismatch: Hashable, Sendable {
     package var journal: JournalID
     package var epoch: UInt64
     package var end: UInt64
-    package var hint: UInt64
-    package var hintEpoch: UInt64
+    package var retryOffset: UInt64
+    package var epochAtRetryOffset: UInt64
 }
 
-/// Rejects a request of `epoch`, because the replica has promised the epoch `promised`.
+/// Rejects a request of `epoch`, because the replica has promised the epoch `promisedEpoch`.
 package struct Fenced: Hashable, Sendable {
     package var journal: JournalID
     package var epoch: UInt64
-    package var promised: UInt64
+    package var promisedEpoch: UInt64
 }
 
 /// The body of a `Probe` or a `Claim`. It lists all journals that a claimant asks this replica about.
@@ -129,17 +129,17 @@ package struct ClaimRequest: Hashable, Sendable {
 /// A replica's answers to a `Probe` or a `Claim`, in the order of the request's items.
 package struct ClaimAnswers: Hashable, Sendable {
     /// The state of the replica's copy of a journal that it grants, or would grant.
-    package struct Offer: Hashable, Sendable {
+    package struct CopyState: Hashable, Sendable {
         package var journal: JournalID
         package var epoch: UInt64
         package var lastEpoch: UInt64
         package var end: UInt64
-        package var isWhole: Bool
+        package var isUndamaged: Bool
     }
 
     package enum Item: Hashable, Sendable {
-        case wouldGrant(Offer)
-        case granted(Offer)
+        case wouldGrant(CopyState)
+        case granted(CopyState)
         case refused(JournalID, epoch: UInt64, promised: UInt64, expiresIn: Duration)
         case buried(JournalID)
     }
@@ -162,7 +162,7 @@ package struct Fetched: Hashable, Sendable {
     package var offset: UInt64
     package var lastEpoch: UInt64
     package var end: UInt64
-    package var isWhole: Bool
+    package var isUndamaged: Bool
     package var bytes: [UInt8]
 }
 
@@ -186,10 +186,10 @@ package struct LateOutcome: Hashable, Sendable {
 
 /// An accepted message: the fingerprint that identifies resubmissions of it, its id, and the time since it was accepted.
 package struct ConfirmedAccept: Hashable, Sendable {
-    package var fingerprint: Fingerprint
+    package var fingerprint: MessageFingerprint
     package var id: MessageID
     package var age: Duration
-    package init(fingerprint: Fingerprint, id: MessageID, age: Duration) {
+    package init(fingerprint: MessageFingerprint, id: MessageID, age: Duration) {
         self.fingerprint = fingerprint
         self.id = id
         self.age = age

@@ -15,17 +15,17 @@ extension Message {
         case .pulseReply: self = .pulseReply(try reader.readHeartbeatReply())
         case .append: self = .append(try reader.readAppend())
         case .durable:
-            let (journal, epoch, end) = try reader.readTriple()
+            let (journal, epoch, end) = try reader.readJournalAndTwoNumbers()
             self = .durable(Durable(journal: journal, epoch: epoch, end: end))
         case .mismatch:
-            let (journal, epoch, end) = try reader.readTriple()
+            let (journal, epoch, end) = try reader.readJournalAndTwoNumbers()
             self = .mismatch(
                 Mismatch(
-                    journal: journal, epoch: epoch, end: end, hint: try reader.readOffsetOrEpoch(),
-                    hintEpoch: try reader.readOffsetOrEpoch()))
+                    journal: journal, epoch: epoch, end: end, retryOffset: try reader.readOffsetOrEpoch(),
+                    epochAtRetryOffset: try reader.readOffsetOrEpoch()))
         case .fenced:
-            let (journal, epoch, promised) = try reader.readTriple()
-            self = .fenced(Fenced(journal: journal, epoch: epoch, promised: promised))
+            let (journal, epoch, promised) = try reader.readJournalAndTwoNumbers()
+            self = .fenced(Fenced(journal: journal, epoch: epoch, promisedEpoch: promised))
         case .buried: self = .buried(JournalID(try reader.readULID()))
         case .probe: self = .probe(try reader.readClaimRequest())
         case .claim: self = .claim(try reader.readClaimRequest())
@@ -35,17 +35,18 @@ extension Message {
                     sentAt: try reader.readInstant(),
                     items: try reader.readList { reader throws(MalformedBytes) in try reader.readClaimAnswer() }))
         case .fetch:
-            let (journal, epoch, offset) = try reader.readTriple()
+            let (journal, epoch, offset) = try reader.readJournalAndTwoNumbers()
             self = .fetch(
                 Fetch(
                     journal: journal, epoch: epoch, previousOffset: offset,
                     previousEpoch: try reader.readOffsetOrEpoch()))
         case .fetched:
-            let (journal, epoch, offset) = try reader.readTriple()
+            let (journal, epoch, offset) = try reader.readJournalAndTwoNumbers()
             self = .fetched(
                 Fetched(
                     journal: journal, epoch: epoch, offset: offset, lastEpoch: try reader.readOffsetOrEpoch(),
-                    end: try reader.readOffsetOrEpoch(), isWhole: try reader.readFlag(), bytes: try reader.readBytes()))
+                    end: try reader.readOffsetOrEpoch(), isUndamaged: try reader.readFlag(),
+                    bytes: try reader.readBytes()))
         case .release:
             self = .release(try reader.readList { reader throws(MalformedBytes) in try reader.readJournalEpoch() })
         case .bury:
@@ -53,7 +54,7 @@ extension Message {
                 JournalID(try reader.readULID()),
                 try reader.readList { reader throws(MalformedBytes) in try reader.readReplica() })
         case .lateOutcome:
-            let (journal, epoch, recipient) = try reader.readTriple()
+            let (journal, epoch, recipient) = try reader.readJournalAndTwoNumbers()
             guard let recipient = UInt32(exactly: recipient) else { throw MalformedBytes("a recipient's number") }
             self = .lateOutcome(
                 LateOutcome(
@@ -122,7 +123,7 @@ extension ByteReader {
         return value == 1
     }
 
-    fileprivate mutating func readTriple() throws(MalformedBytes) -> (JournalID, UInt64, UInt64) {
+    fileprivate mutating func readJournalAndTwoNumbers() throws(MalformedBytes) -> (JournalID, UInt64, UInt64) {
         (JournalID(try readULID()), try readOffsetOrEpoch(), try readOffsetOrEpoch())
     }
 
@@ -148,13 +149,13 @@ extension ByteReader {
             sentAt: try readInstant(),
             digest: try readList { reader throws(MalformedBytes) in try reader.readDigest() },
             deltas: try readList { reader throws(MalformedBytes) in try reader.readDelta() },
-            renewed: try readList { reader throws(MalformedBytes) in try reader.readJournalEpoch() },
-            lost: try readList { reader throws(MalformedBytes) in
-                let (journal, epoch, promised) = try reader.readTriple()
-                return HeartbeatReply.Lost(journal: journal, epoch: epoch, promised: promised)
+            renewedLeases: try readList { reader throws(MalformedBytes) in try reader.readJournalEpoch() },
+            lostLeases: try readList { reader throws(MalformedBytes) in
+                let (journal, epoch, promised) = try reader.readJournalAndTwoNumbers()
+                return HeartbeatReply.LostLease(journal: journal, epoch: epoch, promisedEpoch: promised)
             })
         if !isAtEnd {
-            reply.unwanted = try readList { reader throws(MalformedBytes) in JournalID(try reader.readULID()) }
+            reply.unwantedCopies = try readList { reader throws(MalformedBytes) in JournalID(try reader.readULID()) }
         }
         if !isAtEnd { reply.progress = try readProgressReport() }
         return reply
@@ -164,15 +165,15 @@ extension ByteReader {
         Append(
             journal: JournalID(try readULID()), epoch: try readOffsetOrEpoch(), lease: try readDuration(),
             previousOffset: try readOffsetOrEpoch(), previousEpoch: try readOffsetOrEpoch(),
-            committed: try readOffsetOrEpoch(),
+            committedOffset: try readOffsetOrEpoch(),
             ownerEnd: try readOffsetOrEpoch(), bytes: try readBytes())
     }
 
-    fileprivate mutating func readFingerprint() throws(MalformedBytes) -> Fingerprint {
-        guard let kind = Fingerprint.Kind(rawValue: try read()) else {
+    fileprivate mutating func readFingerprint() throws(MalformedBytes) -> MessageFingerprint {
+        guard let kind = MessageFingerprint.Kind(rawValue: try read()) else {
             throw MalformedBytes("unknown fingerprint type")
         }
-        return Fingerprint(kind, high: try read(), low: try read())
+        return MessageFingerprint(kind, high: try read(), low: try read())
     }
 
     fileprivate mutating func readClaimRequest() throws(MalformedBytes) -> ClaimRequest {
@@ -185,18 +186,19 @@ extension ByteReader {
             })
     }
 
-    fileprivate mutating func readOffer() throws(MalformedBytes) -> ClaimAnswers.Offer {
-        let (journal, epoch, lastEpoch) = try readTriple()
-        return ClaimAnswers.Offer(
-            journal: journal, epoch: epoch, lastEpoch: lastEpoch, end: try readOffsetOrEpoch(), isWhole: try readFlag())
+    fileprivate mutating func readCopyState() throws(MalformedBytes) -> ClaimAnswers.CopyState {
+        let (journal, epoch, lastEpoch) = try readJournalAndTwoNumbers()
+        return ClaimAnswers.CopyState(
+            journal: journal, epoch: epoch, lastEpoch: lastEpoch, end: try readOffsetOrEpoch(),
+            isUndamaged: try readFlag())
     }
 
     fileprivate mutating func readClaimAnswer() throws(MalformedBytes) -> ClaimAnswers.Item {
         switch try read(UInt8.self) {
-        case 1: return .wouldGrant(try readOffer())
-        case 2: return .granted(try readOffer())
+        case 1: return .wouldGrant(try readCopyState())
+        case 2: return .granted(try readCopyState())
         case 3:
-            let (journal, epoch, promised) = try readTriple()
+            let (journal, epoch, promised) = try readJournalAndTwoNumbers()
             return .refused(journal, epoch: epoch, promised: promised, expiresIn: try readDuration())
         case 4: return .buried(JournalID(try readULID()))
         case let other: throw MalformedBytes("unknown claim response type \(other)")

@@ -16,15 +16,15 @@ extension Message {
             writer.write(reply.sentAt.nanoseconds)
             writer.writeList(reply.digest) { $1.write(to: &$0) }
             writer.writeList(reply.deltas) { $1.write(to: &$0) }
-            writer.writeList(reply.renewed) { $1.write(to: &$0) }
-            writer.writeList(reply.lost) { writer, lost in
+            writer.writeList(reply.renewedLeases) { $1.write(to: &$0) }
+            writer.writeList(reply.lostLeases) { writer, lost in
                 writer.write(lost.journal.ulid)
                 writer.writeVarint(lost.epoch)
-                writer.writeVarint(lost.promised)
+                writer.writeVarint(lost.promisedEpoch)
             }
             // Optional trailing fields, which older releases ignore.
-            guard !reply.unwanted.isEmpty || reply.progress != nil else { break }
-            writer.writeList(reply.unwanted) { $0.write($1.ulid) }
+            guard !reply.unwantedCopies.isEmpty || reply.progress != nil else { break }
+            writer.writeList(reply.unwantedCopies) { $0.write($1.ulid) }
             reply.progress?.write(to: &writer)
         case .append(let append):
             writer.write(append.journal.ulid)
@@ -32,15 +32,15 @@ extension Message {
             writer.write(append.lease.nanoseconds)
             writer.writeVarint(append.previousOffset)
             writer.writeVarint(append.previousEpoch)
-            writer.writeVarint(append.committed)
+            writer.writeVarint(append.committedOffset)
             writer.writeVarint(append.ownerEnd)
             writer.writeString(append.bytes)
         case .durable(let durable): writer.write(durable.journal, durable.epoch, durable.end)
         case .mismatch(let mismatch):
             writer.write(mismatch.journal, mismatch.epoch, mismatch.end)
-            writer.writeVarint(mismatch.hint)
-            writer.writeVarint(mismatch.hintEpoch)
-        case .fenced(let fenced): writer.write(fenced.journal, fenced.epoch, fenced.promised)
+            writer.writeVarint(mismatch.retryOffset)
+            writer.writeVarint(mismatch.epochAtRetryOffset)
+        case .fenced(let fenced): writer.write(fenced.journal, fenced.epoch, fenced.promisedEpoch)
         case .buried(let journal): writer.write(journal.ulid)
         case .probe(let request), .claim(let request):
             writer.write(request.sentAt.nanoseconds)
@@ -59,7 +59,7 @@ extension Message {
             writer.write(fetched.journal, fetched.epoch, fetched.offset)
             writer.writeVarint(fetched.lastEpoch)
             writer.writeVarint(fetched.end)
-            writer.write(UInt8(fetched.isWhole ? 1 : 0))
+            writer.write(UInt8(fetched.isUndamaged ? 1 : 0))
             writer.writeString(fetched.bytes)
         case .release(let epochs): writer.writeList(epochs) { $1.write(to: &$0) }
         case .bury(let journal, let disks):
@@ -117,11 +117,11 @@ extension ClaimAnswers.Item {
     }
 }
 
-extension ClaimAnswers.Offer {
+extension ClaimAnswers.CopyState {
     fileprivate func write(to writer: inout ByteWriter) {
         writer.write(journal, epoch, lastEpoch)
         writer.writeVarint(end)
-        writer.write(UInt8(isWhole ? 1 : 0))
+        writer.write(UInt8(isUndamaged ? 1 : 0))
     }
 }
 
@@ -164,7 +164,7 @@ extension ByteWriter {
         write(replica.disk.bits)
     }
 
-    fileprivate mutating func write(_ fingerprint: Fingerprint) {
+    fileprivate mutating func write(_ fingerprint: MessageFingerprint) {
         write(fingerprint.kind.rawValue)
         write(fingerprint.high)
         write(fingerprint.low)

@@ -12,7 +12,7 @@ package struct Replica: Sendable {
     /// Whether the promise still binds this replica, that is, keeps it from granting another node's claim.
     enum PromiseState: Hashable, Sendable {
         /// Nothing was ever promised.
-        case free
+        case neverPromised
         case binding(until: Instant)
         /// The promise stopped binding at this time.
         case ended(at: Instant)
@@ -21,7 +21,7 @@ package struct Replica: Sendable {
     enum Role: Sendable {
         case follower
         case claiming(Claim)
-        case owning(Ownership)
+        case owning(OwnerReplicationState)
     }
 
     /// An action that is deferred until the disk has synced.
@@ -38,15 +38,15 @@ package struct Replica: Sendable {
     /// When this replica was loaded or created. Expiry times do not survive a restart, so a stored promise stays in force for a
     /// full lease from this time.
     let upSince: Instant
-    package internal(set) var copy: JournalCopy
+    package internal(set) var copy: JournalCopyIndex
     package internal(set) var promise: Promise?
     var promiseState: PromiseState
     /// The incarnation of the peer process that last used the promised epoch; 0 if none has since this process started.
     var ownerIncarnation: UInt64 = 0
     var role = Role.follower
     /// The known commit offset. It never exceeds the end of this copy.
-    package internal(set) var committed: UInt64 = 0
-    /// The commit offset as of the last time that this copy had all of the owner's frames. Unlike `committed`, it guarantees that
+    package internal(set) var committedOffset: UInt64 = 0
+    /// The commit offset as of the last time that this copy had all of the owner's frames. Unlike `committedOffset`, it guarantees that
     /// this copy also has every `cancel` frame that the owner had written by then for a message accepted below the offset.
     package internal(set) var committedWhenCaughtUp: UInt64 = 0
     var abandonedDisks: Set<ReplicaID> = []
@@ -57,15 +57,15 @@ package struct Replica: Sendable {
     /// When this process last saw that the copy had all of an owner's frames, or became the owner itself.
     var caughtUpAt: Instant?
     /// Whether this disk was reverted after the journal was opened, as of the start of the last claim.
-    var isReverted = false
+    var wasDiskReverted = false
     /// The other replicas have buried and forgotten the journal.
-    var isObsolete = false
+    var isDeletedByPeers = false
     /// The replica set of a journal that is being opened and has no `open` frame yet.
     var initialReplicas: [ReplicaID]?
 
     // The timing of this node's next claim.
-    var backOff = BackOff()
-    var notBefore = Instant(nanoseconds: .min)
+    var backOff = ClaimBackoff()
+    var earliestClaimAt = Instant(nanoseconds: .min)
     var supportedOtherClaimAt: Instant?
     /// The highest epoch that any replica is known to have promised.
     var highestSeenEpoch: UInt64 = 0
@@ -75,17 +75,17 @@ package struct Replica: Sendable {
     /// must still wait for the former owner's late outcomes.
     var unpromisedRelease: (epoch: UInt64, owner: ReplicaID)?
     /// The replica that should claim first when this epoch is released.
-    var nominee: (epoch: UInt64, successor: ReplicaID)?
+    var nominatedSuccessor: (epoch: UInt64, successor: ReplicaID)?
 
-    private var lastRequestedMark = DiskMark(0)
-    private var durableMark = DiskMark(0)
-    private var promiseMark = DiskMark(0)
-    private var deferred = Deque<(mark: DiskMark, what: DeferredAction)>()
+    private var lastRequestedMark = DiskWriteSequence(0)
+    private var durableMark = DiskWriteSequence(0)
+    private var promiseMark = DiskWriteSequence(0)
+    private var actionsAwaitingSync = Deque<(mark: DiskWriteSequence, what: DeferredAction)>()
 
     /// Creates a replica from its stored state. A promise to this node no longer binds; a promise to another node binds
     /// for a full lease again.
     package init(
-        journal: JournalID, me: ReplicaID, copy: JournalCopy, promise: Promise?, settings: ClusterSettings,
+        journal: JournalID, me: ReplicaID, copy: JournalCopyIndex, promise: Promise?, settings: ClusterSettings,
         at now: Instant
     ) {
         self.journal = journal
@@ -95,7 +95,7 @@ package struct Replica: Sendable {
         upSince = now
         promiseState =
             switch promise {
-            case nil: .free
+            case nil: .neverPromised
             case let promise? where promise.owner == me || settings.has(.noBootWait): .ended(at: now)
             case let promise?: .binding(until: now + promise.lease)
             }
@@ -108,14 +108,14 @@ package struct Replica: Sendable {
     package var replicas: [ReplicaID] { copy.replicas ?? initialReplicas ?? [] }
 
     /// The replicas that vote on claims: all except those that the operator has abandoned (`protocol.md`, 'Lost majority') and
-    /// those in `lostHalf`.
-    var members: [ReplicaID] {
-        let lost = abandonedDisks.union(lostHalf)
+    /// those in `replacedHalfOfReplicas`.
+    var votingReplicas: [ReplicaID] {
+        let lost = abandonedDisks.union(replacedHalfOfReplicas)
         return lost.isEmpty ? replicas : replicas.filter { !lost.contains($0) }
     }
 
     /// The members whose disks have since been replaced, if they are exactly half of the set (`protocol.md`, 'Lost half').
-    var lostHalf: [ReplicaID] {
+    var replacedHalfOfReplicas: [ReplicaID] {
         guard abandonedDisks.isEmpty, let currentNodes, replicas.count.isMultiple(of: 2) else { return [] }
         let lost = replicas.filter { replica in
             currentNodes.contains { $0.node == replica.node && $0 != replica }
@@ -138,7 +138,7 @@ package struct Replica: Sendable {
     }
 
     /// Whether the owner that wrote the copy's last frame still has this replica's promise, and was heard from since start-up.
-    package var hasSameOwner: Bool { ownerIncarnation != 0 && promisedEpoch == copy.lastEpoch }
+    package var isLastWriterStillOwner: Bool { ownerIncarnation != 0 && promisedEpoch == copy.lastEpoch }
 
     /// Whether this disk is outside the replica set: it was removed, or never finished joining.
     var isOutsideReplicaSet: Bool { initialReplicas == nil && !replicas.contains(me) }
@@ -156,12 +156,12 @@ package struct Replica: Sendable {
 
     // MARK: Disk requests
 
-    private mutating func nextMark() -> DiskMark {
+    private mutating func nextMark() -> DiskWriteSequence {
         lastRequestedMark.number += 1
         return lastRequestedMark
     }
 
-    mutating func store(_ promise: Promise, _ turn: inout ClusterTurn) {
+    mutating func store(_ promise: Promise, _ turn: inout ClusterEventContext) {
         promiseMark = nextMark()
         turn.addRequest(disk: .storePromise(journal, promise, promiseMark))
     }
@@ -170,11 +170,11 @@ package struct Replica: Sendable {
 
     var isPromiseDurable: Bool { durableMark >= promiseMark }
 
-    mutating func write(_ bytes: [UInt8], at offset: UInt64, _ turn: inout ClusterTurn) {
+    mutating func write(_ bytes: [UInt8], at offset: UInt64, _ turn: inout ClusterEventContext) {
         turn.addRequest(disk: .write(journal, offset: offset, bytes, nextMark()))
     }
 
-    mutating func writeWithGaps(_ bytes: [UInt8], at offset: UInt64, _ turn: inout ClusterTurn) {
+    mutating func writeWithGaps(_ bytes: [UInt8], at offset: UInt64, _ turn: inout ClusterEventContext) {
         // Write the `open` frame separately, because only a plain `write` creates the file.
         let first = offset == 0 ? frameLength(bytes, of: journal, at: 0) ?? 0 : 0
         if first > 0 { write(Array(bytes[..<first]), at: 0, &turn) }
@@ -182,12 +182,13 @@ package struct Replica: Sendable {
             disk: .writeWithGaps(journal, offset: offset + UInt64(first), Array(bytes[first...]), nextMark()))
     }
 
-    mutating func truncate(to offset: UInt64, _ turn: inout ClusterTurn) {
+    mutating func truncate(to offset: UInt64, _ turn: inout ClusterEventContext) {
         // Treat gaps as committed: frames that were rewritten inside a gap could never be read.
-        let committed = offset == 0 ? committed : max(committed, copy.lastGapEnd)
+        let committed = offset == 0 ? committedOffset : max(committedOffset, copy.lastGapEnd)
         guard offset >= committed else {
             return turn.addRequest(
-                .stop("journal \(journal): asked to truncate at \(offset), below the committed offset (\(committed))"))
+                .exitProcess(
+                    "journal \(journal): asked to truncate at \(offset), below the committed offset (\(committed))"))
         }
         guard offset < copy.end else { return }
         copy.truncate(to: offset)
@@ -195,42 +196,42 @@ package struct Replica: Sendable {
         turn.effects.append(.truncated(journal, to: offset))
     }
 
-    mutating func writeTombstone(_ tombstone: Tombstone, _ turn: inout ClusterTurn) -> DiskMark {
+    mutating func writeTombstone(_ tombstone: Tombstone, _ turn: inout ClusterEventContext) -> DiskWriteSequence {
         let mark = nextMark()
         turn.addRequest(disk: .writeTombstone(tombstone, mark))
         return mark
     }
 
     /// Performs the action once all disk requests made so far are durable.
-    mutating func afterSync(_ what: DeferredAction, _ turn: inout ClusterTurn) {
+    mutating func afterSync(_ what: DeferredAction, _ turn: inout ClusterEventContext) {
         if durableMark == lastRequestedMark { return perform(what, &turn) }
-        deferred.append((lastRequestedMark, what))
+        actionsAwaitingSync.append((lastRequestedMark, what))
     }
 
     /// Handles the disk's report that all requests up to `mark` are durable, and performs the actions that waited for
     /// them.
-    package mutating func handleStored(through mark: DiskMark, _ turn: inout ClusterTurn) {
+    package mutating func handleStored(through mark: DiskWriteSequence, _ turn: inout ClusterEventContext) {
         durableMark = max(durableMark, min(mark, lastRequestedMark))
-        while let first = deferred.first, first.mark <= durableMark {
-            _ = deferred.popFirst()
+        while let first = actionsAwaitingSync.first, first.mark <= durableMark {
+            _ = actionsAwaitingSync.popFirst()
             perform(first.what, &turn)
         }
     }
 
-    private mutating func perform(_ what: DeferredAction, _ turn: inout ClusterTurn) {
+    private mutating func perform(_ what: DeferredAction, _ turn: inout ClusterEventContext) {
         switch what {
         case .send(let peer, let message): turn.send(message, to: peer)
-        case .confirmOwnPromise(let epoch): ownPromiseStored(epoch, &turn)
-        case .acknowledgeOwnWrite(let epoch, let end): ownBytesDurable(epoch, upTo: end, &turn)
+        case .confirmOwnPromise(let epoch): handleOwnPromiseStored(epoch, &turn)
+        case .acknowledgeOwnWrite(let epoch, let end): handleOwnWriteDurable(epoch, upTo: end, &turn)
         case .caughtUp(let generation):
-            if generation == copy.generation { clearDamagedMark(&turn) }
-        case .copyComplete(let epoch): copyCompleted(epoch, &turn)
+            if generation == copy.truncationGeneration { clearDamagedMark(&turn) }
+        case .copyComplete(let epoch): handleCopyCompleted(epoch, &turn)
         }
     }
 
-    mutating func clearDamagedMark(_ turn: inout ClusterTurn) {
-        guard !copy.isWhole else { return }
-        copy.isWhole = true
+    mutating func clearDamagedMark(_ turn: inout ClusterEventContext) {
+        guard !copy.isUndamaged else { return }
+        copy.isUndamaged = true
         turn.addRequest(disk: .clearDamagedMark(journal))
     }
 
@@ -240,7 +241,7 @@ package struct Replica: Sendable {
     /// full lease.
     func promiseEndedAt(_ now: Instant) -> Instant? {
         switch promiseState {
-        case .free: return upSince
+        case .neverPromised: return upSince
         case .ended(let at): return at
         case .binding(let until):
             guard let promise else { return upSince }
@@ -250,7 +251,7 @@ package struct Replica: Sendable {
     }
 
     /// Makes this replica a follower. Its promise remains, but a promise to itself stops binding.
-    mutating func stepDown(_ reason: LossReason, _ turn: inout ClusterTurn) {
+    mutating func stepDown(_ reason: OwnershipLossReason, _ turn: inout ClusterEventContext) {
         let former = role
         role = .follower
         if let promise, promise.owner == me { promiseState = .ended(at: turn.now) }
@@ -258,12 +259,12 @@ package struct Replica: Sendable {
         case .follower: break
         case .claiming(let claim):
             // Send `Release` only after stepping down, because it frees the replicas to grant another node's claim.
-            for replica in claim.askedAt.keys.sorted() {
+            for replica in claim.claimSentAt.keys.sorted() {
                 turn.send(.release([JournalEpoch(journal, claim.epoch)]), to: replica)
             }
-            turn.effects.append(.lost(journal, epoch: claim.epoch, reason))
+            turn.effects.append(.ownershipLost(journal, epoch: claim.epoch, reason))
         case .owning(let ownership):
-            turn.effects.append(.lost(journal, epoch: ownership.owner.epoch, reason))
+            turn.effects.append(.ownershipLost(journal, epoch: ownership.owner.epoch, reason))
         }
     }
 }

@@ -11,7 +11,7 @@ extension Replica {
     }
 
     /// Whether this replica would grant `epoch` to `claimant` now.
-    func verdict(on epoch: UInt64, for claimant: ReplicaID, _ turn: ClusterTurn) -> Verdict {
+    func verdict(on epoch: UInt64, for claimant: ReplicaID, _ turn: ClusterEventContext) -> Verdict {
         guard let promise else { return .grant }
         let isHigher = turn.settings.has(.epochTwice) ? epoch >= promise.epoch : epoch > promise.epoch
         guard isHigher else { return .refuse(expiresIn: .zero) }
@@ -31,12 +31,12 @@ extension Replica {
 
     /// Answers one item of a `Probe`. It stores nothing and grants nothing.
     mutating func handleProbe(
-        _ item: ClaimRequest.Item, by claimant: ReplicaID, _ turn: inout ClusterTurn
+        _ item: ClaimRequest.Item, by claimant: ReplicaID, _ turn: inout ClusterEventContext
     ) -> ClaimAnswers.Item {
         switch verdict(on: item.epoch, for: claimant, turn) {
         case .grant:
             supportedOtherClaimAt = turn.now
-            return .wouldGrant(offer(item.epoch, turn))
+            return .wouldGrant(copyState(item.epoch, turn))
         case .refuse(let expiresIn):
             return .refused(journal, epoch: item.epoch, promised: promisedEpoch, expiresIn: expiresIn)
         }
@@ -45,7 +45,7 @@ extension Replica {
     /// Grants or refuses a claim. A grant is sent only after the copy and the promise are synced.
     mutating func handleClaim(
         _ item: ClaimRequest.Item, sentAt: Instant, by claimant: ReplicaID, incarnation: UInt64,
-        _ turn: inout ClusterTurn
+        _ turn: inout ClusterEventContext
     ) {
         guard case .grant = verdict(on: item.epoch, for: claimant, turn) else {
             guard case .refuse(let expiresIn) = verdict(on: item.epoch, for: claimant, turn) else { return }
@@ -53,7 +53,7 @@ extension Replica {
                 journal, epoch: item.epoch, promised: promisedEpoch, expiresIn: expiresIn)
             return afterSync(.send(claimant, .claimAnswers(ClaimAnswers(sentAt: sentAt, items: [refused]))), &turn)
         }
-        let answer = Message.claimAnswers(ClaimAnswers(sentAt: sentAt, items: [.granted(offer(item.epoch, turn))]))
+        let answer = Message.claimAnswers(ClaimAnswers(sentAt: sentAt, items: [.granted(copyState(item.epoch, turn))]))
         if !turn.settings.has(.grantWhileOwnLease), owner == nil || !turn.settings.has(.ownShareKept) {
             stepDown(.grantedToOther, &turn)
         }
@@ -72,19 +72,19 @@ extension Replica {
         afterSync(.send(claimant, answer), &turn)
     }
 
-    func recordVote(_ epoch: UInt64, _ turn: inout ClusterTurn) {
-        if epoch > 1, copy.isWhole, caughtUpAt == nil { turn.uncheckedVotes.append(journal) }
+    func recordVote(_ epoch: UInt64, _ turn: inout ClusterEventContext) {
+        if epoch > 1, copy.isUndamaged, caughtUpAt == nil { turn.journalsWithUncheckedVotes.append(journal) }
     }
 
-    func offer(_ epoch: UInt64, _ turn: ClusterTurn) -> ClaimAnswers.Offer {
-        ClaimAnswers.Offer(
+    func copyState(_ epoch: UInt64, _ turn: ClusterEventContext) -> ClaimAnswers.CopyState {
+        ClaimAnswers.CopyState(
             journal: journal, epoch: epoch, lastEpoch: copy.lastEpoch, end: copy.end,
-            isWhole: copy.isWhole || turn.settings.has(.damagedVotes))
+            isUndamaged: copy.isUndamaged || turn.settings.has(.damagedVotes))
     }
 
     // MARK: Renewals
 
-    enum Renewal: Hashable, Sendable {
+    enum RenewalResult: Hashable, Sendable {
         case renewed
         case lost(promised: UInt64)
         case nothing
@@ -92,8 +92,8 @@ extension Replica {
 
     /// Handles a lease renewal from the owner, or from a claimant that is still completing its copy.
     mutating func renew(
-        _ epoch: UInt64, from sender: ReplicaID, incarnation: UInt64, _ turn: inout ClusterTurn
-    ) -> Renewal {
+        _ epoch: UInt64, from sender: ReplicaID, incarnation: UInt64, _ turn: inout ClusterEventContext
+    ) -> RenewalResult {
         guard let promise else { return .nothing }
         guard promise.epoch == epoch, promise.owner == sender else {
             return promise.epoch > epoch ? .lost(promised: promise.epoch) : .nothing
@@ -109,7 +109,7 @@ extension Replica {
     // MARK: Ending a promise early
 
     /// Handles `Release`, which ends a promise only if it comes from the promised owner of that epoch.
-    mutating func handleRelease(_ epoch: UInt64, by sender: ReplicaID, _ turn: inout ClusterTurn) {
+    mutating func handleRelease(_ epoch: UInt64, by sender: ReplicaID, _ turn: inout ClusterEventContext) {
         if epoch > promise?.epoch ?? 0 { unpromisedRelease = (epoch, sender) }
         guard let promise, promise.epoch == epoch, promise.owner != me else { return }
         guard promise.owner == sender || turn.settings.has(.releaseAnySender) else { return }
@@ -119,8 +119,9 @@ extension Replica {
 
     /// Ends the promise to a node whose processes up to `incarnation` are dead. `epoch` is the epoch that was promised to it when
     /// the refused test connection began; nil if a `Hello` from its restarted process proved the death.
-    mutating func handleProcessDeath(_ node: ReplicaID, incarnation: UInt64, epoch: UInt64?, _ turn: inout ClusterTurn)
-    {
+    mutating func handleProcessDeath(
+        _ node: ReplicaID, incarnation: UInt64, epoch: UInt64?, _ turn: inout ClusterEventContext
+    ) {
         if lastRelease?.owner == node { lastRelease = nil }
         if unpromisedRelease?.owner == node { unpromisedRelease = nil }
         guard let promise, promise.owner == node, node != me, ownerIncarnation <= incarnation else { return }
@@ -128,7 +129,7 @@ extension Replica {
         endPromise(turn)
     }
 
-    private mutating func endPromise(_ turn: ClusterTurn) {
+    private mutating func endPromise(_ turn: ClusterEventContext) {
         if case .binding = promiseState, promiseEndedAt(turn.now) == nil { promiseState = .ended(at: turn.now) }
     }
 }

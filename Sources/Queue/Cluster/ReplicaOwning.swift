@@ -8,10 +8,10 @@ extension Replica {
     // MARK: Appending
 
     /// Appends complete frames of this node's epoch to the journal. `flush` sends them at the end of the turn.
-    mutating func append(_ bytes: [UInt8], hasClusterFrames: Bool, _ turn: inout ClusterTurn) {
+    mutating func append(_ bytes: [UInt8], hasClusterFrames: Bool, _ turn: inout ClusterEventContext) {
         guard case .owning(var ownership) = role else { preconditionFailure("only an owner appends") }
         assert(areFramesOfOwnEpoch(bytes, ownership.owner), "not whole frames of this epoch")
-        if ownership.unsent.count + bytes.count > Append.maximumBytes {
+        if ownership.unsentFrames.count + bytes.count > Append.maximumBytes {
             role = .owning(ownership)
             flush(&turn)
             guard case .owning(let flushed) = role else { return }
@@ -31,20 +31,20 @@ extension Replica {
             copy.append(count: bytes.count, epoch: ownership.owner.epoch)
         }
         let offset = ownership.owner.end
-        precondition(offset == ownership.unsentOffset + UInt64(ownership.unsent.count + bytes.count))
+        precondition(offset == ownership.unsentOffset + UInt64(ownership.unsentFrames.count + bytes.count))
         if ownership.peers.isEmpty {
             // Without other replicas, nothing needs to be buffered for sending.
             ownership.unsentOffset = offset
-        } else if ownership.unsent.isEmpty {
-            ownership.unsent = bytes
+        } else if ownership.unsentFrames.isEmpty {
+            ownership.unsentFrames = bytes
         } else {
-            ownership.unsent.append(contentsOf: bytes)
+            ownership.unsentFrames.append(contentsOf: bytes)
         }
-        if copy.retiredEnd == copy.end, ownership.owner.phase == .active { ownership.owner.retire() }
+        if copy.retireFrameEnd == copy.end, ownership.owner.phase == .active { ownership.owner.retire() }
         let epoch = ownership.owner.epoch
         role = .owning(ownership)
         write(bytes, at: start, &turn)
-        if turn.settings.has(.ownSyncAssumed) { return ownBytesDurable(epoch, upTo: copy.end, &turn) }
+        if turn.settings.has(.ownSyncAssumed) { return handleOwnWriteDurable(epoch, upTo: copy.end, &turn) }
         afterSync(.acknowledgeOwnWrite(epoch: epoch, end: copy.end), &turn)
     }
 
@@ -54,16 +54,16 @@ extension Replica {
     }
 
     /// Sends the frames appended in this turn, in one message to each replica that is up to date.
-    mutating func flush(_ turn: inout ClusterTurn) {
-        guard case .owning(var ownership) = role, !ownership.unsent.isEmpty else { return }
+    mutating func flush(_ turn: inout ClusterEventContext) {
+        guard case .owning(var ownership) = role, !ownership.unsentFrames.isEmpty else { return }
         role = .follower
         let end = ownership.owner.end
         var behind: [ReplicaID] = []
         for (replica, var progress) in ownership.peers.sorted(by: { $0.key < $1.key }) {
             // Send directly only to an up-to-date replica, and only what fits one message. Otherwise send the file in chunks.
-            guard progress.nextSendOffset == ownership.unsentOffset, !progress.isReading,
-                end - progress.resendOffset <= Ownership.maximumUnacknowledgedBytes,
-                ownership.unsent.count <= Append.maximumBytes
+            guard progress.nextSendOffset == ownership.unsentOffset, !progress.isReadingCatchUpChunk,
+                end - progress.resendOffset <= OwnerReplicationState.maximumUnacknowledgedBytes,
+                ownership.unsentFrames.count <= Append.maximumBytes
             else {
                 behind.append(replica)
                 continue
@@ -71,13 +71,13 @@ extension Replica {
             let append = Append(
                 journal: journal, epoch: ownership.owner.epoch, lease: ownership.owner.lease,
                 previousOffset: ownership.unsentOffset, previousEpoch: ownership.unsentPreviousEpoch,
-                committed: ownership.owner.committed, ownerEnd: end, bytes: ownership.unsent)
+                committedOffset: ownership.owner.committedOffset, ownerEnd: end, bytes: ownership.unsentFrames)
             turn.send(.append(append), to: replica)
             progress.nextSendOffset = end
-            progress.announcedCommit = append.committed
+            progress.announcedCommit = append.committedOffset
             ownership.peers[replica] = progress
         }
-        ownership.unsent = []
+        ownership.unsentFrames = []
         ownership.unsentOffset = end
         ownership.unsentPreviousEpoch = copy.lastEpoch
         role = .owning(ownership)
@@ -85,39 +85,41 @@ extension Replica {
     }
 
     /// Starts reading the next chunk of the file for a lagging replica, if its window and the heal rate allow it.
-    private mutating func readNextCatchUpChunk(_ replica: ReplicaID, _ turn: inout ClusterTurn) {
-        guard case .owning(var ownership) = role, let progress = ownership.peers[replica], !progress.isReading,
+    private mutating func readNextCatchUpChunk(_ replica: ReplicaID, _ turn: inout ClusterEventContext) {
+        guard case .owning(var ownership) = role, let progress = ownership.peers[replica],
+            !progress.isReadingCatchUpChunk,
             progress.nextSendOffset < ownership.unsentOffset,
-            progress.nextSendOffset - progress.resendOffset < Ownership.maximumUnacknowledgedBytes,
-            !ownership.isPaused(replica, at: turn.now)
+            progress.nextSendOffset - progress.resendOffset < OwnerReplicationState.maximumUnacknowledgedBytes,
+            !ownership.isJoinThrottled(replica, at: turn.now)
         else { return }
-        ownership.peers[replica]?.isReading = true
+        ownership.peers[replica]?.isReadingCatchUpChunk = true
         role = .owning(ownership)
         turn.addRequest(
             disk: .read(
                 ReadRequest(
-                    journal: journal, epoch: ownership.owner.epoch, generation: copy.generation,
+                    journal: journal, epoch: ownership.owner.epoch, truncationGeneration: copy.truncationGeneration,
                     offset: progress.nextSendOffset,
                     count: Int(min(ownership.unsentOffset - progress.nextSendOffset, turn.settings.chunkSize)),
                     purpose: .append(to: replica))))
     }
 
     mutating func handleReadForAppend(
-        _ request: ReadRequest, _ bytes: [UInt8], to replica: ReplicaID, _ turn: inout ClusterTurn
+        _ request: ReadRequest, _ bytes: [UInt8], to replica: ReplicaID, _ turn: inout ClusterEventContext
     ) {
         guard case .owning(var ownership) = role, ownership.owner.epoch == request.epoch,
-            request.generation == copy.generation, ownership.peers[replica]?.isReading == true
+            request.truncationGeneration == copy.truncationGeneration,
+            ownership.peers[replica]?.isReadingCatchUpChunk == true
         else { return }
         let frames = walkFrames(bytes, of: journal, at: request.offset)
         guard let last = frames.last else { return readWholeFrame(request, bytes, &turn) }
-        ownership.peers[replica]?.isReading = false
+        ownership.peers[replica]?.isReadingCatchUpChunk = false
         let isWanted = ownership.peers[replica]?.nextSendOffset == request.offset
         if isWanted {
             send(bytes, frames, at: request.offset, to: replica, ownership.owner, &turn)
             ownership.peers[replica]?.nextSendOffset = last.end
             if replica == ownership.owner.joining?.replica {
                 let pause = Duration.seconds(Double(frames.storedLength) / Double(turn.settings.healRate))
-                ownership.pausedUntil = max(ownership.pausedUntil, turn.now) + pause
+                ownership.joinThrottledUntil = max(ownership.joinThrottledUntil, turn.now) + pause
             }
         }
         role = .owning(ownership)
@@ -126,19 +128,20 @@ extension Replica {
 
     private func send(
         _ bytes: [UInt8], _ frames: [FrameSummary], at offset: UInt64, to replica: ReplicaID,
-        _ owner: JournalOwner, _ turn: inout ClusterTurn
+        _ owner: JournalOwner, _ turn: inout ClusterEventContext
     ) {
         let count = frames.storedLength
         let append = Append(
             journal: journal, epoch: owner.epoch, lease: owner.lease, previousOffset: offset,
-            previousEpoch: copy.runs.epoch(endingAt: offset) ?? 0, committed: owner.committed, ownerEnd: owner.end,
+            previousEpoch: copy.epochRuns.epoch(endingAt: offset) ?? 0, committedOffset: owner.committedOffset,
+            ownerEnd: owner.end,
             bytes: count == bytes.count ? bytes : Array(bytes[..<count]))
         turn.send(.append(append), to: replica)
     }
 
     // MARK: Answers
 
-    mutating func handleDurable(_ durable: Durable, from replica: ReplicaID, _ turn: inout ClusterTurn) {
+    mutating func handleDurable(_ durable: Durable, from replica: ReplicaID, _ turn: inout ClusterEventContext) {
         guard case .owning(var ownership) = role, replica != me, durable.end <= ownership.owner.end,
             durable.epoch == ownership.owner.epoch || turn.settings.has(.oldAcknowledgements)
         else { return }
@@ -157,35 +160,36 @@ extension Replica {
         if isBehind { readNextCatchUpChunk(replica, &turn) }
     }
 
-    mutating func ownBytesDurable(_ epoch: UInt64, upTo end: UInt64, _ turn: inout ClusterTurn) {
+    mutating func handleOwnWriteDurable(_ epoch: UInt64, upTo end: UInt64, _ turn: inout ClusterEventContext) {
         guard let owner, owner.epoch == epoch else { return }
         recordDurable(me, upTo: end, &turn)
     }
 
-    private mutating func recordDurable(_ replica: ReplicaID, upTo end: UInt64, _ turn: inout ClusterTurn) {
+    private mutating func recordDurable(_ replica: ReplicaID, upTo end: UInt64, _ turn: inout ClusterEventContext) {
         guard case .owning(var ownership) = role else { return }
         role = .follower  // Avoids a copy-on-write of `ownership`.
         var isNew = ownership.owner.recordDurable(at: replica, upTo: end)
         if turn.settings.has(.commitAnyEpoch), ownership.owner.commitAnyEpoch() { isNew = true }
         role = .owning(ownership)
         guard isNew else { return }
-        committed = max(committed, ownership.owner.committed)
-        turn.effects.append(.committed(journal, epoch: ownership.owner.epoch, upTo: committed))
+        committedOffset = max(committedOffset, ownership.owner.committedOffset)
+        turn.effects.append(.committed(journal, epoch: ownership.owner.epoch, upTo: committedOffset))
     }
 
     /// Whether this node owns the journal, and both its takeover and a `retire` frame of this or an earlier epoch are committed.
     var isRetired: Bool {
-        guard let retired = copy.retiredEnd, let owner, owner.phase == .active || owner.phase == .retiring else {
+        guard let retired = copy.retireFrameEnd, let owner, owner.phase == .active || owner.phase == .retiring else {
             return false
         }
-        return retired <= owner.committed
+        return retired <= owner.committedOffset
     }
 
-    mutating func handleAppendMismatch(_ mismatch: Mismatch, from replica: ReplicaID, _ turn: inout ClusterTurn) {
+    mutating func handleAppendMismatch(_ mismatch: Mismatch, from replica: ReplicaID, _ turn: inout ClusterEventContext)
+    {
         guard case .owning(var ownership) = role, mismatch.epoch == ownership.owner.epoch,
             var progress = ownership.peers[replica]
         else { return }
-        let hint = copy.runs.boundary(for: mismatch)
+        let hint = copy.epochRuns.retryOffset(for: mismatch)
         progress.isCopyStateUnknown = false
         guard hint < progress.nextSendOffset else { return }
         progress.resendOffset = hint
@@ -196,19 +200,20 @@ extension Replica {
         readNextCatchUpChunk(replica, &turn)
     }
 
-    mutating func declaresUnwanted(_ replica: ReplicaID, _ turn: ClusterTurn) -> Bool {
+    mutating func declareCopyUnwanted(_ replica: ReplicaID, _ turn: ClusterEventContext) -> Bool {
         guard case .owning(var ownership) = role else { return false }
         defer { role = .owning(ownership) }
-        return ownership.owner.declaresUnwanted(replica, at: turn.now)
+        return ownership.owner.declareCopyUnwanted(replica, at: turn.now)
     }
 
     /// Starts copying the journal to `replica`, in place of any node that was joining. Nil only cancels the join.
-    mutating func join(_ replica: ReplicaID?, _ turn: inout ClusterTurn) {
+    mutating func setJoiningReplica(_ replica: ReplicaID?, _ turn: inout ClusterEventContext) {
         guard case .owning(var ownership) = role else { return }
         if let former = ownership.owner.joining?.replica { ownership.peers[former] = nil }
-        ownership.owner.join(replica)
+        ownership.owner.setJoiningReplica(replica)
         if let replica {
-            ownership.peers[replica] = Ownership.Progress(resendOffset: 0, nextSendOffset: 0, lastActivityAt: turn.now)
+            ownership.peers[replica] = OwnerReplicationState.ReplicaProgress(
+                resendOffset: 0, nextSendOffset: 0, lastActivityAt: turn.now)
         }
         role = .owning(ownership)
         if let replica { handleReplicaRestart(replica, &turn) }
@@ -216,11 +221,11 @@ extension Replica {
 
     /// Sends an empty `Append` to a restarted replica. It may hold less than it had acknowledged, or need the owner's
     /// end offset to become whole again.
-    mutating func handleReplicaRestart(_ replica: ReplicaID, _ turn: inout ClusterTurn) {
+    mutating func handleReplicaRestart(_ replica: ReplicaID, _ turn: inout ClusterEventContext) {
         guard case .owning(var ownership) = role, ownership.peers[replica] != nil else { return }
         let end = ownership.unsentOffset
-        if replica == ownership.owner.joining?.replica { ownership.owner.join(replica) }
-        ownership.peers[replica] = Ownership.Progress(
+        if replica == ownership.owner.joining?.replica { ownership.owner.setJoiningReplica(replica) }
+        ownership.peers[replica] = OwnerReplicationState.ReplicaProgress(
             resendOffset: end, nextSendOffset: end, lastActivityAt: turn.now, isCopyStateUnknown: true)
         send([], [], at: end, to: replica, ownership.owner, &turn)
         role = .owning(ownership)
@@ -228,13 +233,13 @@ extension Replica {
 
     /// Handles the news that a replica has promised a higher epoch. An owner steps down and claims again at once; a
     /// claimant gives up.
-    mutating func handleFenced(_ epoch: UInt64, by promised: UInt64, _ turn: inout ClusterTurn) {
+    mutating func handleFenced(_ epoch: UInt64, by promised: UInt64, _ turn: inout ClusterEventContext) {
         highestSeenEpoch = max(highestSeenEpoch, promised)
         guard promised > epoch else { return }
         switch role {
         case .owning(let ownership) where ownership.owner.epoch == epoch:
             stepDown(.fenced(by: promised), &turn)
-            notBefore = turn.now
+            earliestClaimAt = turn.now
             startClaim(&turn)
         case .claiming(let claim) where claim.epoch == epoch: abandonClaim(&turn)
         default: break
@@ -251,12 +256,12 @@ extension Replica {
         case .claiming(let claim):
             switch claim.stage {
             case .probing, .promising: return nil
-            case .asking, .fetching, .completing, .renewing: return claim.epoch
+            case .collectingGrants, .fetching, .syncingCopy, .renewing: return claim.epoch
             }
         }
     }
 
-    mutating func recordRenewal(_ epoch: UInt64, by replica: ReplicaID, sentAt: Instant, _ turn: ClusterTurn) {
+    mutating func recordRenewal(_ epoch: UInt64, by replica: ReplicaID, sentAt: Instant, _ turn: ClusterEventContext) {
         let from = turn.settings.has(.countFromReceipt) ? turn.now : sentAt
         switch role {
         case .owning(var ownership) where ownership.owner.epoch == epoch:
@@ -273,7 +278,7 @@ extension Replica {
     }
 
     /// Steps down if the lease has expired. Otherwise resends to the replicas that have not answered in time.
-    mutating func ownerTick(_ turn: inout ClusterTurn) {
+    mutating func ownerTick(_ turn: inout ClusterEventContext) {
         guard case .owning(var ownership) = role else { return }
         guard ownership.owner.holdsLease(for: .zero, at: turn.now) else { return stepDown(.leaseLapsed, &turn) }
         let (due, end) = (turn.now + (Duration.zero - turn.settings.resendInterval), ownership.unsentOffset)
@@ -287,12 +292,12 @@ extension Replica {
             guard turn.settings.disks.stalled.isDisjoint(with: [me, replica]) else { continue }
             if progress.resendOffset < ownership.unsentOffset {
                 ownership.peers[replica]?.nextSendOffset = progress.resendOffset
-                ownership.peers[replica]?.isReading = false
-            } else if ownership.owner.acknowledged(by: replica) < ownership.unsentOffset
-                || progress.announcedCommit < ownership.owner.committed || progress.isCopyStateUnknown
+                ownership.peers[replica]?.isReadingCatchUpChunk = false
+            } else if ownership.owner.offsetAcknowledged(by: replica) < ownership.unsentOffset
+                || progress.announcedCommit < ownership.owner.committedOffset || progress.isCopyStateUnknown
             {
                 // An empty `Append` asks for an acknowledgement and announces the commit offset.
-                ownership.peers[replica]?.announcedCommit = ownership.owner.committed
+                ownership.peers[replica]?.announcedCommit = ownership.owner.committedOffset
                 send([], [], at: progress.resendOffset, to: replica, ownership.owner, &turn)
             }
         }
@@ -301,7 +306,7 @@ extension Replica {
     }
 
     /// Steps down, and then sends `Release` to the other replicas except `untold`.
-    mutating func release(withoutTelling untold: [ReplicaID] = [], _ turn: inout ClusterTurn) {
+    mutating func release(withoutTelling untold: [ReplicaID] = [], _ turn: inout ClusterEventContext) {
         guard case .owning(let ownership) = role else { return }
         if !turn.settings.has(.releaseStillCounts) { stepDown(.released, &turn) }
         for replica in ownership.owner.replicas where replica != me && !untold.contains(replica) {

@@ -14,11 +14,13 @@ package enum ReplicaPlacement {
         let lively = choose(count, me, among: known) { node, chosen in
             (isAlive(node) ? 0 : mayReturn(node) ? 1 : 2, zones.count(in: chosen, beside: node), load(node))
         }
-        guard let lively, zones.canSpread(count), !zones.isSpread(lively) else { return lively }
+        guard let lively, zones.canSpread(count), !zones.survivesZoneLoss(lively) else { return lively }
         let spread = choose(count, me, among: known.filter { zones.isKnown($0) && mayReturn($0) }) { node, chosen in
             (zones.count(in: chosen, beside: node), isAlive(node) ? 0 : 1, load(node))
         }
-        guard let spread, zones.isSpread(spread), spread.count(where: isAlive) > count / 2 else { return lively }
+        guard let spread, zones.survivesZoneLoss(spread), spread.count(where: isAlive) > count / 2 else {
+            return lively
+        }
         return spread
     }
 

@@ -9,7 +9,7 @@ package struct Tombstone: Hashable, Sendable {
     package let disks: Set<ReplicaID>
     /// The disks that have not answered `Buried` yet.
     package private(set) var unacknowledgedDisks: Set<ReplicaID>
-    package var askedAt: Instant?
+    package var deletionRequestedAt: Instant?
 
     package init(journal: JournalID, disks: Set<ReplicaID>, me: ReplicaID) {
         self.journal = journal
@@ -18,22 +18,22 @@ package struct Tombstone: Hashable, Sendable {
     }
 
     package mutating func recordAcknowledgement(by disk: ReplicaID) { unacknowledgedDisks.remove(disk) }
-    package var isSettled: Bool { unacknowledgedDisks.isEmpty }
+    package var isAcknowledgedByAll: Bool { unacknowledgedDisks.isEmpty }
 }
 
 /// Recently buried journals whose tombstones are gone. The set keeps a delayed peer message from recreating a copy. It
 /// need not be persisted, because connections end with the process.
-package struct RecentlyBuried: Sendable {
-    static let maximum = 4096
+package struct RecentlyDeletedJournals: Sendable {
+    static let capacity = 4096
 
     private var order = Deque<JournalID>()
-    private var known: Set<JournalID> = []
+    private var journalIDs: Set<JournalID> = []
 
-    package func contains(_ journal: JournalID) -> Bool { known.contains(journal) }
+    package func contains(_ journal: JournalID) -> Bool { journalIDs.contains(journal) }
 
     package mutating func insert(_ journal: JournalID) {
-        guard known.insert(journal).inserted else { return }
+        guard journalIDs.insert(journal).inserted else { return }
         order.append(journal)
-        if order.count > RecentlyBuried.maximum, let oldest = order.popFirst() { known.remove(oldest) }
+        if order.count > RecentlyDeletedJournals.capacity, let oldest = order.popFirst() { journalIDs.remove(oldest) }
     }
 }

@@ -1,7 +1,7 @@
 /// Decides which frames, records and messages may be written (`protocol.md`, 'Versions side by side').
 ///
 /// The cluster version covers every format that older builds cannot read. To add a format, raise the upper end of
-/// `readable` and write the format only while `mayWrite` of that version holds. After a version is finalized, the nodes
+/// `readableVersions` and write the format only while `mayWrite` of that version holds. After a version is finalized, the nodes
 /// adopt it in two steps, so that no build receives data that it cannot read:
 ///
 /// 1. Each node *marks* its disk with the version. Older builds then refuse to start on it.
@@ -10,17 +10,17 @@
 ///    `Hello` carries the active version, so a returning node marks its disk and connects again.
 package struct VersionGate: Hashable, Sendable {
     /// The cluster versions that this build supports.
-    package static let readable: ClosedRange<UInt32> = 1...4
+    package static let readableVersions: ClosedRange<UInt32> = 1...4
     /// The oldest release that this build accepts as a peer, and the highest cluster version of that release.
-    package static let oldestPeer: (release: String, version: UInt32) = ("0.3.0", 3)
+    package static let oldestSupportedPeer: (release: String, version: UInt32) = ("0.3.0", 3)
     /// The version to which an existing cluster finalizes itself, so that the next release can drop the lower ones.
-    package static let autoFinalizeVersion = oldestPeer.version
+    package static let autoFinalizeVersion = oldestSupportedPeer.version
     /// The command that error messages suggest when a feature needs a higher cluster version than the active one.
-    package static let finalizeCommand = "baton cluster finalize \(readable.upperBound)"
+    package static let finalizeCommand = "baton cluster finalize \(readableVersions.upperBound)"
 
-    package let readable: ClosedRange<UInt32>
+    package let readableVersions: ClosedRange<UInt32>
     package private(set) var diskVersion: UInt32
-    package private(set) var active: UInt32
+    package private(set) var activeVersion: UInt32
     /// True if this disk was created empty, and so were the disks of all peers that it has met. Such a new cluster chooses its
     /// first version without `baton cluster finalize`. The flag is cleared when that version becomes active.
     package var isNewCluster: Bool
@@ -29,29 +29,30 @@ package struct VersionGate: Hashable, Sendable {
 
     /// - Parameter marked: The version stored on the disk. It counts as active, as peers may have activated it meanwhile.
     package init(
-        readable: ClosedRange<UInt32> = VersionGate.readable, diskVersion: UInt32 = VersionGate.readable.lowerBound,
+        readableVersions: ClosedRange<UInt32> = VersionGate.readableVersions,
+        diskVersion: UInt32 = VersionGate.readableVersions.lowerBound,
         isNewCluster: Bool = false, mayFinalizeItself: Bool = false
     ) {
-        precondition(readable.contains(diskVersion), "a disk that this build does not start on")
-        self.readable = readable
+        precondition(readableVersions.contains(diskVersion), "a disk that this build does not start on")
+        self.readableVersions = readableVersions
         self.diskVersion = diskVersion
-        active = diskVersion
+        activeVersion = diskVersion
         self.isNewCluster = isNewCluster
         self.mayFinalizeItself = mayFinalizeItself
     }
 
     /// Whether the formats that `version` introduced may be written now.
-    package func mayWrite(_ version: UInt32) -> Bool { version <= active }
+    package func mayWrite(_ version: UInt32) -> Bool { version <= activeVersion }
 
-    package var wantsAutomaticVersion: Bool {
-        mayFinalizeItself && !isNewCluster && active < VersionGate.autoFinalizeVersion
+    package var shouldAutoFinalize: Bool {
+        mayFinalizeItself && !isNewCluster && activeVersion < VersionGate.autoFinalizeVersion
     }
 
     /// The range for `Hello`: from the active version to the newest that this build can read.
-    package var helloVersionRange: ClosedRange<UInt32> { active...readable.upperBound }
+    package var helloVersionRange: ClosedRange<UInt32> { activeVersion...readableVersions.upperBound }
 
     /// The marked and the newest readable version as published by gossip, such as `1-2`.
-    package var announcedRange: String { "\(diskVersion)-\(readable.upperBound)" }
+    package var announcedRange: String { "\(diskVersion)-\(readableVersions.upperBound)" }
 
     /// Parses another node's `announced` text; nil if it is malformed.
     package static func parseAnnouncedRange(_ text: String) -> ClosedRange<UInt32>? {
@@ -61,12 +62,14 @@ package struct VersionGate: Hashable, Sendable {
     }
 
     /// Whether a node that supports these versions is refused as a peer, whichever of them is active.
-    package static func isTooOld(_ versions: ClosedRange<UInt32>) -> Bool { versions.upperBound < oldestPeer.version }
+    package static func isTooOld(_ versions: ClosedRange<UInt32>) -> Bool {
+        versions.upperBound < oldestSupportedPeer.version
+    }
 
     // MARK: Adopting a version
 
-    package enum Step: Hashable, Sendable {
-        case mark(UInt32)
+    package enum UpgradeStep: Hashable, Sendable {
+        case storeDiskVersion(UInt32)
         case activate(UInt32)
     }
 
@@ -75,20 +78,20 @@ package struct VersionGate: Hashable, Sendable {
     /// - Parameters:
     ///   - live: The range that each live node announces; nil for a node that has announced none.
     ///   - isHeard: Whether a peer's `Hello` showed that the version is already active there.
-    package func step(
+    package func nextUpgradeStep(
         to finalized: UInt32, live: some Sequence<ClosedRange<UInt32>?>, isHeard: Bool
-    ) -> Step? {
-        guard finalized > active, readable.contains(finalized) else { return nil }
-        guard diskVersion >= finalized else { return .mark(finalized) }
+    ) -> UpgradeStep? {
+        guard finalized > activeVersion, readableVersions.contains(finalized) else { return nil }
+        guard diskVersion >= finalized else { return .storeDiskVersion(finalized) }
         return isHeard || live.allSatisfy { $0?.lowerBound ?? 0 >= finalized } ? .activate(finalized) : nil
     }
 
     /// Records that the disk is marked, so that builds which cannot read `version` no longer start on it.
-    package mutating func mark(_ version: UInt32) { diskVersion = max(diskVersion, version) }
+    package mutating func raiseDiskVersion(_ version: UInt32) { diskVersion = max(diskVersion, version) }
 
     package mutating func activate(_ version: UInt32) {
         precondition(version <= diskVersion, "what is written before the disk is marked for it")
-        active = max(active, version)
+        activeVersion = max(activeVersion, version)
         isNewCluster = false
     }
 }

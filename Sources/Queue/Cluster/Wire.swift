@@ -19,7 +19,7 @@ package enum Wire {
         return bytes
     }
 
-    /// A `Hello` always fits, because its texts are limited to `Hello.maximumText`.
+    /// A `Hello` always fits, because its texts are limited to `Hello.maximumTextBytes`.
     package static func encode(_ hello: Hello) -> [UInt8] {
         encode(kind: Hello.kind, reserving: 256) { hello.write(to: &$0) }
     }
@@ -132,7 +132,7 @@ package struct WireReader: Sendable {
     package init() {}
 
     /// The number of buffered bytes not yet decoded: at most `Wire.maximumBody` plus one read.
-    package var buffered: Int { buffer.count - start }
+    package var bufferedByteCount: Int { buffer.count - start }
 
     package mutating func push(_ bytes: UnsafeRawBufferPointer) { buffer.append(contentsOf: bytes) }
 
@@ -154,7 +154,7 @@ package struct WireReader: Sendable {
 
     /// Decodes the first complete message, and returns it with its end position in the buffer.
     private func read() throws(MalformedBytes) -> (item: Item, end: Int)? {
-        guard buffered >= Wire.headerSize else { return nil }
+        guard bufferedByteCount >= Wire.headerSize else { return nil }
         var header = ByteReader(buffer, in: start..<start + Wire.headerSize)
         let length: UInt32 = try header.read()
         let checksum: UInt32 = try header.read()
@@ -162,7 +162,7 @@ package struct WireReader: Sendable {
         guard length <= UInt32(Wire.maximumBody) else {
             throw MalformedBytes("invalid message length of \(length) bytes")
         }
-        guard buffered >= Wire.headerSize + Int(length) else { return nil }
+        guard bufferedByteCount >= Wire.headerSize + Int(length) else { return nil }
         let body = start + Wire.headerSize..<start + Wire.headerSize + Int(length)
         var found = CRC32C()
         buffer.withUnsafeBytes { all in

@@ -8,23 +8,24 @@ package struct ClusterProblems {
     package static let clockTolerance = 5.0
 
     private let status: StatusAnswer
-    private let down: [StatusAnswer.NodeAnswer]
-    private let live: [StatusAnswer.NodeAnswer]
+    private let downNodes: [StatusAnswer.NodeAnswer]
+    private let liveNodes: [StatusAnswer.NodeAnswer]
 
     init(_ status: StatusAnswer) {
         self.status = status
-        down = status.nodes.filter { !$0.alive }
-        live = status.nodes.filter(\.alive)
+        downNodes = status.nodes.filter { !$0.alive }
+        liveNodes = status.nodes.filter(\.alive)
     }
 
     var problems: [ProblemAnswer] {
         let availability =
-            [tooFewNodes, noMajority].compactMap { $0 } + down.map(nodeDown) + [ownerlessJournals].compactMap { $0 }
+            [tooFewNodes, noMajority].compactMap { $0 } + downNodes.map(nodeDown)
+            + [ownerlessJournals].compactMap { $0 }
         let connectivity = [unresponsiveNodes, partition, clockSkew].compactMap { $0 }
-        let copies = [missingCopies, singleCopies, noFaultTolerance, zoneAtRisk].compactMap { $0 }
+        let copies = [missingCopies, singleCopyProblem, noFaultTolerance, zoneAtRisk].compactMap { $0 }
         let people =
-            status.drainedNodes.filter { name in status.nodes.contains { $0.name == name } }.map(drained)
-            + status.disabledUpstreams.map(upstreamOff)
+            status.drainedNodes.filter { name in status.nodes.contains { $0.name == name } }.map(drainedNodeProblem)
+            + status.disabledUpstreams.map(disabledUpstreamProblem)
         return availability + connectivity + copies + people + RuleProblems(status.rules ?? []).problems
             + [versionMismatch, configurationMismatch].compactMap { $0 }
     }
@@ -60,14 +61,14 @@ package struct ClusterProblems {
     private var noMajority: ProblemAnswer? {
         let copies = status.copies
         guard !copies.majority, copies.nodes >= copies.wanted else { return nil }
-        let names = down.map(\.name)
-        let stopped = down.filter(\.provedDead).map(\.name)
+        let names = downNodes.map(\.name)
+        let stopped = downNodes.filter(\.provedDead).map(\.name)
         // Silent peers may be serving without this node. Restarting them would then stop mail, and a salvage would duplicate it.
         let advice =
             stopped.count + copies.liveNodes >= copies.needed
-            ? "start \(list(stopped, "or")): systemctl start baton  ·  if they are already running: baton doctor  ·  "
+            ? "start \(joinedWithConjunction(stopped, "or")): systemctl start baton  ·  if they are already running: baton doctor  ·  "
                 + "if their disks are permanently lost: baton journal salvage"
-            : "\(status.from) may be cut off: run baton status on \(list(names, "or")), and check the network with "
+            : "\(status.from) may be cut off: run baton status on \(joinedWithConjunction(names, "or")), and check the network with "
                 + "baton doctor; start only nodes that are stopped  ·  if they are lost: baton explain no-majority"
         return problem(
             .noMajority, .degraded,
@@ -90,7 +91,7 @@ package struct ClusterProblems {
         }
         if node.provedDead { why.append("its port refuses connections") }
         let since =
-            node.silentSeconds.map { "has been unreachable for \(Duration.seconds($0).short)" }
+            node.silentSeconds.map { "has been unreachable for \(Duration.seconds($0).shortDescription)" }
             ?? "has not been seen yet"
         let copies = status.copies
         let effect: String
@@ -102,16 +103,16 @@ package struct ClusterProblems {
             let lacking =
                 copies.fewest < copies.wanted
                 ? "\(pluralized(copies.fewest, "copy", "copies")) instead of \(copies.wanted); " : ""
-            let others = live.map(\.name)
+            let others = liveNodes.map(\.name)
             effect =
                 lacking
                 + (copies.mayFail > 0
                     ? "\(copies.mayFail) more may fail"
-                    : "if \(others.count > 3 ? "one more" : list(others, "or")) fails too, "
+                    : "if \(others.count > 3 ? "one more" : joinedWithConjunction(others, "or")) fails too, "
                         + "mail is refused (451) until a node returns")
         }
         let heirs = Set(status.takeovers.filter { $0.from == name }.map(\.to)).sorted()
-        let moved = heirs.isEmpty ? "" : "moved \(name)'s leases to \(list(heirs, "and")); "
+        let moved = heirs.isEmpty ? "" : "moved \(name)'s leases to \(joinedWithConjunction(heirs, "and")); "
         return problem(
             .nodeDown, .degraded, "\(name) \(since)\(why.isEmpty ? "" : " (\(why.joined(separator: "; ")))")",
             effect: effect, automaticAction: "\(moved)\(name) catches up automatically when it returns",
@@ -141,11 +142,11 @@ package struct ClusterProblems {
     // MARK: Connectivity
 
     private var unresponsiveNodes: ProblemAnswer? {
-        let names = live.map(\.name).filter(status.silent.contains)
+        let names = liveNodes.map(\.name).filter(status.silent.contains)
         guard !names.isEmpty else { return nil }
         return problem(
             .noAnswer, .warning,
-            "\(list(names, "and")) \(names.count == 1 ? "is" : "are") alive but did not respond in time",
+            "\(joinedWithConjunction(names, "and")) \(names.count == 1 ? "is" : "are") alive but did not respond in time",
             effect: "these figures omit the journals that \(names.count == 1 ? "it owns" : "they own")",
             automaticAction: "still counts \(names.count == 1 ? "it" : "them") as working",
             remedy: "try again; if this persists: baton doctor", nodes: names)
@@ -155,9 +156,9 @@ package struct ClusterProblems {
     private var partition: ProblemAnswer? {
         let answered = Set(status.nodes.filter { $0.upSeconds != nil }.map(\.name))
         var cuts: [String] = []
-        for node in live {
+        for node in liveNodes {
             let blind = answered.subtracting(node.seenBy).subtracting([node.name]).sorted()
-            if !blind.isEmpty { cuts.append("\(list(blind, "and")) cannot reach \(node.name)") }
+            if !blind.isEmpty { cuts.append("\(joinedWithConjunction(blind, "and")) cannot reach \(node.name)") }
         }
         guard !cuts.isEmpty else { return nil }
         return problem(
@@ -169,17 +170,19 @@ package struct ClusterProblems {
 
     private var clockSkew: ProblemAnswer? {
         func distance(_ seconds: Double) -> String {
-            "\(Duration.seconds(abs(seconds).rounded()).short) \(seconds > 0 ? "ahead of" : "behind")"
+            "\(Duration.seconds(abs(seconds).rounded()).shortDescription) \(seconds > 0 ? "ahead of" : "behind")"
         }
         // If a majority agrees on the time, report the nodes that deviate from it, so that every node reports the same.
-        let corrected = live.filter { $0.clockCorrectionSeconds != nil }
+        let corrected = liveNodes.filter { $0.clockCorrectionSeconds != nil }
         let own = corrected.first { $0.name == status.from }?.clockCorrectionSeconds ?? 0
-        let off = live.filter { node in
+        let off = liveNodes.filter { node in
             node.clockCorrectionSeconds == nil
                 && node.clockOffsetSeconds.map { abs($0 - own) > ClusterProblems.clockTolerance } == true
         }
         // Ignore a lack of agreed time just after startup, which is normal, and without a majority, which is reported separately.
-        let waiting = live.filter { $0.timeAgreed == false && status.ready && (!off.isEmpty || $0.upSeconds ?? 0 > 30) }
+        let waiting = liveNodes.filter {
+            $0.timeAgreed == false && status.ready && (!off.isEmpty || $0.upSeconds ?? 0 > 30)
+        }
         var words =
             corrected.map {
                 "\($0.name) is \(distance(-($0.clockCorrectionSeconds ?? 0))) the majority, whose time it uses"
@@ -204,14 +207,14 @@ package struct ClusterProblems {
     // MARK: Copies
 
     private var missingCopies: ProblemAnswer? {
-        let journals = status.journals.filter(\.isLackingCopy)
+        let journals = status.journals.filter(\.hasLostCopy)
         guard !journals.isEmpty else { return nil }
         let lost = Set(journals.flatMap(\.copies).filter(\.lost).map(\.node)).sorted()
         let messages = journals.reduce(0) { $0 + $1.unfinished }
         let fewest = journals.map { journal in journal.copies.count { !$0.lost } }.min() ?? 0
         let left = journals.reduce(0) { $0 + $1.committed - min($1.committed, $1.joining?.acknowledged ?? 0) }
         let canHeal = status.copies.liveNodes >= status.copies.wanted
-        let lostThem = "lost a copy with the former disk of \(list(lost, "and"))"
+        let lostThem = "lost a copy with the former disk of \(joinedWithConjunction(lost, "and"))"
         return problem(
             .copyLacking, .warning,
             canHeal
@@ -225,7 +228,7 @@ package struct ClusterProblems {
             remedy: "before stopping another node: baton wait --for can-lose-one", nodes: lost)
     }
 
-    private var singleCopies: ProblemAnswer? {
+    private var singleCopyProblem: ProblemAnswer? {
         let journals = status.journals.filter { $0.copies.count == 1 && $0.unfinished > 0 }
         guard status.copies.wanted > 1, !journals.isEmpty else { return nil }
         let messages = journals.reduce(0) { $0 + $1.unfinished }
@@ -242,7 +245,7 @@ package struct ClusterProblems {
     /// Reports that no node may fail although all are alive. If one is down, `node-down` is reported instead.
     private var noFaultTolerance: ProblemAnswer? {
         let copies = status.copies
-        guard copies.nodes >= max(3, copies.wanted), copies.mayFail == 0, down.isEmpty else { return nil }
+        guard copies.nodes >= max(3, copies.wanted), copies.mayFail == 0, downNodes.isEmpty else { return nil }
         if let reason = copies.limitedBy {
             return problem(
                 .noneMayFail, .degraded, "no node may fail, because \(reason)",
@@ -266,9 +269,9 @@ package struct ClusterProblems {
 
     /// A node that is down or drained has a problem of its own, which says enough.
     private var zoneAtRisk: ProblemAnswer? {
-        guard let zones = status.zones, !zones.mayFail, down.isEmpty, status.copies.nodes >= status.copies.wanted,
+        guard let zones = status.zones, !zones.mayFail, downNodes.isEmpty, status.copies.nodes >= status.copies.wanted,
             zones.isByDesign
-                || status.copies.mayFail > 0 && live.allSatisfy({ $0.state == "serving" })
+                || status.copies.mayFail > 0 && liveNodes.allSatisfy({ $0.state == "serving" })
                     && status.drainedNodes.isEmpty
         else { return nil }
         return problem(
@@ -282,17 +285,17 @@ package struct ClusterProblems {
 
     // MARK: Operator actions
 
-    private func drained(_ name: String) -> ProblemAnswer {
+    private func drainedNodeProblem(_ name: String) -> ProblemAnswer {
         problem(
             .nodeDrained, .warning, "\(name) was drained by an operator and is out of service",
             effect: "the other nodes handle its mail; it still stores its copies",
             automaticAction: "keeps it drained, even after a restart",
-            remedy: MembershipGuard(status).isLeaving(name)
+            remedy: NodeRemovalGuard(status).isLeaving(name)
                 ? "finish its removal: baton node remove \(name)  ·  to keep it: baton resume \(name)"
                 : "when maintenance is finished: baton resume \(name)", nodes: [name])
     }
 
-    private func upstreamOff(_ name: String) -> ProblemAnswer {
+    private func disabledUpstreamProblem(_ name: String) -> ProblemAnswer {
         problem(
             .upstreamOff, .warning, "\(name) was disabled by an operator",
             effect: "its mail uses other upstreams, or waits",
@@ -303,23 +306,23 @@ package struct ClusterProblems {
     }
 
     private var versionMismatch: ProblemAnswer? {
-        let versions = Set(live.compactMap(\.version))
-        guard versions.count > 1 else { return notFinalized }
+        let versions = Set(liveNodes.compactMap(\.version))
+        guard versions.count > 1 else { return unfinalizedVersionProblem }
         let words = versions.sorted().map { version in
-            "\(version) on \(list(live.filter { $0.version == version }.map(\.name), "and"))"
+            "\(version) on \(joinedWithConjunction(liveNodes.filter { $0.version == version }.map(\.name), "and"))"
         }
         return problem(
             .versionSkew, .warning, "nodes run different versions: \(words.joined(separator: ", "))",
             effect: "data formats that the older nodes cannot read are not used",
             automaticAction: "uses the protocol version that all nodes support",
             remedy: "finish the upgrade one node at a time; baton drain --check shows when the next can stop",
-            nodes: live.map(\.name))
+            nodes: liveNodes.map(\.name))
     }
 
-    private var notFinalized: ProblemAnswer? {
+    private var unfinalizedVersionProblem: ProblemAnswer? {
         guard let version = status.version, version.newest > version.active else { return nil }
         // A new cluster finalizes itself within seconds, unless cluster.peers lists a node that never appears.
-        if version.automatic == true, live.contains(where: { $0.upSeconds ?? .infinity < 60 }) { return nil }
+        if version.automatic == true, liveNodes.contains(where: { $0.upSeconds ?? .infinity < 60 }) { return nil }
         let kept = version.keptBackBy
         return problem(
             .versionSkew, .warning,
@@ -328,12 +331,12 @@ package struct ClusterProblems {
             automaticAction: "writes nothing that older builds cannot read",
             remedy: kept.isEmpty
                 ? "once you no longer need to downgrade: baton cluster finalize \(version.newest)"
-                : "upgrade \(list(kept, "and")), or remove nodes that no longer exist: baton node forget",
-            nodes: live.map(\.name))
+                : "upgrade \(joinedWithConjunction(kept, "and")), or remove nodes that no longer exist: baton node forget",
+            nodes: liveNodes.map(\.name))
     }
 
     private var configurationMismatch: ProblemAnswer? {
-        let known = live.filter { !$0.configuration.isEmpty }
+        let known = liveNodes.filter { !$0.configuration.isEmpty }
         func difference(_ digest: (StatusAnswer.NodeAnswer) -> String?) -> String? {
             // Digests are comparable only between nodes that run the same version and use the same HMAC key.
             let comparable = Dictionary(grouping: known.filter { digest($0) != nil }) {
@@ -342,7 +345,8 @@ package struct ClusterProblems {
             return comparable.values.compactMap { nodes in
                 let groups = Dictionary(grouping: nodes, by: digest).values.map { $0.map(\.name) }
                 let sorted = groups.sorted { ($1.count, $0[0]) < ($0.count, $1[0]) }
-                return groups.count > 1 ? sorted.map { list($0, "and") }.joined(separator: " versus ") : nil
+                return groups.count > 1
+                    ? sorted.map { joinedWithConjunction($0, "and") }.joined(separator: " versus ") : nil
             }.min()
         }
         let sections = Set(known.flatMap { ($0.configurationSections ?? [:]).keys }).sorted()
@@ -367,7 +371,7 @@ package struct ClusterProblems {
     }
 
     /// `a, b and c`.
-    private func list(_ names: [String], _ last: String) -> String {
-        names.isEmpty ? "the others" : names.listed(last)
+    private func joinedWithConjunction(_ names: [String], _ last: String) -> String {
+        names.isEmpty ? "the others" : names.joinedAsList(last)
     }
 }

@@ -61,18 +61,18 @@ extension StatusAnswer.JournalAnswer {
         bytes = journal.bytes.bytes
         committed = journal.committed
         unfinished = journal.unfinished
-        whole = journal.isWhole
+        whole = journal.isCopyIntact
         func answer(_ copy: NodeStatus.JournalStatus.Copy) -> Copy {
             let disk = copy.replica.disk.description
             return Copy(
-                node: copy.replica.node, disk: disk, acknowledged: copy.acknowledged,
-                lagBytes: copy.acknowledged.map { journal.bytes.bytes - min(journal.bytes.bytes, $0) },
+                node: copy.replica.node, disk: disk, acknowledged: copy.acknowledgedOffset,
+                lagBytes: copy.acknowledgedOffset.map { journal.bytes.bytes - min(journal.bytes.bytes, $0) },
                 alive: copy.isAlive || (copy.replica.node == me.node && disk == me.disk.description),
                 lost: membership.forgotten.contains(copy.replica.node)
                     || disks[copy.replica.node].map { $0 != disk && !$0.isEmpty } ?? false, behind: copy.isBehind)
         }
         copies = journal.copies.map(answer)
-        joining = journal.joining.map(answer)
+        joining = journal.replacementCopy.map(answer)
         broadcast = journal.hasProducer ? true : nil
     }
 }

@@ -1,14 +1,16 @@
 /// Merges the nodes' views into one entry per journal. Uses the owner's view, or the replicas' views if no owner responded.
 struct JournalMerge {
     private let reports: [StatusAnswer]
-    private let alive: Set<String>
+    private let liveNodeNames: Set<String>
     /// The journals that each reporting node says it owns.
-    private var owned: [String: Set<String>] = [:]
+    private var ownedJournalsByNode: [String: Set<String>] = [:]
 
-    init(_ reports: [StatusAnswer], alive: Set<String>) {
+    init(_ reports: [StatusAnswer], liveNodeNames: Set<String>) {
         self.reports = reports
-        self.alive = alive
-        for report in reports { owned[report.from] = Set(report.journals.filter { $0.owner == report.from }.map(\.id)) }
+        self.liveNodeNames = liveNodeNames
+        for report in reports {
+            ownedJournalsByNode[report.from] = Set(report.journals.filter { $0.owner == report.from }.map(\.id))
+        }
     }
 
     var journals: [StatusAnswer.JournalAnswer] {
@@ -54,18 +56,22 @@ struct JournalMerge {
     }
 
     /// Whether the supposed owner has released the journal, which shows in its own report no longer claiming it.
-    private func hasReleased(_ owner: String, _ id: String) -> Bool { owned[owner]?.contains(id) == false }
+    private func hasReleased(_ owner: String, _ id: String) -> Bool {
+        ownedJournalsByNode[owner]?.contains(id) == false
+    }
 
     /// Marks copies as lost or alive by each node's own report, and clears an owner that is dead or has released the journal.
     private func reconciled(
         _ journal: StatusAnswer.JournalAnswer, _ disks: [String: String]
     ) -> StatusAnswer.JournalAnswer {
         var journal = journal
-        if let owner = journal.owner, !alive.contains(owner) || hasReleased(owner, journal.id) { journal.owner = nil }
+        if let owner = journal.owner, !liveNodeNames.contains(owner) || hasReleased(owner, journal.id) {
+            journal.owner = nil
+        }
         for index in journal.copies.indices {
             let copy = journal.copies[index]
             if let disk = disks[copy.node], !disk.isEmpty { journal.copies[index].lost = disk != copy.disk }
-            journal.copies[index].alive = alive.contains(copy.node) && !journal.copies[index].lost
+            journal.copies[index].alive = liveNodeNames.contains(copy.node) && !journal.copies[index].lost
         }
         return journal
     }
@@ -81,5 +87,5 @@ extension StatusAnswer.JournalAnswer {
     }
 
     /// Whether the disk of one of its copies is permanently lost.
-    package var isLackingCopy: Bool { copies.contains { $0.lost } }
+    package var hasLostCopy: Bool { copies.contains { $0.lost } }
 }

@@ -55,7 +55,7 @@ extension ProblemAnswer {
         self.nodes = nodes
         subject = problem.subject
         provider = problem.provider
-        messages = problem.messages
+        messages = problem.affectedMessageCount
         upstream = problem.upstream
         action = Action(problem, nodes: nodes)
     }

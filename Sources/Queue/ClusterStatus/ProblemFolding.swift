@@ -2,9 +2,9 @@ internal import Node
 
 extension [ProblemAnswer] {
     /// Shows each incident once: a problem that follows from another moves into that one's `includes`.
-    var folded: [ProblemAnswer] {
+    var groupedByRootCause: [ProblemAnswer] {
         var problems = self
-        for kind in ProblemAnswer.causes {
+        for kind in ProblemAnswer.rootCauseKinds {
             var index = 0
             while index < problems.count {
                 guard let cause = problems.firstIndex(where: { $0.kind == kind && $0.explains(problems[index]) }) else {
@@ -21,7 +21,7 @@ extension [ProblemAnswer] {
 
 extension ProblemAnswer {
     /// The problems that can explain others, the most fundamental first. None explains itself or an earlier one.
-    fileprivate static let causes: [Problem.Kind] = [
+    fileprivate static let rootCauseKinds: [Problem.Kind] = [
         .noUpstream, .tooFewNodes, .noMajority, .diskBroken, .diskStalled, .diskLow, .queueFull,
         .oauthFailed, .upstreamLoginFailed, .upstreamDown, .bounceStorm, .upstreamRefusing, .upstreamFailing,
         .upstreamOff, .upstreamQuotaSpent, .upstreamBudgetSpent, .upstreamBlocked, .sourceBlocked,
@@ -31,7 +31,7 @@ extension ProblemAnswer {
     ]
 
     /// The ways in which nodes see one upstream's outage, the most telling first.
-    private static let outages: [Problem.Kind?] = [
+    private static let upstreamOutageKinds: [Problem.Kind?] = [
         .oauthFailed, .upstreamLoginFailed, .upstreamDown, .bounceStorm, .upstreamRefusing, .upstreamFailing,
     ]
 
@@ -67,14 +67,15 @@ extension ProblemAnswer {
         case .bounceStorm where says == nil: return false
         default: break
         }
-        guard let rank = Self.outages.firstIndex(of: kind) else { return isDelay && isSameUpstream }
+        guard let rank = Self.upstreamOutageKinds.firstIndex(of: kind) else { return isDelay && isSameUpstream }
         if isSameReply, other.kind == .bouncesDropped || other.kind == .senderRejected && isSameUpstream { return true }
         // Mail that is only slow has no reply.
         if other.kind == .deliveryLate, other.says == nil, kind == .upstreamFailing { return true }
         // A degraded outage lets nothing through, so its deferrals are not the fault of the recipients' domains.
         if isDegraded, other.kind == .destinationDeferred || isDelay && other.upstream == nil { return true }
         // A bounce storm stays apart, because its held mail needs the operator even after the outage.
-        let isLesserOutage = Self.outages.dropFirst(rank + 1).contains(other.kind) && other.kind != .bounceStorm
+        let isLesserOutage =
+            Self.upstreamOutageKinds.dropFirst(rank + 1).contains(other.kind) && other.kind != .bounceStorm
         // An upstream that is only slow may need the advice of `upstream-saturated`.
         let isBacklog = other.kind == .upstreamSaturated && (kind != .upstreamFailing || says != nil)
         return isSameUpstream && (isDelay || isLesserOutage || isBacklog || other.kind == .checkFailed)

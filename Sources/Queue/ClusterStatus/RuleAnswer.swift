@@ -43,8 +43,8 @@ extension MailRule.Subject {
     /// Nil for an unknown kind.
     package init?(_ mail: String, _ value: String, at provider: String? = nil) {
         switch (mail, provider) {
-        case ("user", let provider?): self = .userAt(value, provider: provider)
-        case ("client", let provider?): self = .clientAt(value, provider: provider)
+        case ("user", let provider?): self = .userToProvider(value, provider: provider)
+        case ("client", let provider?): self = .clientToProvider(value, provider: provider)
         case ("user", nil): self = .user(value)
         case ("from", nil): self = .from(value)
         case ("toDomain", nil): self = .toDomain(value)
@@ -57,8 +57,8 @@ extension MailRule.Subject {
         case .user(let name): ("user", name, nil)
         case .from(let sender): ("from", sender, nil)
         case .toDomain(let domain): ("toDomain", domain, nil)
-        case .userAt(let name, let provider): ("user", name, provider)
-        case .clientAt(let address, let provider): ("client", address, provider)
+        case .userToProvider(let name, let provider): ("user", name, provider)
+        case .clientToProvider(let address, let provider): ("client", address, provider)
         case .sender(let scope): ("sender", scope.to ?? scope.user ?? scope.client ?? "", nil)
         }
     }

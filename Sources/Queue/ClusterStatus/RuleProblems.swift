@@ -13,8 +13,8 @@ struct RuleProblems {
     var problems: [ProblemAnswer] {
         // List the newest holds first, so that each new hold is within the limit and causes an alert.
         var problems = Array(
-            rules.sorted { $0.at > $1.at }.compactMap(heldSender).prefix(5 * RuleProblems.maximumListed))
-        problems += rules.filter { $0.sender == nil }.prefix(RuleProblems.maximumListed).map(describe)
+            rules.sorted { $0.at > $1.at }.compactMap(heldSenderProblem).prefix(5 * RuleProblems.maximumListed))
+        problems += rules.filter { $0.sender == nil }.prefix(RuleProblems.maximumListed).map(problemForRule)
         let rest = rules.count - problems.count
         if rest > 0 {
             problems.append(
@@ -25,7 +25,7 @@ struct RuleProblems {
         return problems
     }
 
-    private func heldSender(_ rule: RuleAnswer) -> ProblemAnswer? {
+    private func heldSenderProblem(_ rule: RuleAnswer) -> ProblemAnswer? {
         guard let scope = rule.sender else { return nil }
         var held = problem(
             .senderHeld, "\(rule.subject) is held \(origin(of: rule))",
@@ -39,7 +39,7 @@ struct RuleProblems {
         return held
     }
 
-    private func describe(_ rule: RuleAnswer) -> ProblemAnswer {
+    private func problemForRule(_ rule: RuleAnswer) -> ProblemAnswer {
         var problem = baseProblem(rule)
         problem.subject = rule.subject
         var body = ["mail": rule.mail, "value": rule.value, "action": rule.action]

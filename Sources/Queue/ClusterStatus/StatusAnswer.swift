@@ -7,7 +7,7 @@ package struct StatusAnswer: Codable, Hashable, Sendable {
     package enum Verdict: String, Codable, Sendable { case healthy, degraded, starting, draining }
 
     /// The number of copies, and the failures that the cluster tolerates.
-    package struct CopiesAnswer: Codable, Hashable, Sendable {
+    package struct ReplicationAnswer: Codable, Hashable, Sendable {
         /// The number of copies that a new journal gets (`cluster.replicas`).
         package var wanted: Int
         /// The lowest number of copies that any message has on live nodes.
@@ -56,7 +56,7 @@ package struct StatusAnswer: Codable, Hashable, Sendable {
     /// Nodes that did not answer this one.
     package var silent: [String]
     package var nodes: [NodeAnswer]
-    package var copies: CopiesAnswer
+    package var copies: ReplicationAnswer
     /// Nil unless the nodes are in several zones.
     package var zones: ZonesAnswer?
     package var queue: QueueStatus
@@ -82,7 +82,7 @@ package struct StatusAnswer: Codable, Hashable, Sendable {
     /// Nil from a node of 0.3.0.
     package var flow: MailFlow?
     /// Nil from a node of 0.3.0, and in a node's report to a peer.
-    package var outcome: OutcomeAnswer?
+    package var outcome: MailFlowHealthAnswer?
     package var problems: [ProblemAnswer]
 
     /// Whether the takeovers cannot have lost accepted mail: every journal is in sight, and has kept a majority of its copies.
@@ -110,7 +110,7 @@ extension StatusAnswer {
         self.cluster = cluster
         silent = []
         nodes = [NodeAnswer(status, of: me, upFor: upFor)]
-        copies = CopiesAnswer(
+        copies = ReplicationAnswer(
             wanted: max(1, replicas), fewest: 0, mayFail: 0, nodes: 1, liveNodes: 1, needed: 1, majority: true,
             lackingJournals: 0, needsMajorityOfNodes: status.needsMajority ? true : nil)
         queue = status.queue
@@ -140,7 +140,7 @@ extension StatusAnswer.TakeoverAnswer {
         time = takeover.at.rfc3339
         messages = takeover.messages
         uncertain = takeover.uncertain
-        firstDeliverySeconds = takeover.firstDelivery?.inSeconds
+        firstDeliverySeconds = takeover.timeToFirstDelivery?.inSeconds
     }
 }
 

@@ -6,32 +6,33 @@ package struct StatusMerge {
     /// The report of the node that received the request comes first.
     let reports: [StatusAnswer]
     /// The nodes that are alive, but did not respond to this request.
-    let silent: [String]
+    let unresponsiveNodeNames: [String]
     /// The seconds by which each other node's wall clock is ahead of the clock of the node that received the request.
     let clockOffsets: [String: Double]
 
     package init(
-        _ own: StatusAnswer, others: [StatusAnswer] = [], silent: [String] = [], clockOffsets: [String: Double] = [:]
+        _ own: StatusAnswer, others: [StatusAnswer] = [], unresponsiveNodeNames: [String] = [],
+        clockOffsets: [String: Double] = [:]
     ) {
         reports = ([own] + others).map { report in
             var report = report
             report.ungroupJournals()
             return report
         }
-        self.silent = silent
+        self.unresponsiveNodeNames = unresponsiveNodeNames
         self.clockOffsets = clockOffsets
     }
 
-    package var answer: StatusAnswer {
+    package var mergedStatus: StatusAnswer {
         var all = reports[0]
-        all.silent = silent
+        all.silent = unresponsiveNodeNames
         all.nodes = nodes()
-        all.journals = JournalMerge(reports, alive: Set(all.nodes.filter(\.alive).map(\.name))).journals
+        all.journals = JournalMerge(reports, liveNodeNames: Set(all.nodes.filter(\.alive).map(\.name))).journals
         for index in all.nodes.indices { fillInJournalStatistics(all.journals, for: &all.nodes[index]) }
-        all.copies = copies(all)
+        all.copies = replicationStatus(all)
         all.ready = reports.contains { $0.ready }
-        all.queue = queue()
-        all.recent5m = recent()
+        all.queue = mergedQueueStatus()
+        all.recent5m = mergedRecentTotals()
         all.takeovers = takeovers()
         all.upstreams = upstreams()
         all.drainedNodes = Set(reports.flatMap(\.drainedNodes)).sorted()
@@ -40,20 +41,20 @@ package struct StatusMerge {
         all.zones = ZonesAnswer(all)
         let flow = reports.compactMap(\.flow).reduce(into: MailFlow()) { $0.add($1) }
         all.flow = flow
-        let outcome = OutcomeAnswer(all)
+        let outcome = MailFlowHealthAnswer(all)
         all.outcome = outcome
         // Under load the slowest copy often lags for a moment, which is no problem.
         var lasting = all
         if all.copies.mayFail == 0 {
-            lasting.copies = copies(all, ignoringBriefLag: true)
+            lasting.copies = replicationStatus(all, ignoringBriefLag: true)
             lasting.zones = ZonesAnswer(lasting)
         }
         let detected = ClusterProblems(lasting).problems + nodeProblems(isOne: all.nodes.count == 1)
         // Nodes of 0.3.0 report `delivery-stalled` themselves.
-        let observed = OutcomeProblems(outcome: outcome, flow: flow).problems.filter { problem in
+        let observed = MailFlowProblems(outcome: outcome, flow: flow).problems.filter { problem in
             !detected.contains { $0.name == problem.name }
         }
-        all.problems = (detected + observed).folded
+        all.problems = (detected + observed).groupedByRootCause
         // The most severe first; the order is otherwise kept.
         all.problems =
             all.problems.filter { $0.severity != "warning" } + all.problems.filter { $0.severity == "warning" }
@@ -86,8 +87,8 @@ package struct StatusMerge {
                 node.alive = false
                 node.state = "down"
             }
-            // A live peer that is not in `silent` may not have been queried at all, so take its state from its gossip.
-            if node.alive, !silent.contains(peer.name) { node.state = peer.says["state"] ?? "serving" }
+            // A live peer that is not in `unresponsiveNodeNames` may not have been queried at all, so take its state from its gossip.
+            if node.alive, !unresponsiveNodeNames.contains(peer.name) { node.state = peer.says["state"] ?? "serving" }
             byName[peer.name] = node
         }
         for report in reports {
@@ -119,9 +120,11 @@ package struct StatusMerge {
     // MARK: Copies
 
     /// A live copy that lags by no more than this counts as complete: the rest is being sent.
-    private static let toleratedLag: UInt64 = 1 << 20
+    private static let toleratedLagBytes: UInt64 = 1 << 20
 
-    private func copies(_ all: StatusAnswer, ignoringBriefLag: Bool = false) -> StatusAnswer.CopiesAnswer {
+    private func replicationStatus(_ all: StatusAnswer, ignoringBriefLag: Bool = false)
+        -> StatusAnswer.ReplicationAnswer
+    {
         var copies = reports[0].copies
         let live = Set(all.nodes.filter(\.alive).map(\.name))
         copies.nodes = all.nodes.count
@@ -144,7 +147,7 @@ package struct StatusMerge {
                 if let owner = journal.owner, live.contains(owner), areDisconnected(owner, copy.node) { return false }
                 if let isBehind = copy.behind, isBehind || ignoringBriefLag { return !isBehind }
                 guard let acknowledged = copy.acknowledged, journal.committed > 0 else { return true }
-                return acknowledged > 0 && acknowledged + StatusMerge.toleratedLag >= journal.committed
+                return acknowledged > 0 && acknowledged + StatusMerge.toleratedLagBytes >= journal.committed
             }
             copies.fewest = min(copies.fewest, good)
             copies.mayFail = min(copies.mayFail, good - (journal.copies.count / 2 + 1))
@@ -153,7 +156,7 @@ package struct StatusMerge {
             (copies.mayFail, copies.limitedBy) = (most, reason)
         }
         copies.mayFail = max(0, copies.mayFail)
-        copies.lackingJournals = all.journals.count { $0.isLackingCopy }
+        copies.lackingJournals = all.journals.count { $0.hasLostCopy }
         return copies
     }
 
@@ -173,7 +176,7 @@ package struct StatusMerge {
         return [
             (
                 min(wanted, storing.count) - full.count - (wanted / 2 + 1),
-                "disk space is low on \(full.sorted().listed())"
+                "disk space is low on \(full.sorted().joinedAsList())"
             ),
             (serving.count - 1, "too few nodes are in service"),
             ((possibleOwners.min() ?? wanted) - 1, "too many copies of a journal are on drained nodes"),
@@ -196,14 +199,15 @@ package struct StatusMerge {
     /// Nodes whose disks complete no writes, by their own reports or their gossip. They count as failed.
     private var stalledNodes: [String] {
         let announced = reports.flatMap { $0.peers ?? [] }.filter {
-            $0.says[Node.diskWaitKey] == Node.diskStalled || $0.says["state"] == NodeStatus.State.stalled.rawValue
+            $0.says[Node.diskConditionGossipKey] == Node.diskStalledGossipValue
+                || $0.says["state"] == NodeStatus.State.stalled.rawValue
         }
         return announced.map(\.name) + reportsWithProblem(.diskStalled).map(\.from)
     }
 
     // MARK: Mail
 
-    private func queue() -> QueueStatus {
+    private func mergedQueueStatus() -> QueueStatus {
         var sum = reports[0].queue
         for report in reports.dropFirst() { sum.add(report.queue) }
         let (duplicates, missed) = queueCountCorrections
@@ -234,7 +238,7 @@ package struct StatusMerge {
         }
     }
 
-    private func recent() -> RecentTotals {
+    private func mergedRecentTotals() -> RecentTotals {
         var sum = reports[0].recent5m
         for report in reports.dropFirst() { sum.add(report.recent5m) }
         return sum
@@ -301,7 +305,8 @@ struct StatusSummary {
     var text: String {
         let isWarned = status.verdict == .healthy && status.warnings > 0
         let count = isWarned ? ", \(status.warnings) warning\(status.warnings == 1 ? "" : "s")" : ""
-        return "\(status.verdict.rawValue)\(count): \(OutcomeAnswer(status).summary) · \(faultToleranceText(isWarned))"
+        return
+            "\(status.verdict.rawValue)\(count): \(MailFlowHealthAnswer(status).summary) · \(faultToleranceText(isWarned))"
     }
 
     private func faultToleranceText(_ isWarned: Bool) -> String {

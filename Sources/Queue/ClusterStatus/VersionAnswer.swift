@@ -19,7 +19,7 @@ package struct VersionAnswer: Codable, Hashable, Sendable {
 
     /// The version as one node sees it.
     init(_ versions: VersionGate) {
-        self.init(active: versions.active, newest: versions.readable.upperBound, keptBackBy: [])
+        self.init(active: versions.activeVersion, newest: versions.readableVersions.upperBound, keptBackBy: [])
         if versions.isNewCluster, active < newest { automatic = true }
     }
 

@@ -19,7 +19,7 @@ package struct ZonesAnswer: Codable, Hashable, Sendable {
         guard nodes.count > 1 else { return nil }
         let (zones, copies) = (nodes.sorted { $0.key < $1.key }, status.copies)
         if let unplaced, !unplaced.isEmpty {
-            reason = "node.zone is not set on \(unplaced.listed())"
+            reason = "node.zone is not set on \(unplaced.joinedAsList())"
         } else if let (zone, names) = zones.first(where: { 2 * $0.value.count >= copies.nodes }) {
             reason = "\(zone) has \(names.count) of the \(copies.nodes) nodes, so the others are no majority"
         } else if zones.reduce(0, { $0 + min($1.value.count, copies.wanted - copies.quorum) }) < copies.wanted {

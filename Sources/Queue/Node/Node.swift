@@ -17,9 +17,9 @@ internal import SMTP
 /// finished, and a sealed journal retires when all its messages are.
 package struct Node: ~Copyable, Sendable {
     /// The largest content that is submitted in one piece, in bytes. Longer content is streamed.
-    package static let inlineLimit = 256 << 10
+    package static let maximumInlineContentBytes = 256 << 10
     /// If opening a journal takes longer, the node gives up on it and opens another.
-    static let openingTimeout = Duration.seconds(3)
+    static let journalOpenTimeout = Duration.seconds(3)
     /// An accept that is not committed within this time is answered with 451 and cancelled.
     static let acceptTimeout = Duration.seconds(30)
 
@@ -36,7 +36,7 @@ package struct Node: ~Copyable, Sendable {
     var clock: ClockState
 
     // Acceptance.
-    var arrivals = Arrivals()
+    var arrivals = PendingAccepts()
     var duplicates: Deduplicator
     /// Usage counters for client limits. The host updates and queries them.
     package var clients = ClientUsage()
@@ -47,9 +47,9 @@ package struct Node: ~Copyable, Sendable {
     var cluster: ClusterNode
     var peers = SeenPeers()
     var members = Members()
-    var versions: ClusterVersion
+    var versions: ClusterVersionNegotiator
     var healer = Healer()
-    var pastCommits = PastCommits()
+    var pastCommits = ReplicaLagDetector()
 
     // The disk.
     var recovery = Recovery()
@@ -62,11 +62,11 @@ package struct Node: ~Copyable, Sendable {
     // The queue, and delivery.
     var queue = MessageQueue()
     var kept = KeptMail()
-    var waits: Waits
+    var waits: WaitingMail
     var router: Router
     var outbound: Outbound
-    var egress = Egress()
-    var transfers = Transfers()
+    var egress = EgressFailover()
+    var transfers = JournalTransfers()
 
     // What all nodes share, and what this one derives from it.
     var records: ClusterRecords
@@ -84,7 +84,7 @@ package struct Node: ~Copyable, Sendable {
     var checks = UpstreamChecks()
 
     /// Forces an address-only layout, without which this module takes more than twice as long to compile.
-    private let layout = AddressOnly()
+    private let layout = InPlaceAccessMarker()
 
     package init(configuration: NodeConfiguration, at now: Now) {
         self.configuration = configuration
@@ -94,7 +94,7 @@ package struct Node: ~Copyable, Sendable {
         turn = Turn(at: now, mutations: configuration.mutations)
         duplicates = Deduplicator(me: configuration.replica, at: now.instant)
         senders = SenderWatch(at: now.instant)
-        versions = ClusterVersion(configuration.versions)
+        versions = ClusterVersionNegotiator(configuration.versions)
         records = ClusterRecords(me: configuration.replica)
         recordsExchange = RecordsExchange(at: now.instant)
         sharing = RoutingExchange(at: now.instant)
@@ -106,7 +106,7 @@ package struct Node: ~Copyable, Sendable {
             classifier: configuration.classifier, me: configuration.replica.description,
             start: configuration.incarnation)
         outbound = Outbound(configuration.upstreams)
-        waits = Waits(
+        waits = WaitingMail(
             stalled: StalledMessages(upstreams: configuration.upstreams.count),
             lifetimes: Lifetimes(configuration))
         clock = ClockState(at: now)
@@ -115,9 +115,9 @@ package struct Node: ~Copyable, Sendable {
 
     package mutating func handle(_ event: NodeEvent, at time: Now, into effects: inout [NodeEffect]) {
         turn.advance(to: time)
-        turn.exchange(&effects)
-        defer { turn.exchange(&effects) }
-        if let step = clock.observe(now) {
+        turn.swapEffectBuffer(&effects)
+        defer { turn.swapEffectBuffer(&effects) }
+        if let step = clock.detectStep(now) {
             waits.review.recordClockStep(queue)
             turn.log(.clockStepped(by: step))
             records.recordClockStep()
@@ -141,19 +141,19 @@ package struct Node: ~Copyable, Sendable {
             run(.disconnected(peer, end))
             duplicates.lostConnection(to: peer, end, journals, cluster, &turn)
             reviewKeyDirectory()
-        case .cluster(.greeted(let peer, let incarnation)):
+        case .cluster(.peerConnected(let peer, let incarnation)):
             // The peer's previous process may have died without closing its connection.
             if cluster.isRestart(peer, incarnation) { duplicates.accepts.expectResubmission(peer) }
-            duplicates.reports.recordReturn(of: peer)
+            duplicates.lostPeerReports.recordReturn(of: peer)
             // Redivide the sending limits at the next tick, so that this peer gets its share.
             sharing.schedule(at: now.instant)
-            run(.greeted(peer, incarnation: incarnation))
+            run(.peerConnected(peer, incarnation: incarnation))
         case .cluster(let event):
             if case .stored = event { diskWatch.recordWrite() }
             run(event)
             if case .received(.pulse, _, _) = event { journals.checkReplicaSpace(cluster) }
             if case .received(.pulseReply, _, _) = event, !members.hasMajority || peers.alive.isEmpty {
-                watchPeers()
+                updateLivePeers()
             }
         case .scanned(let journal, let scan, let frames, let isLast):
             applyScannedFrames(journal, scan, frames, isLast: isLast)
@@ -163,7 +163,7 @@ package struct Node: ~Copyable, Sendable {
         case .compactJournals: compactPromptly(ownedOnly: false)
         case .compactOwnedJournals: compactPromptly(ownedOnly: true)
         case .recordsStored(let version): recordsExchange.recordsStored(version, cluster, &records, peers, &turn)
-        case .diskMarked(let version): diskMarked(version)
+        case .diskVersionStored(let version): diskVersionStored(version)
         case .diskFull:
             diskWatch.recordFullDisk(at: now.instant)
             setDiskLow(true)
@@ -186,33 +186,33 @@ package struct Node: ~Copyable, Sendable {
         case .connectionClosed(let connection): connectionClosed(connection)
         case .connectionSilent(let connection): connectionSilent(connection)
         case .transactionProgressed(let connection): outbound.recordProgress(on: connection, at: now.instant)
-        case .connectionExpired(let connection): outbound.retire(connection, &queue, &router, &turn)
+        case .connectionTokenExpiring(let connection): outbound.retire(connection, &queue, &router, &turn)
         case .feedback(let event): feedbackReceived(event)
         case .report(let ticket, let report): decide(report, ticket)
         case .eraseKept(let id): eraseKept(id)
         case .suppressions(let event): handle(event)
-        case .command(let ticket, let command): self.command(ticket, command)
+        case .command(let ticket, let command): self.handleCommand(ticket, command)
         case .record(let ticket, let key, let value, let expiry):
-            record(ticket, [RecordWrite(key: key, value: value, expiry: expiry)], by: "")
-        case .records(let ticket, let writes, let by): record(ticket, writes, by: by)
-        case .forget(let ticket, let node, let acceptsLoss):
+            writeRecords(ticket, [RecordWrite(key: key, value: value, expiry: expiry)], by: "")
+        case .writeRecords(let ticket, let writes, let by): writeRecords(ticket, writes, by: by)
+        case .forgetNode(let ticket, let node, let acceptsLoss):
             forget(ticket, node, acceptsLoss: acceptsLoss)
-        case .giveUp(let ticket, let disks): declareDisksLost(ticket, disks)
-        case .finalize(let ticket, let version, let reason): finalize(ticket, version, reason: reason)
-        case .describe(let key, let value): cluster.publishGossip(key, value)
+        case .declareDisksLost(let ticket, let disks): declareDisksLost(ticket, disks)
+        case .finalizeVersion(let ticket, let version, let reason): finalize(ticket, version, reason: reason)
+        case .publishGossip(let key, let value): cluster.publishGossip(key, value)
         case .resetTrust(let upstream, let provider): resetTrust(of: upstream, at: provider)
         case .reconfigured(let new): reconfigure(new)
         case .drain: drain()
         case .sessionsEnded: sessionsEnded()
         case .drainTimedOut: drainTimedOut()
-        case .resume: resume()
+        case .resume: cancelDrain()
         case .timeAgreed(let isAgreed): clock.setAgreed(isAgreed)
         case .tick: tick()
         }
-        if !waits.destinations.isEmpty || !waits.destinations.failedProbes.isEmpty { reviewDestinations() }
-        if duplicates.repeats.beginReview(at: now.instant) { reviewRepeats() }
+        if !waits.destinations.isEmpty || !waits.destinations.failedProbes.isEmpty { processParkedMail() }
+        if duplicates.waitingResubmissions.beginReview(at: now.instant) { resolveWaitingResubmissions() }
         switch state {
-        case .draining, .drained, .stalled: handOver()
+        case .draining, .drained, .stalled: handOverIdleJournals()
         case .serving where journals.current == nil && journals.upcoming == nil: ensureCurrentJournal()
         case .starting, .serving: break
         }
@@ -227,12 +227,12 @@ package struct Node: ~Copyable, Sendable {
         next.bringForward(to: duplicates.nextDeadline)
         guard recovery.isOver else { return next }
         next.bringForward(to: cluster.deadline(at: now.instant))
-        if draining.isPaused { next.bringForward(to: now.instant) }
+        if draining.hasSpentHandoverBudget { next.bringForward(to: now.instant) }
         guard state == .serving else { return next }
         next.bringForward(to: queue.nextDue)
         next.bringForward(to: waits.upstreams.nextDeadline(at: now.instant))
         next.bringForward(to: kept.nextReview)
-        next.bringForward(to: stallDeadline)
+        next.bringForward(to: nextStallReview)
         if !waits.review.isDone || waits.stalled.uncheckedCount > 0 { next.bringForward(to: now.instant) }
         next.bringForward(to: waits.destinations.failedProbes.isEmpty ? waits.destinations.nextProbe : now.instant)
         next.bringForward(to: outbound.nextDeadline(router, now))
@@ -245,7 +245,7 @@ package struct Node: ~Copyable, Sendable {
         draining.tick()
         run(.tick)
         journals.checkReplicaSpace(cluster)
-        watchPeers()
+        updateLivePeers()
         watchDisks()
         pastCommits.sample(cluster, at: now.instant)
         exchangeRecords()
@@ -254,16 +254,16 @@ package struct Node: ~Copyable, Sendable {
         expireAccepts()
         duplicates.tick(journals, cluster, &turn)
         expireKeyLookups()
-        if cluster.sweptAt == now.instant { reviewKeyDirectory() }
+        if cluster.lastTimerSweepAt == now.instant { reviewKeyDirectory() }
         reviewCompaction()
         reviewDuplicates()
         guard state == .serving else { return }
         ensureCurrentJournal()
-        if cluster.sweptAt == now.instant { heal() }
-        reviewJobs()
+        if cluster.lastTimerSweepAt == now.instant { healJournals() }
+        restartOutdatedJobs()
         reviewStalls()
         moveCongestedJobs()
-        waits.review.reviewMessages(in: &queue, clock, now)
+        waits.review.recomputeDueTimes(in: &queue, clock, now)
         reviewKeptMail()
         waits.upstreams.tick(&queue, now)
         reviewStalledMessages()
@@ -276,7 +276,7 @@ package struct Node: ~Copyable, Sendable {
         }
     }
 
-    func has(_ mutation: Mutation) -> Bool { turn.has(mutation) }
+    func isMutationEnabled(_ mutation: Mutation) -> Bool { turn.isMutationEnabled(mutation) }
 }
 
 extension ClusterSettings {

@@ -88,7 +88,7 @@ package struct NodeConfiguration: Hashable, Sendable {
         return now.instant + max(.zero, min(due - max(now.wall, decidedAt ?? now.wall), longest))
     }
 
-    var checksAtSubmission: Bool {
+    var checksSuppressionsAtSubmission: Bool {
         suppressions.check == .auto || suppressions.check == .rcpt
     }
 
@@ -99,8 +99,8 @@ package struct NodeConfiguration: Hashable, Sendable {
             || (queue[key].wasResent || queue[key].isOwnReport) && suppressions.check != .off
     }
 
-    func matched(_ route: Int, _ router: Router) -> RouteExplanation.Matched {
-        guard let position = router.position(ofRoute: route) else { return .none }
+    func routeMatch(_ route: Int, _ router: Router) -> RouteExplanation.RouteMatch {
+        guard let position = router.configurationIndex(ofRoute: route) else { return .none }
         let first = bounces.upstreams.isEmpty ? 0 : 1
         if position < first { return .bounces }
         return position - first < routes.count ? .configured(position - first) : .none

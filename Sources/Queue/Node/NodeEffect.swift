@@ -41,9 +41,9 @@ package enum NodeEffect: Sendable {
     // Operators.
     case commandAnswer(Ticket, CommandAnswer)
     /// A cluster record or a producer's request is durable on a majority, unless `refused` gives a reason for failure.
-    case recorded(Ticket, refused: String?)
+    case writeAnswer(Ticket, refused: String?)
     /// An operator has removed this disk from the cluster.
-    case forgotten(ReplicaID)
+    case diskForgotten(ReplicaID)
     /// A peer forwarded an operator's query or command (`asked`), or responded to one from this node (`answered`).
     indirect case asked(ReplicaID, Ask)
     indirect case answered(ReplicaID, Answer)
@@ -70,17 +70,17 @@ package final class Transaction: Sendable {
     package let attempt: UInt32
     package let content: ContentReference
     /// The recipients' positions in the message's envelope, in the order of `request.recipients`.
-    package let recipients: [UInt32]
+    package let recipientIndices: [UInt32]
 
     init(
         request: TransactionRequest, message: MessageID, attempt: UInt32, content: ContentReference,
-        recipients: [UInt32]
+        recipientIndices: [UInt32]
     ) {
         self.request = request
         self.message = message
         self.attempt = attempt
         self.content = content
-        self.recipients = recipients
+        self.recipientIndices = recipientIndices
     }
 
     /// A copy of the transaction with a tagged reverse-path, so that failures are reported to Baton. `NOTIFY=NEVER` becomes
@@ -93,29 +93,29 @@ package final class Transaction: Sendable {
                 RecipientOptions(notify: .failure, originalRecipient: options.originalRecipient), of: index)
         }
         return Transaction(
-            request: request, message: message, attempt: attempt, content: content, recipients: recipients)
+            request: request, message: message, attempt: attempt, content: content, recipientIndices: recipientIndices)
     }
 }
 
 /// The location of a message's content (added header fields first) in its journal, in dot-stuffed wire form.
 package struct ContentReference: Sendable {
     package var journal: JournalID
-    /// A cached part of the journal that starts at `frameOffset` and contains the accept frame; nil if it is no longer in memory.
-    package var frame: [UInt8]?
-    package var frameOffset: UInt64
-    /// The content's byte ranges in the journal, in order. Those inside `frame` need no disk read.
+    /// A cached part of the journal that starts at `cachedSegmentOffset` and contains the accept frame; nil if it is no longer in memory.
+    package var cachedSegment: [UInt8]?
+    package var cachedSegmentOffset: UInt64
+    /// The content's byte ranges in the journal, in order. Those inside `cachedSegment` need no disk read.
     package var byteRanges: [ContentPiece]
 
     /// The content's length in bytes, in wire form.
-    package var count: UInt64 { byteRanges.reduce(0) { $0 + UInt64($1.count) } }
+    package var byteCount: UInt64 { byteRanges.reduce(0) { $0 + UInt64($1.byteCount) } }
 
     /// Up to `limit` bytes of the first run; nil unless that is in memory.
     func cachedPrefix(_ limit: Int) -> [UInt8]? {
-        guard let frame, let run = byteRanges.first, run.offset >= frameOffset,
-            run.offset - frameOffset + UInt64(run.count) <= UInt64(frame.count)
+        guard let cachedSegment, let run = byteRanges.first, run.offset >= cachedSegmentOffset,
+            run.offset - cachedSegmentOffset + UInt64(run.byteCount) <= UInt64(cachedSegment.count)
         else { return nil }
-        let start = Int(run.offset - frameOffset)
-        return Array(frame[start..<start + min(Int(run.count), limit)])
+        let start = Int(run.offset - cachedSegmentOffset)
+        return Array(cachedSegment[start..<start + min(Int(run.byteCount), limit)])
     }
 }
 
@@ -123,7 +123,7 @@ package struct ContentReference: Sendable {
 package enum LogEvent: Sendable {
     case accepted(Accepted, took: Duration)
     /// A client resubmitted an accepted message, and got the original id in the reply.
-    case repeated(MessageID, client: String)
+    case resubmitted(MessageID, client: String)
     case possibleDuplicate(MessageID, reason: String)
     case result(Result)
     case done(message: MessageID, sent: Int, bounced: Int, age: Duration)
@@ -136,7 +136,7 @@ package enum LogEvent: Sendable {
     /// A mailbox provider blocks this upstream. Except for probes, mail to the provider uses other upstreams.
     indirect case upstreamBlocked(String, provider: String, reply: String)
     /// After a block, the upstream has regained this percentage of its share of mail to the provider.
-    case upstreamReturning(String, provider: String, percent: Int)
+    case upstreamRampingUp(String, provider: String, percent: Int)
     case upstreamUnblocked(String, provider: String)
     /// The upstream's delivery reports have become overdue (`isSilent`), or are arriving again.
     case upstreamSilent(String, isSilent: Bool)
@@ -146,8 +146,8 @@ package enum LogEvent: Sendable {
     case bounceStorm(String, results: String)
     indirect case takeover(JournalID, epoch: UInt64, from: String, messages: Int, uncertain: Int, took: Duration)
     /// The first message of a journal was delivered after its takeover.
-    case reclaimed(JournalID, after: Duration)
-    case ownershipLost(JournalID, epoch: UInt64, LossReason)
+    case firstDeliveryAfterTakeover(JournalID, after: Duration)
+    case ownershipLost(JournalID, epoch: UInt64, OwnershipLossReason)
     case handedOver(JournalID, epoch: UInt64)
     /// This node cannot use upstreams that the journal has mail for, and starts handing it to a peer that can.
     indirect case mailStranded(JournalID, upstreams: [String], successor: String)
@@ -157,8 +157,8 @@ package enum LogEvent: Sendable {
     /// `isProved` is true if the peer's closed port proved its death, and false if it only fell silent.
     case peerDown(ReplicaID, isProved: Bool)
     case lateOutcome(MessageID, isUsed: Bool)
-    case opened(JournalID)
-    case retired(JournalID)
+    case journalOpened(JournalID)
+    case journalRetired(JournalID)
     case compactionFailed(JournalID, reason: String)
     case damage(JournalID, at: UInt64, reason: String)
     case clockStepped(by: Duration)
@@ -186,11 +186,11 @@ package enum LogEvent: Sendable {
         package let from: [UInt8]
         package let messageIDField: [UInt8]
         package let size: UInt64
-        package let recipients: Int
+        package let recipientCount: Int
         /// For a bounce or warning, the id of the original message.
         package let originalMessageID: MessageID?
         /// The fingerprint of the client's idempotency key, if it sent one.
-        let key: Fingerprint?
+        let idempotencyKey: MessageFingerprint?
 
         init(_ record: borrowing AcceptRecord) {
             id = record.id
@@ -201,9 +201,9 @@ package enum LogEvent: Sendable {
             from = record.reversePath ?? []
             messageIDField = record.messageIDField
             size = record.size
-            recipients = record.recipients.count
+            recipientCount = record.recipients.count
             originalMessageID = record.originalMessageID
-            key = record.fingerprint?.kind == .key ? record.fingerprint : nil
+            idempotencyKey = record.fingerprint?.kind == .key ? record.fingerprint : nil
         }
     }
 
@@ -222,16 +222,16 @@ package enum LogEvent: Sendable {
         package let reply: [UInt8]
         package let attempt: UInt32
         /// The time since the message was accepted.
-        package let delay: Duration
-        package let queued: Duration
-        package let transaction: Duration
+        package let timeSinceAcceptance: Duration
+        package let queueDuration: Duration
+        package let transactionDuration: Duration
         package let epoch: UInt64
-        package let next: Duration?
+        package let retryDelay: Duration?
         /// The `ReplyClass` of a rejection; otherwise empty.
         package let replyClass: String
         /// The Message-ID, by which later feedback is matched to the message.
         package let messageIDField: [UInt8]
-        package let recipient: UInt32
+        package let recipientIndex: UInt32
         package let journal: JournalID?
         /// The SMTP user or API key that submitted the message.
         package let user: String
@@ -241,9 +241,10 @@ package enum LogEvent: Sendable {
 
         init(
             id: MessageID, to: [UInt8], upstream: String, remote: String, status: Status, code: UInt16,
-            enhanced: String, reply: [UInt8], attempt: UInt32, delay: Duration, queued: Duration, transaction: Duration,
-            epoch: UInt64, next: Duration? = nil, replyClass: String = "", messageIDField: [UInt8] = [],
-            recipient: UInt32 = 0,
+            enhanced: String, reply: [UInt8], attempt: UInt32, timeSinceAcceptance: Duration, queueDuration: Duration,
+            transactionDuration: Duration,
+            epoch: UInt64, retryDelay: Duration? = nil, replyClass: String = "", messageIDField: [UInt8] = [],
+            recipientIndex: UInt32 = 0,
             journal: JournalID? = nil, user: String = "", client: String = "",
             categories: MailCategories = MailCategories()
         ) {
@@ -256,14 +257,14 @@ package enum LogEvent: Sendable {
             self.enhanced = enhanced
             self.reply = reply
             self.attempt = attempt
-            self.delay = delay
-            self.queued = queued
-            self.transaction = transaction
+            self.timeSinceAcceptance = timeSinceAcceptance
+            self.queueDuration = queueDuration
+            self.transactionDuration = transactionDuration
             self.epoch = epoch
-            self.next = next
+            self.retryDelay = retryDelay
             self.replyClass = replyClass
             self.messageIDField = messageIDField
-            self.recipient = recipient
+            self.recipientIndex = recipientIndex
             self.journal = journal
             self.user = user
             self.client = client

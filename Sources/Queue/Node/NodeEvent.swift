@@ -20,28 +20,28 @@ package struct ConnectionID: Hashable, Sendable {
 /// What `NodeHost` observed while opening a connection to an upstream.
 package struct ConnectionFacts: Hashable, Sendable {
     /// The time taken to establish TCP, including the handshake of implicit TLS.
-    package var connect: Duration?
+    package var connectDuration: Duration?
     /// The time from the established connection until the session was ready for MAIL.
-    package var greeting: Duration?
+    package var sessionSetupDuration: Duration?
     /// When the upstream's certificate expires; nil if it presented none.
     package var certificateExpiry: WallTime?
     /// How long before the certificate expires to start warning about it.
     package var certificateWarningPeriod: Duration
     /// Whether the connection uses TLS with a verified certificate (RFC 8689 §4.2.1).
-    package var isVerified: Bool
+    package var hasVerifiedCertificate: Bool
     /// The entry of `sourceAddresses` that was used, if any.
-    package var source: String?
-    package var proof = HostTLSVerification.nothing
+    package var sourceAddress: String?
+    package var tlsVerification = HostTLSVerification.unverified
 
     package init(
-        connect: Duration? = nil, greeting: Duration? = nil, certificateExpiry: WallTime? = nil,
-        certificateWarningPeriod: Duration = .zero, isVerified: Bool = false, source: String? = nil
+        connectDuration: Duration? = nil, sessionSetupDuration: Duration? = nil, certificateExpiry: WallTime? = nil,
+        certificateWarningPeriod: Duration = .zero, hasVerifiedCertificate: Bool = false, sourceAddress: String? = nil
     ) {
-        self.connect = connect
-        self.greeting = greeting
+        self.connectDuration = connectDuration
+        self.sessionSetupDuration = sessionSetupDuration
         (self.certificateExpiry, self.certificateWarningPeriod) = (certificateExpiry, certificateWarningPeriod)
-        self.isVerified = isVerified
-        self.source = source
+        self.hasVerifiedCertificate = hasVerifiedCertificate
+        self.sourceAddress = sourceAddress
     }
 }
 
@@ -61,8 +61,8 @@ package enum NodeEvent: Sendable {
     case eventsCollected(JournalID, upTo: UInt64)
     /// The file of cluster records is durable up to the `.storeRecords` request with this version.
     case recordsStored(version: UInt64)
-    /// Answers `.markDisk`.
-    case diskMarked(version: UInt32)
+    /// Answers `.storeDiskVersion`.
+    case diskVersionStored(version: UInt32)
     /// The disk is full. No appended frame is lost: the host writes it as soon as there is space.
     case diskFull
     case diskSpace(free: ByteCount, total: ByteCount)
@@ -85,7 +85,7 @@ package enum NodeEvent: Sendable {
     indirect case connected(
         ConnectionID, Capabilities, remote: String, tls: String, ConnectionFacts = ConnectionFacts())
     /// `.connect` failed at some stage before MAIL.
-    indirect case connectionFailed(ConnectionID, UpstreamFailure)
+    indirect case connectionFailed(ConnectionID, ConnectionSetupFailure)
     /// Answers `.findHosts`.
     indirect case hostsFound(upstream: String, domain: String, Result<MailHosts, DomainFailure>)
     /// A direct `.connect` failed because of the recipient domain or its hosts. Local failures use `.connectionFailed`.
@@ -101,7 +101,7 @@ package enum NodeEvent: Sendable {
     /// The upstream has taken another piece of a large message, or answered part of a long list of recipients.
     case transactionProgressed(ConnectionID)
     /// The access token of the connection's login is about to expire, so the connection must take no further message.
-    case connectionExpired(ConnectionID)
+    case connectionTokenExpiring(ConnectionID)
 
     /// Reading from a journal failed. The id is that of the message whose content was being read, if any.
     indirect case unreadable(JournalID, MessageID?, reason: String)
@@ -121,7 +121,7 @@ package enum NodeEvent: Sendable {
     /// it.
     indirect case record(Ticket, key: String, value: [UInt8]?, expiry: WallTime?)
     /// Writes several cluster records, either all or none. `by` names the operator for the log.
-    case records(Ticket, [RecordWrite], by: String)
+    case writeRecords(Ticket, [RecordWrite], by: String)
     /// Drop all currently finished messages from the journals without the usual delay. Only a journal's owner can start this, so
     /// every node should get the event. `Node.isCompactionPending` is false once a node's own disk is compacted.
     case compactJournals
@@ -129,15 +129,15 @@ package enum NodeEvent: Sendable {
     /// their checkpoints.
     case compactOwnedJournals
     /// `baton node forget`: the named node is permanently gone. Answered by `.recorded`.
-    case forget(Ticket, String, acceptsLoss: Bool = false)
+    case forgetNode(Ticket, String, acceptsLoss: Bool = false)
     /// `baton journal salvage`: these disks are permanently lost, and their journals continue with whatever copies
     /// remain. Answered by `.recorded`.
-    case giveUp(Ticket, [ReplicaID])
+    case declareDisksLost(Ticket, [ReplicaID])
     /// `baton cluster finalize`: all nodes are to write this version. `reason` is stored with it. Answered by
     /// `.recorded`.
-    case finalize(Ticket, version: UInt32, reason: [UInt8])
+    case finalizeVersion(Ticket, version: UInt32, reason: [UInt8])
     /// Publishes a key and value in this node's gossip.
-    case describe(String, [UInt8])
+    case publishGossip(String, [UInt8])
     /// `baton upstreams reset`: clears the upstream's reputation at the provider. Nil means all upstreams, or all
     /// providers.
     case resetTrust(upstream: String?, provider: String?)
@@ -159,7 +159,7 @@ package enum NodeEvent: Sendable {
 /// A message submitted by a client. It is a class so that it is not copied on its way to the node.
 package final class Submission: Sendable {
     package enum Content: Sendable {
-        /// Dot-stuffed wire form; at most `Node.inlineLimit` bytes.
+        /// Dot-stuffed wire form; at most `Node.maximumInlineContentBytes` bytes.
         case inline([UInt8])
         /// The content was already passed to the node in `.streamed` events.
         case streamed(StreamID)
@@ -189,7 +189,7 @@ package final class Submission: Sendable {
     /// The header fields that routes match on (`Route.headerFields`), as `name:value` with the name in lower case.
     package let headerFields: [[UInt8]]
     /// Identifies a resubmission of this message. If nil, a resubmission counts as a new message.
-    package let fingerprint: Fingerprint?
+    package let fingerprint: MessageFingerprint?
     package let clientAddress: String
     package let helo: [UInt8]
     package let user: String
@@ -197,18 +197,19 @@ package final class Submission: Sendable {
     /// A hash of the `From` address; 0 without one.
     package let fromAddressHash: UInt32
     /// The result of looking up `Node.keysToCheck(atAcceptanceOf:)`.
-    package let suppressions: StoredSuppressions
+    package let suppressions: SuppressionLookupResult
     /// The recipients to bounce at acceptance, if the submitter has checked the suppression list itself.
     package let suppressedRecipients: [Address: Reply]?
     package let hold: Hold?
-    package let requestPart: RequestPart?
+    package let requestPart: LoopDetectionContext?
 
     package init(
         id: MessageID, envelope: Envelope, addedHeaders: [UInt8], content: Content, size: UInt64, hasEightBit: Bool,
-        messageIDField: [UInt8] = [], headerFields: [[UInt8]] = [], fingerprint: Fingerprint? = nil,
+        messageIDField: [UInt8] = [], headerFields: [[UInt8]] = [], fingerprint: MessageFingerprint? = nil,
         clientAddress: String = "", helo: [UInt8] = [], user: String = "",
-        tls: String = "", fromAddressHash: UInt32 = 0, suppressions: StoredSuppressions = StoredSuppressions(),
-        suppressedRecipients: [Address: Reply]? = nil, hold: Hold? = nil, requestPart: RequestPart? = nil
+        tls: String = "", fromAddressHash: UInt32 = 0,
+        suppressions: SuppressionLookupResult = SuppressionLookupResult(),
+        suppressedRecipients: [Address: Reply]? = nil, hold: Hold? = nil, requestPart: LoopDetectionContext? = nil
     ) {
         self.id = id
         self.envelope = envelope
@@ -231,7 +232,7 @@ package final class Submission: Sendable {
     }
 
     package func replacing(
-        prefix: [UInt8]? = nil, content: Content? = nil, suppressions: StoredSuppressions? = nil
+        prefix: [UInt8]? = nil, content: Content? = nil, suppressions: SuppressionLookupResult? = nil
     ) -> Submission {
         Submission(
             id: id, envelope: envelope, addedHeaders: prefix ?? self.addedHeaders, content: content ?? self.content,
@@ -257,7 +258,7 @@ package struct Command: Sendable {
     /// For `redirect`: the upstream to use instead of the route.
     package var upstream = ""
     /// For `cancel`: how long the message can be restored. If nil, it is removed at once.
-    package var keptFor: Duration?
+    package var restorableFor: Duration?
     /// The envelope positions of the recipients to act on; nil means all.
     package var recipients: Set<Int>?
 

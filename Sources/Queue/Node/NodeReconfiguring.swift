@@ -18,7 +18,7 @@ extension Node {
         configuration.replica = before.replica
         configuration.incarnation = before.incarnation
         if new.lease != before.lease || new.isFastFailover != before.isFastFailover {
-            run(.failover(lease: new.lease, isFast: new.isFastFailover))
+            run(.configureFailover(lease: new.lease, isFast: new.isFastFailover))
         }
         router.change(settings: new.routing)
         if configuration.replyRules != before.replyRules { router.change(classifier: configuration.classifier) }
@@ -45,7 +45,7 @@ extension Node {
         }
         for lane in outbound.lanes.indices where outbound.lanes[lane].upstream != router.upstreams[lane] {
             outbound.lanes[lane].reconfigure(router.upstreams[lane])
-            outbound.renewConnections(of: lane, &queue, &router, &turn)
+            outbound.retireOutdatedConnections(of: lane, &queue, &router, &turn)
             router.monitor.settingsChanged(of: lane, at: now.instant)
             checks.reset(lane)
         }

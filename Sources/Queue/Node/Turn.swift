@@ -14,7 +14,7 @@ struct Turn: Sendable {
     }
 
     /// Whether this safety check is disabled. Only tests and `ops/mutants` disable any.
-    func has(_ mutation: Mutation) -> Bool {
+    func isMutationEnabled(_ mutation: Mutation) -> Bool {
         ClusterSettings.allowsMutations && !mutations.isEmpty && mutations.contains(mutation)
     }
 
@@ -28,7 +28,7 @@ struct Turn: Sendable {
     mutating func advance(to time: Now) { now = time }
 
     /// Borrows the host's array for one event, or gives it back. That saves an allocation and a copy.
-    mutating func exchange(_ buffer: inout [NodeEffect]) { swap(&effects, &buffer) }
+    mutating func swapEffectBuffer(_ buffer: inout [NodeEffect]) { swap(&effects, &buffer) }
 
     mutating func emit(_ effect: NodeEffect) { effects.append(effect) }
 

@@ -25,14 +25,14 @@ package struct AliasTable: Hashable, Sendable {
     /// domain, and such a target keeps the recipient's local part.
     private var entries: [String: [Address]] = [:]
     /// The characters that start an address extension, as `+` in `ann+news@example.com`.
-    package var delimiters: [UInt8] = []
+    package var extensionDelimiters: [UInt8] = []
 
     package var isEmpty: Bool { entries.isEmpty }
 
     /// A canonical text form of the table, for comparing the configurations of nodes.
     package var canonicalText: String {
         entries.map { "\($0) \($1.map(\.description).joined(separator: ","))" }.sorted().joined(separator: "\n")
-            + "\(delimiters)"
+            + "\(extensionDelimiters)"
     }
 
     package subscript(name: Address) -> [Address]? {
@@ -69,7 +69,8 @@ package struct AliasTable: Hashable, Sendable {
     private func targets(of address: Address) -> [Address]? {
         if let targets = self[address] { return targets.map { $0.completed(by: address) } }
         let (local, domain) = (address.localPart, address.bytes[address.atSignPosition...])
-        if let start = local.dropFirst().firstIndex(where: delimiters.contains), local.first != UInt8(ascii: "\""),
+        if let start = local.dropFirst().firstIndex(where: extensionDelimiters.contains),
+            local.first != UInt8(ascii: "\""),
             let targets = self[Address(parsed: Array(local[..<start] + domain))]
         {
             return targets.map { target in

@@ -3,7 +3,7 @@ package import Primitives
 /// The days and local times at which a route may deliver.
 package struct DeliveryWindow: Hashable, Sendable {
     /// The time zone's offset from UTC, in effect from `from` on.
-    package struct Offset: Hashable, Sendable {
+    package struct UTCOffsetChange: Hashable, Sendable {
         package var from: WallTime
         package var seconds: Int
 
@@ -22,9 +22,9 @@ package struct DeliveryWindow: Hashable, Sendable {
     /// The weekdays on which the window opens; 0 is Sunday.
     package var days: Set<Int>
     /// Sorted by time. The first offset also applies to all earlier times.
-    package var offsets: [Offset]
+    package var offsets: [UTCOffsetChange]
 
-    package init(opens: Int, closes: Int, days: Set<Int>, offsets: [Offset]) {
+    package init(opens: Int, closes: Int, days: Set<Int>, offsets: [UTCOffsetChange]) {
         self.opens = opens
         self.closes = closes
         self.days = days

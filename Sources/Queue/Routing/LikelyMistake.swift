@@ -3,7 +3,7 @@ package import SMTP
 
 extension Upstream {
     /// Advice on the setting that most often causes this failure; nil if none does.
-    package func likelyMistake(behind failure: UpstreamFailure) -> String? {
+    package func likelyMisconfiguration(behind failure: ConnectionSetupFailure) -> String? {
         // These words are OpenSSL's and Baton's own, not the upstream's.
         func mentions(_ words: String) -> Bool { failure.reply == nil && failure.text.contains(bytes: words) }
         guard kind == .smtp else { return nil }

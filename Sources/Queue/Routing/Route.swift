@@ -12,11 +12,11 @@ package struct Route: Hashable, Sendable {
         case low, normal, high
 
         /// The equivalent MT-PRIORITY value (RFC 6710, appendix B).
-        package var level: Int8 { self == .low ? -4 : self == .high ? 4 : 0 }
+        package var mtPriority: Int8 { self == .low ? -4 : self == .high ? 4 : 0 }
     }
 
     /// A condition on a header field: its value, unfolded and trimmed, must match one of the patterns.
-    package struct Header: Hashable, Sendable {
+    package struct HeaderCondition: Hashable, Sendable {
         /// The field name, in lower case.
         package var name: String
         package var patterns: [Glob]
@@ -37,7 +37,7 @@ package struct Route: Hashable, Sendable {
     /// Ranges for the client's IP address. Behind a load balancer this is the original client's address.
     package var clients: [AddressRange] = []
     /// Conditions on header fields. Unlike in the other lists, every entry must match.
-    package var headers: [Header] = []
+    package var headers: [HeaderCondition] = []
     /// The message, as received, must be larger than this.
     package var sizeOver: ByteCount?
     /// The message, as received, must be no larger than this.
@@ -90,7 +90,7 @@ package struct Route: Hashable, Sendable {
 }
 
 /// The properties of a message that message-level route conditions examine.
-package struct RouteFacts: Hashable, Sendable {
+package struct MessageRoutingAttributes: Hashable, Sendable {
     /// The authenticated user; empty if the client did not log in.
     package var user: String
     /// The client's address, with or without a port: `10.0.0.9:51422`, `[2001:db8::1]:25`.
@@ -132,12 +132,12 @@ package struct RouteFacts: Hashable, Sendable {
 }
 
 /// Everything that decides the route of one recipient.
-package struct RouteSubject: Hashable, Sendable {
+package struct RouteMatchInput: Hashable, Sendable {
     package var sender: Address?
     package var recipient: Address
-    package var facts: RouteFacts
+    package var facts: MessageRoutingAttributes
 
-    package init(sender: Address?, recipient: Address, facts: RouteFacts = RouteFacts()) {
+    package init(sender: Address?, recipient: Address, facts: MessageRoutingAttributes = MessageRoutingAttributes()) {
         self.sender = sender
         self.recipient = recipient
         self.facts = facts
@@ -146,7 +146,7 @@ package struct RouteSubject: Hashable, Sendable {
 
 extension Route {
     /// Evaluates the message-level conditions.
-    func matches(_ facts: RouteFacts, priority: Priority, client: IPAddress?) -> Bool {
+    func matches(_ facts: MessageRoutingAttributes, priority: Priority, client: IPAddress?) -> Bool {
         if !users.isEmpty, facts.user.isEmpty || !users.contains(where: { $0.matches(facts.user.utf8) }) {
             return false
         }

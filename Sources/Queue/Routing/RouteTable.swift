@@ -12,22 +12,22 @@ struct RouteTable: Sendable {
     /// Per route, the upstream numbers of each tier. Empty tiers are omitted.
     private var tiers: [[[Int]]] = []
     /// Per route, the set of all its upstreams.
-    private var masks: [Router.Mask] = []
-    /// Per route, the bit in `Router.ConditionMarks` that stands for its message-level conditions; 0 if it has no such conditions.
-    private var marks: [Router.ConditionMarks] = []
+    private var upstreamMasksByRoute: [Router.UpstreamMask] = []
+    /// Per route, the bit in `Router.ConditionMask` that stands for its message-level conditions; 0 if it has no such conditions.
+    private var conditionBitsByRoute: [Router.ConditionMask] = []
     /// Per route, the priority that it assigns. Cached because every job reads it, and reading `routes` would copy the whole route.
     private var priorities: [Int8?] = []
-    /// For each bit of `Router.ConditionMarks`, the message-level conditions that it stands for. Routes with equal conditions share a bit.
-    private var conditions: [Route] = []
+    /// For each bit of `Router.ConditionMask`, the message-level conditions that it stands for. Routes with equal conditions share a bit.
+    private var messageConditionsByBit: [Route] = []
     /// The numbers of the current configuration's routes, in configured order.
     private var currentRouteNumbers: [Int] = []
-    private var isAnySenderListed = false
-    private(set) var hasWindows = false
+    private var hasSenderAddressConditions = false
+    private(set) var hasDeliveryWindows = false
 
-    /// Whether `Router.ConditionMarks` has enough free bits for the message-level conditions of these routes.
+    /// Whether `Router.ConditionMask` has enough free bits for the message-level conditions of these routes.
     func hasRoom(for new: [Route]) -> Bool {
-        Set(conditions + new.filter(\.hasMessageConditions).map(\.messageConditions)).count
-            <= Router.maximumMarkedRoutes
+        Set(messageConditionsByBit + new.filter(\.hasMessageConditions).map(\.messageConditions)).count
+            <= Router.maximumMessageConditions
     }
 
     /// Installs the routes of a new configuration. Unknown upstream names are ignored.
@@ -43,19 +43,20 @@ struct RouteTable: Sendable {
                 names.compactMap { upstreams.firstIndex(of: $0) }
             }
             tiers.append(found.filter { !$0.isEmpty })
-            masks.append(found.joined().reduce(0) { $0 | 1 << Router.Mask($1) })
-            marks.append(route.hasMessageConditions ? findOrAssignMark(of: route.messageConditions) : 0)
-            priorities.append(route.assignedPriority?.level)
+            upstreamMasksByRoute.append(found.joined().reduce(0) { $0 | 1 << Router.UpstreamMask($1) })
+            conditionBitsByRoute.append(
+                route.hasMessageConditions ? findOrAssignConditionBit(of: route.messageConditions) : 0)
+            priorities.append(route.assignedPriority?.mtPriority)
             return routes.count - 1
         }
-        hasWindows = new.contains { $0.window != nil }
-        isAnySenderListed = new.contains { !$0.senders.isEmpty }
+        hasDeliveryWindows = new.contains { $0.window != nil }
+        hasSenderAddressConditions = new.contains { !$0.senders.isEmpty }
     }
 
-    private mutating func findOrAssignMark(of condition: Route) -> Router.ConditionMarks {
-        if let known = conditions.firstIndex(of: condition) { return 1 << Router.ConditionMarks(known) }
-        conditions.append(condition)
-        return 1 << Router.ConditionMarks(conditions.count - 1)
+    private mutating func findOrAssignConditionBit(of condition: Route) -> Router.ConditionMask {
+        if let known = messageConditionsByBit.firstIndex(of: condition) { return 1 << Router.ConditionMask(known) }
+        messageConditionsByBit.append(condition)
+        return 1 << Router.ConditionMask(messageConditionsByBit.count - 1)
     }
 
     // MARK: Properties of a route
@@ -68,15 +69,15 @@ struct RouteTable: Sendable {
         route < RouteTable.firstSingleUpstreamRoute ? tiers[route] : [[route - RouteTable.firstSingleUpstreamRoute]]
     }
 
-    func mask(of route: Int) -> Router.Mask {
+    func upstreamMask(of route: Int) -> Router.UpstreamMask {
         route < RouteTable.firstSingleUpstreamRoute
-            ? masks[route] : 1 << Router.Mask(route - RouteTable.firstSingleUpstreamRoute)
+            ? upstreamMasksByRoute[route] : 1 << Router.UpstreamMask(route - RouteTable.firstSingleUpstreamRoute)
     }
 
     func priority(of route: Int) -> Int8? { route < RouteTable.firstSingleUpstreamRoute ? priorities[route] : nil }
 
     /// The route's index in the current configuration; nil for a route of an earlier configuration.
-    func position(of route: Int) -> Int? { currentRouteNumbers.firstIndex(of: route) }
+    func configurationIndex(of route: Int) -> Int? { currentRouteNumbers.firstIndex(of: route) }
 
     var firstTiers: [[Int]] { currentRouteNumbers.compactMap { tiers[$0].first } }
 
@@ -84,26 +85,26 @@ struct RouteTable: Sendable {
 
     /// The message-level conditions that a message satisfies. Conditions of earlier configurations are included,
     /// because a reload may bring them back.
-    func marks(for facts: RouteFacts) -> Router.ConditionMarks {
-        if conditions.isEmpty { return 0 }
+    func matchedConditions(for facts: MessageRoutingAttributes) -> Router.ConditionMask {
+        if messageConditionsByBit.isEmpty { return 0 }
         let priority = facts.priority
         let client = IPAddress(client: facts.client)
-        var found: Router.ConditionMarks = 0
-        for (bit, condition) in conditions.enumerated() {
-            if condition.matches(facts, priority: priority, client: client) { found |= 1 << Router.ConditionMarks(bit) }
+        var found: Router.ConditionMask = 0
+        for (bit, condition) in messageConditionsByBit.enumerated() {
+            if condition.matches(facts, priority: priority, client: client) { found |= 1 << Router.ConditionMask(bit) }
         }
         return found
     }
 
-    var hasConditions: Bool { !conditions.isEmpty }
+    var hasMessageConditions: Bool { !messageConditionsByBit.isEmpty }
 
-    func route(sender: Address?, recipient: Address, marks found: Router.ConditionMarks) -> Int {
+    func route(sender: Address?, recipient: Address, marks found: Router.ConditionMask) -> Int {
         let last = currentRouteNumbers[currentRouteNumbers.count - 1]
         if currentRouteNumbers.count == 1 { return last }
         let recipientDomain = recipient.domainKey
         let senderDomain = sender?.domainKey ?? ""
-        let senderText = isAnySenderListed ? sender.map { $0.description.lowercased() } ?? "<>" : ""
-        for index in currentRouteNumbers where marks[index] & ~found == 0 {
+        let senderText = hasSenderAddressConditions ? sender.map { $0.description.lowercased() } ?? "<>" : ""
+        for index in currentRouteNumbers where conditionBitsByRoute[index] & ~found == 0 {
             if routes[index].matches(sender: senderText, senderDomain: senderDomain, recipientDomain: recipientDomain) {
                 return index
             }

@@ -10,18 +10,18 @@ package import SMTP
 /// Callers report events directly to the components: `monitor`, `limits` and `cost`.
 package struct Router: Sendable {
     /// A bit set of upstream numbers. A configuration has at most 64 upstreams.
-    package typealias Mask = UInt64
+    package typealias UpstreamMask = UInt64
     package static let maximumUpstreams = 64
     /// A bit set of the message-level route conditions that a message satisfies.
-    package typealias ConditionMarks = UInt64
-    package static let maximumMarkedRoutes = 64
+    package typealias ConditionMask = UInt64
+    package static let maximumMessageConditions = 64
 
     /// Indexed by upstream number. An upstream that a reload removed keeps its number, but gets no mail.
     package private(set) var upstreams: [Upstream]
     package private(set) var settings: RoutingSettings
     private(set) var table = RouteTable()
     /// The upstreams that accept the null reverse-path.
-    private var nullSenderMask: Mask = 0
+    private var nullSenderMask: UpstreamMask = 0
 
     package var monitor: UpstreamMonitor
     package var limits: Limits
@@ -37,7 +37,7 @@ package struct Router: Sendable {
     var roundRobin: WeightedRoundRobin
     // Scratch space that `choose` reuses, so that it does not allocate memory.
     var candidates: [WeightedRoundRobin.Candidate] = []
-    private let layout = AddressOnly()
+    private let layout = InPlaceAccessMarker()
 
     /// Unknown upstream names in routes are ignored (`config check` rejects them).
     ///
@@ -66,7 +66,7 @@ package struct Router: Sendable {
 
     /// Installs the routes and refreshes the cached upstream settings.
     private mutating func setRoutes(_ routes: [Route]) {
-        nullSenderMask = upstreams.indices.reduce(0) { upstreams[$1].nullSender ? $0 | 1 << Mask($1) : $0 }
+        nullSenderMask = upstreams.indices.reduce(0) { upstreams[$1].nullSender ? $0 | 1 << UpstreamMask($1) : $0 }
         weights = upstreams.map { max($0.weight, Router.minimumWeight) }
         lowestRatesPerSecond = upstreams.map { $0.rates.map(\.perSecond).min() ?? .greatestFiniteMagnitude }
         hasProviderLimits = upstreams.map { !$0.perProvider.isEmpty }
@@ -84,7 +84,7 @@ package struct Router: Sendable {
 
     // MARK: Reloading
 
-    /// Whether `reconfigure` can apply this configuration. Upstream numbers and `ConditionMarks` bits are never reused, so running out of
+    /// Whether `reconfigure` can apply this configuration. Upstream numbers and `ConditionMask` bits are never reused, so running out of
     /// either requires a restart. Changing an upstream's type requires a restart too.
     package func canReconfigure(upstreams new: [Upstream], routes: [Route]) -> Bool {
         Set(upstreams.map(\.name) + new.map(\.name)).count <= Router.maximumUpstreams && table.hasRoom(for: routes)
@@ -95,11 +95,11 @@ package struct Router: Sendable {
     package mutating func reconfigure(
         upstreams new: [Upstream], routes: [Route], bounceUpstreams: [String], at now: Instant
     ) {
-        var removed: Mask = 0
+        var removed: UpstreamMask = 0
         for index in upstreams.indices {
             let name = upstreams[index].name
             let successor = new.first { $0.name == name }
-            if successor == nil { removed |= Mask.only(index) }
+            if successor == nil { removed |= UpstreamMask.only(index) }
             // A removed upstream keeps its account, because its open connections still count against the account's limit.
             var gone = Upstream(name: name, addresses: [])
             gone.kind = upstreams[index].kind
@@ -152,12 +152,14 @@ package struct Router: Sendable {
     // MARK: Routes
 
     /// The message-level route conditions that a message satisfies. Computed once, when the message arrives.
-    package func marks(for facts: RouteFacts) -> ConditionMarks { table.marks(for: facts) }
+    package func matchedConditions(for facts: MessageRoutingAttributes) -> ConditionMask {
+        table.matchedConditions(for: facts)
+    }
 
     /// Whether any route has message-level conditions.
-    package var hasConditions: Bool { table.hasConditions }
+    package var hasMessageConditions: Bool { table.hasMessageConditions }
 
-    package func route(sender: Address?, recipient: Address, marks: ConditionMarks = 0) -> Int {
+    package func route(sender: Address?, recipient: Address, marks: ConditionMask = 0) -> Int {
         table.route(sender: sender, recipient: recipient, marks: marks)
     }
 
@@ -167,7 +169,7 @@ package struct Router: Sendable {
 
     package func priority(route: Int) -> Int8? { table.priority(of: route) }
 
-    package var hasWindows: Bool { table.hasWindows }
+    package var hasDeliveryWindows: Bool { table.hasDeliveryWindows }
     /// When the route's delivery window opens next; nil if the route may deliver now.
     package func nextWindowOpening(route: Int, after now: WallTime) -> WallTime? {
         table[route]?.window?.nextOpening(after: now)
@@ -178,16 +180,16 @@ package struct Router: Sendable {
 
     /// The route's index in the configuration, where the route for `bounceUpstreams`, if any, comes first. Nil for a
     /// route of an earlier configuration.
-    package func position(ofRoute route: Int) -> Int? { table.position(of: route) }
+    package func configurationIndex(ofRoute route: Int) -> Int? { table.configurationIndex(of: route) }
 
-    package func route(for subject: RouteSubject) -> Int {
-        route(sender: subject.sender, recipient: subject.recipient, marks: marks(for: subject.facts))
+    package func route(for subject: RouteMatchInput) -> Int {
+        route(sender: subject.sender, recipient: subject.recipient, marks: matchedConditions(for: subject.facts))
     }
 
     /// The route's upstreams, including fallbacks. For the null reverse-path, only the upstreams that accept it are returned. If
     /// none accepts it, all are returned, and MAIL then names a substitute sender.
-    package func mask(route: Int, isNullSender: Bool) -> Mask {
-        let all = table.mask(of: route)
+    package func upstreamMask(route: Int, isNullSender: Bool) -> UpstreamMask {
+        let all = table.upstreamMask(of: route)
         return isNullSender && all & nullSenderMask != 0 ? all & nullSenderMask : all
     }
 
@@ -199,7 +201,7 @@ package struct Router: Sendable {
     }
 
     /// The upstreams that share a route's first tier with this one.
-    package func peers(of index: Int) -> [Int] {
+    package func primaryTierSiblings(of index: Int) -> [Int] {
         table.firstTiers.filter { $0.contains(index) }.joined().filter { $0 != index }
     }
 
@@ -211,14 +213,14 @@ package struct Router: Sendable {
     }
 
     /// The number of (route, provider) pairs with round-robin state, for checking the bound on memory.
-    package var pairCount: Int { roundRobin.pairCount }
+    package var roundRobinStateCount: Int { roundRobin.creditStateCount }
 
     package mutating func change(classifier: ReplyClassifier) { self.classifier = classifier }
 
     package mutating func record(ready jobs: Int, at upstream: Int) { readyJobCounts[upstream] = jobs }
 }
 
-extension Router.Mask {
+extension Router.UpstreamMask {
     // Not an initializer, which `map(UInt64.init)` could pick in any module.
     @inlinable package static func only(_ upstream: Int) -> Self { 1 << UInt64(upstream) }
 

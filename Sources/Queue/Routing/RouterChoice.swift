@@ -27,7 +27,7 @@ extension Router {
 
     /// The factors of an upstream's current weight for one provider. All but `configured` are 0 to 1, and 0 rules the
     /// upstream out.
-    struct Factors {
+    struct WeightFactors {
         var configuredWeight: Double
         var health: Double
         var reputation: Double
@@ -59,10 +59,10 @@ extension Router {
     ///   - idle: The upstreams with an idle connection, which may get slightly ahead of their share.
     ///   - heedsOthers: Whether to apply provider blocks and throttling that other senders' mail caused.
     package mutating func choose(
-        route: Int, provider: ProviderID, excluding excluded: Mask, isNullSender: Bool, idle: Mask = 0,
+        route: Int, provider: ProviderID, excluding excluded: UpstreamMask, isNullSender: Bool, idle: UpstreamMask = 0,
         heedsOthers: Bool = true, random: inout SeededRandom, at now: Instant
     ) -> Choice {
-        let allowed = mask(route: route, isNullSender: isNullSender) & ~excluded
+        let allowed = upstreamMask(route: route, isNullSender: isNullSender) & ~excluded
         if allowed == 0 { return .exhausted }
         var isAnyUsable = false
         var freeAt: Instant?
@@ -73,14 +73,14 @@ extension Router {
             var configured = 0.0
             var shortest: (upstream: Int, wait: Double)?
             var areReturning = excluded == 0 && heedsOthers
-            for index in tier where allowed & (1 << Mask(index)) != 0 {
+            for index in tier where allowed & (1 << UpstreamMask(index)) != 0 {
                 var factors = factors(of: index, provider, isPaced: heedsOthers, at: now)
                 if factors.health <= 0 { continue }
                 if !heedsOthers { factors.reputation = max(factors.reputation, Router.minimumWeight) }
                 isAnyUsable = true
                 if factors.reputation <= 0 {
                     if factors.headroom > 0, factors.cost > 0,
-                        monitor.reputation.takeProbe(upstream: index, provider: provider, at: now)
+                        monitor.reputation.reserveProbeIfDue(upstream: index, provider: provider, at: now)
                     {
                         return .probe(index)
                     }
@@ -100,7 +100,7 @@ extension Router {
                     configured += factors.configuredWeight
                     areReturning =
                         areReturning && factors.reputation < 1
-                        && monitor.reputation.isReturning(upstream: index, provider: provider)
+                        && monitor.reputation.isRecoveringFromBlock(upstream: index, provider: provider)
                 }
             }
             if !candidates.isEmpty {
@@ -128,12 +128,12 @@ extension Router {
     }
 
     /// Whether the route has a usable upstream that is not excluded, blocked by the provider or over its budget.
-    package func hasUsable(
-        route: Int, provider: ProviderID, excluding excluded: Mask, isNullSender: Bool, at now: Instant
+    package func hasUsableUpstream(
+        route: Int, provider: ProviderID, excluding excluded: UpstreamMask, isNullSender: Bool, at now: Instant
     ) -> Bool {
-        let allowed = mask(route: route, isNullSender: isNullSender) & ~excluded
+        let allowed = upstreamMask(route: route, isNullSender: isNullSender) & ~excluded
         return monitor.health.indices.contains { index in
-            guard allowed & (1 << Mask(index)) != 0, monitor.health[index].isUsable else { return false }
+            guard allowed & (1 << UpstreamMask(index)) != 0, monitor.health[index].isUsable else { return false }
             let factors = factors(of: index, provider, at: now)
             return factors.reputation > 0 && factors.cost > 0
         }
@@ -147,12 +147,12 @@ extension Router {
                 < Router.longestWaitWithCapacity.inSeconds
     }
 
-    func factors(of index: Int, _ provider: ProviderID, isPaced: Bool = true, at now: Instant) -> Factors {
+    func factors(of index: Int, _ provider: ProviderID, isPaced: Bool = true, at now: Instant) -> WeightFactors {
         let headroom = limits.headroom(upstream: index, provider: provider, isPaced: isPaced, at: now)
-        return Factors(
+        return WeightFactors(
             configuredWeight: weight(index), health: monitor.healthFactor(of: index, at: now),
             reputation: monitor.reputationFactor(of: index, provider, at: now),
-            headroom: min(1, headroom / Router.fullWeightHeadroom), cost: cost.factor(upstream: index))
+            headroom: min(1, headroom / Router.fullWeightHeadroom), cost: cost.weightFactor(upstream: index))
     }
 
     /// Converts an effective weight to a share of the mail. The fraction `settings.exploration` of all mail is distributed by
@@ -182,9 +182,10 @@ extension Router {
         return min(lowestRatesPerSecond[index], special?.rates.map(\.perSecond).min() ?? .greatestFiniteMagnitude)
     }
 
-    private func nextProbe(of allowed: Mask, _ provider: ProviderID, at now: Instant) -> Instant {
+    private func nextProbe(of allowed: UpstreamMask, _ provider: ProviderID, at now: Instant) -> Instant {
         var next: Instant?
-        for index in monitor.health.indices where allowed & (1 << Mask(index)) != 0 && monitor.health[index].isUsable {
+        for index in monitor.health.indices
+        where allowed & (1 << UpstreamMask(index)) != 0 && monitor.health[index].isUsable {
             guard let at = monitor.reputation.trust(upstream: index, provider: provider, at: now).nextProbe else {
                 continue
             }

@@ -3,17 +3,17 @@ package import Primitives
 /// Mail that needs an upstream.
 package struct RoutingRequest: Sendable {
     package let route: Int
-    package let mail: MailKey
+    package let mail: SenderDestinationKey
     package let isNullSender: Bool
     /// The upstreams that rejected the mail in this try, and those that cannot carry it.
-    package var tried: Router.Mask = 0
-    package var incapableUpstreams: Router.Mask = 0
+    package var triedUpstreams: Router.UpstreamMask = 0
+    package var incapableUpstreams: Router.UpstreamMask = 0
     /// The upstreams that the mail has left because they stalled. They are its last resort.
-    package var stalled: Router.Mask = 0
+    package var stalledUpstreams: Router.UpstreamMask = 0
     /// The upstream that should make this retry, as after greylisting.
     package var preferredUpstream: Int?
 
-    package init(route: Int, mail: MailKey, isNullSender: Bool) {
+    package init(route: Int, mail: SenderDestinationKey, isNullSender: Bool) {
         self.route = route
         self.mail = mail
         self.isNullSender = isNullSender
@@ -23,13 +23,15 @@ package struct RoutingRequest: Sendable {
 /// Applies each upstream's `Availability` for the mail, and leaves the choice by weight to `choose`.
 extension Router {
     /// - Parameter idle: The upstreams with an idle connection.
-    package mutating func select(_ request: RoutingRequest, idle: Mask, random: inout SeededRandom, at now: Instant)
+    package mutating func select(
+        _ request: RoutingRequest, idle: UpstreamMask, random: inout SeededRandom, at now: Instant
+    )
         -> Choice
     {
         let choice = chooseAvailable(request, idle: idle, random: &random, at: now)
         guard let upstream = choice.upstream else { return choice }
-        if request.tried != 0 { monitor.countFailover(to: upstream, for: request.mail.sender, at: now) }
-        if monitor.silentUpstreams != 0, monitor.isSilent(upstream, for: request.mail) {
+        if request.triedUpstreams != 0 { monitor.countFailover(to: upstream, for: request.mail.senderHash, at: now) }
+        if monitor.upstreamsWithOverdueReports != 0, monitor.hasOverdueReports(upstream, for: request.mail) {
             monitor.confirmations[upstream].recordProbe(at: now)
         }
         return choice
@@ -43,18 +45,18 @@ extension Router {
     }
 
     private mutating func chooseAvailable(
-        _ request: RoutingRequest, idle: Mask, random: inout SeededRandom, at now: Instant
+        _ request: RoutingRequest, idle: UpstreamMask, random: inout SeededRandom, at now: Instant
     ) -> Choice {
-        func choose(excluding excluded: Mask, idle: Mask, heedsOthers: Bool = true) -> Choice {
+        func choose(excluding excluded: UpstreamMask, idle: UpstreamMask, heedsOthers: Bool = true) -> Choice {
             self.choose(
                 route: request.route, provider: request.mail.provider, excluding: excluded,
                 isNullSender: request.isNullSender,
                 idle: idle, heedsOthers: heedsOthers, random: &random, at: now)
         }
-        let excluded = request.tried | request.incapableUpstreams
+        let excluded = request.triedUpstreams | request.incapableUpstreams
         let avoided = avoidedUpstreams(request, &random, at: now)
         if let preferred = request.preferredUpstream, !avoided.has(upstream: preferred) {
-            let choice = choose(excluding: excluded | ~Mask.only(preferred), idle: 0)
+            let choice = choose(excluding: excluded | ~UpstreamMask.only(preferred), idle: 0)
             if choice.upstream == preferred { return choice }
         }
         if avoided != 0,
@@ -63,52 +65,57 @@ extension Router {
         {
             for left in upstreams.indices
             where monitor.isCongested(left, at: now) && usableUpstreams(for: request).has(upstream: left) {
-                monitor.moves[left].add(to: chosen, at: now)
+                monitor.reroutedMail[left].add(to: chosen, at: now)
             }
             return .upstream(chosen)
         }
         let choice = choose(excluding: excluded, idle: idle)
         switch choice {
-        case .allBlocked where request.tried == 0: break
-        case .allAtLimit where request.tried == 0 && limits.hasThrottles: break
+        case .allBlocked where request.triedUpstreams == 0: break
+        case .allAtLimit where request.triedUpstreams == 0 && limits.hasThrottles: break
         default: return choice
         }
         // The block or throttling may be specific to other senders. Ignore it unless this sender was rejected too.
-        if monitor.refusedSenders.contains(request.mail.sender, at: request.mail.refusalSource, now) { return choice }
+        if monitor.refusedSenders.contains(request.mail.senderHash, at: request.mail.refusalSource, now) {
+            return choice
+        }
         return choose(excluding: excluded, idle: idle, heedsOthers: false)
     }
 
     /// The upstreams that should get this mail only if no other has capacity. An upstream that is recovering from an ejection is
     /// included at random, with a probability that decreases over time.
-    private func avoidedUpstreams(_ request: RoutingRequest, _ random: inout SeededRandom, at now: Instant) -> Mask {
-        var avoided = request.stalled
-        var ejected: Mask = 0
+    private func avoidedUpstreams(_ request: RoutingRequest, _ random: inout SeededRandom, at now: Instant)
+        -> UpstreamMask
+    {
+        var avoided = request.stalledUpstreams
+        var ejected: UpstreamMask = 0
         for upstream in readyJobCounts.indices {
             guard let (share, reason) = monitor.restriction(of: upstream, for: request.mail, at: now) else { continue }
             if reason != .ejected {
-                avoided |= Mask.only(upstream)
+                avoided |= UpstreamMask.only(upstream)
             } else if random.fraction() >= share {
-                ejected |= Mask.only(upstream)
+                ejected |= UpstreamMask.only(upstream)
             }
         }
         guard ejected != 0, avoided != 0 else { return avoided | ejected }
         // An ejected upstream may have recovered, so it is a better choice than one that hangs now.
-        let hanging = request.stalled | Mask(readyJobCounts.indices) { monitor.congestion[$0].stalledFor != nil }
+        let hanging =
+            request.stalledUpstreams | UpstreamMask(readyJobCounts.indices) { monitor.congestion[$0].stalledFor != nil }
         let needsEjected =
             avoided & hanging & ~ejected != 0 && alternatives(for: request, to: avoided | ejected, at: now) == 0
         return needsEjected ? avoided : avoided | ejected
     }
 
     /// The upstreams, apart from `avoided` and those already tried, that could start the mail soon.
-    func alternatives(for request: RoutingRequest, to avoided: Mask, at now: Instant) -> Mask {
-        let others = usableUpstreams(for: request) & ~(avoided | request.tried)
-        return Mask(upstreams.indices) {
+    func alternatives(for request: RoutingRequest, to avoided: UpstreamMask, at now: Instant) -> UpstreamMask {
+        let others = usableUpstreams(for: request) & ~(avoided | request.triedUpstreams)
+        return UpstreamMask(upstreams.indices) {
             others.has(upstream: $0) && hasCapacity($0, for: request.mail.provider, at: now)
         }
     }
 
-    private func usableUpstreams(for request: RoutingRequest) -> Mask {
-        mask(route: request.route, isNullSender: request.isNullSender) & ~request.incapableUpstreams
+    private func usableUpstreams(for request: RoutingRequest) -> UpstreamMask {
+        upstreamMask(route: request.route, isNullSender: request.isNullSender) & ~request.incapableUpstreams
             & monitor.usableUpstreams
     }
 }

@@ -37,8 +37,8 @@ package struct RoutingExplanation: Hashable, Sendable {
 extension Router {
     /// Explains the share of each of the route's upstreams, tier by tier, using the same rules as `select`.
     package func explain(_ request: RoutingRequest, at now: Instant) -> [RoutingExplanation] {
-        let shares = upstreams.indices.map { monitor.availability(of: $0, for: request.mail, at: now).share }
-        let ejected = Mask(upstreams.indices) { shares[$0] == 0 }
+        let shares = upstreams.indices.map { monitor.availability(of: $0, for: request.mail, at: now).trafficFraction }
+        let ejected = UpstreamMask(upstreams.indices) { shares[$0] == 0 }
         var rows = explain(request, avoiding: ejected, at: now)
         // After an ejection, part of the mail still avoids the upstream.
         for (index, share) in shares.enumerated() where share > 0 && share < 1 {
@@ -50,8 +50,10 @@ extension Router {
         return rows
     }
 
-    private func explain(_ request: RoutingRequest, avoiding avoided: Mask, at now: Instant) -> [RoutingExplanation] {
-        let allowed = mask(route: request.route, isNullSender: request.isNullSender)
+    private func explain(_ request: RoutingRequest, avoiding avoided: UpstreamMask, at now: Instant)
+        -> [RoutingExplanation]
+    {
+        let allowed = upstreamMask(route: request.route, isNullSender: request.isNullSender)
         let ejected = alternatives(for: request, to: avoided, at: now) == 0 ? 0 : avoided
         var found: [RoutingExplanation] = []
         var hasChosen = false
@@ -59,10 +61,11 @@ extension Router {
             var rows: [RoutingExplanation] = []
             for index in tier where !(found + rows).contains(where: { $0.upstream == index }) {
                 rows.append(
-                    explanationRow(index, number, request.mail, isAllowed: allowed & (1 << Mask(index)) != 0, at: now))
+                    explanationRow(
+                        index, number, request.mail, isAllowed: allowed & (1 << UpstreamMask(index)) != 0, at: now))
             }
             for position in rows.indices
-            where rows[position].obstacle == nil && ejected & 1 << Mask(rows[position].upstream) != 0 {
+            where rows[position].obstacle == nil && ejected & 1 << UpstreamMask(rows[position].upstream) != 0 {
                 rows[position].obstacle = .ejected
             }
             let candidates = rows.indices.filter { rows[$0].obstacle == nil }
@@ -84,7 +87,7 @@ extension Router {
     }
 
     private func explanationRow(
-        _ index: Int, _ tier: Int, _ mail: MailKey, isAllowed: Bool, at now: Instant
+        _ index: Int, _ tier: Int, _ mail: SenderDestinationKey, isAllowed: Bool, at now: Instant
     ) -> RoutingExplanation {
         let factors = factors(of: index, mail.provider, at: now)
         let reason = monitor.availability(of: index, for: mail, at: now).reason
@@ -112,7 +115,8 @@ extension Router {
     /// The upstream that the next message would go to; nil if none would get it.
     ///
     /// - Parameter random: A copy of the generator that the next real choice will use.
-    package func predictedUpstream(_ request: RoutingRequest, idle: Mask, random: SeededRandom, at now: Instant) -> Int?
+    package func predictedUpstream(_ request: RoutingRequest, idle: UpstreamMask, random: SeededRandom, at now: Instant)
+        -> Int?
     {
         // Choosing advances the round robin, so work on a copy.
         var copy = self

@@ -3,7 +3,7 @@ internal import Primitives
 /// How an upstream reports the delivery status of mail that it accepted (`upstreams[].feedback`).
 package struct UpstreamFeedback: Hashable, Sendable {
     /// The service whose event format and signature scheme are used.
-    package enum Form: String, Hashable, Sendable, CaseIterable {
+    package enum EventFormat: String, Hashable, Sendable, CaseIterable {
         case ses, sendgrid, mailgun, postmark, resend, plain
 
         /// How long the provider retries before it reports a failure (`ops/docs/reference/resending.md`).
@@ -18,7 +18,7 @@ package struct UpstreamFeedback: Hashable, Sendable {
         }
     }
 
-    package var form: Form
+    package var form: EventFormat
     /// The file with Mailgun's or Resend's signing key, Postmark's `user:password` or header value, or the token for `plain`.
     package var secretFile: String?
     /// SendGrid's verification key: base64 of DER, or PEM.
@@ -30,7 +30,7 @@ package struct UpstreamFeedback: Hashable, Sendable {
     /// The operator declares that the upstream reports no deliveries.
     package var isFailuresOnly = false
 
-    package init(_ form: Form) { self.form = form }
+    package init(_ form: EventFormat) { self.form = form }
 }
 
 extension Upstream {

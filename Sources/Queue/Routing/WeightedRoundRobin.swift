@@ -19,48 +19,49 @@ struct WeightedRoundRobin: Sendable {
         static func < (a: Key, b: Key) -> Bool { (a.route, a.provider) < (b.route, b.provider) }
     }
 
-    private struct Pair: Sendable {
+    private struct CreditState: Sendable {
         var credits: [Double]
         var lastUsedAt: Instant
     }
 
     /// The limit on (route, provider) pairs with state. Beyond it the least recently used are evicted, which only
     /// affects the order of their next few turns.
-    static let maximumPairs = 4096
+    static let maximumCreditStates = 4096
     /// To reuse an idle connection, an upstream may get this many messages ahead of its share, and another as far behind.
     private static let idleConnectionCreditSlack = 2.0
     /// Credits that differ by less than this are equal, apart from rounding. The route's earlier upstream wins a tie.
     private static let tieTolerance = 1e-9
 
     private let upstreamCount: Int
-    private var pairs: [Key: Pair] = [:]
+    private var creditStates: [Key: CreditState] = [:]
 
     init(upstreamCount: Int) { self.upstreamCount = upstreamCount }
 
-    var pairCount: Int { pairs.count }
+    var creditStateCount: Int { creditStates.count }
 
     /// Chooses one of the candidates, which must not be empty.
     ///
     /// - Parameter idle: The upstreams that have an idle connection, and so need no handshake.
     mutating func next(
-        route: Int, provider: ProviderID, among candidates: [Candidate], idle: Router.Mask,
+        route: Int, provider: ProviderID, among candidates: [Candidate], idle: Router.UpstreamMask,
         random: inout SeededRandom, at now: Instant
     ) -> Int {
         if candidates.count == 1 { return candidates[0].upstream }
         let key = Key(route: route, provider: provider)
-        let place = pairs.index(forKey: key) ?? insert(key, candidates, &random, at: now)
-        pairs.values[place].lastUsedAt = now
-        return WeightedRoundRobin.choose(candidates, idle: idle, &pairs.values[place].credits)
+        let place = creditStates.index(forKey: key) ?? insert(key, candidates, &random, at: now)
+        creditStates.values[place].lastUsedAt = now
+        return WeightedRoundRobin.choose(candidates, idle: idle, &creditStates.values[place].credits)
     }
 
-    private static func choose(_ candidates: [Candidate], idle: Router.Mask, _ credits: inout [Double]) -> Int {
+    private static func choose(_ candidates: [Candidate], idle: Router.UpstreamMask, _ credits: inout [Double]) -> Int {
         var best = -1
         var bestIdle = -1
         for candidate in candidates {
             let index = candidate.upstream
             credits[index] += candidate.share
             if best < 0 || credits[index] > credits[best] + tieTolerance { best = index }
-            if idle & (1 << Router.Mask(index)) != 0, bestIdle < 0 || credits[index] > credits[bestIdle] + tieTolerance
+            if idle & (1 << Router.UpstreamMask(index)) != 0,
+                bestIdle < 0 || credits[index] > credits[bestIdle] + tieTolerance
             {
                 bestIdle = index
             }
@@ -77,22 +78,22 @@ struct WeightedRoundRobin: Sendable {
     /// advanced.
     private mutating func insert(
         _ key: Key, _ candidates: [Candidate], _ random: inout SeededRandom, at now: Instant
-    ) -> Dictionary<Key, Pair>.Index {
-        if pairs.count >= WeightedRoundRobin.maximumPairs { evictOldestHalf() }
+    ) -> Dictionary<Key, CreditState>.Index {
+        if creditStates.count >= WeightedRoundRobin.maximumCreditStates { evictOldestHalf() }
         var credits = Array(repeating: 0.0, count: upstreamCount)
         if key.provider != .other {
             for _ in 0..<Int(random.next() % UInt64(min(16 * candidates.count, 256))) {
                 _ = WeightedRoundRobin.choose(candidates, idle: 0, &credits)
             }
         }
-        pairs[key] = Pair(credits: credits, lastUsedAt: now)
-        guard let place = pairs.index(forKey: key) else { preconditionFailure("what was put in is there") }
+        creditStates[key] = CreditState(credits: credits, lastUsedAt: now)
+        guard let place = creditStates.index(forKey: key) else { preconditionFailure("what was put in is there") }
         return place
     }
 
     private mutating func evictOldestHalf() {
-        let oldest = pairs.sorted { ($0.value.lastUsedAt, $0.key) < ($1.value.lastUsedAt, $1.key) }.prefix(
-            pairs.count / 2)
-        for (key, _) in oldest { pairs[key] = nil }
+        let oldest = creditStates.sorted { ($0.value.lastUsedAt, $0.key) < ($1.value.lastUsedAt, $1.key) }.prefix(
+            creditStates.count / 2)
+        for (key, _) in oldest { creditStates[key] = nil }
     }
 }

@@ -37,14 +37,14 @@ extension Endpoints {
         .post("domains/{name}/activate", .administer, audit: "domain activate", needsMajority: true)
     package static let removeDomain = Endpoint<Attribution, DoneAnswer>
         .post("domains/{name}/remove", .administer, audit: "domain remove")
-    package static let queuedMailOfKey = Endpoint<Query<KeyMailParameter>, [String]>.peer("GET", "key-mail")
-    package static let storedResponses = Endpoint<Query<StoredResponsesParameter>, [StoredResponse]>.peer(
+    package static let queuedMailOfKey = Endpoint<Query<KeyMailParameter>, [String]>.peerOnly("GET", "key-mail")
+    package static let storedResponses = Endpoint<Query<StoredResponsesParameter>, [StoredResponse]>.peerOnly(
         "GET", "requests")
-    package static let storedResponse = QueryEndpoint<StoredResponse>.peer("GET", "requests/{name}")
-    package static let storeResponses = Endpoint<[StoredResponse], HTTPResponse>.peer("POST", "requests")
+    package static let storedResponse = QueryEndpoint<StoredResponse>.peerOnly("GET", "requests/{name}")
+    package static let storeResponses = Endpoint<[StoredResponse], HTTPResponse>.peerOnly("POST", "requests")
 }
 
-extension CredentialRequest: SharedRequest {
+extension CredentialRequest: MultiEndpointRequest {
     package static let fields = BodyField.all(in: Self(""))
 
     package init(body: JSONBody) throws(ServiceError) {
@@ -52,7 +52,7 @@ extension CredentialRequest: SharedRequest {
     }
 }
 
-extension DomainRequest: SharedRequest {
+extension DomainRequest: MultiEndpointRequest {
     package static let fields = BodyField.all(in: Self())
 
     package init(body: JSONBody) throws(ServiceError) {

@@ -25,17 +25,18 @@ struct KeyAccount: Account, CampaignAPI {
     private static let routes = RouteTable(campaignRoutes)
 
     let services: NodeServices
-    let broadcasts: BroadcastHost
+    let broadcastHost: BroadcastHost
     let key: SendingKey
-    let client: String
+    let clientAddress: String
 
     func caller(_ action: String?, reason: String = "") -> Caller {
-        Caller(name: key.name, reason: reason, origin: client, action: action)
+        Caller(name: key.name, reason: reason, clientAddress: clientAddress, auditAction: action)
     }
 
     var profile: AccountProfile {
         AccountProfile(
-            name: key.name, created: WallTime(rfc3339: key.at) ?? WallTime(milliseconds: 0), senders: key.senders,
+            name: key.name, created: WallTime(rfc3339: key.at) ?? WallTime(milliseconds: 0),
+            permittedSenders: key.senders,
             hourlyLimit: [key.messagesPerHour, key.recipientsPerHour].compactMap { $0 }.min())
     }
 
@@ -45,7 +46,7 @@ struct KeyAccount: Account, CampaignAPI {
         return PermittedSenders(key.senders).contains(Address(parsed: Array(address.utf8)))
     }
 
-    func hasSender(in domain: String) -> Bool {
+    func maySendAsSomeAddress(in domain: String) -> Bool {
         !PermittedSenders(key.senders).isForeignDomain(Address(parsed: Array("postmaster@\(domain)".utf8)))
     }
 
@@ -60,7 +61,7 @@ struct KeyAccount: Account, CampaignAPI {
     // MARK: Messages
 
     func message(_ id: ULID) async throws -> SentMessage? {
-        try await withTransientErrors { try await services.sentMessage(MessageID(id), user: key.name) }
+        try await mappingErrorsToTransient { try await services.sentMessage(MessageID(id), user: key.name) }
     }
 
     func cancel(_ selection: MailSelection) async throws {
@@ -69,12 +70,12 @@ struct KeyAccount: Account, CampaignAPI {
             let outcomes = try await cancel(ids: [id.description])
             // A message that has left the queue has no outcome.
             guard outcomes["done"] == 1 || outcomes["nothingToDo"] == 1 else { throw RequestError.tooLateToCancel }
-        case .senderDomain(let domain): try await cancelAll(KeyMailQuery(user: key.name, senderDomain: domain))
-        case .batch(let id): try await cancelAll(KeyMailQuery(user: key.name, batch: id))
+        case .senderDomain(let domain): try await cancelAll(APIKeyMailQuery(user: key.name, senderDomain: domain))
+        case .batch(let id): try await cancelAll(APIKeyMailQuery(user: key.name, batchID: id))
         }
     }
 
-    private func cancelAll(_ query: KeyMailQuery) async throws {
+    private func cancelAll(_ query: APIKeyMailQuery) async throws {
         for _ in 0..<KeyAccount.maximumCancellationPasses {
             let found = await services.queuedMail(query, limit: KeyAccount.cancellationsPerPass)
             if !found.ids.isEmpty {
@@ -90,9 +91,9 @@ struct KeyAccount: Account, CampaignAPI {
 
     /// Cancels the messages and returns their counts by outcome. If any has left the queue, cancels none and returns no counts.
     private func cancel(ids: [String]) async throws -> [String: Int] {
-        var action = ActionRequest(verb: Command.Verb.cancel.rawValue)
+        var action = QueueActionRequest(verb: Command.Verb.cancel.rawValue)
         (action.ids, action.reason) = (ids, KeyAccount.auditReason)
-        let answer: ActionAnswer
+        let answer: QueueActionAnswer
         do {
             answer = try await QueueService(services).performAction(
                 action, for: caller("queue", reason: KeyAccount.auditReason))
@@ -113,18 +114,19 @@ struct KeyAccount: Account, CampaignAPI {
 
     func suppressions() async throws -> [SuppressedAddress] {
         await services.catchUpStore()
-        let entries = try await withTransientErrors {
+        let entries = try await mappingErrorsToTransient {
             try await SuppressionSource(services).entries(causedBy: key.name, at: services.state.time())
         }
         return entries.map { SuppressedAddress($0) }.sorted { $0.address < $1.address }
     }
 
     func suppressions(of addresses: [String]) async throws -> [SuppressedAddress] {
-        guard addresses.count <= SuppressionService.maximumSuppressions else {
-            throw RequestError(.tooLarge, "at most \(SuppressionService.maximumSuppressions) addresses in one request")
+        guard addresses.count <= SuppressionService.maximumEntriesPerRequest else {
+            throw RequestError(
+                .tooLarge, "at most \(SuppressionService.maximumEntriesPerRequest) addresses in one request")
         }
         await services.catchUpStore()
-        let records = try await withTransientErrors {
+        let records = try await mappingErrorsToTransient {
             try await SuppressionSource(services).find(
                 Set(addresses.flatMap(Suppression.keys)), at: services.state.time())
         }
@@ -134,7 +136,7 @@ struct KeyAccount: Account, CampaignAPI {
     func remove(_ suppressions: [SuppressedAddress]) async throws {
         let list = SuppressionService(services, for: caller("suppressions remove", reason: KeyAccount.auditReason))
         for addresses in PeerMessage.idBatches(suppressions.map(\.address)) {
-            _ = try await withTransientErrors {
+            _ = try await mappingErrorsToTransient {
                 try await list.remove(SuppressionsRequest(addresses.map { .init(address: $0) }))
             }
         }
@@ -143,7 +145,7 @@ struct KeyAccount: Account, CampaignAPI {
     // MARK: Events and unsubscribes
 
     func events(_ query: FeedQuery) async throws -> FeedPage {
-        try await withTransientErrors { try await services.feedPage(query, of: key.name) }
+        try await mappingErrorsToTransient { try await services.feedPage(query, of: key.name) }
     }
 
     func unsubscribes() async throws -> [UnsubscribedAddress] {
@@ -151,7 +153,7 @@ struct KeyAccount: Account, CampaignAPI {
         var all: [UnsubscribedAddress] = []
         var next: String? = key.name + "\t"
         while let after = next {
-            let page = try await withTransientErrors {
+            let page = try await mappingErrorsToTransient {
                 try await UnsubscribeService(services, for: caller(nil)).page(
                     user: key.name, after: after, limit: RequestLimits.maximumPageSize)
             }
@@ -167,16 +169,16 @@ struct KeyAccount: Account, CampaignAPI {
 
     func remove(_ unsubscribes: [UnsubscribedAddress]) async throws {
         let entries = unsubscribes.map { UnsubscribesAnswer.Entry(address: $0.address, user: key.name, list: $0.list) }
-        _ = try await withTransientErrors {
-            try await UnsubscribeService(services, for: caller("unsubscribes remove")).change(
+        _ = try await mappingErrorsToTransient {
+            try await UnsubscribeService(services, for: caller("unsubscribes remove")).addOrRemove(
                 UnsubscribesRequest(entries, dryRun: false, by: nil), isAdding: false)
         }
     }
 
     // MARK: Lists and broadcasts
 
-    func campaigns(_ request: RoutedRequest) -> CampaignService {
-        CampaignService(broadcasts, for: Caller(of: request, origin: client), apiKey: key.name)
+    func campaignService(_ request: RoutedRequest) -> CampaignService {
+        CampaignService(broadcastHost, for: Caller(of: request, origin: clientAddress), apiKey: key.name)
     }
 
     func forwardCampaignRequest(_ call: MailAPIRequest) async -> (status: Int, json: [UInt8]) {
@@ -186,7 +188,7 @@ struct KeyAccount: Account, CampaignAPI {
     }
 
     /// Reports a failure of the history, the store or other nodes as temporary.
-    func withTransientErrors<Value>(_ work: () async throws -> Value) async throws -> Value {
+    func mappingErrorsToTransient<Value>(_ work: () async throws -> Value) async throws -> Value {
         do { return try await work() } catch let error as ServiceError { throw RequestError(.notNow, error.text) }
     }
 }

@@ -9,18 +9,18 @@ internal import SMTP
 
 /// Selects queued mail of one API key. Nodes exchange this query on a separate route, because an older node would
 /// ignore `batch` in the filter of a queue action and cancel too many messages.
-struct KeyMailQuery {
+struct APIKeyMailQuery {
     var user: String?
     var senderDomain: String?
-    var batch: String?
+    var batchID: String?
 }
 
 extension NodeServices {
     /// Returns the ids of up to `limit` messages that are not cancelled yet, and the live nodes that did not respond. A
     /// dead node's mail is listed by the nodes that hold replicas of its journals.
-    func queuedMail(_ query: KeyMailQuery, limit: Int) async -> (ids: [String], silent: [String]) {
+    func queuedMail(_ query: APIKeyMailQuery, limit: Int) async -> (ids: [String], silent: [String]) {
         let endpoint = Endpoints.queuedMailOfKey.query(.user, query.user).query(.senderDomain, query.senderDomain)
-            .query(.batch, query.batch).query(.limit, "\(limit)")
+            .query(.batch, query.batchID).query(.limit, "\(limit)")
         let alive = await otherNodes().filter(\.status.isAlive)
         let peers = await gatherFromPeers(endpoint, from: alive, timeout: PeerTimeout.listing)
         let ids = await localQueuedMail(query, limit: limit) + peers.responses.flatMap(\.answer)
@@ -28,17 +28,17 @@ extension NodeServices {
     }
 
     package func localQueuedMail(_ parameters: Query<KeyMailParameter>) async -> [String] {
-        let query = KeyMailQuery(
-            user: parameters[.user], senderDomain: parameters[.senderDomain], batch: parameters[.batch])
+        let query = APIKeyMailQuery(
+            user: parameters[.user], senderDomain: parameters[.senderDomain], batchID: parameters[.batch])
         let limit = parameters[.limit].flatMap { UInt16($0) }.map(Int.init) ?? RequestLimits.maximumPageSize
         return await localQueuedMail(query, limit: limit)
     }
 
-    private func localQueuedMail(_ query: KeyMailQuery, limit: Int) async -> [String] {
+    private func localQueuedMail(_ query: APIKeyMailQuery, limit: Int) async -> [String] {
         var filter = QueueFilter()
         filter.user = query.user
         filter.from = query.senderDomain.map { "@" + $0 }
-        filter.batch = query.batch
+        filter.batch = query.batchID
         filter.unfinishedOnly = true
         return await queue.list(filter, limit: limit).messages.map(\.id.description)
     }
@@ -54,7 +54,7 @@ extension NodeServices {
         // Hide the archive copy from the sender. The history needs no such filter, because it records that copy without a user.
         let policy = process.currentConfiguration.recipients
         queued?.recipients.removeAll { policy.isArchive(Address(parsed: Array($0.address.utf8))) }
-        var rows: [FindAnswer.Mail] = []
+        var rows: [MailSearchAnswer.Mail] = []
         do throws(ServiceError) {
             if history != nil {
                 rows = try await HistoryService(self).findMail(id: id.description, limit: RequestLimits.maximumPageSize)
@@ -93,7 +93,7 @@ extension NodeServices {
 }
 
 extension SentMessage {
-    fileprivate init?(_ id: ULID, history rows: [FindAnswer.Mail]) {
+    fileprivate init?(_ id: ULID, history rows: [MailSearchAnswer.Mail]) {
         guard let first = rows.first else { return nil }
         let recipients = rows.map { row in
             var recipient = Recipient(

@@ -10,7 +10,9 @@ extension KeyAccount {
 
     func templates() async throws -> [(name: String, created: WallTime)] {
         guard let store = await store else { return [] }
-        let all = try await withTransientErrors { try await store.all(of: nil).newest + store.all(of: key.name).newest }
+        let all = try await mappingErrorsToTransient {
+            try await store.all(of: nil).newestVersions + store.all(of: key.name).newestVersions
+        }
         return Dictionary(all.map { ($0.name, $0.at) }) { _, own in own }.sorted { $0.key < $1.key }.map {
             ($0.key, WallTime(rfc3339: $0.value) ?? WallTime(milliseconds: 0))
         }
@@ -18,7 +20,7 @@ extension KeyAccount {
 
     func template(_ name: String, version: String?) async throws -> TemplateContent? {
         guard let store = await store else { return nil }
-        if let content = try await withTransientErrors({
+        if let content = try await mappingErrorsToTransient({
             try await store.content(of: name, version: version, for: key.name)
         }) {
             return content
@@ -27,13 +29,13 @@ extension KeyAccount {
         guard await services.catchUpStore() else {
             throw RequestError(.notNow, "this node is still fetching templates from the others; try again")
         }
-        return try await withTransientErrors { try await store.content(of: name, version: version, for: key.name) }
+        return try await mappingErrorsToTransient { try await store.content(of: name, version: version, for: key.name) }
     }
 
     func saveTemplate(_ name: String, _ content: TemplateContent, isNew: Bool) async throws {
-        try await withTransientErrors { try await services.waitForStore() }
+        try await mappingErrorsToTransient { try await services.requireStoreCaughtUp() }
         let store = await store
-        let exists = try await withTransientErrors {
+        let exists = try await mappingErrorsToTransient {
             try await store?.versions(of: name, owner: key.name, limit: 1).isEmpty == false
         }
         if isNew, exists { throw RequestError(.alreadyExists, "Template \(name) already exists.") }

@@ -7,12 +7,14 @@ internal import Store
 
 /// Makes every node give the same response to a request with an idempotency key.
 extension SendingBackend {
-    package func withRequestClaim<Value>(on name: String, _ work: (StoredResponse?) async -> Value) async -> Value? {
+    package func withIdempotencyKeyClaim<Value>(on name: String, _ work: (StoredResponse?) async -> Value) async
+        -> Value?
+    {
         guard let claim = await services.requestClaims.claimRequest(name, among: holders(of: name)?.homes) else {
             return nil
         }
         defer { services.requestClaims.release(claim) }
-        return await work(claim.response)
+        return await work(claim.earlierResponse)
     }
 
     package func replicate(_ entry: StoredResponse) async {
@@ -21,7 +23,7 @@ extension SendingBackend {
         _ = await store.waitForMajority(within: PeerTimeout.listing)
     }
 
-    package func findEntry(_ name: String) async -> StoredResponse? {
+    package func findStoredResponse(_ name: String) async -> StoredResponse? {
         if let entry = await services.idempotencyLog.find(name) { return entry }
         return services.storage.requestStore == nil ? await findAtHomeNodes(name) : nil
     }

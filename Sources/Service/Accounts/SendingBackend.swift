@@ -10,14 +10,14 @@ package import Submission
 package struct SendingBackend: SendingCluster {
     package let requestCounts = RequestCounts()
     let services: NodeServices
-    private let broadcasts: BroadcastHost
+    private let broadcastHost: BroadcastHost
 
     package init(_ services: NodeServices, _ broadcasts: BroadcastHost) {
-        (self.services, self.broadcasts) = (services, broadcasts)
+        (self.services, self.broadcastHost) = (services, broadcasts)
     }
 
     package func account(of key: SendingKey, client: String) -> any Account {
-        KeyAccount(services: services, broadcasts: broadcasts, key: key, client: client)
+        KeyAccount(services: services, broadcastHost: broadcastHost, key: key, clientAddress: client)
     }
 
     package func record(_ events: [MailEvent]) async {

@@ -17,26 +17,26 @@ internal import Relay
 /// that did not respond. `scope=local` limits a request to one node.
 package struct AdminAPI: HTTPService {
     /// Where requests come from, which decides how they are authenticated.
-    package enum Scope: Sendable {
+    package enum RequestOrigin: Sendable {
         /// The Unix socket. Anyone who can open it has every permission.
-        case local
+        case unixSocket
         /// TCP. The dashboard's files, health checks and metrics need no token.
-        case remote(users: AdminUsers)
+        case tcp(users: AdminUsers)
         /// Another node, which gets local data only.
         case peer
     }
 
-    let features: Features
-    let scope: Scope
+    let subsystems: NodeSubsystems
+    let requestOrigin: RequestOrigin
 
-    package init(_ features: Features, scope: Scope) {
-        self.features = features
-        self.scope = scope
+    package init(_ features: NodeSubsystems, requestOrigin: RequestOrigin) {
+        self.subsystems = features
+        self.requestOrigin = requestOrigin
     }
 
     package func refusal(of head: HTTPRequest) -> HTTPResponse? {
         // Reject before reading the body only over TCP. A Unix socket client that is still sending often misses the response.
-        guard case .remote = scope, head.path.hasPrefix(bytes: Endpoints.prefix) else { return nil }
+        guard case .tcp = requestOrigin, head.path.hasPrefix(bytes: Endpoints.prefix) else { return nil }
         do throws(BadRequest) {
             _ = try AdminAPI.routes.route(for: head.withoutEnsurePrefix, from: authenticate(head))
             return nil
@@ -46,16 +46,16 @@ package struct AdminAPI: HTTPService {
     }
 
     package func isAuthenticated(_ head: HTTPRequest) -> Bool {
-        guard case .remote(let users) = scope else { return true }
-        return head.bearer.flatMap(users.user) != nil
+        guard case .tcp(let users) = requestOrigin else { return true }
+        return head.bearerToken.flatMap(users.user) != nil
     }
 
     package func immediateAnswer(to request: HTTPRequest) -> HTTPResponse? {
-        HealthAPI(features).immediateAnswer(to: request)
+        HealthAPI(subsystems).immediateAnswer(to: request)
     }
 
     package func answer(_ request: HTTPRequest) async -> HTTPResponse {
-        if let response = await HealthAPI(features).response(to: request) ?? Dashboard.fileResponse(request.path) {
+        if let response = await HealthAPI(subsystems).response(to: request) ?? Dashboard.fileResponse(request.path) {
             return response
         }
         guard request.path.hasPrefix(bytes: Endpoints.prefix) else {
@@ -65,7 +65,7 @@ package struct AdminAPI: HTTPService {
             let principal = try authenticate(request)
             let path = request.path
             var request = request.withoutEnsurePrefix
-            if case .remote = scope, case .user(let name, _) = principal { request.user = name }
+            if case .tcp = requestOrigin, case .user(let name, _) = principal { request.user = name }
             // Catch up first: changes are checked against this node's cluster records, for example whether a key exists.
             let isCurrent = request.method == "POST" && !isPeer ? await services.records.catchUpRecords() : true
             if !isCurrent, try AdminAPI.routes.route(for: request, from: principal).route.endpoint.needsMajority {
@@ -93,12 +93,12 @@ package struct AdminAPI: HTTPService {
     }
 
     private func authenticate(_ request: HTTPRequest) throws(BadRequest) -> Principal {
-        switch scope {
-        case .local: return .user(name: "socket", role: .administer)
+        switch requestOrigin {
+        case .unixSocket: return .user(name: "socket", role: .administer)
         case .peer: return .peer
-        case .remote(let users):
-            guard let user = request.bearer.flatMap(users.user) else {
-                let problem = request.bearer == nil ? "no token" : "wrong token"
+        case .tcp(let users):
+            guard let user = request.bearerToken.flatMap(users.user) else {
+                let problem = request.bearerToken == nil ? "no token" : "wrong token"
                 throw BadRequest(
                     "\(problem): expected Authorization: Bearer with a token from admin.tokenFile or admin.users",
                     status: 401)
@@ -107,23 +107,23 @@ package struct AdminAPI: HTTPService {
         }
     }
 
-    func mayOperate(_ request: RoutedRequest) -> Bool {
+    func hasOperateRole(_ request: RoutedRequest) -> Bool {
         if case .user(_, let role) = request.principal { role >= .operate } else { false }
     }
 
-    func currentUser(_ request: RoutedRequest) throws(BadRequest) -> UserAnswer {
+    func currentUser(_ request: RoutedRequest) throws(BadRequest) -> CurrentUserAnswer {
         guard case .user(let name, let role) = request.principal else {
             throw BadRequest("a peer is not a user", status: 404)
         }
-        return UserAnswer(name: name, role: role.rawValue)
+        return CurrentUserAnswer(name: name, role: role.rawValue)
     }
 }
 
 extension HTTPRequest {
-    /// The request with `EnsureMode.prefix`, which marks an idempotent POST, replaced by the API's usual path prefix.
+    /// The request with `EnsureMode.pathPrefix`, which marks an idempotent POST, replaced by the API's usual path prefix.
     fileprivate var withoutEnsurePrefix: HTTPRequest {
         var plain = self
-        if method == "POST", let rest = path.removing(prefix: EnsureMode.prefix) {
+        if method == "POST", let rest = path.removing(prefix: EnsureMode.pathPrefix) {
             plain.path = Endpoints.prefix + rest
         }
         return plain
@@ -132,36 +132,36 @@ extension HTTPRequest {
 
 /// The services, set up for one request.
 extension AdminAPI: CampaignAPI {
-    var services: NodeServices { features.services }
-    var isPeer: Bool { if case .peer = scope { true } else { false } }
+    var services: NodeServices { subsystems.services }
+    var isPeer: Bool { if case .peer = requestOrigin { true } else { false } }
 
-    func isLocal(_ request: RoutedRequest) -> Bool { isPeer || request.isLocal }
+    func hasLocalScope(_ request: RoutedRequest) -> Bool { isPeer || request.hasLocalScope }
 
-    func reach(_ request: RoutedRequest) -> QueryScope { isLocal(request) ? .local : .cluster }
+    func queryScope(_ request: RoutedRequest) -> QueryScope { hasLocalScope(request) ? .local : .cluster }
 
     func caller(_ request: RoutedRequest) -> Caller {
-        switch scope {
-        case .local: Caller(of: request, origin: "socket")
-        case .remote: Caller(of: request, origin: request.client)
+        switch requestOrigin {
+        case .unixSocket: Caller(of: request, origin: "socket")
+        case .tcp: Caller(of: request, origin: request.client)
         case .peer: Caller(of: request, origin: nil)
         }
     }
 
-    func queue(_ request: RoutedRequest) -> QueueService { .init(services, reach: reach(request)) }
+    func queue(_ request: RoutedRequest) -> QueueService { .init(services, reach: queryScope(request)) }
     func history(_ request: RoutedRequest) -> HistoryService {
-        .init(services, reach: reach(request))
+        .init(services, reach: queryScope(request))
     }
     func suppressions(_ request: RoutedRequest) -> SuppressionService { .init(services, for: caller(request)) }
     func credentials(_ request: RoutedRequest) -> CredentialService {
-        .init(services, features.broadcasts, for: caller(request))
+        .init(services, subsystems.broadcasts, for: caller(request))
     }
     func templates(_ request: RoutedRequest) -> TemplateService { .init(services, for: caller(request)) }
     func webhooks(_ request: RoutedRequest) -> WebhookService { .init(services, for: caller(request)) }
     func alerts(_ request: RoutedRequest) -> AlertService { .init(services, for: caller(request)) }
     func unsubscribes(_ request: RoutedRequest) -> UnsubscribeService { .init(services, for: caller(request)) }
     func backups(_ request: RoutedRequest) -> BackupService { .init(services, for: caller(request)) }
-    package func campaigns(_ request: RoutedRequest) -> CampaignService {
-        .init(features.broadcasts, for: caller(request))
+    package func campaignService(_ request: RoutedRequest) -> CampaignService {
+        .init(subsystems.broadcasts, for: caller(request))
     }
 
     func audit(_ change: AuditedChange, _ request: RoutedRequest) async {

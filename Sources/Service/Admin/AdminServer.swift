@@ -17,42 +17,44 @@ package struct AdminServer: Sendable {
     private static let maximumConnectionsPerAddress: UInt32 = 64
 
     /// Starts listening immediately. The caller must hold the lock on the data directory.
-    package init(_ configuration: Configuration, features: Features) async throws(HTTPServerError) {
-        await features.services.peers.answerPeers(with: { await features.answer(peer: $0) })
+    package init(_ configuration: Configuration, features: NodeSubsystems) async throws(HTTPServerError) {
+        await features.services.peers.setPeerRequestHandler(with: { await features.answer(peer: $0) })
         var stops: [() async -> Void] = []
         users = AdminUsers([])
         do throws(HTTPServerError) {
             unixSocketPath = AdminServer.socketPath(configuration)
             let unix = try HTTPListener.unix(unixSocketPath)
             var options = HTTPServer.Options()
-            options.maximumBody = AdminServer.maximumLocalBody(configuration)
+            options.maximumBody = AdminServer.maximumUnixSocketBodyBytes(configuration)
             let local = try HTTPServer(
-                unix, AdminAPI(features, scope: .local).withQuarantineFilter, options,
-                clients: HTTPClients(listener: "admin.sock"))
+                unix, AdminAPI(features, requestOrigin: .unixSocket).withQuarantineFilter, options,
+                clients: HTTPClientTracker(listenerName: "admin.sock"))
             self.unixSocketServer = local
             stops.append { await local.stop() }
             users.replace(by: try AdminServer.users(configuration))
             let remote = try ReloadableServer(
-                "admin.listen", on: configuration.admin.listen, try AdminServer.options(configuration),
-                AdminAPI(features, scope: .remote(users: users)).withQuarantineFilter)
+                "admin.listen", on: configuration.admin.listen, try AdminServer.tcpServerOptions(configuration),
+                AdminAPI(features, requestOrigin: .tcp(users: users)).withQuarantineFilter)
             self.tcpServer = remote
             stops.append { await remote.stop() }
             healthServer = try ReloadableServer(
                 "health.listen", on: configuration.health.listen, AdminServer.healthOptions,
-                QuarantineGuard(HealthAPI(features), features.services.state.quarantine, stage: "admin"))
+                QuarantineGuard(HealthAPI(features), features.services.state.quarantine, serviceName: "admin"))
         } catch {
             for stop in stops { await stop() }
             throw error
         }
-        backgroundTasks = features.backgroundWork.map { work in
+        backgroundTasks = features.backgroundLoops.map { work in
             Task(executorPreference: TaskPool.shared) { await work() }
         }
     }
 
-    package var clients: [HTTPClients] { [unixSocketServer.clients, tcpServer.clients, healthServer.clients] }
+    package var clientsOfListeners: [HTTPClientTracker] {
+        [unixSocketServer.clients, tcpServer.clients, healthServer.clients]
+    }
 
     /// Leaves room for the largest imported message, which arrives base64-encoded in one request.
-    private static func maximumLocalBody(_ configuration: Configuration) -> Int {
+    private static func maximumUnixSocketBodyBytes(_ configuration: Configuration) -> Int {
         HTTPServer.Options().maximumBody + Int(configuration.smtp.maximumMessageSize.bytes) * 3 / 2
     }
 
@@ -62,7 +64,7 @@ package struct AdminServer: Sendable {
         return isReadOnly ? "/tmp/baton-\(configuration.node.name).sock" : configuration.adminSocketPath
     }
 
-    private static func options(_ configuration: Configuration) throws(HTTPServerError) -> HTTPServer.Options {
+    private static func tcpServerOptions(_ configuration: Configuration) throws(HTTPServerError) -> HTTPServer.Options {
         var options = HTTPServer.Options()
         guard configuration.admin.listen != nil else { return options }
         options.maximumConnectionsPerAddress = maximumConnectionsPerAddress
@@ -81,13 +83,14 @@ package struct AdminServer: Sendable {
     /// Rereads the tokens and the certificate, and binds changed addresses.
     package func prepareReload(_ configuration: Configuration) async throws(HTTPServerError) -> PreparedChange {
         let new = try AdminServer.users(configuration)
-        let moved = try tcpServer.prepare(configuration.admin.listen, try AdminServer.options(configuration))
+        let moved = try tcpServer.prepareReload(
+            configuration.admin.listen, try AdminServer.tcpServerOptions(configuration))
         do throws(HTTPServerError) {
-            let checked = try healthServer.prepare(configuration.health.listen, AdminServer.healthOptions)
+            let checked = try healthServer.prepareReload(configuration.health.listen, AdminServer.healthOptions)
             return PreparedChange(
                 commit: { [users, unixSocketServer] in
                     users.replace(by: new)
-                    unixSocketServer.limitBody(to: AdminServer.maximumLocalBody(configuration))
+                    unixSocketServer.limitBody(to: AdminServer.maximumUnixSocketBodyBytes(configuration))
                     await moved.commit()
                     await checked.commit()
                 },

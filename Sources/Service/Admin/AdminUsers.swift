@@ -8,7 +8,7 @@ internal import Synchronization
 package final class AdminUsers: Sendable {
     package struct User: Sendable {
         package var name: String
-        package var role: Role
+        package var role: AdminRole
         package var token: [UInt8]
     }
 

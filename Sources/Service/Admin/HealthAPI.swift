@@ -7,12 +7,12 @@ internal import Primitives
 package struct HealthAPI: HTTPService {
     private static let paths: Set<String> = ["/healthz", "/readyz", "/metrics"]
     /// The event loop counts as blocked after this delay. One iteration normally takes milliseconds.
-    private static let loopTimeout = Duration.seconds(5)
+    private static let blockedLoopThreshold = Duration.seconds(5)
 
-    private let features: Features
-    private var services: NodeServices { features.services }
+    private let subsystems: NodeSubsystems
+    private var services: NodeServices { subsystems.services }
 
-    package init(_ features: Features) { self.features = features }
+    package init(_ features: NodeSubsystems) { self.subsystems = features }
 
     package func refusal(of head: HTTPRequest) -> HTTPResponse? {
         head.method == "GET" && HealthAPI.paths.contains(head.path) ? nil : .text("", status: 404)
@@ -23,8 +23,8 @@ package struct HealthAPI: HTTPService {
     package func immediateAnswer(to request: HTTPRequest) -> HTTPResponse? {
         guard HealthAPI.paths.contains(request.path) else { return nil }
         let delay = services.state.loopDelay
-        if delay >= HealthAPI.loopTimeout {
-            return .text("the event loop has not run for \(delay.short)\n", status: 503)
+        if delay >= HealthAPI.blockedLoopThreshold {
+            return .text("the event loop has not run for \(delay.shortDescription)\n", status: 503)
         }
         return request.path == "/healthz" ? .text("ok\n") : nil
     }
@@ -47,10 +47,10 @@ package struct HealthAPI: HTTPService {
     /// 200 while the node accepts mail, 404 while it drains (HAProxy then sends no new sessions), otherwise 503. Balancers
     /// call it twice a second, so it contacts no other node.
     private func readiness() async -> HTTPResponse {
-        let status = await features.status()
+        let status = await subsystems.status()
         let isDraining = status.state == .draining || status.state == .drained
         var text = isDraining ? "draining\n" : status.isReady ? "ready\n" : "not ready\n"
-        for problem in await AdminAPI.localStatus(status, services.state.facts()).problems {
+        for problem in await AdminAPI.locallyKnownClusterStatus(status, services.state.processFacts()).problems {
             text += "\(problem.name)  \(problem.summary)\n"
             if let says = problem.says { text += "  it says \(says)\n" }
             text += "  effect  \(problem.effect)\n"
@@ -61,11 +61,11 @@ package struct HealthAPI: HTTPService {
     }
 
     private func metrics() async -> HTTPResponse {
-        let (status, facts) = await (features.status(), services.state.facts())
+        let (status, facts) = await (subsystems.status(), services.state.processFacts())
         let clocks = await services.clockOffsets(status, facts)
         let text = Metrics.render(
-            status, facts, AdminAPI.localStatus(status, facts, clocks: clocks), clocks: clocks,
-            requests: features.sending.requestCounts.all, events: await services.state.eventServices()?.log.counts)
+            status, facts, AdminAPI.locallyKnownClusterStatus(status, facts, clocks: clocks), clocks: clocks,
+            requests: subsystems.sending.requestCounts.all, events: await services.state.eventServices()?.log.counts)
         return HTTPResponse(contentType: "text/plain; version=0.0.4; charset=utf-8", body: Array(text.utf8))
     }
 }

@@ -11,7 +11,7 @@ package import Relay
 internal import Routing
 internal import SendingAPI
 
-extension Features {
+extension NodeSubsystems {
     /// The features of a running node. Create them once, since they open its audit and request databases.
     package init(_ relay: RelayHandle) {
         let directory = relay.directory.path
@@ -20,7 +20,7 @@ extension Features {
             audit: AuditStore(path: directory + "/audit.db", log: relay.log) { relay.auditStore },
             idempotencyLog: IdempotencyLog(path: directory + "/requests.db", log: relay.log) { relay.requestStore })
         self.init(services, node: relay)
-        examination = SelfExamination(services, relay)
+        periodicChecks = PeriodicDoctorChecks(services, relay)
         upstreamChecker = UpstreamChecker(relay)
     }
 }
@@ -53,7 +53,7 @@ struct RelayNodeState: NodeState {
 
     func systemTime() async -> WallTime { Clock.systemNow().wall }
 
-    func facts() async -> NodeFacts { await NodeFacts(relay) }
+    func processFacts() async -> NodeProcessFacts { await NodeProcessFacts(relay) }
 }
 
 /// The protocol requirements that `RelayHandle` does not implement itself.
@@ -66,7 +66,7 @@ extension RelayHandle: NodeQueue, NodeOperations, RecordService, PeerTransport {
 
     package func perform(_ command: Command) async -> CommandAnswer { await self.command(command) }
 
-    func rewriteDescription(of subject: RouteSubject) async -> String? {
+    func rewriteDescription(of subject: RouteMatchInput) async -> String? {
         currentConfiguration.rewrites
             .matching(
                 user: subject.facts.user, sender: subject.sender, client: subject.facts.client,
@@ -78,20 +78,20 @@ extension RelayHandle: NodeQueue, NodeOperations, RecordService, PeerTransport {
     }
 
     /// Empty if the history cannot be read, which `status` shows.
-    package func notes(on id: MessageID) async -> [MailNote.WithSubject] {
+    package func notes(on id: MessageID) async -> [MailNote.WithRecipientKey] {
         (try? await historyFollower?.notes(on: id).get()) ?? []
     }
 
-    func sendingSetup(of domain: String) async -> SendingAnswer.Node? {
-        SendingAnswer.Node(currentConfiguration, domain: domain, keys: await keys(for: domain))
+    func sendingSetup(of domain: String) async -> SendingSetupAnswer.Node? {
+        SendingSetupAnswer.Node(currentConfiguration, domain: domain, keys: await keys(for: domain))
     }
 
     package func sendRequest(_ peer: ReplicaID, _ what: [UInt8], timeout: Duration) async -> [UInt8]? {
         await ask(peer, what: what, timeout: timeout)
     }
 
-    package func answerPeers(with answer: @escaping @Sendable ([UInt8]) async -> [UInt8]) async {
-        await answerPeers { (what: [UInt8], _: ReplicaID) in
+    package func setPeerRequestHandler(with answer: @escaping @Sendable ([UInt8]) async -> [UInt8]) async {
+        await handlePeerRequests { (what: [UInt8], _: ReplicaID) in
             // Leave the node's event loop, where encoding a long listing as JSON would delay heartbeats.
             await Task.detached(executorPreference: TaskPool.shared) { await answer(what) }.value
         }
@@ -105,14 +105,14 @@ extension RelayHandle: NodeQueue, NodeOperations, RecordService, PeerTransport {
         await read { $0.records(prefix: prefix, at: $1) }
     }
 
-    package func undecidedMessages(in journals: Set<JournalID>) async -> [MessageID] {
-        await read { node, _ in node.undecidedMessages(in: journals) }
+    package func messagesWithoutOutcome(in journals: Set<JournalID>) async -> [MessageID] {
+        await read { node, _ in node.possiblyDeliveredMessages(in: journals) }
     }
 
-    func events(after sequence: UInt64) async -> [EventsAnswer.Event] {
+    func events(after sequence: UInt64) async -> [ClusterEventsAnswer.Event] {
         events.events(after: sequence).map { event in
             let fields = event.fields.map { (key: $0.key.description, value: $0.value) }
-            return EventsAnswer.Event(
+            return ClusterEventsAnswer.Event(
                 sequence: event.sequence, time: event.time.rfc3339, node: event.node, name: event.name,
                 text: EventDescription(event.name, fields).text)
         }

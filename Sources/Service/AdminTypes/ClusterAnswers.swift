@@ -72,7 +72,7 @@ package struct UpstreamsAnswer: Codable, Hashable, Sendable {
 }
 
 /// `GET /api/v1/events`: what happened to nodes, journals and upstreams, each as one node saw it.
-package struct EventsAnswer: Codable, Hashable, Sendable {
+package struct ClusterEventsAnswer: Codable, Hashable, Sendable {
     package struct Event: Codable, Hashable, Sendable {
         /// The event's number on the reporting node. The numbering restarts when that node's process restarts.
         package var sequence: UInt64
@@ -120,7 +120,7 @@ package struct ExaminationAnswer: Codable, Hashable, Sendable {
 }
 
 /// The caller's name and role.
-package struct UserAnswer: Codable, Hashable, Sendable {
+package struct CurrentUserAnswer: Codable, Hashable, Sendable {
     package var name: String
     package var role: String
 

@@ -3,16 +3,16 @@ package import HTTP
 package import NodeServices
 
 extension Endpoints {
-    package static let currentUser = QueryEndpoint<UserAnswer>.get("me", .read, "the token's user and role")
+    package static let currentUser = QueryEndpoint<CurrentUserAnswer>.get("me", .read, "the token's user and role")
     package static let time = QueryEndpoint<HTTPResponse>.get("time", .read, "the node's system clock, as text")
     package static let status = QueryEndpoint<StatusAnswer>.get("status", .read, "baton status")
     package static let nodes = QueryEndpoint<NodesAnswer>.get("nodes", .read, "baton nodes")
     package static let leases = QueryEndpoint<LeasesAnswer>.get("leases", .read, "baton leases")
     package static let journals = QueryEndpoint<JournalsAnswer>.get("journals", .read, "baton journals")
-    package static let clusterEvents = Endpoint<Query<EventsParameter>, EventsAnswer>
+    package static let clusterEvents = Endpoint<Query<EventsParameter>, ClusterEventsAnswer>
         .get("events", .read, "baton events")
     package static let examination = QueryEndpoint<ExaminationAnswer>.get("examination", .read, "baton doctor")
-    package static let sendingSetup = Endpoint<Query<SendingParameter>, SendingAnswer>
+    package static let sendingSetup = Endpoint<Query<SendingParameter>, SendingSetupAnswer>
         .get("sending", .read, "each node's source addresses and DKIM keys, for `domain check`")
     package static let salvagePlan = QueryEndpoint<SalvageAnswer>.get("salvage", .read, "baton journal salvage")
     package static let drainCheck = QueryEndpoint<DrainCheckAnswer>
@@ -25,7 +25,7 @@ extension Endpoints {
         .post(
             "nodes/{name}/remove", .administer, "one step of `node remove`; repeat it until `done`",
             audit: "node remove")
-    package static let forgetNode = Endpoint<ForgetRequest, DoneAnswer>
+    package static let forgetNode = Endpoint<ForgetNodeRequest, DoneAnswer>
         .post("nodes/{name}/forget", .administer, audit: "node forget")
     package static let salvage = Endpoint<SalvageRequest, DoneAnswer>
         .post("salvage", .administer, "baton journal salvage --accept-loss", audit: "journal salvage")
@@ -39,7 +39,7 @@ extension Endpoints {
     package static let rollBackConfiguration = Endpoint<ConfigurationRequest, ConfigurationAnswer>
         .post("config/rollback", .administer, audit: "config rollback", dryRun: .supported)
         .acceptingFields(.reason)
-    package static let finalize = Endpoint<FinalizeRequest, DoneAnswer>
+    package static let finalize = Endpoint<FinalizeVersionRequest, DoneAnswer>
         .post("cluster/finalize", .administer, audit: "cluster finalize")
     package static let audit = Endpoint<Query<AuditParameter>, AuditAnswer>
         .get("audit", .read, "baton audit")
@@ -53,7 +53,7 @@ extension SalvageRequest: EndpointRequest {
     }
 }
 
-extension ConfigurationRequest: SharedRequest {
+extension ConfigurationRequest: MultiEndpointRequest {
     package static let fields = BodyField.all(in: Self())
 
     package init(body: JSONBody) throws(ServiceError) {

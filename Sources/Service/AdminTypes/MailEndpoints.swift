@@ -9,9 +9,9 @@ extension Endpoints {
     package static let quarantine = QueryEndpoint<QuarantineAnswer>.get("quarantine", .read, "baton quarantine list")
     package static let quarantinedItem = QueryEndpoint<QuarantineAnswer.Item>
         .get("quarantine/{id}", .read, "baton quarantine show")
-    package static let releaseQuarantined = Endpoint<QuarantineDecision, DoneAnswer>
+    package static let releaseQuarantined = Endpoint<QuarantineActionRequest, DoneAnswer>
         .post("quarantine/{id}/release", .operate, audit: "quarantine release")
-    package static let cancelQuarantined = Endpoint<QuarantineDecision, DoneAnswer>
+    package static let cancelQuarantined = Endpoint<QuarantineActionRequest, DoneAnswer>
         .post("quarantine/{id}/cancel", .operate, audit: "quarantine cancel")
     package static let rules = QueryEndpoint<RulesAnswer>.get("rules", .read, "baton queue suspend --list")
     package static let setRule = Endpoint<RuleRequest, DoneAnswer>
@@ -19,14 +19,14 @@ extension Endpoints {
     package static let removeRule = Endpoint<RuleRequest, DoneAnswer>
         .post("rules/remove", .operate, audit: "queue resume")
         .acceptingFields(.mail, .value, .action, .provider)
-    package static let holdSender = Endpoint<SenderRequest, DoneAnswer>
+    package static let holdSender = Endpoint<SenderHoldRequest, DoneAnswer>
         .post("reputation/hold", .operate, audit: "reputation hold")
-    package static let releaseSender = Endpoint<SenderRequest, ReputationAnswer>
+    package static let releaseSender = Endpoint<SenderHoldRequest, EndSenderHoldsAnswer>
         .post("reputation/release", .operate, audit: "reputation release", dryRun: .supported)
-    package static let cancelSender = Endpoint<SenderRequest, ReputationAnswer>
+    package static let cancelSender = Endpoint<SenderHoldRequest, EndSenderHoldsAnswer>
         .post("reputation/cancel", .operate, audit: "reputation cancel", dryRun: .supported)
     package static let bans = QueryEndpoint<BansAnswer>.get("bans", .read, "baton bans")
-    package static let liftBans = Endpoint<BansRequest, DoneAnswer>.post("bans/lift", .operate, audit: "bans lift")
+    package static let liftBans = Endpoint<LiftBansRequest, DoneAnswer>.post("bans/lift", .operate, audit: "bans lift")
 }
 
 extension ImportRequest: EndpointRequest {
@@ -37,7 +37,7 @@ extension ImportRequest: EndpointRequest {
     }
 }
 
-extension RuleRequest: SharedRequest {
+extension RuleRequest: MultiEndpointRequest {
     package static let fields = BodyField.all(in: Self(mail: "", value: "", action: ""))
 
     package init(body: JSONBody) throws(ServiceError) {
@@ -45,7 +45,7 @@ extension RuleRequest: SharedRequest {
     }
 }
 
-extension BansRequest: EndpointRequest {
+extension LiftBansRequest: EndpointRequest {
     package static let fields = BodyField.all(in: Self([], by: nil))
 
     package init(body: JSONBody) throws(ServiceError) {
@@ -53,7 +53,7 @@ extension BansRequest: EndpointRequest {
     }
 }
 
-package struct QuarantineDecision: StrictRequest, Encodable {
+package struct QuarantineActionRequest: StrictRequest, Encodable {
     package static let fields = BodyField.all(in: Self())
 
     package var by: String?
@@ -66,7 +66,7 @@ package struct QuarantineDecision: StrictRequest, Encodable {
 }
 
 /// Selects a sender's mail for a reputation hold.
-package struct SenderRequest: StrictRequest, Encodable {
+package struct SenderHoldRequest: StrictRequest, Encodable {
     package static let fields = BodyField.all(in: Self())
 
     package var user, client, to, broadcast, list, tag, content, traffic: String?

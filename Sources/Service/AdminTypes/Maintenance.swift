@@ -33,7 +33,7 @@ extension DrainCheckAnswer {
     package init(_ found: StatusAnswer.NodeAnswer, _ status: StatusAnswer) {
         let name = found.name
         let owned = status.journals.filter { $0.owner == name }
-        let outlook = MembershipGuard(status).outlook(draining: name)
+        let outlook = NodeRemovalGuard(status).forecast(draining: name)
         var reasons = outlook.disruptionReasons
         let drained = status.nodes.filter { $0.alive && $0.name != name && status.drainedNodes.contains($0.name) }
         if !reasons.isEmpty, let other = drained.first?.name {
@@ -55,7 +55,7 @@ extension DrainCheckAnswer {
             || alone.journalsWithoutMajority(countingLag: false).contains(where: \.holdsMail)
         self.init(
             node: name, state: found.state, safe: reasons.isEmpty, reasons: reasons, needsConfirmation: isRisky,
-            drained: status.drainedNodes.contains(name), liveNodesAfter: outlook.remaining.count,
+            drained: status.drainedNodes.contains(name), liveNodesAfter: outlook.remainingNodes.count,
             needed: status.copies.needed,
             journals: owned.count, messages: owned.reduce(0) { $0 + $1.unfinished },
             clients: found.clientConnections ?? 0, drain: found.drain)

@@ -47,7 +47,7 @@ package struct NodeRemovalRequest: EndpointRequest, Codable {
     }
 }
 
-package struct ForgetRequest: EndpointRequest, Codable {
+package struct ForgetNodeRequest: EndpointRequest, Codable {
     package static let fields = BodyField.all(in: Self())
 
     /// Forgets a node even without a majority, or if mail needs it.
@@ -67,7 +67,7 @@ package struct ForgetRequest: EndpointRequest, Codable {
     }
 }
 
-package struct FinalizeRequest: EndpointRequest, Codable {
+package struct FinalizeVersionRequest: EndpointRequest, Codable {
     package static let fields = BodyField.all(in: Self())
 
     package var version: Int?

@@ -3,7 +3,7 @@ internal import Primitives
 package import Routing
 
 /// Where a message would go, and why. One node's view suffices, because all nodes route by shared statistics.
-package struct ExplainAnswer: Codable, Hashable, Sendable {
+package struct RouteExplanationAnswer: Codable, Hashable, Sendable {
     package struct Upstream: Codable, Hashable, Sendable {
         package var name: String
         /// 0 for the route's primary upstreams; 1 and higher for its fallback tiers.
@@ -44,7 +44,7 @@ package struct ExplainAnswer: Codable, Hashable, Sendable {
     package var node: String
 }
 
-extension ExplainAnswer {
+extension RouteExplanationAnswer {
     package init(_ found: RouteExplanation, from: String, to: String, rewrite: String?, node: String) {
         let route =
             switch found.matched {
@@ -54,16 +54,16 @@ extension ExplainAnswer {
             case .none: "none"
             }
         self.init(
-            from: from, to: to, route: route, provider: found.provider, next: found.next,
+            from: from, to: to, route: route, provider: found.provider, next: found.chosenUpstream,
             upstreams: found.upstreams.map { Upstream($0, at: found.now) },
-            mailHosts: found.mailHosts.isEmpty ? nil : found.mailHosts, opensAt: found.opening?.rfc3339,
+            mailHosts: found.mailHosts.isEmpty ? nil : found.mailHosts, opensAt: found.windowOpensAt?.rfc3339,
             rewrite: rewrite, node: node)
     }
 }
 
-extension ExplainAnswer.Upstream {
+extension RouteExplanationAnswer.Upstream {
     init(_ upstream: RouteExplanation.Upstream, at now: Instant) {
-        let why = upstream.why
+        let why = upstream.explanation
         self.init(
             name: upstream.name, tier: why.tier, configured: why.configuredWeight, health: why.health,
             reputation: why.reputation, headroom: why.headroom, cost: why.cost, weight: why.weight, share: why.share,
@@ -132,8 +132,9 @@ extension TrustAnswer.Provider {
         case .returning(let part): (state, percent) = ("returning", part)
         }
         self.init(
-            name: provider.name, trust: trust.trust, state: state, returningPercent: percent,
-            sinceSeconds: trust.since.map { max(0, (now - $0).inSeconds) }, good: trust.good, refused: trust.refused,
+            name: provider.name, trust: trust.score, state: state, returningPercent: percent,
+            sinceSeconds: trust.since.map { max(0, (now - $0).inSeconds) }, good: trust.decayedSuccessCount,
+            refused: trust.decayedRefusalCount,
             refusedByFeedback: trust.refusedByFeedback, refusedInBlock: trust.refusedInBlock,
             resultsInBlock: trust.resultsInBlock, refusedInBlockByFeedback: trust.refusedInBlockByFeedback,
             nextProbeSeconds: trust.nextProbe.map { max(0, ($0 - now).inSeconds) }, lastReply: trust.lastReply)

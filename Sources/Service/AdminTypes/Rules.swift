@@ -52,7 +52,7 @@ package struct BansAnswer: Codable, Hashable, Sendable {
     package init(bans: [Entry]) { self.bans = bans }
 }
 
-package struct BansRequest: Codable, Hashable, Sendable {
+package struct LiftBansRequest: Codable, Hashable, Sendable {
     package var addresses: [String]
     package var by: String?
 

@@ -4,7 +4,7 @@ package import NodeServices
 
 extension Endpoints {
     package static let upstreams = QueryEndpoint<UpstreamsAnswer>.get("upstreams", .read, "baton upstreams list")
-    package static let explainRoute = Endpoint<Query<RouteParameter>, ExplainAnswer>
+    package static let explainRoute = Endpoint<Query<RouteParameter>, RouteExplanationAnswer>
         .get(
             "upstreams/explain", .read, "baton upstreams explain")
     package static let upstream = QueryEndpoint<UpstreamStatus>.get("upstreams/{name}", .read, "baton upstreams show")

@@ -8,7 +8,7 @@ internal import SMTP
 internal import Submission
 
 /// Where alerts are sent: the cluster record `alert/NAME`.
-struct AlertChannel: RecordValue, Equatable {
+struct AlertChannel: ClusterRecordValue, Equatable {
     enum Format: String, Codable, CaseIterable { case json, slack, alertmanager, heartbeat, mail }
 
     static let kind = "alert"
@@ -22,11 +22,11 @@ struct AlertChannel: RecordValue, Equatable {
 
     var recordName: String { endpoint.name }
     /// The destination for display. It omits a URL's path, which is a secret for Slack and heartbeat services.
-    var target: String { format == .mail ? to.joined(separator: ", ") : endpoint.host }
+    var displayDestination: String { format == .mail ? to.joined(separator: ", ") : endpoint.hostAndPort }
 
     /// Sends the alerts; returns the error text, or nil on success. Unlike mail, a webhook needs only this node's network to work.
     func send(_ alerts: [Alert], _ services: NodeServices) async -> String? {
-        let configuration = services.process.configuration
+        let configuration = services.process.startupConfiguration
         let notice = AlertNotice(alerts: alerts, cluster: configuration.cluster.name, node: configuration.node.name)
         guard format != .mail else {
             let answer = await services.process.pipeline.submit(

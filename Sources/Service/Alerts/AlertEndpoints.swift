@@ -3,17 +3,17 @@ internal import HTTP
 package import NodeServices
 
 extension Endpoints {
-    package static let alerts = QueryEndpoint<AlertsAnswer>.get("alerts", .read, "baton alert list")
-    package static let addAlert = Endpoint<AlertRequest, AddedAlertAnswer>
+    package static let alerts = QueryEndpoint<AlertChannelsAnswer>.get("alerts", .read, "baton alert list")
+    package static let addAlert = Endpoint<AddAlertChannelRequest, AddedAlertChannelAnswer>
         .post("alerts", .administer, audit: "alert add", needsMajority: true)
     package static let testAlert = Endpoint<Attribution, DoneAnswer>
         .post("alerts/{name}/test", .operate, audit: "alert test")
     package static let removeAlert = Endpoint<Attribution, DoneAnswer>
         .post("alerts/{name}/remove", .administer, audit: "alert remove")
-    package static let alertLedgers = QueryEndpoint<[String: AlertLedger]>.peer("GET", "alerts/ledgers")
+    package static let alertLedgers = QueryEndpoint<[String: AlertLedger]>.peerOnly("GET", "alerts/ledgers")
 }
 
-package struct AlertRequest: StrictRequest, Encodable {
+package struct AddAlertChannelRequest: StrictRequest, Encodable {
     package static let fields = BodyField.all(in: Self())
 
     package var name, url, format: String?

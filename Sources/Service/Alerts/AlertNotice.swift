@@ -48,12 +48,14 @@ struct AlertNotice {
 
 extension Alert {
     fileprivate var status: String { ended == nil ? "firing" : "resolved" }
-    fileprivate var labels: JSON { .object(["severity": .text(key.severity), "subject": .optional(key.subject)]) }
+    fileprivate var labels: JSON {
+        .object(["severity": .text(key.severity), "subject": .textUnlessEmpty(key.subject)])
+    }
 
     fileprivate var annotations: JSON {
         .object([
-            "summary": .text(summary), "reply": .optional(reply), "effect": .optional(effect),
-            "remedy": .optional(remedy),
+            "summary": .text(summary), "reply": .textUnlessEmpty(reply), "effect": .textUnlessEmpty(effect),
+            "remedy": .textUnlessEmpty(remedy),
         ])
     }
 

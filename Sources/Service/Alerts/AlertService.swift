@@ -8,7 +8,7 @@ internal import Primitives
 internal import Submission
 
 /// `GET /api/v1/alerts`. The keys are stable.
-package struct AlertsAnswer: Codable, Sendable {
+package struct AlertChannelsAnswer: Codable, Sendable {
     package struct Channel: Codable, Sendable {
         package var name, format, target, severity, by, at: String
     }
@@ -16,7 +16,7 @@ package struct AlertsAnswer: Codable, Sendable {
     package var channels: [Channel]
 }
 
-package struct AddedAlertAnswer: Codable, Sendable {
+package struct AddedAlertChannelAnswer: Codable, Sendable {
     package var text: String
     /// The signing secret. Nil unless the format is `json`, the only one that is signed.
     package var secret: String?
@@ -24,29 +24,29 @@ package struct AddedAlertAnswer: Codable, Sendable {
 
 package struct AlertService: Service {
     /// The limit on the number of channels, and on the mail addresses per channel.
-    private static let maximumCount = 10
+    private static let maximumChannelsOrRecipients = 10
 
     package let services: NodeServices
     package let caller: Caller
 
     package init(_ services: NodeServices, for caller: Caller) { (self.services, self.caller) = (services, caller) }
 
-    package func all() async -> AlertsAnswer {
+    package func listChannels() async -> AlertChannelsAnswer {
         let channels = await services.recordValues(AlertChannel.self).sorted { $0.recordName < $1.recordName }
-        return AlertsAnswer(
+        return AlertChannelsAnswer(
             channels: channels.map {
                 .init(
-                    name: $0.recordName, format: $0.format.rawValue, target: $0.target,
+                    name: $0.recordName, format: $0.format.rawValue, target: $0.displayDestination,
                     severity: $0.onlyDegraded ? "degraded" : "warning", by: $0.endpoint.by,
                     at: WallTime(milliseconds: $0.endpoint.created).rfc3339)
             })
     }
 
-    package func add(_ request: AlertRequest) async throws(ServiceError) -> AddedAlertAnswer {
+    package func add(_ request: AddAlertChannelRequest) async throws(ServiceError) -> AddedAlertChannelAnswer {
         let (status, all) = await (services.state.status(), services.recordValues(AlertChannel.self))
         var channel = try AlertService.channel(request, by: caller.name, at: status.time)
         let name = channel.recordName
-        // An older node could be selected to send alerts (`AlertWatch`), but would never send any.
+        // An older node could be selected to send alerts (`AlertDispatcher`), but would never send any.
         guard status.versions.mayWrite(3) else {
             throw ServiceError("alerts need cluster version 3: \(VersionGate.finalizeCommand)", .conflict)
         }
@@ -59,17 +59,17 @@ package struct AlertService: Service {
             if old.format == channel.format { channel.endpoint.secret = old.endpoint.secret }
             let new = channel.endpoint
             (old.endpoint.id, old.endpoint.by, old.endpoint.created) = (new.id, new.by, new.created)
-            if old == channel { return AddedAlertAnswer(text: "\(name) already has these settings") }
+            if old == channel { return AddedAlertChannelAnswer(text: "\(name) already has these settings") }
         }
-        guard old != nil || all.count < AlertService.maximumCount else {
+        guard old != nil || all.count < AlertService.maximumChannelsOrRecipients else {
             throw ServiceError("the limit of \(all.count) alert channels is reached; remove one first", .conflict)
         }
         // A changed channel gets a new id, so that the unresolved alerts are sent to its new target.
-        let writes = [channel.write] + (old.map { [OpenAlerts(recordName: $0.endpoint.id).removal] } ?? [])
+        let writes = [channel.recordWrite] + (old.map { [OpenAlerts(recordName: $0.endpoint.id).removalWrite] } ?? [])
         try await auditAndRequireMajority(
-            services.records.write(writes, by: caller.name), as: .init("\(name): \(channel.target)"))
+            services.records.write(writes, by: caller.name), as: .init("\(name): \(channel.displayDestination)"))
         let caveat = "mail needs a majority, disk space and a working upstream, so add a channel with --url too; "
-        return AddedAlertAnswer(
+        return AddedAlertChannelAnswer(
             text:
                 "\(name) is added; \(channel.format == .mail ? caveat : "")try it: baton alert test \(name.shellQuoted)",
             secret: channel.format == .json && old?.format != .json ? channel.endpoint.secret : nil)
@@ -77,12 +77,12 @@ package struct AlertService: Service {
 
     package func remove(_ name: String) async throws(ServiceError) -> DoneAnswer {
         let channel = try await channel(named: name)
-        let writes = [channel.removal, OpenAlerts(recordName: channel.endpoint.id).removal]
+        let writes = [channel.removalWrite, OpenAlerts(recordName: channel.endpoint.id).removalWrite]
         try await auditAndRequireMajority(services.records.write(writes, by: caller.name), as: .init(name))
         return DoneAnswer(text: "the alert channel \(name) is removed")
     }
 
-    package func test(_ name: String) async throws(ServiceError) -> DoneAnswer {
+    package func sendTestAlert(_ name: String) async throws(ServiceError) -> DoneAnswer {
         let channel = try await channel(named: name)
         let sample = Alert(
             key: .init(name: "test", subject: name, severity: "warning"),
@@ -92,7 +92,8 @@ package struct AlertService: Service {
         await audit(.init(name))
         if let error { return DoneAnswer(done: false, text: "\(name) did not accept a test: \(error)") }
         return DoneAnswer(
-            text: channel.format == .mail ? "a test is queued for \(channel.target)" : "\(name) accepted a test")
+            text: channel.format == .mail
+                ? "a test is queued for \(channel.displayDestination)" : "\(name) accepted a test")
     }
 
     private func channel(named name: String) async throws(ServiceError) -> AlertChannel {
@@ -103,7 +104,7 @@ package struct AlertService: Service {
         return channel
     }
 
-    private static func channel(_ request: AlertRequest, by: String, at now: WallTime) throws(ServiceError)
+    private static func channel(_ request: AddAlertChannelRequest, by: String, at now: WallTime) throws(ServiceError)
         -> AlertChannel
     {
         var endpoint = Webhook(name: request.name ?? "", id: hexadecimal(randomBytes(8)), by: by, at: now)
@@ -121,8 +122,8 @@ package struct AlertService: Service {
             throw ServiceError("severity: expected warning or degraded, got \(severity)")
         }
         if format == .mail {
-            guard let from, endpoint.url.isEmpty, (1...maximumCount).contains(to.count) else {
-                throw ServiceError("mail needs from, 1 to \(maximumCount) addresses in to, and no url")
+            guard let from, endpoint.url.isEmpty, (1...maximumChannelsOrRecipients).contains(to.count) else {
+                throw ServiceError("mail needs from, 1 to \(maximumChannelsOrRecipients) addresses in to, and no url")
             }
             for (field, address) in [("from", from)] + to.map({ ("to", $0) }) {
                 guard try Parse.mailbox(address, field).lowercased() == address.lowercased(),

@@ -14,11 +14,11 @@ struct ObservedProblems: Sendable {
     private var observationTimes: [Alert.Key: (first: Instant, last: Instant)] = [:]
     private var maintenanceEnd: Instant
     private var unresponsiveNodes: Set<String> = []
-    private let start: Instant
+    private let observingSince: Instant
     /// The present problems that have lasted long enough to be sent.
     private(set) var dueAlerts: [Alert] = []
 
-    init(at now: Instant) { (start, maintenanceEnd) = (now, now) }
+    init(at now: Instant) { (observingSince, maintenanceEnd) = (now, now) }
 
     /// - Parameters:
     ///   - folded: Problems that are shown as part of another. They cause no alert, but have not ended either.
@@ -47,7 +47,7 @@ struct ObservedProblems: Sendable {
     func hasEnded(_ alert: Alert, at now: Instant) -> Bool {
         // A problem is not resolved just because the nodes that reported it no longer respond.
         if !alert.nodes.isEmpty, unresponsiveNodes.isSuperset(of: alert.nodes) { return false }
-        return now - (observationTimes[alert.key]?.last ?? start)
+        return now - (observationTimes[alert.key]?.last ?? observingSince)
             >= (alert.isFlapping ? ObservedProblems.flappingResolveDelay : ObservedProblems.resolveDelay)
     }
 }

@@ -5,7 +5,7 @@ package import NodeServices
 extension Endpoints {
     package static let storedMessage = QueryEndpoint<BackupMessage>
         .get("queue/{id}/stored", .operate, "a message's options, list, tags and labels, for `queue export`")
-    package static let beginBackup = Endpoint<BackupRequest, BackupStart>
+    package static let beginBackup = Endpoint<BackupRequest, BeginBackupAnswer>
         .post(
             "backup", .administer, "the start of `backup`: checks that all data is reachable, and returns `manifest`",
             audit: "backup")
@@ -13,7 +13,7 @@ extension Endpoints {
         .get(
             "backup/{part}", .administer, "one page of a node's data; also takes a position in the part",
             unlisted: [.after, .through, .ids, .day, .journals])
-    package static let beginRestore = Endpoint<RestoreRequest, RestoreStart>
+    package static let beginRestore = Endpoint<RestoreRequest, BeginRestoreAnswer>
         .post("restore", .administer, "the start of `restore`", audit: "restore", dryRun: .supported)
         .acceptingNestedFields([])
     package static let restorePart = Endpoint<RestorePartRequest, RestorePartAnswer>

@@ -9,7 +9,7 @@ internal import Submission
 /// The state of all nodes at the start of a backup or restore.
 struct BackupPreflight: Sendable {
     /// `GET /api/v1/backup/overview`
-    struct Overview: Codable, Sendable {
+    struct NodeOverview: Codable, Sendable {
         var nextMessageId: String
         var store: BackupStore.State?
         var history: BackupHistoryDays
@@ -19,16 +19,16 @@ struct BackupPreflight: Sendable {
 
     /// The sum of these two timeouts stays below the client's timeout.
     private static let overviewTimeout = Duration.seconds(15)
-    private static let storeTimeout = Duration.seconds(10)
+    private static let storeCatchUpTimeout = Duration.seconds(10)
 
     /// By node name, for the nodes that responded.
-    private(set) var overviews: [String: Overview] = [:]
+    private(set) var overviews: [String: NodeOverview] = [:]
     /// Reasons why the backup may lack data from other nodes, such as "b did not respond".
     private(set) var unreachableNodeReasons: [String] = []
 
     /// Surveys all nodes, and waits until this node's store has every change that any of them had acknowledged.
     init(_ services: NodeServices) async throws(ServiceError) {
-        let facts = await services.state.facts()
+        let facts = await services.state.processFacts()
         let members = await services.otherNodes()
         let request = BackupSources.overview.endpoint.request()
         async let asked = services.askPeers(request, members, BackupPreflight.overviewTimeout)
@@ -36,7 +36,7 @@ struct BackupPreflight: Sendable {
         let responses = await asked
         unreachableNodeReasons = responses.unresponsiveNodes.map { "\($0) did not respond" }
         for one in responses.answers {
-            if one.response.status == 200, let overview: Overview = one.response.decode() {
+            if one.response.status == 200, let overview: NodeOverview = one.response.decode() {
                 overviews[one.node] = overview
             } else {
                 unreachableNodeReasons.append(
@@ -60,11 +60,11 @@ struct BackupPreflight: Sendable {
             }
     }
 
-    /// Waits for this node's store to catch up with `heads`. Returns the peers that are still ahead after `storeTimeout`.
+    /// Waits for this node's store to catch up with `heads`. Returns the peers that are still ahead after `storeCatchUpTimeout`.
     private static func waitForStore(
         toReach heads: [String: Int64], _ services: NodeServices
     ) async throws(ServiceError) -> [String] {
-        let (deadline, sleeper) = (Clock.instant() + storeTimeout, Sleeper("backup-timer"))
+        let (deadline, sleeper) = (Clock.instant() + storeCatchUpTimeout, Sleeper("backup-timer"))
         var ahead = heads
         while !ahead.isEmpty, Clock.instant() < deadline {
             let reached = try await services.backup.store()?.state().unwrapStoreResult().caughtUp ?? [:]
@@ -78,17 +78,17 @@ struct BackupPreflight: Sendable {
 extension NodeServices {
     var backup: BackupAccess { storage.backup }
 
-    func backupOverview() async throws(ServiceError) -> BackupPreflight.Overview {
+    func backupOverview() async throws(ServiceError) -> BackupPreflight.NodeOverview {
         let (store, history) = (try await backup.store()?.state().unwrapStoreResult(), try await historyDays())
         let status = await state.status()
         let contents = [
             ("queued mail", status.journals.contains { $0.unfinished > 0 }), ("history", !history.days.isEmpty),
             ("suppressions", status.suppressions + (store?.suppressions ?? 0) > 0), ("rules", !status.rules.isEmpty),
-            ("API keys", await !records.records(prefix: SendingKey.prefix).isEmpty),
-            ("users", await !records.records(prefix: StoredUser.prefix).isEmpty),
-            ("domains", await !records.records(prefix: StoredDomainKey.prefix).isEmpty),
+            ("API keys", await !records.records(prefix: SendingKey.recordKeyPrefix).isEmpty),
+            ("users", await !records.records(prefix: StoredUser.recordKeyPrefix).isEmpty),
+            ("domains", await !records.records(prefix: StoredDomainKey.recordKeyPrefix).isEmpty),
         ]
-        return BackupPreflight.Overview(
+        return BackupPreflight.NodeOverview(
             nextMessageId: await backup.allotMessageIDs(1)[0].description, store: store, history: history,
             contents: contents.filter(\.1).map(\.0))
     }
@@ -96,8 +96,8 @@ extension NodeServices {
     func historyDays() async throws(ServiceError) -> BackupHistoryDays {
         guard let history else { return BackupHistoryDays() }
         let days = try await history.overview().unwrapHistoryRead().stamps.keys.sorted()
-        let damaged = try await history.extent().unwrapHistoryRead().damaged
-        let node = await state.facts().name
+        let damaged = try await history.storageSummary().unwrapHistoryRead().damaged
+        let node = await state.processFacts().name
         let failures = history.failure.map { ["the history on \(node) failed: \($0)"] } ?? []
         return BackupHistoryDays(
             days: days, gaps: damaged.map { "the history of \($0) is damaged on \(node)" } + failures)

@@ -16,7 +16,7 @@ package struct BackupService: Service {
 
     package init(_ services: NodeServices, for caller: Caller) { (self.services, self.caller) = (services, caller) }
 
-    package func beginBackup(_ asked: BackupRequest) async throws(ServiceError) -> BackupStart {
+    package func beginBackup(_ asked: BackupRequest) async throws(ServiceError) -> BeginBackupAnswer {
         let now = await services.state.time()
         let survey = try await BackupPreflight(services)
         guard survey.incompletenessReasons.isEmpty || asked.allowIncomplete == true else {
@@ -24,16 +24,16 @@ package struct BackupService: Service {
         }
         let id = ULID(high: UInt64(max(0, now.milliseconds)) << 16, low: randomBits())
         var manifest = BackupManifest(
-            id: id.description, cluster: await services.state.facts().cluster, created: now.rfc3339,
+            id: id.description, cluster: await services.state.processFacts().cluster, created: now.rfc3339,
             nodes: survey.overviews.keys.sorted(), gaps: survey.incompletenessReasons)
         manifest.contents.suppressions = survey.overviews.values.compactMap(\.store?.suppressions).max() ?? 0
         await audit(.init(manifest.id + (asked.queue == true ? ", with the queue" : "")))
-        return BackupStart(manifest: manifest, queueEnd: survey.overviews.values.map(\.nextMessageId).max() ?? "")
+        return BeginBackupAnswer(manifest: manifest, queueEnd: survey.overviews.values.map(\.nextMessageId).max() ?? "")
     }
 
     /// Returns a page of this node's data, or forwards the request to the node that the parameter `node` names.
     package func page(_ part: String, _ query: Query<BackupParameter>) async throws -> HTTPResponse {
-        let me = await services.state.facts().name
+        let me = await services.state.processFacts().name
         guard let node = query[.node], node != me else { return try await services.backupPage(part, query) }
         guard await services.otherNodes().map(\.name).contains(node) else {
             throw ServiceError("no node is named \(node); see baton nodes", .notFound)
@@ -84,7 +84,7 @@ extension NodeServices {
             PageReader(BackupSources.queue) { try await queuePage(after: after, through: query[.through] ?? "") },
             PageReader(BackupSources.messages) { try await messagePage(query[.ids] ?? "") },
             PageReader(BackupSources.auditedMessages) { try await auditedMessagesPage(after: after) },
-            PageReader(BackupSources.committedOffsets) { await journals.committedOffsets(ownedOnly: false) },
+            PageReader(BackupSources.committedOffsets) { await journalMaintenance.committedOffsets(ownedOnly: false) },
             PageReader(BackupSources.erasures) { try await erasurePage(after: after) },
             PageReader(BackupSources.segments) { try await exportSegments(historyQuery) },
             PageReader(BackupSources.totals) { try await exportTotals(historyQuery) },
@@ -112,12 +112,12 @@ extension NodeServices {
 
     private func auditedMessagesPage(after: String) async throws(ServiceError) -> [AuditedMessages] {
         // `from` is inclusive, so append "0" to skip the key `after` and no other.
-        try await audit.lists(from: after + "0", limit: NodeServices.auditedListsPerPage).unwrapAuditRead()
+        try await audit.messageLists(from: after + "0", limit: NodeServices.auditedListsPerPage).unwrapAuditRead()
     }
 
     private func erasurePage(after: String) async throws(ServiceError) -> [Erasures.Entry] {
         // Use `storage.historyFiles` instead of `history`, because erasures are kept even while the history is off.
-        let entries = try await storage.historyFiles?.runOnExportThread { files throws(DatabaseError) in
+        let entries = try await storage.historyEvenIfDisabled?.runOnExportThread { files throws(DatabaseError) in
             try files.erasures.load()
             return files.erasures.entries(after: after, limit: NodeServices.recordsPerPage)
         }.unwrapHistoryRead()
@@ -145,7 +145,7 @@ extension NodeServices {
         let epochs = Dictionary(
             await state.status().journals.filter { $0.role == .owner }.map { ($0.id, $0.epoch) }, uniquingKeysWith: max)
         let owned = Set(before.filter { $0.role == .owner && epochs[$0.id] == $0.epoch }.map(\.id))
-        let me = await state.facts().name
+        let me = await state.processFacts().name
         let held = before.filter { $0.unfinished > 0 && $0.copies.contains { $0.replica.node == me } }
         let listed = messages.filter {
             $0.id.ulid > first && owned.contains($0.journal) && !$0.pendingRecipientIndices.isEmpty

@@ -9,7 +9,7 @@ package struct BackupSource<Page: Codable & Sendable>: Sendable {
 }
 
 package enum BackupSources {
-    static let overview = BackupSource<BackupPreflight.Overview>(name: "overview")
+    static let overview = BackupSource<BackupPreflight.NodeOverview>(name: "overview")
     package static let days = BackupSource<BackupHistoryDays>(name: "days")
     package static let records = BackupSource<[BackupRecord]>(name: "records")
     package static let store = BackupSource<BackupStorePage>(name: "store")
@@ -18,7 +18,7 @@ package enum BackupSources {
     package static let auditedMessages = BackupSource<[AuditedMessages]>(name: "audited-messages")
     static let committedOffsets = BackupSource<[String: UInt64]>(name: "committed")
     package static let erasures = BackupSource<[Erasures.Entry]>(name: "erasures")
-    package static let segments = BackupSource<[String: MailHistory.Position]>(name: "segments")
+    package static let segments = BackupSource<[String: MailHistory.SegmentPosition]>(name: "segments")
     package static let totals = BackupSource<[SegmentTotals]>(name: "totals")
     package static let rows = BackupSource<SegmentRows>(name: "rows")
 }

@@ -107,7 +107,7 @@ package struct BackupMessage: Codable, Hashable, Sendable {
                 originalRecipient: asked.originalRecipient.isEmpty ? nil : Data(asked.originalRecipient))
         }
         wasHeld = message.recipients.contains { $0.state == MessageStatus.State.held.rawValue }
-        returned = options.returned?.rawValue
+        returned = options.returnedContent?.rawValue
         envelopeId = options.envelopeID.isEmpty ? nil : Data(options.envelopeID)
         tls = options.tls?.rawValue
         priority = options.priority
@@ -117,9 +117,9 @@ package struct BackupMessage: Codable, Hashable, Sendable {
 
     var options: EnvelopeOptions {
         var options = EnvelopeOptions()
-        options.returned = returned.flatMap(EnvelopeOptions.ReturnedContent.init)
+        options.returnedContent = returned.flatMap(EnvelopeOptions.ReturnedContent.init)
         options.envelopeID = Array(envelopeId ?? Data())
-        options.tls = tls.flatMap(EnvelopeOptions.TLS.init)
+        options.tls = tls.flatMap(EnvelopeOptions.TLSRequirement.init)
         options.priority = priority
         options.hold = sendAt.map { .until(WallTime(milliseconds: $0)) }
         for (index, recipient) in recipients.enumerated() {
@@ -150,7 +150,7 @@ package struct BackupRequest: Codable, Sendable {
     package init() {}
 }
 
-package struct BackupStart: Codable, Sendable {
+package struct BeginBackupAnswer: Codable, Sendable {
     package var manifest: BackupManifest
     /// Every message that was accepted before the backup has a lower id.
     package var queueEnd: String
@@ -201,7 +201,7 @@ package struct RestoreRequest: Codable, Sendable {
     package init(_ manifest: BackupManifest) { self.manifest = manifest }
 }
 
-package struct RestoreStart: Codable, Sendable {
+package struct BeginRestoreAnswer: Codable, Sendable {
     package var dryRun: Bool
     /// Whether a restore of this backup was already started on this cluster.
     package var repeated: Bool

@@ -15,11 +15,11 @@ internal import Synchronization
 /// A file is deleted only after its messages are queued, and `MessageRestore` queues each once, so a failed run can be repeated.
 package final class MailRescue: Sendable {
     private static let batchSize = 100
-    private static let batchBytes: UInt64 = 8 << 20
+    private static let maximumBatchBytes: UInt64 = 8 << 20
 
     private struct State {
         var heldMessageCount = 0
-        var lastHeldAt: Instant?
+        var lastRescueAt: Instant?
         var failure: String?
     }
 
@@ -43,10 +43,10 @@ package final class MailRescue: Sendable {
                     remedy: "keep this node's data directory, and start all nodes")
             ]
         }
-        guard let time = state.lastHeldAt, Clock.instant() - time < .days(1) else { return [] }
+        guard let time = state.lastRescueAt, Clock.instant() - time < .days(1) else { return [] }
         return [
             Problem(
-                .mailRescued, severity: .warning, summary: cause, messages: state.heldMessageCount,
+                .mailRescued, severity: .warning, summary: cause, affectedMessageCount: state.heldMessageCount,
                 effect: "messages were recovered from this node's copies, and held",
                 automaticAction:
                     "does not send them by itself, because they may have been delivered or cancelled meanwhile",
@@ -59,7 +59,8 @@ package final class MailRescue: Sendable {
         while (try? await Task.sleep(for: .seconds(2))) != nil {
             do {
                 // Ignore a failure to list the directory, which is reported separately as a broken disk.
-                let files = await thread.run { [directory = services.process.directory] in try? directory.rescuedFiles()
+                let files = await thread.run { [directory = services.process.directory] in
+                    try? directory.filesAwaitingRescue()
                 }
                 for file in files ?? [] { try await rescue(file.journal, from: file.path) }
                 state.withLock { $0.failure = nil }
@@ -82,7 +83,7 @@ package final class MailRescue: Sendable {
         while !rest.isEmpty {
             var bytes: UInt64 = 0
             let batch = rest.prefix(MailRescue.batchSize).prefix {
-                exchange(&bytes, with: bytes + $0.status.size.bytes) < MailRescue.batchBytes
+                exchange(&bytes, with: bytes + $0.status.size.bytes) < MailRescue.maximumBatchBytes
             }
             rest = rest.dropFirst(batch.count)
             let queued = try await restore.queuedIDs(among: batch.map(\.status.id.description))
@@ -102,7 +103,7 @@ package final class MailRescue: Sendable {
             isComplete = isComplete && answer.rejected.isEmpty
             guard answer.counts.held > 0 else { continue }
             state.withLock {
-                ($0.heldMessageCount, $0.lastHeldAt) = ($0.heldMessageCount + answer.counts.held, Clock.instant())
+                ($0.heldMessageCount, $0.lastRescueAt) = ($0.heldMessageCount + answer.counts.held, Clock.instant())
             }
             services.process.log.log(
                 "mail-rescued", .warning, [.init("journal", "\(journal)"), .init("count", "\(answer.counts.held)")])

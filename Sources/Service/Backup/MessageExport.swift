@@ -33,6 +33,6 @@ extension ImportedMessage {
         var stored = exported
         let known = Dictionary(stored.recipients.map { ($0.address, $0) }) { first, _ in first }
         stored.recipients = recipients.map { known[$0] ?? .init(address: $0) }
-        (options, fields) = (stored.options, stored.fields ?? [])
+        (options, storedFields) = (stored.options, stored.fields ?? [])
     }
 }

@@ -16,7 +16,7 @@ internal import Submission
 /// a crash between these steps, looking up the new id in the queue shows whether the message was accepted.
 struct MessageRestore: Sendable {
     private static let doneMarker = "done"
-    private static let maximumMessages = 1000
+    private static let maximumMessagesPerPart = 1000
 
     let services: NodeServices
     let store: BackupStore
@@ -24,8 +24,9 @@ struct MessageRestore: Sendable {
     var holdReasonPrefix = "restored from a backup"
 
     func restore(_ messages: [BackupMessage]) async throws(ServiceError) -> RestorePartAnswer {
-        guard messages.count <= MessageRestore.maximumMessages, Set(messages.map(\.id)).count == messages.count else {
-            throw ServiceError("expected at most \(MessageRestore.maximumMessages) different messages in a part")
+        guard messages.count <= MessageRestore.maximumMessagesPerPart, Set(messages.map(\.id)).count == messages.count
+        else {
+            throw ServiceError("expected at most \(MessageRestore.maximumMessagesPerPart) different messages in a part")
         }
         var answer = RestorePartAnswer()
         let messages = messages.filter { message in
@@ -60,7 +61,7 @@ struct MessageRestore: Sendable {
             try await store.recordProgress(
                 Dictionary(uniqueKeysWithValues: due.map { ($0.message.progressKey, "\($0.id)") }))
         }
-        try await moveQuarantine(to: due)
+        try await reassignCrashRecords(to: due)
         var delay: Reply?
         for (message, outcome) in await submit(due) {
             switch outcome {
@@ -80,16 +81,16 @@ struct MessageRestore: Sendable {
     }
 
     /// Gives the crash records of quarantined messages their new ids. The records were restored before the messages.
-    private func moveQuarantine(to due: [(message: BackupMessage, id: MessageID)]) async throws(ServiceError) {
+    private func reassignCrashRecords(to due: [(message: BackupMessage, id: MessageID)]) async throws(ServiceError) {
         let records = await services.records.records(prefix: Quarantine.prefix)
         let quarantine = Quarantine(records.map { RecordWrite($0) })
         var writes: [RecordWrite] = []
         for (message, id) in due {
             guard let entry = ULID(text: message.id).flatMap({ quarantine.entries[$0] }) else { continue }
-            writes += entry.release
+            writes += entry.releaseWrites
             for var crash in entry.crashes {
                 crash.item?.id = id.ulid
-                writes.append(RecordWrite(key: crash.key, value: crash.line))
+                writes.append(RecordWrite(key: crash.key, value: crash.encodedLine))
             }
         }
         guard !writes.isEmpty, await services.records.write(writes, by: "") != .done else { return }
@@ -108,7 +109,7 @@ struct MessageRestore: Sendable {
     /// Drops erased recipients and mail from erased senders. Under a new id, such mail would postdate the erasure and be recorded.
     private func withoutErased(_ messages: [BackupMessage]) async throws(ServiceError) -> [BackupMessage] {
         let times = try messages.map { message throws(ServiceError) in try Parse.id(message.id, "id").time }
-        guard let history = services.storage.historyFiles else { return messages }
+        guard let history = services.storage.historyEvenIfDisabled else { return messages }
         return try await history.runOnExportThread { files throws(DatabaseError) in
             try files.erasures.load()
             return zip(messages, times).compactMap { message, accepted -> BackupMessage? in
@@ -138,10 +139,10 @@ extension BackupMessage {
     /// Marks a message as uncertain only if it was not held, so that `queue release --uncertain` leaves earlier holds in place.
     fileprivate func importedMessage(as newID: MessageID, _ source: String) -> ImportedMessage {
         var message = ImportedMessage(
-            id: id, sender: sender, recipients: recipients.map(\.address), user: user, content: Array(content),
+            sourceID: id, sender: sender, recipients: recipients.map(\.address), user: user, content: Array(content),
             holdReason: "\(source), where it was \(wasHeld ? "held" : "queued") as \(id)")
-        message.isUncertain = !wasHeld
-        (message.options, message.fields) = (options, fields ?? [])
+        message.isPossiblyDelivered = !wasHeld
+        (message.options, message.storedFields) = (options, fields ?? [])
         message.client = AcceptRecord.restoreClientAddress
         message.newID = newID
         return message

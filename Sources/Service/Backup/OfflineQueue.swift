@@ -73,8 +73,8 @@ package struct OfflineQueue: Sendable {
     package func content(of entry: Entry) throws(FileError) -> [UInt8]? {
         var bytes: [UInt8] = []
         for run in entry.status.content.byteRanges {
-            let piece = try files[entry.status.content.journal]?.read(at: run.offset, count: Int(run.count))
-            guard let piece, piece.count == Int(run.count) else { return nil }
+            let piece = try files[entry.status.content.journal]?.read(at: run.offset, count: Int(run.byteCount))
+            guard let piece, piece.count == Int(run.byteCount) else { return nil }
             bytes += piece
         }
         return DotStuffing.unstuffed(bytes)

@@ -15,7 +15,7 @@ extension BackupService {
     /// A request between nodes is limited to 256 KiB.
     private static let maximumPeerRequestBytes = 250 << 10
 
-    package func beginRestore(_ asked: RestoreRequest) async throws(ServiceError) -> RestoreStart {
+    package func beginRestore(_ asked: RestoreRequest) async throws(ServiceError) -> BeginRestoreAnswer {
         let manifest = asked.manifest
         try await checkSettings(for: manifest)
         let survey = try await BackupPreflight(services)
@@ -36,7 +36,7 @@ extension BackupService {
             try await store.recordProgress([BackupStore.key(ofBackup: manifest.id): manifest.created])
             await audit(.init(manifest.summary + (asked.merge == true ? ", merged" : "")))
         }
-        return RestoreStart(dryRun: asked.dryRun == true, repeated: interceptRepeat)
+        return BeginRestoreAnswer(dryRun: asked.dryRun == true, repeated: interceptRepeat)
     }
 
     private func checkSettings(for manifest: BackupManifest) async throws(ServiceError) {
@@ -79,7 +79,7 @@ extension BackupService {
             try result.unwrapStoreResult()
         case .records: try await restore(records: part.decoded(), store)
         case .erasures:
-            guard let follower = services.storage.historyFiles else {
+            guard let follower = services.storage.historyEvenIfDisabled else {
                 throw ServiceError("this node records no erasures", .notFound)
             }
             try await follower.add(part.decoded()).unwrapHistoryWrite()
@@ -88,7 +88,7 @@ extension BackupService {
                 try services.requireHistory(), try part.historyDay(), try part.decoded() as SegmentRows
             )
             if await history.wantsRows(of: day) {
-                try part.check(await history.store(rows, day: day))
+                try part.requireHistoryWritten(await history.store(rows, day: day))
             } else {
                 answer.counts.skippedRows = rows.count
             }
@@ -97,7 +97,7 @@ extension BackupService {
             let result = try await history.store(
                 part.decoded(), day: part.historyDay(), hasRows: part.lacksRows != true,
                 quarantines: history.condition.quarantineCount)
-            try part.check(result)
+            try part.requireHistoryWritten(result)
         case .audit: try await restore(audit: part.decoded())
         case .auditedMessages: try await restore(auditedMessages: part.decoded())
         case .messages: answer = try await MessageRestore(services: services, store: store).restore(part.messages ?? [])
@@ -114,7 +114,7 @@ extension BackupService {
         replicator.invalidateComparisons()
         let compare = Endpoints.compareHistory.request()
         let silent = await services.askPeers(compare, timeout: PeerTimeout.listing).unresponsiveNodes
-        await audit(.init(manifest.summary, verb: "finished"))
+        await audit(.init(manifest.summary, actionSuffix: "finished"))
         return DoneAnswer(done: true, text: "restored \(manifest.summary)", silent: silent)
     }
 
@@ -209,7 +209,7 @@ extension RestorePartRequest {
     }
 
     /// Malformed history is the client's error, not the node's.
-    fileprivate func check<Value>(_ result: Result<Value, DatabaseError>) throws(ServiceError) {
+    fileprivate func requireHistoryWritten<Value>(_ result: Result<Value, DatabaseError>) throws(ServiceError) {
         if case .failure(let error) = result, error.isMalformedHistory {
             throw malformedError("an id or a row is invalid")
         }

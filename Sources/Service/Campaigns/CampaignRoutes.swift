@@ -2,7 +2,7 @@ package import NodeServices
 
 /// An HTTP API that serves lists and broadcasts. Both the admin API and the sending API conform, with the same paths.
 package protocol CampaignAPI: Sendable {
-    func campaigns(_ request: RoutedRequest) -> CampaignService
+    func campaignService(_ request: RoutedRequest) -> CampaignService
 }
 
 extension CampaignAPI {
@@ -10,36 +10,37 @@ extension CampaignAPI {
 
     private static var listRoutes: [HTTPRoute<Self>] {
         [
-            .bind(Endpoints.lists) { try await $0.campaigns($1).lists(key: $2[.key]) },
-            .bind(Endpoints.list) { try await $0.campaigns($1).list($1.pathParameter, key: $2[.key]) },
+            .bind(Endpoints.lists) { try await $0.campaignService($1).lists(key: $2[.key]) },
+            .bind(Endpoints.list) { try await $0.campaignService($1).list($1.pathParameter, key: $2[.key]) },
             .bind(Endpoints.contacts) {
-                try $2.rejectUnknownNames()
-                return try await $0.campaigns($1).contacts(
+                try $2.rejectUnknownParameters()
+                return try await $0.campaignService($1).contacts(
                     of: $1.pathParameter, key: $2[.key], address: $2[.email], after: $2[.after] ?? "",
                     limit: $2[.email] == nil ? $1.limit(otherwise: 100) : 1)
             },
             .bind(Endpoints.previewSegment) {
-                try $2.rejectUnknownNames()
-                return try await $0.campaigns($1).preview(
+                try $2.rejectUnknownParameters()
+                return try await $0.campaignService($1).preview(
                     $2[.segment], of: $1.pathParameter, key: $2[.key], limit: $1.limit(otherwise: 10))
             },
-            .bind(Endpoints.removeList) { try await $0.campaigns($1).removeList($1.pathParameter, key: $2.key) },
+            .bind(Endpoints.removeList) { try await $0.campaignService($1).removeList($1.pathParameter, key: $2.key) },
             .bind(Endpoints.addContacts) {
-                try await $0.campaigns($1).addContacts(
+                try await $0.campaignService($1).addContacts(
                     $2.contacts, to: $1.pathParameter, key: $2.key, dryRun: $2.dryRun)
             },
             .bind(Endpoints.removeContacts) {
-                try await $0.campaigns($1).removeContacts(
+                try await $0.campaignService($1).removeContacts(
                     $2.emails, from: $1.pathParameter, key: $2.key, dryRun: $2.dryRun)
             },
             .bind(Endpoints.setListTitle) {
-                try await $0.campaigns($1).setTitle($2.title, of: $1.pathParameter, key: $2.key)
+                try await $0.campaignService($1).setTitle($2.title, of: $1.pathParameter, key: $2.key)
             },
             .bind(Endpoints.addSegment) {
-                try await $0.campaigns($1).addSegment($2.name, filter: $2.filter, to: $1.pathParameter, key: $2.key)
+                try await $0.campaignService($1).addSegment(
+                    $2.name, filter: $2.filter, to: $1.pathParameter, key: $2.key)
             },
             .bind(Endpoints.removeSegment) {
-                try await $0.campaigns($1).removeSegment($2.name, from: $1.pathParameter, key: $2.key)
+                try await $0.campaignService($1).removeSegment($2.name, from: $1.pathParameter, key: $2.key)
             },
         ]
     }
@@ -47,30 +48,30 @@ extension CampaignAPI {
     private static var broadcastRoutes: [HTTPRoute<Self>] {
         [
             .bind(Endpoints.broadcasts) {
-                try await $0.campaigns($1).broadcasts(
+                try await $0.campaignService($1).broadcasts(
                     key: $2[.key], before: $2[.before], limit: $1.limit(otherwise: 20))
             },
-            .bind(Endpoints.broadcast) { try await $0.campaigns($1).broadcast($1.pathParameter) },
-            .bind(Endpoints.broadcastReport) { try await $0.campaigns($1).broadcastReport($1.pathParameter) },
+            .bind(Endpoints.broadcast) { try await $0.campaignService($1).broadcast($1.pathParameter) },
+            .bind(Endpoints.broadcastReport) { try await $0.campaignService($1).broadcastReport($1.pathParameter) },
             .bind(Endpoints.broadcastRecipients) {
-                try await $0.campaigns($1).recipients(ofBroadcast: $1.pathParameter, before: $2[.before])
+                try await $0.campaignService($1).recipients(ofBroadcast: $1.pathParameter, before: $2[.before])
             },
-            .bind(Endpoints.startBroadcast) { try await $0.campaigns($1).startBroadcast($2) },
-            .bind(Endpoints.testBroadcast) { try await $0.campaigns($1).testBroadcast($2.broadcast) },
+            .bind(Endpoints.startBroadcast) { try await $0.campaignService($1).startBroadcast($2) },
+            .bind(Endpoints.testBroadcast) { try await $0.campaignService($1).testBroadcast($2.broadcast) },
             .bind(Endpoints.pauseBroadcast) {
-                try await $0.campaigns($1).pauseBroadcast($1.pathParameter, isPaused: true)
+                try await $0.campaignService($1).pauseBroadcast($1.pathParameter, isPaused: true)
             },
             .bind(Endpoints.resumeBroadcast) {
-                try await $0.campaigns($1).pauseBroadcast($1.pathParameter, isPaused: false)
+                try await $0.campaignService($1).pauseBroadcast($1.pathParameter, isPaused: false)
             },
-            .bind(Endpoints.cancelBroadcast) { try await $0.campaigns($1).cancelBroadcast($1.pathParameter) },
+            .bind(Endpoints.cancelBroadcast) { try await $0.campaignService($1).cancelBroadcast($1.pathParameter) },
         ]
     }
 }
 
 extension Query {
     /// Rejects other parameters, because a misspelt one would select the whole list.
-    fileprivate func rejectUnknownNames() throws(ServiceError) {
+    fileprivate func rejectUnknownParameters() throws(ServiceError) {
         let names = Name.allCases.map(\.rawValue)
         guard let unknown = items.first(where: { !names.contains($0.name) }) else { return }
         throw ServiceError("\(unknown.name.prefix(100)): unknown parameter; expected \(names.joined(separator: ", "))")

@@ -4,12 +4,12 @@ package import NodeServices
 package struct CampaignService: Service {
     package let services: NodeServices
     package let caller: Caller
-    let host: BroadcastHost
+    let broadcastHost: BroadcastHost
     /// If set, the caller may access only the lists and broadcasts of this API key.
     let apiKey: String?
 
     package init(_ host: BroadcastHost, for caller: Caller, apiKey: String? = nil) {
-        (services, self.host, self.caller, self.apiKey) = (host.services, host, caller, apiKey)
+        (services, self.broadcastHost, self.caller, self.apiKey) = (host.services, host, caller, apiKey)
     }
 
     /// The API key whose lists and broadcasts a request is limited to; nil for all.

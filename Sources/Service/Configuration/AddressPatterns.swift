@@ -16,8 +16,9 @@ package struct AddressPatterns: Hashable, Sendable {
         exceptions = Set(items.indices.filter { items[$0].hasPrefix(bytes: "!") })
         for (index, pattern) in patterns.enumerated() {
             func isFixed(_ text: String) -> Bool { !text.contains(bytes: "*") && !text.contains(bytes: "?") }
-            positions[isFixed(pattern) ? pattern : pattern.suffixes.first(where: isFixed) ?? "", default: []].append(
-                index)
+            positions[isFixed(pattern) ? pattern : pattern.domainSuffixes.first(where: isFixed) ?? "", default: []]
+                .append(
+                    index)
         }
     }
 
@@ -36,7 +37,7 @@ package struct AddressPatterns: Hashable, Sendable {
     package func firstIndex(matching address: String) -> Int? {
         guard !globs.isEmpty else { return nil }
         let key = address.lowercased()
-        return ([key] + key.suffixes).compactMap { positions[$0]?.first { globs[$0].matches(key.utf8) } }.min()
+        return ([key] + key.domainSuffixes).compactMap { positions[$0]?.first { globs[$0].matches(key.utf8) } }.min()
     }
 
     /// Whether the first item that matches the address is not an exception. Ignores case and quoting.
@@ -48,7 +49,7 @@ package struct AddressPatterns: Hashable, Sendable {
 
 extension String {
     /// The suffixes that start at an `@` or a dot, longest first, followed by the empty suffix.
-    package var suffixes: [String] {
+    package var domainSuffixes: [String] {
         let bytes = Array(utf8)
         return bytes.indices.filter { bytes[$0] == UInt8(ascii: "@") || bytes[$0] == UInt8(ascii: ".") }
             .map { String(decoding: bytes[$0...], as: UTF8.self) } + [""]

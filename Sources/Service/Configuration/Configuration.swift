@@ -63,23 +63,23 @@ package struct Configuration: Hashable, Sendable {
         package var users: [String: User] = [:]
         /// The networks whose clients may relay without a login.
         package var relayFrom: [AddressRange] = []
-        package var relayFromCertificates = CertificateList()
+        package var relayFromCertificates = CertificateAllowlist()
         package var maximumMessageSize = ByteCount.mebibytes(50)
         package var maximumRecipients = 1000
         package var maximumConnections = 10_000
         /// The cluster-wide limit per client address. Nil means 200, or half of `maximumConnections` for clients in `relayFrom`.
         package var maximumConnectionsPerAddress: Int?
-        package var perAddress = PerAddress()
+        package var perAddress = PerAddressLimits()
         /// The sender domains that are accepted; empty accepts all.
         package var senderDomains: [Glob] = []
         package var rejectedSenders: AddressPatterns?
-        package var earlyTalkers = EarlyTalkers.refuse
+        package var earlyTalkers = EarlyTalkerPolicy.refuse
         /// The longest delay of a reply to a client outside `relayFrom` that keeps causing errors.
         package var tarpit = Duration.seconds(10)
         /// Limits for one session. A nil limit means the default, which applies only to clients that may not relay.
         package var maximumMessagesPerSession: Int?
         package var maximumSessionAge: Duration?
-        package var foreignFrom = ForeignFrom.accept
+        package var foreignFrom = ForeignFromPolicy.accept
         /// How far into the future a client may schedule delivery. Nil disables scheduling.
         package var maximumHold: Duration? = .days(30)
         /// Whether Baton adds missing `From`, `Date` and `Message-ID` fields.
@@ -104,7 +104,7 @@ package struct Configuration: Hashable, Sendable {
     }
 
     /// Rate limits for each client address, counted across the cluster. For IPv6, each /64 counts as one address.
-    package struct PerAddress: Hashable, Sendable {
+    package struct PerAddressLimits: Hashable, Sendable {
         /// The rates of recipients and messages, which apply to all clients.
         package var rates: [Rate] = []
         /// For clients outside `relayFrom`: the rate of new connections, and the rate of errors above which connections
@@ -114,10 +114,10 @@ package struct Configuration: Hashable, Sendable {
     }
 
     /// How to treat a client that sends commands before a reply that it must wait for.
-    package enum EarlyTalkers: String, Hashable, Sendable, CaseIterable { case refuse, allow }
+    package enum EarlyTalkerPolicy: String, Hashable, Sendable, CaseIterable { case refuse, allow }
 
     /// What happens to an SMTP user's mail whose From is not one of the user's `senders`.
-    package enum ForeignFrom: String, Hashable, Sendable, CaseIterable { case accept, reject }
+    package enum ForeignFromPolicy: String, Hashable, Sendable, CaseIterable { case accept, reject }
 
     package struct Listener: Hashable, Sendable {
         /// Whether clients must log in: with `optional` only those outside `relayFrom`, with `required` all.
@@ -184,7 +184,7 @@ package struct Configuration: Hashable, Sendable {
 
         package struct User: Hashable, Sendable {
             package var name: String
-            package var role: Role
+            package var role: AdminRole
             package var tokenFile: String
         }
     }
@@ -237,7 +237,7 @@ package struct Configuration: Hashable, Sendable {
         package enum Level: String, Hashable, Sendable, CaseIterable { case debug, info, warning, error }
 
         package var level = Level.info
-        package var format = LogText.Format.text
+        package var format = LogLineBuffer.Format.text
     }
 
     package var node = Node()

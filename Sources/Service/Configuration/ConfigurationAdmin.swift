@@ -6,11 +6,11 @@ extension Configuration {
         section.checkCertificatePair()
         guard let listen = admin.listen else { return }
         if section.value("tokenFile") == nil, section.value("users") == nil {
-            section.error(
+            section.addError(
                 "tokenFile", "missing: admin.listen needs a token; try: (umask 077; openssl rand -hex 32 > FILE)")
         }
         if !listen.isLoopback, admin.certificateFile == nil {
-            section.warning(
+            section.addWarning(
                 "listen", "\(listen) is not a loopback address, so the token is sent unencrypted: set certificateFile")
         }
     }
@@ -40,12 +40,12 @@ extension Configuration {
                 let entry = ConfigurationSection(value, at: path, keys: ["name", "role", "tokenFile"], section.report)
             else { continue }
             for key in ["name", "role", "tokenFile"] where entry.value(key) == nil {
-                entry.error(key, "missing: each user needs a name, a role and a tokenFile")
+                entry.addError(key, "missing: each user needs a name, a role and a tokenFile")
             }
-            guard let name = entry.string("name"), let role = entry.choice("role", of: Role.allCases),
+            guard let name = entry.string("name"), let role = entry.choice("role", of: AdminRole.allCases),
                 let file = entry.string("tokenFile")
             else { continue }
-            if !names.insert(name).inserted { entry.error("name", "\"\(name)\" is listed twice") }
+            if !names.insert(name).inserted { entry.addError("name", "\"\(name)\" is listed twice") }
             admin.users.append(Admin.User(name: name, role: role, tokenFile: resolve(file, directory)))
         }
     }

@@ -9,7 +9,7 @@ extension Configuration {
     private static let maximumPeers = 64
     private static let maximumSecrets = 8
 
-    mutating func readAdvertise(_ section: ConfigurationSection) {
+    mutating func readAdvertisedAddress(_ section: ConfigurationSection) {
         cluster.advertise = section.hostPortOrName(
             "advertise", "the address that peers connect to, such as \"10.0.0.1:7400\" or \"baton-1.example.com:7400\"")
     }
@@ -31,7 +31,7 @@ extension Configuration {
         if name.utf8.count <= 255 {
             cluster.name = name
         } else {
-            section.error("name", "expected at most 255 bytes, got \(name.utf8.count)")
+            section.addError("name", "expected at most 255 bytes, got \(name.utf8.count)")
         }
     }
 
@@ -39,15 +39,15 @@ extension Configuration {
         let expectation = "a node's address or name with a port, such as \"10.0.0.2:7400\""
         guard let items = section.strings("peers", expectation) else { return }
         if items.count > Configuration.maximumPeers {
-            section.error("peers", "expected at most \(Configuration.maximumPeers) peers, got \(items.count)")
+            section.addError("peers", "expected at most \(Configuration.maximumPeers) peers, got \(items.count)")
         }
         for item in items.prefix(Configuration.maximumPeers) {
             guard let peer = HostPort(text: item.text), peer.port > 0, !peer.isUnspecified else {
-                section.report.error(item.path, item.value.position, "expected \(expectation), got \"\(item.text)\"")
+                section.report.addError(item.path, item.value.position, "expected \(expectation), got \"\(item.text)\"")
                 continue
             }
             if cluster.peers.contains(peer) {
-                section.report.error(item.path, item.value.position, "\(peer) is listed twice")
+                section.report.addError(item.path, item.value.position, "\(peer) is listed twice")
             } else {
                 cluster.peers.append(peer)
             }
@@ -58,10 +58,11 @@ extension Configuration {
         let items = section.strings("secretFiles", "a file's path") ?? []
         cluster.secretFiles = items.map { resolve($0.text, directory) }
         if items.count > Configuration.maximumSecrets {
-            section.error("secretFiles", "expected at most \(Configuration.maximumSecrets) files, got \(items.count)")
+            section.addError(
+                "secretFiles", "expected at most \(Configuration.maximumSecrets) files, got \(items.count)")
         }
         if case .array(let given)? = section.value("secretFiles")?.kind, given.isEmpty {
-            section.error(
+            section.addError(
                 "secretFiles", "expected at least one file, got none; try: \(SecretFile.creationCommand("FILE"))")
         }
     }
@@ -70,10 +71,10 @@ extension Configuration {
     private func checkStandalone(_ section: ConfigurationSection, _ replicas: Int?) {
         let clusterOnlyKeys = Setting.cluster.members.map(\.key).filter { $0 != "name" && $0 != "replicas" }
         if let first = clusterOnlyKeys.first(where: { section.value($0) != nil }) {
-            section.error(
+            section.addError(
                 "listen", "missing: cluster.\(first) needs this node's own address, such as listen: \"10.0.0.1:7400\"")
         } else if let replicas, replicas > 1 {
-            section.error(
+            section.addError(
                 "replicas",
                 "\(replicas) copies need other nodes: add listen, peers and secretFiles, or set replicas: 1")
         }
@@ -85,7 +86,7 @@ extension Configuration {
         let own = "peers connect to it to check whether this node is down, so it must belong to this node alone"
         if section.value("advertise") == nil {
             if listen.isUnspecified {
-                section.error(
+                section.addError(
                     "advertise",
                     "missing: \(listen) is a wildcard address; expected one that peers can "
                         + "reach, such as \"10.0.0.1:\(listen.port)\"; \(own)")
@@ -93,7 +94,7 @@ extension Configuration {
                 cluster.advertise = listen
             }
         } else if let advertise = cluster.advertise, advertise.isUnspecified || advertise.port == 0 {
-            section.error(
+            section.addError(
                 "advertise",
                 "expected an address that peers can reach, such as \"10.0.0.1:7400\", got \"\(advertise)\"; \(own)"
             )
@@ -101,10 +102,11 @@ extension Configuration {
         }
         if let advertise = cluster.advertise, advertise.isLoopback, cluster.peers.contains(where: { !$0.isLoopback }) {
             let key = section.value("advertise") == nil ? "listen" : "advertise"
-            section.warning(key, "\(advertise) is a loopback address: peers on other machines cannot reach this node")
+            section.addWarning(
+                key, "\(advertise) is a loopback address: peers on other machines cannot reach this node")
         }
         if section.value("secretFiles") == nil {
-            section.error(
+            section.addError(
                 "secretFiles",
                 "missing: nodes authenticate each other with a shared secret; try: \(SecretFile.creationCommand("FILE"))"
             )
@@ -118,22 +120,22 @@ extension Configuration {
         // A host name may resolve to several nodes, so the count is certain only if all peers are numeric.
         if replicas > nodes, cluster.peers.allSatisfy(\.isNumeric) {
             let known = nodes == 1 ? "only this node is configured" : "peers lists \(nodes) nodes"
-            section.error(
+            section.addError(
                 "replicas", "\(replicas) copies need \(replicas) nodes, but \(known): add peers, or lower replicas")
         } else if nodes == 2, replicas <= nodes {
-            section.warning(
+            section.addWarning(
                 "peers", "two nodes give two copies but no failover; add a third node to survive one failure")
         } else if replicas == 2 {
-            section.warning(
+            section.addWarning(
                 "replicas", "two copies give no failover, because both nodes must be up; use 3 to survive one failure")
         } else if replicas == 1, nodes > 1 {
-            section.warning(
+            section.addWarning(
                 "replicas", "with one copy, mail waits while its node is down and is lost if that disk fails; use 3")
         } else if replicas > 1, replicas.isMultiple(of: 2) {
-            section.warning("replicas", "\(replicas) copies survive no more failures than \(replicas - 1)")
+            section.addWarning("replicas", "\(replicas) copies survive no more failures than \(replicas - 1)")
         }
         if cluster.peers.isEmpty {
-            section.warning("peers", "no peers: until other nodes join, this node keeps the only copy of its mail")
+            section.addWarning("peers", "no peers: until other nodes join, this node keeps the only copy of its mail")
         }
     }
 }

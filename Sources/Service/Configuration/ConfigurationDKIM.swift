@@ -37,20 +37,21 @@ extension Configuration {
         for (key, meaning) in [
             ("domain", name), ("selector", selector), ("keyFile", "create one with: baton dkim keygen"),
         ] where entry.value(key) == nil {
-            entry.error(key, "missing: \(meaning)")
+            entry.addError(key, "missing: \(meaning)")
         }
         let given = (entry.string("domain", name), entry.string("selector", selector), entry.string("keyFile"))
         guard let domain = given.0?.lowercased(), let selector = given.1, let file = given.2 else { return }
         if !isDomainName(domain) {
-            entry.error("domain", "expected \(name), got \"\(domain)\"; write international names in their xn--… form")
+            entry.addError(
+                "domain", "expected \(name), got \"\(domain)\"; write international names in their xn--… form")
         }
         if !isDomainName(selector) {
-            entry.error("selector", "expected letters, digits, hyphens and dots, got \"\(selector)\"")
+            entry.addError("selector", "expected letters, digits, hyphens and dots, got \"\(selector)\"")
         }
         if !selectors[domain, default: []].insert(selector).inserted {
-            entry.error("selector", "\"\(selector)\" is listed twice for \(domain): each key needs its own selector")
+            entry.addError("selector", "\"\(selector)\" is listed twice for \(domain): each key needs its own selector")
         } else if selectors[domain]?.count == Configuration.maximumKeysPerDomain + 1 {
-            entry.error(
+            entry.addError(
                 "domain",
                 "\(domain) has more than \(Configuration.maximumKeysPerDomain) keys; "
                     + "every key signs each message, so remove some")
@@ -60,11 +61,11 @@ extension Configuration {
         for field in entry.strings("unsignedFields", "the name of a header field such as \"Date\"") ?? [] {
             let name = field.text.lowercased()
             if name == "from" {
-                entry.report.error(
+                entry.report.addError(
                     field.path, field.value.position, "From must be signed; a signature without it is invalid")
             } else if !SignedFields.names.contains(name) {
                 let known = SignedFields.names.dropFirst().joined(separator: ", ")
-                entry.report.error(
+                entry.report.addError(
                     field.path, field.value.position,
                     "\"\(field.text)\" is never signed; the signed fields are: \(known)")
             }
@@ -82,7 +83,7 @@ extension Configuration {
         guard let upstream = sesUpstream, !fieldsReplacedByUpstreams.allSatisfy(key.unsignedFields.contains) else {
             return
         }
-        entry.warning(
+        entry.addWarning(
             "unsignedFields",
             "\(upstream.name) is Amazon SES, which replaces Date and Message-ID and so breaks the signature: set "
                 + "unsignedFields: [\"Date\", \"Message-ID\"]")
@@ -122,7 +123,7 @@ extension Configuration.DKIM {
         guard let pem = SmallFile.read(keyFile) else {
             throw SecretFile.Refusal(text: "\(keyFile) is larger than \(SmallFile.limit) bytes: expected a private key")
         }
-        do throws(SigningKey.Refusal) {
+        do throws(SigningKey.InvalidKeyError) {
             return try SigningKey(pem: pem)
         } catch {
             throw SecretFile.Refusal(text: "\(keyFile) \(error)")

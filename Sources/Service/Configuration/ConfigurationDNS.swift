@@ -13,7 +13,7 @@ extension Configuration {
         let expectation = "a name server such as \"10.0.0.53\" or \"127.0.0.1:5353\""
         let servers = section.strings("servers", expectation) ?? []
         if servers.count > Configuration.maximumNameServers {
-            section.error(
+            section.addError(
                 "servers", "expected at most \(Configuration.maximumNameServers) name servers, got \(servers.count)")
         }
         for item in servers {
@@ -22,7 +22,7 @@ extension Configuration {
             {
                 dns.settings.servers.append(address)
             } else {
-                section.report.error(item.path, item.value.position, "expected \(expectation), got \"\(item.text)\"")
+                section.report.addError(item.path, item.value.position, "expected \(expectation), got \"\(item.text)\"")
             }
         }
     }
@@ -39,7 +39,7 @@ extension Configuration {
         if access(DNSSettings.rootAnchorFile, R_OK) == 0 {
             dns.settings.trustAnchorFile = DNSSettings.rootAnchorFile
         } else if let index = upstreams.firstIndex(where: { $0.kind == .mx }) {
-            file.report.warning(
+            file.report.addWarning(
                 "upstreams[\(index)].type", file.position,
                 "DNSSEC and DANE are unavailable without \(DNSSettings.rootAnchorFile): "
                     + "install dns-root-data, or set dns.trustAnchorFile"
@@ -50,14 +50,14 @@ extension Configuration {
     func readDirectDelivery(_ section: ConfigurationSection, into upstream: inout Upstream) {
         guard upstream.kind == .mx else {
             for key in ["port", "maximumConnectionsPerDomain", "blocklists"] where section.value(key) != nil {
-                section.error(key, "valid only with type: \"mx\"")
+                section.addError(key, "valid only with type: \"mx\"")
             }
             return
         }
         // Settings such as a login or a pinned key describe one server, but an `mx` upstream connects to many.
         let keys = ["address", "implicitTls", "serverName", "publicKeyPins", "account", "feedback"]
         for key in keys + Configuration.upstreamLoginKeys where section.value(key) != nil {
-            section.error(key, "not valid with type: \"mx\", which delivers to each recipient domain's MX hosts")
+            section.addError(key, "not valid with type: \"mx\", which delivers to each recipient domain's MX hosts")
         }
         upstream.port = section.integer("port", in: 1...65535).map { UInt16($0) } ?? upstream.port
         upstream.maximumConnections = 200

@@ -14,5 +14,5 @@ extension Configuration {
     }
 
     /// How many SMTP clients the remaining descriptors allow.
-    package var smtpClientCapacity: Int { max(100, OpenFiles.limit - reservedDescriptorCount) }
+    package var smtpClientCapacity: Int { max(100, FileDescriptors.limit - reservedDescriptorCount) }
 }

@@ -28,13 +28,14 @@ extension Configuration {
         var sections: [String: String] = [:]
         // These two are not keys of the file, but `status` lists them.
         var settings = [
-            "tracking.opensOf": canonical(tracking.opensOf), "tracking.clicksOf": canonical(tracking.clicksOf),
+            "tracking.opensOf": canonicalDescription(tracking.opensOf),
+            "tracking.clicksOf": canonicalDescription(tracking.clicksOf),
         ]
         for (path, setting) in Setting.all {
             guard let text = setting.checksumInput?(self) else { continue }
             switch setting.scope {
             case .local: break
-            case .partOf(let name): sections[name, default: ""] += text + "\n"
+            case .sharedInChecksum(let name): sections[name, default: ""] += text + "\n"
             case .shared:
                 // If a name lists several keys, the first one names the checksum.
                 let name = String((setting.reportedName ?? path).prefix { $0 != "," })
@@ -88,10 +89,10 @@ extension Configuration {
             shared[index].sourceAddresses = []
             shared[index].sourceNames = [:]
         }
-        return canonical(shared)
+        return canonicalDescription(shared)
     }
 
-    /// Formats users explicitly, because the reflection in `canonical` is too slow for 100,000 users.
+    /// Formats users explicitly, because the reflection in `canonicalDescription` is too slow for 100,000 users.
     var usersChecksumInput: String {
         smtp.users.sorted { $0.key < $1.key }.map { name, user in
             "\(name) \(user.password.text) \(user.senders.joined(separator: " ")) \(user.limits.messages ?? 0) "
@@ -114,17 +115,17 @@ private func checksum(_ text: String) -> String {
 
 /// Describes a value identically in every process, by sorting the elements of sets and dictionaries. Omits file names,
 /// which may differ between nodes.
-func canonical(_ value: Any, without label: String = "") -> String {
+func canonicalDescription(_ value: Any, without label: String = "") -> String {
     let mirror = Mirror(reflecting: value)
     guard !mirror.children.isEmpty else { return "\(value)" }
     let parts = mirror.children.filter { $0.label != label && $0.label?.lowercased().hasSuffix("file") != true }.map {
-        "\($0.label ?? ""):\(canonical($0.value))"
+        "\($0.label ?? ""):\(canonicalDescription($0.value))"
     }
     let isUnordered = mirror.displayStyle == .set || mirror.displayStyle == .dictionary
     return "(\((isUnordered ? parts.sorted() : parts).joined(separator: ",")))"
 }
 
 /// Describes a list in which order and repetition have no effect.
-func canonical(unordered items: [Any], without label: String = "") -> String {
-    Set(items.map { canonical($0, without: label) }).sorted().joined(separator: ",")
+func canonicalDescription(unordered items: [Any], without label: String = "") -> String {
+    Set(items.map { canonicalDescription($0, without: label) }).sorted().joined(separator: ",")
 }

@@ -57,7 +57,7 @@ package struct ConfigurationEditor: Sendable {
 
     /// Adds or replaces a setting, and creates the objects that lead to it.
     package mutating func set(_ path: String, to value: some JSONRepresentable) throws(ConfigurationProblem) {
-        if let range = entry(path)?.value.extent.value {
+        if let range = entry(path)?.value.extent.valueRange {
             guard !has(path, value.json) else { return }
             return try replace([(range, source.commentLines(in: range) + formattedValue(value.json).utf8)])
         }
@@ -100,20 +100,21 @@ package struct ConfigurationEditor: Sendable {
         guard !path.isEmpty, let extent = entry(path)?.value.extent,
             let siblings = entry(path.split(atLast: ".")?.before ?? "")?.children.map(\.value.extent)
         else { return }
-        let newLast = siblings.last?.entry == extent.entry ? siblings.dropLast().last : nil
-        let comments = source.commentLines(in: extent.entry)
+        let newLast = siblings.last?.entryRange == extent.entryRange ? siblings.dropLast().last : nil
+        let comments = source.commentLines(in: extent.entryRange)
         let range =
             comments.isEmpty
-            ? source.includingAdjacentWhitespace(extent.entry, after: newLast?.entry.upperBound) : extent.entry
+            ? source.includingAdjacentWhitespace(extent.entryRange, after: newLast?.entryRange.upperBound)
+            : extent.entryRange
         var edits: [Edit] = [(range, comments)]
-        if let end = newLast?.entry.upperBound, !extent.hasComma { edits.append((end - 1..<end, [])) }
+        if let end = newLast?.entryRange.upperBound, !extent.hasComma { edits.append((end - 1..<end, [])) }
         try replace(edits)
     }
 
     private mutating func append(_ new: String, to parent: ConfigurationText) throws(ConfigurationProblem) {
-        let (brackets, last) = (parent.value.extent.value, parent.children.last?.value.extent)
+        let (brackets, last) = (parent.value.extent.valueRange, parent.children.last?.value.extent)
         let closing = brackets.upperBound - 1
-        let sibling = parent.children.map(\.value.extent.entry.lowerBound).last(where: source.isFirstInLine)
+        let sibling = parent.children.map(\.value.extent.entryRange.lowerBound).last(where: source.isFirstInLine)
         let indentation = sibling.map(source.indentation) ?? source.indentation(at: brackets.lowerBound) + "  "
         var edits: [Edit]
         if source.isFirstInLine(closing) {
@@ -125,7 +126,7 @@ package struct ConfigurationEditor: Sendable {
             let gap = last == nil ? "" : fits ? " " : source.lineBreak + indentation
             edits = [insertion(gap + new + (last?.hasComma == true ? "," : ""), at: end)]
         }
-        if let last, !last.hasComma { edits.append(insertion(",", at: last.value.upperBound)) }
+        if let last, !last.hasComma { edits.append(insertion(",", at: last.valueRange.upperBound)) }
         try replace(edits)
     }
 
@@ -136,7 +137,7 @@ package struct ConfigurationEditor: Sendable {
 
     /// Writes a comment after a setting, or at the end of the file if there is no such setting.
     package mutating func addComment(_ comment: [UInt8], after path: String? = nil) throws(ConfigurationProblem) {
-        let end = path.flatMap(entry)?.value.extent.entry.upperBound ?? bytes.count
+        let end = path.flatMap(entry)?.value.extent.entryRange.upperBound ?? bytes.count
         let gap = end < bytes.count ? "  " : source.isFirstInLine(end) ? "" : source.lineBreak
         let lineBreak = source.nextLine(after: end) == nil ? source.lineBreak : ""
         try replace([(end..<end, Array(gap.utf8) + comment + lineBreak.utf8)])
@@ -193,14 +194,14 @@ package struct ConfigurationEditor: Sendable {
 }
 
 extension JSON5.Extent {
-    fileprivate var hasComma: Bool { entry.upperBound > value.upperBound }
+    fileprivate var hasComma: Bool { entryRange.upperBound > valueRange.upperBound }
 }
 
 extension JSON5 {
     fileprivate var json: JSON {
         switch kind {
         case .null: .null
-        case .boolean(let flag): .flag(flag)
+        case .boolean(let flag): .bool(flag)
         case .number: .literal(diagnosticDescription)
         case .string(let text): .text(text)
         case .array(let items): .list(items.map(\.json))

@@ -5,7 +5,7 @@ internal import Primitives
 
 extension Configuration {
     /// The placeholder for the configuration file's path when `BATON_…` variables configure the node.
-    package static let environmentPath = "(environment)"
+    package static let environmentPlaceholderPath = "(environment)"
 
     package static var isDefinedByEnvironment: Bool {
         ["BATON_UPSTREAM", "BATON_UPSTREAM_FILE"].contains { ProcessEnvironment.value($0) != nil }
@@ -28,13 +28,14 @@ extension Configuration {
         let settings = EnvironmentSettings()
         let user = settings.user()
         let text = withoutNulls(settings.document(hasUser: user != nil)).bytes
-        var reading = addingFiles(to: read(text), text, directory: "")
+        var reading = addingReferencedFiles(to: read(text), text, directory: "")
         if let user { reading.configuration?.smtp.users[user.name] = user }
         // If a variable is unreadable, drop the parser's errors, which would report it again as a missing setting.
         reading.errors =
             settings.report.errors.isEmpty ? reading.errors.map(settings.withVariableName) : settings.report.errors
         reading.warnings =
-            settings.misspellings + settings.report.warnings + reading.warnings.map(settings.withVariableName)
+            settings.misspelledVariableWarnings + settings.report.warnings
+            + reading.warnings.map(settings.withVariableName)
         if !reading.errors.isEmpty { reading.configuration = nil }
         return reading
     }
@@ -90,16 +91,16 @@ private final class EnvironmentSettings {
         let addresses = list(variable, "\(path).address")
         // Report a URL with a login here, because the parser's error would quote the value and so put the password in the log.
         if addresses?.contains(where: { $0.contains(bytes: "@") }) == true {
-            report.error(
+            report.addError(
                 variable, nil, "expected HOST:PORT; put the login in \(variable)_USER and \(variable)_PASSWORD")
         }
         let (user, tls) = (text("\(variable)_USER", "\(path).user"), text("\(variable)_TLS", "\(path).tls"))
         let authorities = lookUpVariable("\(variable)_CA_FILE", "\(path).caFile")
         if authorities != nil, user == nil, tls == nil {
-            report.warning("\(variable)_CA_FILE", nil, "has no effect: set \(variable)_TLS=verify")
+            report.addWarning("\(variable)_CA_FILE", nil, "has no effect: set \(variable)_TLS=verify")
         }
         if addresses == nil, user != nil {
-            report.warning("\(variable)_USER", nil, "has no effect: set \(variable)=HOST:PORT")
+            report.addWarning("\(variable)_USER", nil, "has no effect: set \(variable)=HOST:PORT")
         }
         let settings: JSON = [
             "name": name, "address": addresses, "user": user, "tls": tls, "caFile": authorities,
@@ -115,7 +116,7 @@ private final class EnvironmentSettings {
         let token = secretPath("BATON_ADMIN_TOKEN", "admin.tokenFile")
         guard let listen = text("BATON_ADMIN_LISTEN", "admin.listen") else { return nil }
         if token == nil {
-            report.error("BATON_ADMIN_TOKEN", nil, "missing: BATON_ADMIN_LISTEN needs it; try: openssl rand -hex 32")
+            report.addError("BATON_ADMIN_TOKEN", nil, "missing: BATON_ADMIN_LISTEN needs it; try: openssl rand -hex 32")
         }
         return ["listen": listen, "tokenFile": token]
     }
@@ -127,12 +128,12 @@ private final class EnvironmentSettings {
             knownVariables.append((variable, "smtp.listeners[\(index)].authenticationWithoutTls"))
         }
         knownVariables.append(("BATON_LISTEN", "smtp.listeners"))
-        let withoutTLS = flag(variable) ?? .flag(false)
-        let offersLogin = hasCertificate || withoutTLS == .flag(true)
+        let withoutTLS = flag(variable) ?? .bool(false)
+        let offersLogin = hasCertificate || withoutTLS == .bool(true)
         if hasUser, !offersLogin {
             let remedy =
                 "set BATON_CERTIFICATE_FILE and BATON_PRIVATE_KEY_FILE, or \(variable)=true on a trusted network"
-            report.error("BATON_USER", nil, "a login needs TLS: \(remedy)")
+            report.addError("BATON_USER", nil, "a login needs TLS: \(remedy)")
         }
         let settings: JSON = [
             "tls": hasCertificate ? "optional" : "off", "authentication": offersLogin ? "optional" : "off",
@@ -145,11 +146,11 @@ private final class EnvironmentSettings {
         let (name, path) = (text("BATON_USER"), secretPath("BATON_PASSWORD"))
         guard let name, let path else {
             if name != nil || path != nil {
-                report.error("", nil, "BATON_USER and BATON_PASSWORD must be set together")
+                report.addError("", nil, "BATON_USER and BATON_PASSWORD must be set together")
             }
             return nil
         }
-        if let problem = UsersFile.problem(of: name) { report.error("BATON_USER", nil, problem) }
+        if let problem = UsersFile.problem(of: name) { report.addError("BATON_USER", nil, problem) }
         do throws(SecretFile.Refusal) {
             let text = String(decoding: try SecretFile.readText(path), as: UTF8.self)
             if let problem = UsersFile.problem(ofPassword: text) { throw SecretFile.Refusal(text: problem) }
@@ -159,7 +160,7 @@ private final class EnvironmentSettings {
             }
             return User(name: name, password: password, senders: list("BATON_SENDER_DOMAINS") ?? ["*"])
         } catch {
-            report.error("BATON_PASSWORD", nil, error.text)
+            report.addError("BATON_PASSWORD", nil, error.text)
             return nil
         }
     }
@@ -180,24 +181,24 @@ private final class EnvironmentSettings {
 
     private func valueOrFile(_ name: String, _ setting: String?) -> (value: String?, file: String?) {
         let (value, file) = (lookUpVariable(name, setting), lookUpVariable(name + "_FILE", nil))
-        if value != nil, file != nil { report.error(name, nil, "conflicts with \(name)_FILE: set only one of them") }
+        if value != nil, file != nil { report.addError(name, nil, "conflicts with \(name)_FILE: set only one of them") }
         return (value, file)
     }
 
     private func secretPath(_ name: String, _ setting: String? = nil) -> String? {
         let (value, file) = valueOrFile(name, setting)
-        return value == nil ? file : SecretFile.variablePrefix + name
+        return value == nil ? file : SecretFile.environmentPathPrefix + name
     }
 
     private func text(_ name: String, _ setting: String? = nil) -> String? {
         let (value, file) = valueOrFile(name, setting)
         guard let file else { return value }
         switch readFile(file, limit: SmallFile.limit) {
-        case .failure(let failure): report.error(name + "_FILE", nil, "\(file) cannot be read: \(failure.text)")
+        case .failure(let failure): report.addError(name + "_FILE", nil, "\(file) cannot be read: \(failure.text)")
         case .success(let bytes):
             let text = String(decoding: bytes, as: UTF8.self).trimmingScalars { $0 <= " " || $0 == "\u{feff}" }
             if !text.isEmpty { return text }
-            report.error(name + "_FILE", nil, "\(file) is empty; write the value into it")
+            report.addError(name + "_FILE", nil, "\(file) is empty; write the value into it")
         }
         return nil
     }
@@ -208,7 +209,7 @@ private final class EnvironmentSettings {
 
     /// Any other word than `true` and `false` is passed on, for the parser to report.
     private func flag(_ name: String, _ setting: String? = nil) -> JSON? {
-        text(name, setting).map { Bool($0).map(JSON.flag) ?? .text($0) }
+        text(name, setting).map { Bool($0).map(JSON.bool) ?? .text($0) }
     }
 
     // MARK: Problems
@@ -223,7 +224,7 @@ private final class EnvironmentSettings {
     }
 
     /// Warns only about names close to known ones, because Kubernetes sets others, such as `BATON_PORT` for a service "baton".
-    var misspellings: [ConfigurationProblem] {
+    var misspelledVariableWarnings: [ConfigurationProblem] {
         let names = knownVariables.compactMap { $0.name.removing(prefix: "BATON_") }
         return ProcessEnvironment.names.compactMap { variable in
             guard let name = variable.removing(prefix: "BATON_"), !names.contains(name),
@@ -241,6 +242,6 @@ private final class EnvironmentSettings {
             return others.count == words.count
                 && zip(words, others).allSatisfy { $0.hasPrefix(bytes: $1) || $1.hasPrefix(bytes: $0) }
         }
-        return similar ?? nearest(name, of: names)
+        return similar ?? closestMatch(name, of: names)
     }
 }

@@ -58,8 +58,9 @@ extension Setting {
     /// The meaning, and the default or else the alternatives to it.
     private var comment: String {
         guard members.isEmpty else { return documentation }
-        if let defaultText {
-            return "\(documentation) (\(defaultText.hasPrefix("required") ? "" : "default: ")\(defaultText))"
+        if let defaultDescription {
+            return
+                "\(documentation) (\(defaultDescription.hasPrefix("required") ? "" : "default: ")\(defaultDescription))"
         }
         return defaultValue == nil || validValues.isEmpty ? documentation : "\(documentation) (\(validValues))"
     }

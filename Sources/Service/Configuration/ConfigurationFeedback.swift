@@ -23,7 +23,7 @@ extension Configuration {
         let expectation = "a domain such as \"b.example.net\""
         guard let domain = section.string("domain", expectation) else { return }
         feedback.domain = domain.lowercased()
-        if !isDomainName(domain) { section.error("domain", "expected \(expectation), got \"\(domain)\"") }
+        if !isDomainName(domain) { section.addError("domain", "expected \(expectation), got \"\(domain)\"") }
     }
 
     /// Must run after `upstreams` and `cluster` have been read.
@@ -31,12 +31,12 @@ extension Configuration {
         for (index, upstream) in upstreams.enumerated() { checkFeedback(upstream, at: "upstreams[\(index)]", file) }
     }
 
-    mutating func readKeepDuration(_ section: ConfigurationSection) {
+    mutating func readMailRetention(_ section: ConfigurationSection) {
         if case .string("off")? = section.value("keepFor")?.kind {
             feedback.keep.duration = nil
         } else if let value = section.value("keepFor") {
             guard case .string(let text) = value.kind, let duration = Duration(text: text), duration > .zero else {
-                return section.error(
+                return section.addError(
                     "keepFor", "expected \"off\" or a duration such as \"4h\", got \(value.diagnosticDescription)")
             }
             feedback.keep.duration = section.duration("keepFor", in: .seconds(1)...Duration.days(7))
@@ -46,11 +46,11 @@ extension Configuration {
 
     func checkFeedbackListener(_ section: ConfigurationSection) {
         switch (feedback.certificateFile, feedback.privateKeyFile) {
-        case (.some, nil): section.error("privateKeyFile", "missing: certificateFile needs privateKeyFile")
-        case (nil, .some): section.error("certificateFile", "missing: privateKeyFile needs certificateFile")
+        case (.some, nil): section.addError("privateKeyFile", "missing: certificateFile needs privateKeyFile")
+        case (nil, .some): section.addError("certificateFile", "missing: privateKeyFile needs certificateFile")
         case (nil, nil):
             if let listen = feedback.listen, !listen.isLoopback {
-                section.warning(
+                section.addWarning(
                     "listen",
                     "\(listen) is not a loopback address, so secrets are sent unencrypted: set certificateFile"
                 )
@@ -58,16 +58,16 @@ extension Configuration {
         default: break
         }
         if feedback.listen != nil, upstreams.allSatisfy({ $0.feedback == nil }) {
-            section.warning("listen", "no upstream has feedback: { type: … }, so every request is rejected")
+            section.addWarning("listen", "no upstream has feedback: { type: … }, so every request is rejected")
         }
     }
 
     private func checkFeedback(_ upstream: Upstream, at path: String, _ file: ConfigurationSection) {
         if upstream.feedback != nil, feedback.listen == nil {
-            file.report.error("\(path).feedback", file.position, "needs feedback.listen to receive its events")
+            file.report.addError("\(path).feedback", file.position, "needs feedback.listen to receive its events")
         }
         if upstream.feedback?.form == .resend, upstream.maximumRecipients != 1 {
-            file.report.error(
+            file.report.addError(
                 "\(path).maximumRecipients", file.position,
                 "must be 1, because Resend's events do not name the recipient")
         }
@@ -77,17 +77,17 @@ extension Configuration {
         let domain = halves.after.split(atLast: "@")?.after.lowercased() ?? ""
         if feedback.domain != domain {
             let has = feedback.domain.map { "is \"\($0)\"" } ?? "is missing"
-            file.report.error(
+            file.report.addError(
                 "\(path).envelopeSender", file.position, "bounces go to \(domain), but feedback.domain \(has)")
         }
         if upstream.feedback == nil, upstream.maximumRecipients > 1, upstreams.count > 1, feedback.keep.duration != nil
         {
-            file.report.warning(
+            file.report.addWarning(
                 "\(path).envelopeSender", file.position,
                 "blocked mail with several recipients cannot be resent: set maximumRecipients to 1")
         }
         if feedback.secretFile == nil, cluster.secretFiles.isEmpty {
-            file.report.error(
+            file.report.addError(
                 "feedback.secretFile", file.position,
                 "missing: envelopeSender is signed with a secret; try: \(SecretFile.creationCommand("FILE"))")
         }
@@ -97,11 +97,11 @@ extension Configuration {
 
     func readFeedback(_ section: ConfigurationSection, into upstream: inout Upstream, _ directory: String) {
         if let sender = section.string("envelopeSender", "a sender such as \"b+{id}@b.example.net\"") {
-            let sample = sender.replacing(bytes: "{id}", with: String(repeating: "0", count: EnvelopeTags.length))
+            let sample = sender.replacing(bytes: "{id}", with: String(repeating: "0", count: EnvelopeTags.tagLength))
             let address = try? Address(path: Array(sample.utf8))
             if EnvelopeTags.prefixAndSuffix(of: sender) == nil || address == nil {
-                let room = Address.Limit.localPart - EnvelopeTags.length
-                section.error(
+                let room = Address.Limit.localPart - EnvelopeTags.tagLength
+                section.addError(
                     "envelopeSender",
                     "expected an address whose local part has {id} and at most \(room) other "
                         + "octets, such as \"b+{id}@b.example.net\", got \"\(sender)\"")
@@ -111,9 +111,9 @@ extension Configuration {
         }
         let keys = ["type", "secretFile", "publicKeyFile", "topic", "certificateFile", "failuresOnly"]
         guard let given = section.section("feedback", keys: keys) else { return }
-        guard let form = given.choice("type", of: UpstreamFeedback.Form.allCases) else {
+        guard let form = given.choice("type", of: UpstreamFeedback.EventFormat.allCases) else {
             if given.value("type") == nil {
-                given.error(
+                given.addError(
                     "type",
                     "missing: expected \"ses\", \"sendgrid\", \"mailgun\", \"postmark\", \"resend\" or \"plain\"")
             }
@@ -125,13 +125,13 @@ extension Configuration {
         feedback.certificateFile = given.string("certificateFile").map { resolve($0, directory) }
         feedback.topics = given.strings("topic", "a topic's ARN")?.map(\.text) ?? []
         feedback.isFailuresOnly = given.boolean("failuresOnly") ?? false
-        checkKeys(of: feedback, given)
+        checkAuthenticationSettings(of: feedback, given)
         upstream.feedback = feedback
         if form == .resend, section.value("maximumRecipients") == nil { upstream.maximumRecipients = 1 }
     }
 
     /// Each feedback type authenticates its events differently, and so requires a different key.
-    private func checkKeys(of feedback: UpstreamFeedback, _ section: ConfigurationSection) {
+    private func checkAuthenticationSettings(of feedback: UpstreamFeedback, _ section: ConfigurationSection) {
         let needed: (key: String, why: String)
         switch feedback.form {
         case .ses:
@@ -147,11 +147,11 @@ extension Configuration {
             )
         case .plain: needed = ("secretFile", "a file with the secret that is sent as Authorization: Bearer")
         }
-        if section.value(needed.key) == nil { section.error(needed.key, "missing: \(needed.why)") }
+        if section.value(needed.key) == nil { section.addError(needed.key, "missing: \(needed.why)") }
         let used = ["type", needed.key] + (feedback.form == .ses ? ["certificateFile"] : [])
         for key in ["secretFile", "publicKeyFile", "topic", "certificateFile"]
         where !used.contains(key) && section.value(key) != nil {
-            section.error(key, "not used with type \"\(feedback.form.rawValue)\"; remove it")
+            section.addError(key, "not used with type \"\(feedback.form.rawValue)\"; remove it")
         }
     }
 

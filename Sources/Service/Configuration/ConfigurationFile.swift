@@ -23,7 +23,7 @@ extension Configuration {
         path: String, readsNamedFiles: Bool = true,
         context: (Configuration, _ check: () -> LoadResult) throws -> LoadResult
     ) rethrows -> LoadResult {
-        if path == environmentPath { return loadEnvironment() }
+        if path == environmentPlaceholderPath { return loadEnvironment() }
         let text: [UInt8]
         switch readFile(draftFilesByPath[path] ?? path, limit: maximumFileSize) {
         case .success(let bytes): text = bytes
@@ -34,11 +34,11 @@ extension Configuration {
         let directory = parentDirectory(of: path)
         let reading = read(text, directory: directory)
         guard readsNamedFiles else { return reading }
-        func check() -> LoadResult { addingFiles(to: reading, text, directory: directory) }
+        func check() -> LoadResult { addingReferencedFiles(to: reading, text, directory: directory) }
         return try reading.configuration.map { try context($0, check) } ?? check()
     }
 
-    static func addingFiles(to reading: LoadResult, _ text: [UInt8], directory: String) -> LoadResult {
+    static func addingReferencedFiles(to reading: LoadResult, _ text: [UInt8], directory: String) -> LoadResult {
         var reading = reading
         var (configuration, _) = parse(text, directory: directory)
         reading.errors += configuration.fileProblems

@@ -6,8 +6,8 @@ import Routing
 /// SMTP AUTH at listeners and at upstreams. Both need TLS unless `authenticationWithoutTls` is set.
 extension Configuration {
     static let listenerLoginKeys = ["authentication", "authenticationWithoutTls", "channelBinding"]
-    static let upstreamLoginKeys = ["user", "authenticationWithoutTls"] + secretKeys
-    private static let secretKeys = ["passwordFile", "tokenFile", "oauth"]
+    static let upstreamLoginKeys = ["user", "authenticationWithoutTls"] + secretSettingNames
+    private static let secretSettingNames = ["passwordFile", "tokenFile", "oauth"]
 
     func readAuthentication(_ entry: ConfigurationSection, into listener: inout Listener) {
         listener.authentication =
@@ -17,9 +17,10 @@ extension Configuration {
         listener.channelBinding = entry.boolean("channelBinding") ?? listener.channelBinding
         guard listener.authentication != .off else { return }
         if listener.authenticationWithoutTLS {
-            entry.warning("authenticationWithoutTls", "enabled: anyone on the network path can read client passwords")
+            entry.addWarning(
+                "authenticationWithoutTls", "enabled: anyone on the network path can read client passwords")
         } else if listener.tls == .off {
-            entry.error(
+            entry.addError(
                 "authentication",
                 "needs TLS, or passwords are sent unencrypted: set tls: \"required\", or "
                     + "authenticationWithoutTls: true on a trusted network, such as behind a load balancer that "
@@ -29,7 +30,8 @@ extension Configuration {
 
     func checkUsersFile(_ section: ConfigurationSection) {
         if smtp.usersFile != nil, smtp.listeners.allSatisfy({ $0.authentication == .off }) {
-            section.warning("usersFile", "has no effect: no listener has authentication: \"optional\" or \"required\"")
+            section.addWarning(
+                "usersFile", "has no effect: no listener has authentication: \"optional\" or \"required\"")
         }
     }
 
@@ -38,26 +40,27 @@ extension Configuration {
             section.string("passwordFile").map { .password(file: resolve($0, directory)) }
             ?? section.string("tokenFile").map { .token(file: resolve($0, directory)) }
             ?? readOAuth(section, directory).map { .oauth($0) }
-        let given = Configuration.secretKeys.filter { section.value($0) != nil }
+        let given = Configuration.secretSettingNames.filter { section.value($0) != nil }
         guard let user = section.string("user", "the user name to log in with") else {
             if section.value("user") == nil, let key = given.first {
-                section.error("user", "missing: \(key) needs a user name to log in with")
+                section.addError("user", "missing: \(key) needs a user name to log in with")
             }
             return
         }
         if given.isEmpty {
-            section.error("passwordFile", "missing: expected a file with the password of \"\(user)\" in its first line")
+            section.addError(
+                "passwordFile", "missing: expected a file with the password of \"\(user)\" in its first line")
         } else if given.count > 1 {
-            section.error(given[1], "conflicts with \(given[0]): set only one of them")
+            section.addError(given[1], "conflicts with \(given[0]): set only one of them")
         }
         upstream.login = secret.map { UpstreamLogin(user: user, secret: $0) }
         if section.value("tls") == nil { upstream.tls = .verify }
         upstream.login?.isAllowedWithoutTLS = section.boolean("authenticationWithoutTls") ?? false
         guard upstream.tls == .off || upstream.tls == .opportunistic, !upstream.implicitTLS else { return }
         if upstream.login?.isAllowedWithoutTLS == true {
-            section.warning("authenticationWithoutTls", "enabled: anyone on the network path can read the password")
+            section.addWarning("authenticationWithoutTls", "enabled: anyone on the network path can read the password")
         } else {
-            section.error(
+            section.addError(
                 "tls",
                 "\"\(upstream.tls.rawValue)\" may send the password unencrypted: use \"verify\" (the default "
                     + "with user) or \"required\", or set authenticationWithoutTls: true")
@@ -68,15 +71,15 @@ extension Configuration {
         let keys = ["tokenUrl", "clientId", "clientSecretFile", "refreshTokenFile", "scope", "caFile"]
         guard let section = upstream.section("oauth", keys: keys) else { return nil }
         func required(_ key: String, _ expectation: String) -> String? {
-            if section.value(key) == nil { section.error(key, "missing: expected \(expectation)") }
+            if section.value(key) == nil { section.addError(key, "missing: expected \(expectation)") }
             return section.string(key, expectation)
         }
         let url = required("tokenUrl", "the token endpoint, such as \"https://oauth2.googleapis.com/token\"")
         let id = required("clientId", "the application's client ID")
         let file = required("clientSecretFile", "a file with the client secret in its first line")
-        if let url, !Configuration.isTokenURL(url) {
+        if let url, !Configuration.isSecureTokenURL(url) {
             // The error does not quote the URL, because it may contain a password.
-            section.error(
+            section.addError(
                 "tokenUrl",
                 "expected an https:// URL without spaces or a user name; http:// is allowed only for a loopback address"
             )
@@ -90,7 +93,7 @@ extension Configuration {
     }
 
     /// The request carries the client secret, so it needs TLS (RFC 6749 §3.2).
-    private static func isTokenURL(_ url: String) -> Bool {
+    private static func isSecureTokenURL(_ url: String) -> Bool {
         guard let rest = url.removing(prefix: "https://") ?? url.removing(prefix: "http://"),
             url.utf8.allSatisfy({ $0 > 0x20 && $0 < 0x7f })
         else { return false }

@@ -25,7 +25,7 @@ extension Configuration {
         do throws(JSON5Error) {
             root = try JSON5Reader.read(file: text)
         } catch {
-            report.error("", error.position, error.text)
+            report.addError("", error.position, error.text)
             return (configuration, report)
         }
         // Variable expansion is opt-in, because files that do not use it may contain a literal `${`.
@@ -47,7 +47,7 @@ extension Configuration {
 
     mutating func read(_ settings: [Setting], from section: ConfigurationSection, directory: String) {
         for setting in settings {
-            setting.read(&self, Setting.Source(section: section, key: setting.key, directory: directory))
+            setting.read(&self, Setting.ReadContext(section: section, key: setting.key, directory: directory))
         }
     }
 
@@ -59,7 +59,7 @@ extension Configuration {
         ]
         for case (let section, let address?) in others where address.port != 0 {
             if let other = bound.first(where: { $0.address.conflicts(with: address) }) {
-                file.report.error(
+                file.report.addError(
                     "\(section).listen", file.value(section)?.position,
                     "port \(address.port) is already used by \(other.path); choose another port")
             }

@@ -10,34 +10,35 @@ extension Configuration {
     mutating func readAliases(_ section: ConfigurationSection) {
         if let value = section.value("aliases") { readAliases(value, at: section.path("aliases"), section.report) }
         if aliasesFile != nil, section.value("aliases") != nil {
-            section.error("aliasesFile", "conflicts with aliases: move those into the file")
+            section.addError("aliasesFile", "conflicts with aliases: move those into the file")
         }
     }
 
-    mutating func readArchive(_ section: ConfigurationSection) {
+    mutating func readArchiveAddresses(_ section: ConfigurationSection) {
         let archive = section.strings("archive", "a mail address") ?? []
         if archive.count > Self.maximumArchiveAddresses {
-            section.error("archive", "expected at most \(Self.maximumArchiveAddresses) addresses, got \(archive.count)")
+            section.addError(
+                "archive", "expected at most \(Self.maximumArchiveAddresses) addresses, got \(archive.count)")
         }
         for item in archive {
             guard let address = Address(addressOrDomain: item.text), !address.localPart.isEmpty else {
-                section.report.error(item.path, item.value.position, "expected a mail address, got \"\(item.text)\"")
+                section.report.addError(item.path, item.value.position, "expected a mail address, got \"\(item.text)\"")
                 continue
             }
             recipients.archive.append(address)
             if !recipients.permits(address) {
-                section.report.error(
+                section.report.addError(
                     item.path, item.value.position,
                     "\(address) may receive no mail; add it to recipients.allow, or remove it")
             }
         }
     }
 
-    mutating func readDelimiter(_ section: ConfigurationSection) {
+    mutating func readRecipientDelimiter(_ section: ConfigurationSection) {
         guard let text = section.string("delimiter", "a character such as \"+\"") else { return }
-        recipients.aliases.delimiters = Array(text.utf8)
+        recipients.aliases.extensionDelimiters = Array(text.utf8)
         if !text.utf8.allSatisfy("+-=_.#~".utf8.contains) {
-            section.error("delimiter", "expected one or more of the characters + - = _ . # ~, got \"\(text)\"")
+            section.addError("delimiter", "expected one or more of the characters + - = _ . # ~, got \"\(text)\"")
         }
     }
 
@@ -53,7 +54,7 @@ extension Configuration {
             case .success(let text): readAliases(try JSON5Reader.read(file: text), at: "", report)
             }
         } catch {
-            report.error("", error.position, error.text)
+            report.addError("", error.position, error.text)
         }
         return report.errors.map { problem("\(path): \($0)") }
     }
@@ -64,7 +65,7 @@ extension Configuration {
         else { return }
         let expectation = "a mail address, or a domain such as \"@example.com\""
         func report(_ member: JSON5.Member, _ text: String) {
-            section.report.error(section.path(member.key), member.position, text)
+            section.report.addError(section.path(member.key), member.position, text)
         }
         func address(_ text: String, in member: JSON5.Member) -> Address? {
             // `*` is valid in an address, but an operator who writes `*@` here expects a pattern, so it is rejected.
@@ -98,13 +99,13 @@ extension Configuration {
         section.warnOfNegatedPatterns(in: "allow")
         // An empty list would otherwise allow everyone.
         if items?.isEmpty == true, section.value("redirect") == nil {
-            section.error("allow", "expected at least one address or domain; omit the key to allow all recipients")
+            section.addError("allow", "expected at least one address or domain; omit the key to allow all recipients")
         }
         for item in items ?? [] {
             if item.text.unicodeScalars.contains(where: {
                 $0.properties.isWhitespace || ",<>".unicodeScalars.contains($0)
             }) {
-                section.report.error(item.path, item.value.position, "expected \(expectation), got \"\(item.text)\"")
+                section.report.addError(item.path, item.value.position, "expected \(expectation), got \"\(item.text)\"")
             }
             recipients.allowed.append(Glob(item.text.removing(prefix: "@") ?? item.text))
         }
@@ -114,7 +115,7 @@ extension Configuration {
         guard let text = section.string("redirect", "a mail address") else { return }
         recipients.redirect = Address(addressOrDomain: text)
         if recipients.redirect?.localPart.isEmpty != false {
-            section.error("redirect", "expected a mail address, got \"\(text)\"")
+            section.addError("redirect", "expected a mail address, got \"\(text)\"")
         }
     }
 }

@@ -25,17 +25,17 @@ final class ConfigurationReport {
     var errors: [ConfigurationProblem] = []
     var warnings: [ConfigurationProblem] = []
 
-    func error(_ path: String, _ place: JSON5.TextPosition?, _ text: String) {
+    func addError(_ path: String, _ place: JSON5.TextPosition?, _ text: String) {
         errors.append(ConfigurationProblem(path: path, line: place?.line ?? 0, text: text))
     }
 
-    func warning(_ path: String, _ place: JSON5.TextPosition?, _ text: String) {
+    func addWarning(_ path: String, _ place: JSON5.TextPosition?, _ text: String) {
         warnings.append(ConfigurationProblem(path: path, line: place?.line ?? 0, text: text))
     }
 }
 
 /// The known name with the smallest edit distance to a mistyped word; nil if none is close enough for a typo.
-package func nearest(_ word: String, of known: [String], edits: Int = 2) -> String? {
+package func closestMatch(_ word: String, of known: [String], edits: Int = 2) -> String? {
     // Skip long words: edit distance costs the product of both lengths, and no known name is this long.
     guard word.utf8.count <= 255 else { return nil }
     let limit = max(edits, word.count / 3)

@@ -5,13 +5,13 @@ package import SMTP
 extension Configuration {
     /// An entry of the `rewrite` section, which changes matching mail when it is accepted.
     package struct Rewrite: Hashable, Sendable {
-        package struct Field: Hashable, Sendable {
+        package struct HeaderField: Hashable, Sendable {
             package var name: String
             package var value: String
         }
 
         /// A new address for From that keeps the display name.
-        package struct Author: Hashable, Sendable {
+        package struct FromReplacement: Hashable, Sendable {
             /// The addresses to replace; empty for all.
             package var patterns: [Glob]
             package var address: Address
@@ -27,10 +27,10 @@ extension Configuration {
 
         /// Here and in `authors`, `@example.com` replaces only the domain.
         package var envelopeSender: Address?
-        package var authors: [Author] = []
+        package var authors: [FromReplacement] = []
         /// Header fields that replace the message's fields of the same name.
-        package var replaced: [Field] = []
-        package var added: [Field] = []
+        package var replaced: [HeaderField] = []
+        package var added: [HeaderField] = []
         /// Field names, or patterns with `*` for a name or for `Name: value`.
         package var removed: [String] = []
         /// Whether later entries apply too.
@@ -79,7 +79,7 @@ extension Configuration {
                 if let range = AddressRange(item.text) {
                     rewrite.clients.append(range)
                 } else {
-                    section.report.error(
+                    section.report.addError(
                         item.path, item.value.position,
                         "expected an address or range such as \"10.0.3.0/24\", got \"\(item.text)\"")
                 }
@@ -87,16 +87,16 @@ extension Configuration {
             if let text = section.string("envelopeSender") {
                 rewrite.envelopeSender = Address(addressOrDomain: text) ?? (try? Address(path: text.utf8))
                 if rewrite.envelopeSender == nil {
-                    section.error("envelopeSender", "expected a mail address or \"@domain\", got \"\(text)\"")
+                    section.addError("envelopeSender", "expected a mail address or \"@domain\", got \"\(text)\"")
                 }
             }
             if let text = section.string("fromAddress") {
                 if let address = Address(addressOrDomain: text)?.withASCIIDomain, !address.isInternationalized {
                     rewrite.authors = [.init(patterns: rewrite.senders, address: address)]
                 } else {
-                    section.error("fromAddress", "expected a mail address in ASCII or \"@domain\", got \"\(text)\"")
+                    section.addError("fromAddress", "expected a mail address in ASCII or \"@domain\", got \"\(text)\"")
                 }
-                if section.value("from") != nil { section.error("fromAddress", "conflicts with from: set only one") }
+                if section.value("from") != nil { section.addError("fromAddress", "conflicts with from: set only one") }
             }
             rewrite.continues = section.boolean("continue") ?? false
             for (key, name) in [("from", "From"), ("replyTo", "Reply-To")] {
@@ -106,21 +106,23 @@ extension Configuration {
                 if isList, key == "replyTo" || addresses.count == 1, Configuration.isOneLine(text) {
                     rewrite.replaced.append(.init(name: name, value: text))
                 } else {
-                    section.error(
+                    section.addError(
                         key,
                         "expected a mail address with an optional display name (quote a "
                             + "name that has a comma), got \"\(text)\"")
                 }
             }
-            rewrite.replaced += fields(section, "replace")
-            rewrite.added = fields(section, "add")
+            rewrite.replaced += readHeaderFields(section, "replace")
+            rewrite.added = readHeaderFields(section, "add")
             rewrite.removed = (section.strings("remove") ?? []).compactMap { item in
                 let (name, value) = item.text.split(atFirst: ":") ?? (item.text, "")
-                guard Rewrite.canRemove(name.lowercased()) || isChangeable(name, section, "remove") else { return nil }
+                guard Rewrite.canRemove(name.lowercased()) || checkHeaderIsChangeable(name, section, "remove") else {
+                    return nil
+                }
                 return value.isEmpty ? name : "\(name): \(value.split(bytes: " ").joined(separator: " "))"
             }
             if rewrite.description.isEmpty {
-                file.report.error(
+                file.report.addError(
                     path, value.position,
                     "changes nothing: expected envelopeSender, from, fromAddress, replyTo, add, replace or remove")
             }
@@ -128,17 +130,17 @@ extension Configuration {
         }
     }
 
-    func fields(_ section: ConfigurationSection, _ key: String) -> [Rewrite.Field] {
+    func readHeaderFields(_ section: ConfigurationSection, _ key: String) -> [Rewrite.HeaderField] {
         guard let value = section.value(key),
             let object = ConfigurationSection(anyKeysOf: value, at: section.path(key), section.report)
         else { return [] }
         return object.keys.compactMap { name in
-            guard let text = object.string(name), isChangeable(name, section, key) else { return nil }
+            guard let text = object.string(name), checkHeaderIsChangeable(name, section, key) else { return nil }
             guard Configuration.isOneLine(text) else {
-                object.error(name, "expected text without line breaks, up to 900 bytes")
+                object.addError(name, "expected text without line breaks, up to 900 bytes")
                 return nil
             }
-            return Rewrite.Field(name: name, value: text)
+            return Rewrite.HeaderField(name: name, value: text)
         }
     }
 
@@ -150,11 +152,11 @@ extension Configuration {
         (1...76).contains(name.utf8.count) && name.utf8.allSatisfy { $0 > 0x20 && $0 < 0x7f && $0 != 0x3a }
     }
 
-    private func isChangeable(_ name: String, _ section: ConfigurationSection, _ key: String) -> Bool {
+    private func checkHeaderIsChangeable(_ name: String, _ section: ConfigurationSection, _ key: String) -> Bool {
         if !Self.isFieldName(name) {
-            section.error(key, "\"\(name)\" is not a valid header field name")
+            section.addError(key, "\"\(name)\" is not a valid header field name")
         } else if Configuration.protectedHeaderNames.contains(name.lowercased()) {
-            section.error(
+            section.addError(
                 key, "\(name) cannot be changed this way; for From and Reply-To, use the keys from and replyTo")
         } else {
             return true

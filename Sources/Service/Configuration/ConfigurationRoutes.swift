@@ -8,9 +8,9 @@ extension Configuration {
         "fallback", "retry", "lifetime", "hours", "days", "timeZone", "assignPriority",
     ]
     /// More fallback tiers would be too hard for an operator to reason about.
-    private static let maximumTiers = 8
+    private static let maximumFallbackTiers = 8
     /// Limits the header fields that routes may test, because each must be looked up in every message.
-    private static let maximumHeaderFields = 16
+    private static let maximumRouteHeaderFields = 16
 
     mutating func readRoutes(_ file: ConfigurationSection) {
         guard let items = file.list("routes") else {
@@ -19,7 +19,7 @@ extension Configuration {
             return
         }
         if items.isEmpty {
-            file.error("routes", "expected at least one route, got none; omit the key to use all upstreams")
+            file.addError("routes", "expected at least one route, got none; omit the key to use all upstreams")
         }
         let hasUsers =
             file.value("api")?.member("listen") != nil || smtp.listeners.contains { $0.authentication != .off }
@@ -35,25 +35,25 @@ extension Configuration {
 
     private func checkRoutes(_ file: ConfigurationSection) {
         if let last = routes.last, !last.matchesAllMail {
-            file.warning(
+            file.addWarning(
                 "routes",
                 "no catch-all route: unmatched mail may use any upstream; end the list with { upstreams: […] }")
         }
         if let early = routes.dropLast().firstIndex(where: \.matchesAllMail) {
-            file.warning("routes", "routes[\(early)] matches all mail: the routes after it are never used")
+            file.addWarning("routes", "routes[\(early)] matches all mail: the routes after it are never used")
         }
         let marked = routes.count(where: \.hasMessageConditions)
-        if marked > Router.maximumMarkedRoutes {
-            file.error(
+        if marked > Router.maximumMessageConditions {
+            file.addError(
                 "routes",
-                "expected at most \(Router.maximumMarkedRoutes) routes with user, client, header, size or priority, got \(marked)"
+                "expected at most \(Router.maximumMessageConditions) routes with user, client, header, size or priority, got \(marked)"
             )
         }
         let fields = Route.headerFields(of: routes)
-        if fields.count > Configuration.maximumHeaderFields {
-            file.error(
+        if fields.count > Configuration.maximumRouteHeaderFields {
+            file.addError(
                 "routes",
-                "expected at most \(Configuration.maximumHeaderFields) header fields across "
+                "expected at most \(Configuration.maximumRouteHeaderFields) header fields across "
                     + "all routes (priority uses 3), got \(fields.count)"
             )
         }
@@ -62,48 +62,49 @@ extension Configuration {
     private mutating func readRoute(_ section: ConfigurationSection, hasUsers: Bool) {
         var route = Route(upstreams: upstreamNames(section, "upstreams"))
         if section.value("upstreams") == nil {
-            section.error("upstreams", "missing: expected a list of upstream names")
+            section.addError("upstreams", "missing: expected a list of upstream names")
         }
         if case .array(let items)? = section.value("upstreams")?.kind, items.isEmpty {
-            section.error("upstreams", "expected at least one upstream name, got none")
+            section.addError("upstreams", "expected at least one upstream name, got none")
         }
-        route.fallback = readTiers(section, after: route.upstreams)
+        route.fallback = readFallbackTiers(section, after: route.upstreams)
         route.recipientDomains = domains(section, "recipientDomain")
         route.senderDomains = domains(section, "senderDomain")
         for item in section.strings("sender", "a mail address or \"<>\"") ?? [] {
             if item.text == "<>" || (try? Address(path: item.text.utf8)) != nil {
                 route.senders.append(item.text.lowercased())
             } else {
-                section.report.error(
+                section.report.addError(
                     item.path, item.value.position,
                     "expected a mail address, or \"<>\" for the null sender, got \"\(item.text)\"")
             }
         }
         readMessageConditions(section, into: &route)
         if !route.users.isEmpty, !hasUsers {
-            section.warning(
+            section.addWarning(
                 "user", "no listener has authentication, and api.listen is not set: the route never matches")
         }
         route.retry = section.retryWaits()
         route.lifetime = section.duration("lifetime", in: Configuration.messageLifetimeRange)
-        route.window = readWindow(section)
+        route.window = readDeliveryWindow(section)
         route.assignedPriority = section.choice("assignPriority", of: Route.Priority.allCases)
         routes.append(route)
     }
 
     /// Reads `fallback`. A list of names is one tier; a list of lists is several tiers, which are tried in order.
-    private func readTiers(_ section: ConfigurationSection, after primary: [String]) -> [[String]] {
+    private func readFallbackTiers(_ section: ConfigurationSection, after primary: [String]) -> [[String]] {
         var tiers: [[String]] = []
         if case .array(let items)? = section.value("fallback")?.kind, items.contains(where: \.isList) {
             for item in section.list("fallback") ?? [] {
                 if item.value.isList {
-                    let given = section.strings(in: item.value, at: item.path, Configuration.nameExpectation) ?? []
+                    let given =
+                        section.strings(in: item.value, at: item.path, Configuration.expectedUpstreamNameText) ?? []
                     if given.isEmpty {
-                        section.report.error(item.path, item.value.position, "expected at least one upstream name")
+                        section.report.addError(item.path, item.value.position, "expected at least one upstream name")
                     }
                     tiers.append(upstreamNames(given, section.report))
                 } else {
-                    section.report.error(
+                    section.report.addError(
                         item.path, item.value.position,
                         "expected a list of names, like the other tiers, got \(item.value.diagnosticDescription)")
                 }
@@ -112,12 +113,13 @@ extension Configuration {
             tiers = [upstreamNames(section, "fallback")]
         }
         tiers.removeAll(where: \.isEmpty)
-        if tiers.count > Configuration.maximumTiers {
-            section.error("fallback", "expected at most \(Configuration.maximumTiers) tiers, got \(tiers.count)")
+        if tiers.count > Configuration.maximumFallbackTiers {
+            section.addError(
+                "fallback", "expected at most \(Configuration.maximumFallbackTiers) tiers, got \(tiers.count)")
         }
         var seen = Set(primary)
         for name in tiers.joined() where !seen.insert(name).inserted {
-            section.warning("fallback", "\"\(name)\" appears twice in the route; only the first occurrence is used")
+            section.addWarning("fallback", "\"\(name)\" appears twice in the route; only the first occurrence is used")
         }
         return tiers
     }
@@ -127,46 +129,47 @@ extension Configuration {
         route.users = (section.strings("user", "a user name such as \"shop\" or \"news-*\"") ?? []).map {
             Glob($0.text)
         }
-        route.clients = section.ranges("client", "an address or range such as \"10.0.3.0/24\"")
-        route.headers = readHeaders(section)
+        route.clients = section.addressRanges("client", "an address or range such as \"10.0.3.0/24\"")
+        route.headers = readHeaderConditions(section)
         if let size = section.section("size", keys: ["over", "upTo"]) {
             let range = ByteCount(bytes: 1)...ByteCount.gibibytes(1)
             route.sizeOver = size.size("over", in: range)
             route.sizeUpTo = size.size("upTo", in: range)
             if size.value("over") == nil, size.value("upTo") == nil {
-                section.error("size", "expected { over: \"5MiB\" }, { upTo: \"5MiB\" } or both")
+                section.addError("size", "expected { over: \"5MiB\" }, { upTo: \"5MiB\" } or both")
             }
             if let over = route.sizeOver, let upTo = route.sizeUpTo, over >= upTo {
-                section.error("size", "no message can be over \(over) and at most \(upTo)")
+                section.addError("size", "no message can be over \(over) and at most \(upTo)")
             }
         }
         for item in section.strings("priority", "\"low\", \"normal\" or \"high\"") ?? [] {
             if let priority = Route.Priority(rawValue: item.text) {
                 route.priorities.append(priority)
             } else {
-                section.report.error(
+                section.report.addError(
                     item.path, item.value.position, "expected \"low\", \"normal\" or \"high\", got \"\(item.text)\"")
             }
         }
     }
 
-    private func readHeaders(_ section: ConfigurationSection) -> [Route.Header] {
+    private func readHeaderConditions(_ section: ConfigurationSection) -> [Route.HeaderCondition] {
         guard let value = section.value("header") else { return [] }
         guard let header = ConfigurationSection(anyKeysOf: value, at: section.path("header"), section.report) else {
             return []
         }
-        var headers: [Route.Header] = []
+        var headers: [Route.HeaderCondition] = []
         if header.keys.isEmpty {
-            section.error("header", "expected a header field and a pattern, such as { \"X-Campaign\": \"news*\" }")
+            section.addError("header", "expected a header field and a pattern, such as { \"X-Campaign\": \"news*\" }")
         }
         for name in header.keys {
             let isName = !name.isEmpty && name.utf8.allSatisfy { (0x21...0x7e).contains($0) && $0 != 0x3a }
             if !isName || name.utf8.count > 64 {
-                header.error(name, "expected the name of a header field such as \"X-Campaign\" (up to 64 characters)")
+                header.addError(
+                    name, "expected the name of a header field such as \"X-Campaign\" (up to 64 characters)")
                 continue
             }
             let patterns = (header.strings(name, "a pattern such as \"news*\"") ?? []).map { Glob($0.text) }
-            if !patterns.isEmpty { headers.append(Route.Header(name: name, patterns: patterns)) }
+            if !patterns.isEmpty { headers.append(Route.HeaderCondition(name: name, patterns: patterns)) }
         }
         return headers
     }
@@ -175,11 +178,11 @@ extension Configuration {
 
     static let messageLifetimeRange = Duration.seconds(10)...Duration.days(60)
 
-    static let nameExpectation = "the name of an upstream"
+    static let expectedUpstreamNameText = "the name of an upstream"
 
     /// Reads a list of upstream names, and reports those that are not configured.
     func upstreamNames(_ section: ConfigurationSection, _ key: String) -> [String] {
-        upstreamNames(section.strings(key, Configuration.nameExpectation) ?? [], section.report)
+        upstreamNames(section.strings(key, Configuration.expectedUpstreamNameText) ?? [], section.report)
     }
 
     private func upstreamNames(
@@ -192,9 +195,9 @@ extension Configuration {
                 result.append(item.text)
             } else {
                 let hint =
-                    nearest(item.text, of: known).map { "did you mean \"\($0)\"?" }
+                    closestMatch(item.text, of: known).map { "did you mean \"\($0)\"?" }
                     ?? "known: \(known.joined(separator: ", "))"
-                report.error(item.path, item.value.position, "no upstream is named \"\(item.text)\"; \(hint)")
+                report.addError(item.path, item.value.position, "no upstream is named \"\(item.text)\"; \(hint)")
             }
         }
         return result

@@ -6,8 +6,8 @@ import SMTP
 extension Configuration {
     mutating func readListeners(_ section: ConfigurationSection, _ directory: String) {
         guard let items = section.list("listeners") else { return }
-        if items.isEmpty { section.error("listeners", "expected at least one listener, got none") }
-        if items.count > 32 { section.error("listeners", "expected at most 32 listeners, got \(items.count)") }
+        if items.isEmpty { section.addError("listeners", "expected at least one listener, got none") }
+        if items.count > 32 { section.addError("listeners", "expected at most 32 listeners, got \(items.count)") }
         for item in items.prefix(32) {
             guard
                 let entry = ConfigurationSection(
@@ -22,18 +22,18 @@ extension Configuration {
 
     private mutating func readListener(_ entry: ConfigurationSection, _ directory: String) {
         if entry.value("address") == nil {
-            entry.error("address", "missing: expected an address and port such as \"0.0.0.0:25\"")
+            entry.addError("address", "missing: expected an address and port such as \"0.0.0.0:25\"")
         }
-        let balancers = entry.ranges("proxyProtocol", "a balancer's address or network such as \"10.0.0.9/32\"")
-        let proxies = entry.ranges("xclient", "a proxy's address or network such as \"10.0.0.9/32\"")
+        let balancers = entry.addressRanges("proxyProtocol", "a balancer's address or network such as \"10.0.0.9/32\"")
+        let proxies = entry.addressRanges("xclient", "a proxy's address or network such as \"10.0.0.9/32\"")
         for (key, ranges) in [("proxyProtocol", balancers), ("xclient", proxies)] {
             if let open = ranges.first(where: { $0.prefixLength == 0 }) {
-                entry.warning(key, "\(open) matches every address: any client could impersonate any other")
+                entry.addWarning(key, "\(open) matches every address: any client could impersonate any other")
             }
         }
         guard let address = entry.hostPort("address") else { return }
         if address.port != 0, smtp.listeners.contains(where: { $0.address == address }) {
-            entry.error("address", "\(address) is listed twice")
+            entry.addError("address", "\(address) is listed twice")
         }
         var listener = Listener(address: address, proxyProtocol: balancers, xclient: proxies)
         readTLS(entry, into: &listener, directory)
@@ -47,20 +47,20 @@ extension Configuration {
         // Warn about prefixes shorter than /7. No organisation has such a network; the largest legitimate one is fc00::/7.
         for range in smtp.relayFrom where range.prefixLength < 7 {
             let extent = range.prefixLength == 0 ? "every address" : "much of the internet"
-            section.warning(
+            section.addWarning(
                 "relayFrom", "\(range) matches \(extent): this is an open relay, and will be abused within hours")
         }
         let balancers = Set(smtp.listeners.flatMap(\.proxyProtocol))
         for balancer in balancers.sorted(by: { $0.description < $1.description }) {
             guard smtp.relayFrom.contains(where: { $0.overlaps(balancer) }) else { continue }
-            section.warning(
+            section.addWarning(
                 "relayFrom",
                 "includes the load balancer \(balancer): a connection for which it names no "
                     + "client (LOCAL, UNKNOWN) may relay to any address")
         }
         for proxy in Set(smtp.listeners.flatMap(\.xclient)).sorted(by: { $0.description < $1.description }) {
             guard smtp.relayFrom.contains(where: { $0.overlaps(proxy) }) else { continue }
-            section.warning(
+            section.addWarning(
                 "relayFrom",
                 "includes the proxy \(proxy): mail that it sends without XCLIENT may be relayed to any address")
         }
@@ -68,7 +68,7 @@ extension Configuration {
         if smtp.relayFrom.isEmpty, !acceptsLogins, section.value("relayFromCertificates") == nil,
             section.report.errors.isEmpty
         {
-            section.warning(
+            section.addWarning(
                 "relayFrom", "empty: every client is rejected with 550 5.7.1; list the networks that may relay")
         }
     }
@@ -89,7 +89,7 @@ extension Configuration {
         guard fitting < smtp.maximumMessageSize else { return }
         smtp.maximumMessageSize = fitting
         if let given = file.value("smtp")?.member("maximumMessageSize") {
-            file.report.warning(
+            file.report.addWarning(
                 "smtp.maximumMessageSize", given.position,
                 "no upstream accepts more than \(largest), so larger mail is rejected"
             )

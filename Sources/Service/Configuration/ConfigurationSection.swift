@@ -17,10 +17,10 @@ struct ConfigurationSection {
     init?(_ value: JSON5, at path: String, keys: [String], _ report: ConfigurationReport) {
         self.init(anyKeysOf: value, at: path, report)
         for key in self.keys where !keys.contains(key) {
-            if let best = nearest(key, of: keys) {
-                error(key, "unknown key; did you mean \(best)?")
+            if let best = closestMatch(key, of: keys) {
+                addError(key, "unknown key; did you mean \(best)?")
             } else {
-                error(key, "unknown key; known here: \(keys.joined(separator: ", "))")
+                addError(key, "unknown key; known here: \(keys.joined(separator: ", "))")
             }
         }
     }
@@ -28,7 +28,7 @@ struct ConfigurationSection {
     /// For an object whose keys the operator chooses, such as user names.
     init?(anyKeysOf value: JSON5, at path: String, _ report: ConfigurationReport) {
         guard case .object(let members) = value.kind else {
-            report.error(path, value.position, "expected an object {…}, got \(value.diagnosticDescription)")
+            report.addError(path, value.position, "expected an object {…}, got \(value.diagnosticDescription)")
             return nil
         }
         self.path = path
@@ -45,9 +45,9 @@ struct ConfigurationSection {
     /// The position of a key, or of the section if the key is missing.
     func position(of key: String) -> JSON5.TextPosition { members[key]?.position ?? position }
 
-    func error(_ key: String, _ text: String) { report.error(path(key), position(of: key), text) }
+    func addError(_ key: String, _ text: String) { report.addError(path(key), position(of: key), text) }
 
-    func warning(_ key: String, _ text: String) { report.warning(path(key), position(of: key), text) }
+    func addWarning(_ key: String, _ text: String) { report.addWarning(path(key), position(of: key), text) }
 
     func section(_ key: String, keys: [String]) -> ConfigurationSection? {
         value(key).flatMap { ConfigurationSection($0, at: path(key), keys: keys, report) }
@@ -62,7 +62,7 @@ struct ConfigurationSection {
 
     private func string(_ value: JSON5, _ path: String, _ expectation: String) -> String? {
         guard case .string(let text) = value.kind, !text.isEmpty else {
-            report.error(path, value.position, "expected \(expectation), got \(value.diagnosticDescription)")
+            report.addError(path, value.position, "expected \(expectation), got \(value.diagnosticDescription)")
             return nil
         }
         return text
@@ -72,7 +72,7 @@ struct ConfigurationSection {
     private func read<Value>(_ key: String, _ expectation: String, _ convert: (JSON5.Kind) -> Value?) -> Value? {
         guard let value = value(key) else { return nil }
         if let converted = convert(value.kind) { return converted }
-        report.error(path(key), value.position, "expected \(expectation), got \(value.diagnosticDescription)")
+        report.addError(path(key), value.position, "expected \(expectation), got \(value.diagnosticDescription)")
         return nil
     }
 
@@ -107,14 +107,14 @@ struct ConfigurationSection {
 
     func duration(_ value: JSON5, at path: String, in range: ClosedRange<Duration>) -> Duration? {
         guard case .string(let text) = value.kind, let duration = Duration(text: text) else {
-            report.error(
+            report.addError(
                 path, value.position,
                 "expected a duration such as \"30s\" or \"2h\", got \(value.diagnosticDescription)")
             return nil
         }
         guard range.contains(duration) else {
-            let bounds = "\(range.lowerBound.short) to \(range.upperBound.short)"
-            report.error(path, value.position, "expected a duration from \(bounds), got \"\(text)\"")
+            let bounds = "\(range.lowerBound.shortDescription) to \(range.upperBound.shortDescription)"
+            report.addError(path, value.position, "expected a duration from \(bounds), got \"\(text)\"")
             return nil
         }
         return duration
@@ -125,8 +125,8 @@ struct ConfigurationSection {
         guard let items = list("retry") else { return nil }
         let range = Duration.seconds(1)...Duration.days(7)
         let waits = items.compactMap { duration($0.value, at: $0.path, in: range) }
-        if items.isEmpty { error("retry", "expected at least one duration, got none") }
-        if items.count > 64 { error("retry", "expected at most 64 durations, got \(items.count)") }
+        if items.isEmpty { addError("retry", "expected at least one duration, got none") }
+        if items.count > 64 { addError("retry", "expected at most 64 durations, got \(items.count)") }
         return waits.isEmpty ? nil : waits
     }
 
@@ -135,14 +135,14 @@ struct ConfigurationSection {
         guard case .string(let text) = value.kind, text.hasSuffix(unit),
             let size = ByteCount(text: String(text.dropLast(unit.count)))
         else {
-            report.error(
+            report.addError(
                 path(key), value.position,
                 "expected a size such as \"50MiB\(unit)\", got \(value.diagnosticDescription)")
             return nil
         }
         guard range.contains(size) else {
             let bounds = "\(range.lowerBound) to \(range.upperBound)"
-            report.error(path(key), value.position, "expected a size from \(bounds), got \"\(text)\"")
+            report.addError(path(key), value.position, "expected a size from \(bounds), got \"\(text)\"")
             return nil
         }
         return size
@@ -152,7 +152,7 @@ struct ConfigurationSection {
     func hostPortOrName(_ key: String, _ expectation: String) -> HostPort? {
         guard let text = string(key, expectation) else { return nil }
         guard let parsed = HostPort(text: text) else {
-            error(key, "expected \(expectation), got \"\(text)\"")
+            addError(key, "expected \(expectation), got \"\(text)\"")
             return nil
         }
         return parsed
@@ -161,7 +161,7 @@ struct ConfigurationSection {
     func hostPort(_ key: String) -> HostPort? {
         guard let text = string(key, "an address and port such as \"127.0.0.1:7480\"") else { return nil }
         guard let parsed = HostPort(text: text), parsed.isNumeric else {
-            error(key, "expected an address and port such as \"127.0.0.1:7480\" or \"[::1]:7480\", got \"\(text)\"")
+            addError(key, "expected an address and port such as \"127.0.0.1:7480\" or \"[::1]:7480\", got \"\(text)\"")
             return nil
         }
         return parsed
@@ -185,7 +185,7 @@ struct ConfigurationSection {
     func values<Value>(_ key: String, _ expectation: String, _ parse: (String) -> Value?) -> [Value] {
         (strings(key, expectation) ?? []).compactMap { item in
             if let value = parse(item.text) { return value }
-            report.error(item.path, item.value.position, "expected \(expectation), got \"\(item.text)\"")
+            report.addError(item.path, item.value.position, "expected \(expectation), got \"\(item.text)\"")
             return nil
         }
     }
@@ -196,7 +196,7 @@ struct ConfigurationSection {
             guard let value = value(key) else { continue }
             let items = if case .array(let items) = value.kind { items } else { [value] }
             guard let item = items.first(where: { $0.text?.hasPrefix(bytes: "!") == true }) else { continue }
-            warning(
+            addWarning(
                 key,
                 "\(item.diagnosticDescription) excludes nothing: this list has no exceptions; list only what should match"
             )
@@ -204,11 +204,11 @@ struct ConfigurationSection {
     }
 
     /// Reads a list of numeric IP addresses, without ports.
-    func addresses(_ key: String, _ expectation: String) -> [String] {
+    func ipAddresses(_ key: String, _ expectation: String) -> [String] {
         values(key, expectation) { IPAddress($0) == nil ? nil : $0 }
     }
 
-    func ranges(_ key: String, _ expectation: String) -> [AddressRange] {
+    func addressRanges(_ key: String, _ expectation: String) -> [AddressRange] {
         values(key, expectation) { AddressRange($0) }
     }
 
@@ -217,7 +217,7 @@ struct ConfigurationSection {
     ) -> [(text: String, value: JSON5, path: String)]? {
         if case .string(let text) = value.kind, !text.isEmpty { return [(text, value, path)] }
         guard case .array(let items) = value.kind else {
-            report.error(path, value.position, "expected a list […], got \(value.diagnosticDescription)")
+            report.addError(path, value.position, "expected a list […], got \(value.diagnosticDescription)")
             return nil
         }
         return items.enumerated().compactMap { index, item in

@@ -18,7 +18,7 @@ extension Configuration {
         listener.tls = entry.choice("tls", of: Listener.TLSMode.allCases) ?? .off
         listener.minimumTLSVersion = entry.choice("minimumTlsVersion", of: TLSServerProfile.Version.allCases) ?? .tls12
         if listener.minimumTLSVersion != .tls12, listener.tls != .optional {
-            entry.error(
+            entry.addError(
                 "minimumTlsVersion", "a version below 1.2 needs tls: \"optional\"; give old devices their own listener")
         }
         listener.clientCAFile = entry.string("clientCaFile").map { resolve($0, directory) }
@@ -27,15 +27,15 @@ extension Configuration {
         switch listener.clientCertificate {
         case .off:
             if listener.clientCAFile != nil {
-                entry.error("clientCaFile", "has no effect with clientCertificate: \"off\"")
+                entry.addError("clientCaFile", "has no effect with clientCertificate: \"off\"")
             }
         case .optional, .required:
             if listener.tls == .off {
                 let key = asks == nil ? "clientCaFile" : "clientCertificate"
-                entry.error(key, "needs TLS: set tls to \"optional\", \"required\" or \"implicit\"")
+                entry.addError(key, "needs TLS: set tls to \"optional\", \"required\" or \"implicit\"")
             }
             if listener.clientCertificate == .required, entry.value("clientCaFile") == nil {
-                entry.error("clientCaFile", "missing: expected the CA certificates (PEM) for verifying clients")
+                entry.addError("clientCaFile", "missing: expected the CA certificates (PEM) for verifying clients")
             }
         }
     }
@@ -43,14 +43,14 @@ extension Configuration {
     mutating func readCertificates(_ section: ConfigurationSection, _ directory: String) {
         switch (smtp.certificateFile, smtp.privateKeyFile) {
         case (.some, nil) where section.value("privateKeyFile") == nil:
-            section.error("privateKeyFile", "missing: certificateFile needs privateKeyFile")
+            section.addError("privateKeyFile", "missing: certificateFile needs privateKeyFile")
         case (nil, .some) where section.value("certificateFile") == nil:
-            section.error("certificateFile", "missing: privateKeyFile needs certificateFile")
+            section.addError("certificateFile", "missing: privateKeyFile needs certificateFile")
         default: break
         }
         let items = section.list("certificates") ?? []
         if items.count > Configuration.maximumCertificates {
-            section.error(
+            section.addError(
                 "certificates", "expected at most \(Configuration.maximumCertificates) certificates, got \(items.count)"
             )
         }
@@ -61,7 +61,7 @@ extension Configuration {
             }
             let found = keys.map { key in
                 if entry.value(key) == nil {
-                    entry.error(key, "missing: certificateFile and privateKeyFile must be set together")
+                    entry.addError(key, "missing: certificateFile and privateKeyFile must be set together")
                 }
                 return entry.string(key).map { resolve($0, directory) }
             }
@@ -71,7 +71,7 @@ extension Configuration {
         if smtp.allCertificates.isEmpty, section.value("certificateFile") == nil, section.value("certificates") == nil,
             smtp.listeners.contains(where: { $0.tls != .off })
         {
-            section.error(
+            section.addError(
                 "certificateFile",
                 "missing: a listener with TLS needs certificateFile and privateKeyFile, or tls: \"off\"")
         }
@@ -85,19 +85,19 @@ extension Configuration {
             } else if item.text == "*" || isDomainName(item.text) {
                 smtp.relayFromCertificates.names.insert(item.text.lowercased())
             } else {
-                section.report.error(item.path, item.value.position, "expected \(expectation), got \"\(item.text)\"")
+                section.report.addError(item.path, item.value.position, "expected \(expectation), got \"\(item.text)\"")
             }
         }
         guard !smtp.relayFromCertificates.isEmpty else { return }
         if !smtp.listeners.contains(where: { $0.clientCertificate != .off }) {
-            section.error(
+            section.addError(
                 "relayFromCertificates",
                 "no listener requests client certificates: set clientCertificate: "
                     + "\"optional\", and clientCaFile to match names")
         } else if !smtp.relayFromCertificates.names.isEmpty,
             !smtp.listeners.contains(where: { $0.clientCAFile != nil })
         {
-            section.error(
+            section.addError(
                 "relayFromCertificates", "names cannot be verified without a CA: set the listener's clientCaFile")
         }
     }
@@ -110,39 +110,39 @@ extension Configuration {
         let isPort465 = !upstream.addresses.isEmpty && upstream.addresses.allSatisfy { $0.hasSuffix(":465") }
         upstream.implicitTLS = section.boolean("implicitTls") ?? (isPort465 && upstream.tls != .off)
         if upstream.implicitTLS, upstream.tls == .off {
-            section.error("implicitTls", "conflicts with tls: \"off\"; use tls: \"required\" or \"verify\"")
+            section.addError("implicitTls", "conflicts with tls: \"off\"; use tls: \"required\" or \"verify\"")
         }
         upstream.serverName = section.string("serverName")
         if let name = upstream.serverName, !isDomainName(name) {
-            section.error("serverName", "expected a host name, got \"\(name)\"")
+            section.addError("serverName", "expected a host name, got \"\(name)\"")
         }
         upstream.caFile = section.string("caFile").map { resolve($0, directory) }
         upstream.certificateFile = section.string("certificateFile").map { resolve($0, directory) }
         upstream.privateKeyFile = section.string("privateKeyFile").map { resolve($0, directory) }
         if (section.value("certificateFile") == nil) != (section.value("privateKeyFile") == nil) {
             let missing = section.value("certificateFile") == nil ? "certificateFile" : "privateKeyFile"
-            section.error(missing, "missing: certificateFile and privateKeyFile must be set together")
+            section.addError(missing, "missing: certificateFile and privateKeyFile must be set together")
         }
-        readPins(section, into: &upstream)
+        readCertificatePins(section, into: &upstream)
         if upstream.tls == .verify, upstream.serverName == nil,
             let numeric = upstream.addresses.first(where: { HostPort(text: $0)?.isNumeric == true })
         {
-            section.error(
+            section.addError(
                 "serverName", "missing: tls \"verify\" with \(numeric) needs the name in the upstream's certificate")
         }
     }
 
-    private func readPins(_ section: ConfigurationSection, into upstream: inout Upstream) {
+    private func readCertificatePins(_ section: ConfigurationSection, into upstream: inout Upstream) {
         let expectation = "the SHA-256 of a public key, in hexadecimal or base64"
         for item in section.strings("publicKeyPins", expectation) ?? [] {
             if let digest = TLSCertificate.parseDigest(item.text) {
                 upstream.publicKeyPins.insert(digest)
             } else {
-                section.report.error(item.path, item.value.position, "expected \(expectation), got \"\(item.text)\"")
+                section.report.addError(item.path, item.value.position, "expected \(expectation), got \"\(item.text)\"")
             }
         }
         if !upstream.publicKeyPins.isEmpty, upstream.tls == .off || upstream.tls == .opportunistic {
-            section.error(
+            section.addError(
                 "publicKeyPins",
                 "gives no protection with tls: \"\(upstream.tls.rawValue)\", which may "
                     + "send unencrypted; use \"required\" or \"verify\""
@@ -193,7 +193,7 @@ extension Configuration {
             }
         }
         for (index, upstream) in upstreams.enumerated() {
-            if let files = upstream.ownCertificate { check(files, in: "upstreams[\(index)]") }
+            if let files = upstream.clientCertificateFiles { check(files, in: "upstreams[\(index)]") }
             guard let file = upstream.caFile else { continue }
             check(file, "upstreams[\(index)].caFile") { () throws(TLSConfigurationError) in
                 _ = try TLSClientContext(authorityFile: file)
@@ -204,7 +204,7 @@ extension Configuration {
 }
 
 extension Upstream {
-    package var ownCertificate: CertificateFiles? {
+    package var clientCertificateFiles: CertificateFiles? {
         guard let certificateFile, let privateKeyFile else { return nil }
         return CertificateFiles(certificate: certificateFile, key: privateKeyFile)
     }

@@ -6,7 +6,7 @@ package struct ConfigurationText: Sendable {
     let key: String
     let value: JSON5
     var children: [ConfigurationText] = []
-    /// White space and comments: `leadingTrivia` the entry, `innerTrivia` it ahead of its closing bracket, and `trailingTrivia` it on its last line.
+    /// White space and comments: before the entry, inside it ahead of its closing bracket, and after it on its last line.
     var leadingTrivia: ArraySlice<UInt8>, innerTrivia: ArraySlice<UInt8> = [], trailingTrivia: ArraySlice<UInt8> = []
     /// The text from the key through the opening bracket, or through the value if it is a scalar.
     var openingText: ArraySlice<UInt8>
@@ -20,14 +20,14 @@ package struct ConfigurationText: Sendable {
                 throw JSON5Error(position: root.position, text: "expected an object {…}")
             }
             self.init("", root, in: text, from: 0)
-            trailingTrivia = text[root.extent.entry.upperBound...]
+            trailingTrivia = text[root.extent.entryRange.upperBound...]
         } catch {
             throw ConfigurationProblem(path: "", line: error.position.line, text: error.text)
         }
     }
 
     private init(_ key: String, _ value: JSON5, in text: [UInt8], from start: Int) {
-        let (entry, range) = (value.extent.entry, value.extent.value)
+        let (entry, range) = (value.extent.entryRange, value.extent.valueRange)
         (self.key, self.value) = (key, value)
         leadingTrivia = text[start..<entry.lowerBound]
         openingText = text[entry.lowerBound..<range.upperBound]
@@ -81,11 +81,11 @@ package struct ConfigurationText: Sendable {
         let common = Set(old).intersection(new)
         let changes = (old.map { ("-", $0) } + new.map { ("+", $0) }).filter { !common.contains($1) }
         return changes.sorted { $0.1.path < $1.1.path }.map {
-            "\($0) \($1.path): \($1.isHidden ? "(hidden)" : $1.value)"
+            "\($0) \($1.path): \($1.isRedacted ? "(hidden)" : $1.value)"
         }
     }
 
-    private struct Setting: Hashable { let path: String, value: String, isHidden: Bool }
+    private struct Setting: Hashable { let path: String, value: String, isRedacted: Bool }
 
     /// The objects whose keys are header fields. Their values may be a provider's token.
     static let headerObjectKeys: Set = ["defaultHeaders", "header", "add", "replace"]
@@ -96,7 +96,7 @@ package struct ConfigurationText: Sendable {
             let items = children.map(\.value.diagnosticDescription).joined(separator: ", ")
             return [
                 Setting(
-                    path: path, value: value.isList ? "[\(items)]" : value.diagnosticDescription, isHidden: isHidden)
+                    path: path, value: value.isList ? "[\(items)]" : value.diagnosticDescription, isRedacted: isHidden)
             ]
         }
         return children.enumerated().flatMap { index, child in

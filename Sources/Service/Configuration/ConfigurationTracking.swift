@@ -11,12 +11,12 @@ extension Configuration {
                 $0.isASCII && ($0.properties.isAlphabetic || "0123456789-._~:/[]".unicodeScalars.contains($0))
             })
         else {
-            return section.error(
+            return section.addError(
                 "url", "expected \(example), of up to 200 characters and without a query, got \"\(url)\"")
         }
         tracking.url = url
         if url.hasPrefix("http://"), IPAddress(client: rest.split(bytes: "/").first ?? "")?.isLoopback != true {
-            section.warning("url", "one-click unsubscribe needs HTTPS (RFC 8058): use an https:// URL")
+            section.addWarning("url", "one-click unsubscribe needs HTTPS (RFC 8058): use an https:// URL")
         }
     }
 }

@@ -19,10 +19,11 @@ extension Configuration {
     mutating func readUpstreams(_ file: ConfigurationSection, _ directory: String) {
         guard let items = file.list("upstreams") else { return }
         if items.isEmpty {
-            file.warning("upstreams", "empty: the node accepts no mail until an upstream is configured")
+            file.addWarning("upstreams", "empty: the node accepts no mail until an upstream is configured")
         }
         if items.count > Configuration.maximumUpstreams {
-            file.error("upstreams", "expected at most \(Configuration.maximumUpstreams) upstreams, got \(items.count)")
+            file.addError(
+                "upstreams", "expected at most \(Configuration.maximumUpstreams) upstreams, got \(items.count)")
         }
         for item in items.prefix(Configuration.maximumUpstreams) {
             guard
@@ -35,14 +36,15 @@ extension Configuration {
 
     private mutating func readUpstream(_ section: ConfigurationSection, _ directory: String) {
         let kind = section.choice("type", of: Upstream.Kind.allCases) ?? .smtp
-        var upstream = Upstream(name: readName(section), addresses: kind == .mx ? [] : readAddresses(section))
+        var upstream = Upstream(
+            name: readUpstreamName(section), addresses: kind == .mx ? [] : readUpstreamAddresses(section))
         upstream.kind = kind
         upstream.isAuthoritative = section.boolean("authoritative")
         readDirectDelivery(section, into: &upstream)
         readTLS(section, into: &upstream, directory)
         readLogin(section, into: &upstream, directory)
         upstream.helo = readHelo(section)
-        readSources(section, into: &upstream)
+        readSourceAddresses(section, into: &upstream)
         readSenderPolicy(section, into: &upstream)
         readUpstreamLimits(section, into: &upstream)
         readHeaderEdits(section, into: &upstream)
@@ -55,16 +57,16 @@ extension Configuration {
     private func readHelo(_ section: ConfigurationSection) -> String? {
         let helo = section.string("helo")
         if let helo, !isDomainName(helo) {
-            section.error("helo", "expected a host name such as \"a.out.example.net\", got \"\(helo)\"")
+            section.addError("helo", "expected a host name such as \"a.out.example.net\", got \"\(helo)\"")
         }
         return helo
     }
 
     /// Each entry is an address, or `{ address, helo }`.
-    private func readSources(_ section: ConfigurationSection, into upstream: inout Upstream) {
+    private func readSourceAddresses(_ section: ConfigurationSection, into upstream: inout Upstream) {
         let expectation = "a local address such as \"10.0.1.9\""
         guard case .array? = section.value("sourceAddresses")?.kind else {
-            upstream.sourceAddresses = section.addresses("sourceAddresses", expectation)
+            upstream.sourceAddresses = section.ipAddresses("sourceAddresses", expectation)
             return
         }
         for item in section.list("sourceAddresses") ?? [] {
@@ -74,7 +76,7 @@ extension Configuration {
             }
             let value = entry?.value("address") ?? item.value
             guard case .string(let address) = value.kind, IPAddress(address) != nil else {
-                section.report.error(
+                section.report.addError(
                     item.path, value.position, "expected \(expectation), got \(value.diagnosticDescription)")
                 continue
             }
@@ -93,7 +95,7 @@ extension Configuration {
             // Mail reaches a later tier only after the earlier ones have failed.
             let others = choices.flatMap { $0.drop { !$0.contains(upstream.name) }.joined() }
             guard let other = others.first(where: { $0 != upstream.name }) else { continue }
-            file.report.warning(
+            file.report.addWarning(
                 "upstreams[\(index)].authoritative", items[index].position,
                 "not set: mail that \(upstream.name) rejects or delays may leave by \(other); "
                     + "set true if \(upstream.name) filters mail, and false otherwise")
@@ -116,45 +118,47 @@ extension Configuration {
             if let record = try? SPFRecord("v=spf1 \(item.text)"), record.terms.count == 1 {
                 upstream.spf.append(item.text)
             } else {
-                section.report.error(item.path, item.value.position, "expected \(expectation), got \"\(item.text)\"")
+                section.report.addError(item.path, item.value.position, "expected \(expectation), got \"\(item.text)\"")
             }
         }
     }
 
-    private func readName(_ section: ConfigurationSection) -> String {
+    private func readUpstreamName(_ section: ConfigurationSection) -> String {
         guard let name = section.string("name", "a short name such as \"own\"") else {
-            if section.value("name") == nil { section.error("name", "missing: expected a short name such as \"own\"") }
+            if section.value("name") == nil {
+                section.addError("name", "missing: expected a short name such as \"own\"")
+            }
             return ""
         }
         let allowed = name.utf8.allSatisfy {
             (0x61...0x7a).contains($0 | 0x20) || (0x30...0x39).contains($0) || $0 == 0x2d || $0 == 0x2e || $0 == 0x5f
         }
         if !allowed || name.utf8.count > 32 {
-            section.error("name", "expected up to 32 letters, digits, dots, hyphens or underscores, got \"\(name)\"")
+            section.addError("name", "expected up to 32 letters, digits, dots, hyphens or underscores, got \"\(name)\"")
         } else if ["explain", "reset"].contains(name) {
-            section.error("name", "\"\(name)\" is reserved as a subcommand of baton upstreams; choose another name")
+            section.addError("name", "\"\(name)\" is reserved as a subcommand of baton upstreams; choose another name")
         } else if upstreams.contains(where: { $0.name == name }) {
-            section.error("name", "two upstreams are named \"\(name)\"; names must be unique")
+            section.addError("name", "two upstreams are named \"\(name)\"; names must be unique")
         }
         return name
     }
 
-    private func readAddresses(_ section: ConfigurationSection) -> [String] {
+    private func readUpstreamAddresses(_ section: ConfigurationSection) -> [String] {
         let expectation = "a host and port such as \"smtp.example.com:587\""
         guard let items = section.strings("address", expectation) else {
             if section.value("address") == nil {
-                section.error("address", "missing: expected [\"smtp.example.com:25\"]")
+                section.addError("address", "missing: expected [\"smtp.example.com:25\"]")
             }
             return []
         }
-        if items.isEmpty { section.error("address", "expected at least one \(expectation.dropFirst(2)), got none") }
-        if items.count > 32 { section.error("address", "expected at most 32 addresses, got \(items.count)") }
+        if items.isEmpty { section.addError("address", "expected at least one \(expectation.dropFirst(2)), got none") }
+        if items.count > 32 { section.addError("address", "expected at most 32 addresses, got \(items.count)") }
         var result: [String] = []
         for item in items {
             if let parsed = HostPort(text: item.text), parsed.port > 0 {
                 result.append(parsed.description)
             } else {
-                section.report.error(item.path, item.value.position, "expected \(expectation), got \"\(item.text)\"")
+                section.report.addError(item.path, item.value.position, "expected \(expectation), got \"\(item.text)\"")
             }
         }
         return result
@@ -176,10 +180,10 @@ extension Configuration {
 
     private func readHeaderEdits(_ section: ConfigurationSection, into upstream: inout Upstream) {
         upstream.singleSignature = section.boolean("singleSignature")
-        for field in fields(section, "defaultHeaders") {
+        for field in readHeaderFields(section, "defaultHeaders") {
             // Allow only ASCII `X-` fields, because they are added after DKIM signing and after the decision about SMTPUTF8.
             if !field.name.lowercased().hasPrefix("x-") || !field.value.allSatisfy(\.isASCII) {
-                section.error("defaultHeaders", "\(field.name): expected a name that starts with X-, and ASCII text")
+                section.addError("defaultHeaders", "\(field.name): expected a name that starts with X-, and ASCII text")
             }
             upstream.defaultHeaders[field.name] = field.value
         }
@@ -195,7 +199,7 @@ extension Configuration {
         upstream.timeouts.data = timeouts.duration("data", in: range) ?? upstream.timeouts.data
         upstream.timeouts.finalDot = timeouts.duration("finalDot", in: range) ?? upstream.timeouts.finalDot
         if upstream.timeouts.finalDot < .minutes(1) {
-            timeouts.warning(
+            timeouts.addWarning(
                 "finalDot",
                 "too short: a slow reply counts as no reply, so the message may be "
                     + "delivered twice (RFC 5321 recommends 10 minutes)")

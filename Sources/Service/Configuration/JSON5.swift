@@ -26,9 +26,9 @@ struct JSON5: Sendable {
 
     /// Byte offsets in the text, for `ConfigurationText`.
     struct Extent: Sendable {
-        var value = 0..<0
+        var valueRange = 0..<0
         /// The range of the whole entry: key, value and trailing comma.
-        var entry = 0..<0
+        var entryRange = 0..<0
     }
 
     var kind: Kind

@@ -40,7 +40,8 @@ struct JSON5Reader {
         var value = try readValue(depth: depth)
         let end = position
         try skipSpace()
-        value.extent = .init(value: valueStart..<end, entry: start..<(peek == UInt8(ascii: ",") ? position + 1 : end))
+        value.extent = .init(
+            valueRange: valueStart..<end, entryRange: start..<(peek == UInt8(ascii: ",") ? position + 1 : end))
         return value
     }
 

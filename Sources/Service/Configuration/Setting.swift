@@ -4,11 +4,11 @@
 /// value itself is a stored property of `Configuration`, so reading it involves no lookup.
 struct Setting: Sendable {
     typealias Property<Value> = any WritableKeyPath<Configuration, Value> & Sendable
-    typealias Reader = @Sendable (inout Configuration, Source) -> Void
+    typealias Reader = @Sendable (inout Configuration, ReadContext) -> Void
     typealias Check = @Sendable (inout Configuration, ConfigurationSection) -> Void
 
     /// Where a setting is read from. The section may lack the key.
-    struct Source {
+    struct ReadContext {
         let section: ConfigurationSection
         let key: String
         /// The directory at which relative paths start.
@@ -21,13 +21,13 @@ struct Setting: Sendable {
         /// It should be the same on all nodes, and has its own checksum.
         case shared
         /// It should be the same on all nodes, and is part of the checksum with this name.
-        case partOf(String)
+        case sharedInChecksum(String)
         /// It belongs to one node, so it is neither compared nor copied by `config apply`.
         case local
     }
 
     /// How the example shows the key. Values are in JSON5, and nil stands for the default.
-    enum Example {
+    enum ExampleStyle {
         case active(String? = nil)
         case commented(String? = nil)
     }
@@ -36,7 +36,7 @@ struct Setting: Sendable {
     /// The description for the manual and the example, in Markdown.
     let documentation: String
     var scope = Scope.shared
-    var example = Example.active()
+    var example = ExampleStyle.active()
     /// The keys of a section.
     var members: [Setting] = []
     /// The valid values, in Markdown.
@@ -44,7 +44,7 @@ struct Setting: Sendable {
     /// The property's initial value in JSON5, if it can be written.
     var defaultValue: String?
     /// Describes a default that is not simply `defaultValue`, in Markdown.
-    var defaultText: String?
+    var defaultDescription: String?
     var needsRestart = false
     /// Replaces the key's path in the reload report and in `configuration-skew`.
     var reportedName: String?
@@ -58,7 +58,7 @@ extension Setting {
     /// A key that sets one property. The property keeps its initial value if the key is missing or invalid.
     init<Value: Equatable & Sendable>(
         _ key: String, _ property: Property<Value>, _ syntax: ValueSyntax<Value>, _ meaning: String,
-        default defaultText: String? = nil, example: Example = .active(), scope: Scope = .shared
+        default defaultText: String? = nil, example: ExampleStyle = .active(), scope: Scope = .shared
     ) {
         self.init(
             key, property, values: syntax.validValues, meaning, default: defaultText, example: example, scope: scope
@@ -67,7 +67,7 @@ extension Setting {
             guard source.value != nil, let value = syntax.read(source) else { return }
             configuration[keyPath: property] = value
         }
-        defaultValue = syntax.write(Self.defaults[keyPath: property])
+        defaultValue = syntax.formatAsJSON5(Self.defaults[keyPath: property])
         checksumInput = nil
         if let text = syntax.checksumInput { checksumInput = { text($0[keyPath: property]) } }
     }
@@ -75,18 +75,18 @@ extension Setting {
     /// A key with a reader of its own, which also runs if the key is missing, and sees the settings declared before it.
     init<Value: Equatable & Sendable>(
         _ key: String, _ property: Property<Value>, values: String = "", _ meaning: String,
-        default defaultText: String? = nil, example: Example, scope: Scope = .shared, read: @escaping Reader
+        default defaultText: String? = nil, example: ExampleStyle, scope: Scope = .shared, read: @escaping Reader
     ) {
         self.init(
             key: key, documentation: meaning, scope: scope, example: example, validValues: values,
-            defaultText: defaultText,
+            defaultDescription: defaultText,
             read: read, differs: { $0[keyPath: property] != $1[keyPath: property] },
-            checksumInput: { canonical($0[keyPath: property]) })
+            checksumInput: { canonicalDescription($0[keyPath: property]) })
     }
 
     /// An object with these keys. If the file has it, `check` runs after its keys have been read.
     init(
-        section key: String, _ meaning: String = "", example: Example = .active(), scope: Scope = .shared,
+        section key: String, _ meaning: String = "", example: ExampleStyle = .active(), scope: Scope = .shared,
         members: [Setting], check: @escaping Check = { _, _ in }
     ) {
         self.init(key: key, documentation: meaning, scope: scope, example: example, members: members)
@@ -102,7 +102,7 @@ extension Setting {
     // MARK: Modifiers
 
     /// Runs a check after this key has been read, even if it is missing. The check gets the enclosing section.
-    func checked(_ check: @escaping Check) -> Setting {
+    func withCheck(_ check: @escaping Check) -> Setting {
         var setting = self
         setting.read = { configuration, source in
             read(&configuration, source)
@@ -112,10 +112,10 @@ extension Setting {
     }
 
     func required(_ expectation: String) -> Setting {
-        var setting = checked { _, section in
-            if section.value(key) == nil { section.error(key, "missing: expected \(expectation)") }
+        var setting = withCheck { _, section in
+            if section.value(key) == nil { section.addError(key, "missing: expected \(expectation)") }
         }
-        setting.defaultText = "required"
+        setting.defaultDescription = "required"
         return setting
     }
 

@@ -23,7 +23,7 @@ extension ConfigurationText {
 
     private func path(in parent: String) -> String { key.isEmpty ? parent : "\(parent).\(key)" }
 
-    private func isLocal(at path: String) -> Bool {
+    private func isNodeLocal(at path: String) -> Bool {
         Self.nodeIdentityPaths.contains(path) || Self.settingsCopiedIfMissing.contains(path)
             || Self.settingsCopiedIfMissing.contains(key)
     }
@@ -37,7 +37,7 @@ extension ConfigurationText {
         // lacks it. An applied file without a node name has only shared settings, so it removes no service.
         if other.nodeName != nil {
             result.children.removeAll {
-                $0.key != "cluster" && $0["listen"]?.isWildcard == true && other[$0.key] == nil
+                $0.key != "cluster" && $0["listen"]?.isWildcardAddress == true && other[$0.key] == nil
             }
         }
         // Reparsing can attach a comment to a neighbouring entry. Repeat until the text is stable, so the merge is idempotent.
@@ -54,8 +54,9 @@ extension ConfigurationText {
     private static func merge(_ own: Self?, _ new: Self?, at parent: String) -> Self? {
         guard var result = new ?? own else { return nil }
         let path = result.path(in: parent)
-        if result.isLocal(at: path) {
-            return own ?? (nodeIdentityPaths.contains(path) || result.key == "listen" && !result.isWildcard ? nil : new)
+        if result.isNodeLocal(at: path) {
+            return own
+                ?? (nodeIdentityPaths.contains(path) || result.key == "listen" && !result.isWildcardAddress ? nil : new)
         }
         if result.isObject {
             let (owned, given) = (own?.isObject == true ? own?.children ?? [] : [], new?.children ?? [])
@@ -97,15 +98,17 @@ extension ConfigurationText {
                 unmatched.remove(found)
             }
         }
-        match { $0["name"]?.string ?? $0["address"]?.string ?? $0.content }
+        match { $0["name"]?.string ?? $0["address"]?.string ?? $0.comparisonText }
         guard key == "listeners" else { return pairs }
-        match { $0.address?.after }
+        match { $0.hostAndPort?.after }
         // Match the remaining listeners by TLS mode, because nodes on one machine use different ports.
-        match { $0["address"]?.isWildcard == true ? nil : $0["tls"]?.string == "implicit" ? "smtps" : "smtp" }
+        match { $0["address"]?.isWildcardAddress == true ? nil : $0["tls"]?.string == "implicit" ? "smtps" : "smtp" }
         // A new listener on the other host's address gets the corresponding address of this host.
         for index in pairs.indices where pairs[index].own == nil {
-            guard let (host, port) = children[index].address, children[index]["address"]?.isWildcard == false,
-                let ownHost = pairs.first(where: { $0.own != nil && $0.new.address?.before == host })?.own?.address?
+            guard let (host, port) = children[index].hostAndPort,
+                children[index]["address"]?.isWildcardAddress == false,
+                let ownHost = pairs.first(where: { $0.own != nil && $0.new.hostAndPort?.before == host })?.own?
+                    .hostAndPort?
                     .before
             else { continue }
             pairs[index].own = try? Self(Array("{ address: ".utf8) + JSON.text("\(ownHost):\(port)").bytes + ",}".utf8)
@@ -113,22 +116,22 @@ extension ConfigurationText {
         return pairs
     }
 
-    private var content: String {
-        "\(key) \(value.diagnosticDescription) \(children.map(\.content).joined(separator: ","))"
+    private var comparisonText: String {
+        "\(key) \(value.diagnosticDescription) \(children.map(\.comparisonText).joined(separator: ","))"
     }
-    private var address: (before: String, after: String)? { self["address"]?.string?.split(atLast: ":") }
-    private var isWildcard: Bool { ["0.0.0.0", "[::]"].contains(string?.split(atLast: ":")?.before) }
+    private var hostAndPort: (before: String, after: String)? { self["address"]?.string?.split(atLast: ":") }
+    private var isWildcardAddress: Bool { ["0.0.0.0", "[::]"].contains(string?.split(atLast: ":")?.before) }
 
     // MARK: Files
 
-    package struct NamedFile: Hashable, Sendable {
+    package struct ReferencedFile: Hashable, Sendable {
         /// As written in the configuration.
         package let path: String
         /// True for certificates and access tokens, which each node may renew by itself.
-        package let isLocal: Bool
+        package let isNodeLocal: Bool
 
         /// The path relative to the configuration's directory; nil if it lies outside, or depends on a variable.
-        package func name(in directory: String) -> String? {
+        package func relativePath(in directory: String) -> String? {
             let name = path.removing(prefix: directory + "/") ?? path
             let isOutside = name.hasPrefix(bytes: "/") || name.split(bytes: "/").contains("..")
             return isOutside || name.utf8.contains { $0 == 0 || $0 == UInt8(ascii: "$") } ? nil : name
@@ -136,17 +139,17 @@ extension ConfigurationText {
 
         /// The path to open; nil unless the file is in the configuration's directory. Symbolic links that lead out of
         /// the directory are refused, because the node's user could plant one to make root read another file.
-        package func location(beside configuration: String) -> String? {
+        package func resolvedPath(beside configuration: String) -> String? {
             let directory = parentDirectory(of: configuration)
             let (location, real) = (resolve(path, directory), FileAccess.resolved(resolve(".", directory)))
-            guard let name = name(in: real) ?? name(in: directory) else { return nil }
+            guard let name = relativePath(in: real) ?? relativePath(in: directory) else { return nil }
             return FileAccess.isInside(FileAccess.resolved("\(real)/\(name)"), real) ? location : nil
         }
     }
 
     /// The readable files that the settings name in the configuration's directory. Validation reports the missing ones.
     package func readFiles(beside configuration: String) -> [String: Data] {
-        namedFiles.reduce(into: [:]) { $0[$1.path] = $1.location(beside: configuration).flatMap(Self.content) }
+        referencedFiles.reduce(into: [:]) { $0[$1.path] = $1.resolvedPath(beside: configuration).flatMap(Self.content) }
     }
 
     /// Nil unless the path is a readable regular file of at most 64 MiB. No setting accepts a larger one.
@@ -158,14 +161,14 @@ extension ConfigurationText {
     }
 
     /// The files that the settings name, except the cluster's secrets.
-    package var namedFiles: [NamedFile] { namedFiles(in: "") }
+    package var referencedFiles: [ReferencedFile] { referencedFiles(in: "") }
 
-    private func namedFiles(in parent: String) -> [NamedFile] {
+    private func referencedFiles(in parent: String) -> [ReferencedFile] {
         let path = path(in: parent)
         if let string, string != "off", key.hasSuffix("File") || key == "replyRules" {
-            return [NamedFile(path: string, isLocal: isLocal(at: path) || path == ".upstreams.tokenFile")]
+            return [ReferencedFile(path: string, isNodeLocal: isNodeLocal(at: path) || path == ".upstreams.tokenFile")]
         }
         return Self.headerObjectKeys.contains(key) || key == "aliases"
-            ? [] : children.flatMap { $0.namedFiles(in: path) }
+            ? [] : children.flatMap { $0.referencedFiles(in: path) }
     }
 }

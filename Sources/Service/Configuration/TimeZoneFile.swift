@@ -9,8 +9,8 @@ enum TimeZoneFile {
     private static let precomputedYearCount = 20
 
     /// The zone's current offset and its future ones; nil if there is no such zone.
-    static func offsets(of name: String, from now: WallTime) -> [DeliveryWindow.Offset]? {
-        if name == "UTC" { return [DeliveryWindow.Offset(from: now, seconds: 0)] }
+    static func offsets(of name: String, from now: WallTime) -> [DeliveryWindow.UTCOffsetChange]? {
+        if name == "UTC" { return [DeliveryWindow.UTCOffsetChange(from: now, seconds: 0)] }
         let isName = name.split(separator: "/", omittingEmptySubsequences: false).allSatisfy { part in
             !part.isEmpty && part.first != "." && part.utf8.allSatisfy { $0 > 0x20 && $0 < 0x7f }
         }
@@ -18,7 +18,7 @@ enum TimeZoneFile {
         return offsets(bytes, from: now)
     }
 
-    static func offsets(_ bytes: [UInt8], from now: WallTime) -> [DeliveryWindow.Offset]? {
+    static func offsets(_ bytes: [UInt8], from now: WallTime) -> [DeliveryWindow.UTCOffsetChange]? {
         guard let first = Header(bytes, at: 0), first.version >= 0x32,
             let second = Header(bytes, at: first.end(timeSize: 4)),
             bytes.count >= second.end(timeSize: 8)
@@ -44,30 +44,31 @@ enum TimeZoneFile {
         var start: Int
         var version: UInt8
         /// In the RFC's order: isutcnt, isstdcnt, leapcnt, timecnt, typecnt, charcnt.
-        var counts: [Int]
+        var recordCounts: [Int]
 
         init?(_ bytes: [UInt8], at start: Int) {
             guard bytes.count >= start + 44, bytes[start...].starts(with: "TZif".utf8) else { return nil }
             self.start = start
             version = bytes[start + 4]
-            counts = (0..<6).map { TimeZoneFile.integer(bytes, start + 20 + $0 * 4, size: 4) }
-            guard counts.allSatisfy({ (0...100_000).contains($0) }), counts[4] > 0 else { return nil }
+            recordCounts = (0..<6).map { TimeZoneFile.integer(bytes, start + 20 + $0 * 4, size: 4) }
+            guard recordCounts.allSatisfy({ (0...100_000).contains($0) }), recordCounts[4] > 0 else { return nil }
         }
 
         func end(timeSize: Int) -> Int {
-            start + 44 + counts[3] * (timeSize + 1) + counts[4] * 6 + counts[5] + counts[2] * (timeSize + 4) + counts[1]
-                + counts[0]
+            start + 44 + recordCounts[3] * (timeSize + 1) + recordCounts[4] * 6 + recordCounts[5] + recordCounts[2]
+                * (timeSize + 4) + recordCounts[1]
+                + recordCounts[0]
         }
 
-        func transitions(_ bytes: [UInt8]) -> [DeliveryWindow.Offset] {
+        func transitions(_ bytes: [UInt8]) -> [DeliveryWindow.UTCOffsetChange] {
             let times = start + 44
-            let kinds = times + counts[3] * 8
-            let types = kinds + counts[3]
-            return (0..<counts[3]).compactMap { index in
+            let kinds = times + recordCounts[3] * 8
+            let types = kinds + recordCounts[3]
+            return (0..<recordCounts[3]).compactMap { index in
                 let kind = Int(bytes[kinds + index])
-                guard kind < counts[4] else { return nil }
+                guard kind < recordCounts[4] else { return nil }
                 let time = TimeZoneFile.integer(bytes, times + index * 8, size: 8)
-                return DeliveryWindow.Offset(
+                return DeliveryWindow.UTCOffsetChange(
                     from: WallTime(milliseconds: Int64(time.multipliedReportingOverflow(by: 1000).partialValue)),
                     seconds: TimeZoneFile.integer(bytes, types + kind * 6, size: 4))
             }
@@ -89,7 +90,7 @@ struct ZoneRule {
         var week: Int
         var weekday: Int
         /// Seconds after midnight.
-        var time: Int
+        var secondsAfterMidnight: Int
 
         init?(_ text: Substring) {
             let parts = text.split(separator: "/")
@@ -99,7 +100,7 @@ struct ZoneRule {
                 (0...6).contains(numbers[2])
             else { return nil }
             (month, week, weekday) = (numbers[0], numbers[1], numbers[2])
-            time = parts.count > 1 ? ZoneRule.seconds(parts[1]) ?? 7200 : 7200
+            secondsAfterMidnight = parts.count > 1 ? ZoneRule.seconds(parts[1]) ?? 7200 : 7200
         }
 
         func midnight(in year: Int) -> WallTime? {
@@ -133,15 +134,17 @@ struct ZoneRule {
         daylightEnd = TransitionDate(parts[2])
     }
 
-    func transitions(in year: Int) -> [DeliveryWindow.Offset] {
+    func transitions(in year: Int) -> [DeliveryWindow.UTCOffsetChange] {
         guard let daylightOffset, let daylightStart, let daylightEnd, let spring = daylightStart.midnight(in: year),
             let autumn = daylightEnd.midnight(in: year)
         else { return [] }
         return [
-            DeliveryWindow.Offset(
-                from: spring + .seconds(Int64(daylightStart.time - standardOffset)), seconds: daylightOffset),
-            DeliveryWindow.Offset(
-                from: autumn + .seconds(Int64(daylightEnd.time - daylightOffset)), seconds: standardOffset),
+            DeliveryWindow.UTCOffsetChange(
+                from: spring + .seconds(Int64(daylightStart.secondsAfterMidnight - standardOffset)),
+                seconds: daylightOffset),
+            DeliveryWindow.UTCOffsetChange(
+                from: autumn + .seconds(Int64(daylightEnd.secondsAfterMidnight - daylightOffset)),
+                seconds: standardOffset),
         ].sorted { $0.from < $1.from }
     }
 

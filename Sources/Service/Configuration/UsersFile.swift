@@ -8,7 +8,7 @@ package struct User: Hashable, Sendable {
     package var password: StoredPassword
     /// The permitted senders, as the file has them: addresses, domains, or patterns of either with `*`.
     package var senders: [String]
-    package var limits = HourlyUse.Limits()
+    package var limits = HourlyUserQuota.Limits()
     package var maximumMessageSize: ByteCount?
     /// Whether Baton obeys control headers such as `X-SMTPAPI`, instead of passing them on.
     package var obeysProviderHeaders = false
@@ -26,7 +26,7 @@ package enum UsersFile {
     package static let messageSizeRange = ByteCount.kibibytes(1)...ByteCount.gibibytes(1)
     static let maximumSize = 16 << 20
     private static let maximumUsers = 100_000
-    private static let keys = [
+    private static let userSettingKeys = [
         "password", "senders", "messagesPerHour", "recipientsPerHour", "maximumMessageSize", "providerHeaders",
     ]
 
@@ -35,22 +35,22 @@ package enum UsersFile {
         do throws(JSON5Error) {
             root = try JSON5Reader.read(file: text)
         } catch {
-            report.error("", error.position, error.text)
+            report.addError("", error.position, error.text)
             return [:]
         }
         guard let file = ConfigurationSection(anyKeysOf: root, at: "", report) else { return [:] }
         if file.keys.isEmpty {
-            report.error(
+            report.addError(
                 "", file.position, "no users: expected one entry per user; create one with: baton user hash NAME")
         }
         if file.keys.count > maximumUsers {
-            report.error("", file.position, "expected at most \(maximumUsers) users, got \(file.keys.count)")
+            report.addError("", file.position, "expected at most \(maximumUsers) users, got \(file.keys.count)")
         }
         var users: [String: User] = [:]
         for name in file.keys.prefix(maximumUsers) {
-            guard let section = file.section(name, keys: keys) else { continue }
-            if let problem = problem(of: name) { file.error(name, problem) }
-            if users[name] != nil { file.error(name, "this user is listed twice") }
+            guard let section = file.section(name, keys: userSettingKeys) else { continue }
+            if let problem = problem(of: name) { file.addError(name, problem) }
+            if users[name] != nil { file.addError(name, "this user is listed twice") }
             if let user = read(name, section) { users[name] = user }
         }
         return users
@@ -75,12 +75,12 @@ package enum UsersFile {
     private static func read(_ name: String, _ section: ConfigurationSection) -> User? {
         var user: User?
         if section.value("password") == nil {
-            section.error("password", "missing: create a password hash with: baton user hash \(name.shellQuoted)")
+            section.addError("password", "missing: create a password hash with: baton user hash \(name.shellQuoted)")
         } else if let text = section.string("password") {
             if let password = StoredPassword(text: text) {
                 user = User(name: name, password: password, senders: [])
             } else {
-                section.error(
+                section.addError(
                     "password",
                     "expected a password hash, \"SCRAM-SHA-256$…\"; create one "
                         + "with: baton user hash \(name.shellQuoted)"
@@ -88,7 +88,7 @@ package enum UsersFile {
             }
         }
         let expectation = "an address, a domain, or \"*\" for any"
-        if section.value("senders") == nil { section.error("senders", "missing: expected \(expectation)") }
+        if section.value("senders") == nil { section.addError("senders", "missing: expected \(expectation)") }
         let senders = section.values("senders", expectation) { isSenderPattern($0) ? $0 : nil }
         user?.senders += senders
         user?.limits.messages = section.integer("messagesPerHour", in: hourlyLimitRange)

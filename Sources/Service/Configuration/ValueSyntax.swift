@@ -6,24 +6,24 @@ struct ValueSyntax<Value: Sendable>: Sendable {
     /// The valid values, in Markdown.
     var validValues: String
     /// Reads a key that is present. Reports an invalid value, and returns nil for it.
-    var read: @Sendable (Setting.Source) -> Value?
+    var read: @Sendable (Setting.ReadContext) -> Value?
     /// Writes a default in JSON5; nil if there is none.
-    var write: @Sendable (Value) -> String? = { _ in nil }
+    var formatAsJSON5: @Sendable (Value) -> String? = { _ in nil }
     /// The text whose checksum the nodes compare; nil for values that may differ between nodes.
-    var checksumInput: (@Sendable (Value) -> String)? = { canonical($0) }
+    var checksumInput: (@Sendable (Value) -> String)? = { canonicalDescription($0) }
 }
 
 // MARK: - Numbers and units
 
 extension ValueSyntax<Bool> {
-    static var boolean: Self { Self(validValues: "", read: { $0.section.boolean($0.key) }, write: { "\($0)" }) }
+    static var boolean: Self { Self(validValues: "", read: { $0.section.boolean($0.key) }, formatAsJSON5: { "\($0)" }) }
 }
 
 extension ValueSyntax<Int> {
     static func integer(_ range: ClosedRange<Int>) -> Self {
         Self(
             validValues: "\(range.lowerBound) to \(range.upperBound)", read: { $0.section.integer($0.key, in: range) },
-            write: { "\($0)" })
+            formatAsJSON5: { "\($0)" })
     }
 }
 
@@ -31,7 +31,7 @@ extension ValueSyntax<Double> {
     static func number(_ range: ClosedRange<Double>) -> Self {
         Self(
             validValues: "\(range.lowerBound.configurationNotation) to \(range.upperBound.configurationNotation)",
-            read: { $0.section.number($0.key, in: range) }, write: { $0.configurationNotation })
+            read: { $0.section.number($0.key, in: range) }, formatAsJSON5: { $0.configurationNotation })
     }
 }
 
@@ -39,10 +39,11 @@ extension ValueSyntax<Duration> {
     static func duration(from minimum: Duration, to maximum: Duration) -> Self {
         Self(
             validValues: "`\(minimum.configurationNotation)` to `\(maximum.configurationNotation)`",
-            read: { $0.section.duration($0.key, in: minimum...maximum) }, write: { quoted($0.configurationNotation) })
+            read: { $0.section.duration($0.key, in: minimum...maximum) },
+            formatAsJSON5: { quoted($0.configurationNotation) })
     }
 
-    static var lifetime: Self {
+    static var messageLifetime: Self {
         duration(from: Configuration.messageLifetimeRange.lowerBound, to: Configuration.messageLifetimeRange.upperBound)
     }
 }
@@ -56,13 +57,13 @@ extension ValueSyntax<Duration?> {
             read: { source in
                 if source.value?.text == "off" { return .some(nil) }
                 if let example, let value = source.value, value.text.flatMap(Duration.init(text:)) == nil {
-                    source.section.error(
+                    source.section.addError(
                         source.key,
                         "expected \"off\" or a duration such as \"\(example)\", got \(value.diagnosticDescription)")
                     return nil
                 }
                 return duration.read(source).map(Optional.some)
-            }, write: { quoted($0?.configurationNotation ?? "off") })
+            }, formatAsJSON5: { quoted($0?.configurationNotation ?? "off") })
     }
 }
 
@@ -70,7 +71,7 @@ extension ValueSyntax<[Duration]> {
     static var retryWaits: Self {
         Self(
             validValues: "up to 64 of `1s` to `7d`", read: { $0.section.retryWaits() },
-            write: { "[\($0.map { quoted($0.configurationNotation) }.joined(separator: ", "))]" })
+            formatAsJSON5: { "[\($0.map { quoted($0.configurationNotation) }.joined(separator: ", "))]" })
     }
 }
 
@@ -81,7 +82,7 @@ extension ValueSyntax<ByteCount> {
         Self(
             validValues: "`\(minimum.configurationNotation)\(unit)` to `\(maximum.configurationNotation)\(unit)`",
             read: { $0.section.size($0.key, in: minimum...maximum, per: unit) },
-            write: { quoted($0.configurationNotation + unit) })
+            formatAsJSON5: { quoted($0.configurationNotation + unit) })
     }
 }
 
@@ -95,11 +96,11 @@ extension ValueSyntax<Rate?> {
                 guard let text = source.section.string(source.key, expectation) else { return nil }
                 if text == "off" { return .some(nil) }
                 guard let rate = Rate(text: text), !text.contains(where: { $0.isLetter && !"smhd".contains($0) }) else {
-                    source.section.error(source.key, "expected \(expectation), got \"\(text)\"")
+                    source.section.addError(source.key, "expected \(expectation), got \"\(text)\"")
                     return nil
                 }
                 return rate
-            }, write: { quoted($0?.description ?? "off") })
+            }, formatAsJSON5: { quoted($0?.description ?? "off") })
     }
 }
 
@@ -108,7 +109,7 @@ extension ValueSyntax<Rate?> {
 extension ValueSyntax<String> {
     /// A string that is not empty.
     static var text: Self {
-        Self(validValues: "text", read: { $0.section.string($0.key) }, write: { $0.isEmpty ? nil : quoted($0) })
+        Self(validValues: "text", read: { $0.section.string($0.key) }, formatAsJSON5: { $0.isEmpty ? nil : quoted($0) })
     }
 
     static func text(
@@ -119,22 +120,22 @@ extension ValueSyntax<String> {
             read: { source in
                 guard let text = source.section.string(source.key) else { return nil }
                 if isValid(text) { return text }
-                source.section.error(source.key, "expected \(expectation), got \"\(text)\"")
+                source.section.addError(source.key, "expected \(expectation), got \"\(text)\"")
                 return nil
-            }, write: text.write)
+            }, formatAsJSON5: text.formatAsJSON5)
     }
 
     static func emptyOr(_ syntax: Self) -> Self {
         Self(
             validValues: "\(syntax.validValues), `\"\"`", read: { $0.value?.text == "" ? "" : syntax.read($0) },
-            write: quoted)
+            formatAsJSON5: quoted)
     }
 
     static func path(_ values: String = "path", expecting expectation: String = "a quoted string") -> Self {
         Self(
             validValues: values,
             read: { source in source.section.string(source.key, expectation).map { resolve($0, source.directory) } },
-            write: quoted, checksumInput: nil)
+            formatAsJSON5: quoted, checksumInput: nil)
     }
 }
 
@@ -152,7 +153,7 @@ extension ValueSyntax where Value: RawRepresentable<String> {
     static func choice(_ cases: [Value]) -> Self {
         Self(
             validValues: cases.map { "`\($0.rawValue)`" }.joined(separator: ", "),
-            read: { $0.section.choice($0.key, of: cases) }, write: { quoted($0.rawValue) })
+            read: { $0.section.choice($0.key, of: cases) }, formatAsJSON5: { quoted($0.rawValue) })
     }
 
     static func choice() -> Self where Value: CaseIterable { choice(Array(Value.allCases)) }
@@ -165,7 +166,7 @@ extension ValueSyntax {
     static func optional<Wrapped>(_ wrapped: ValueSyntax<Wrapped>) -> Self where Value == Wrapped? {
         var syntax = Self(
             validValues: wrapped.validValues, read: { wrapped.read($0).map(Optional.some) },
-            write: { $0.flatMap(wrapped.write) },
+            formatAsJSON5: { $0.flatMap(wrapped.formatAsJSON5) },
             checksumInput: nil)
         if let text = wrapped.checksumInput { syntax.checksumInput = { $0.map(text) ?? "" } }
         return syntax
@@ -177,7 +178,7 @@ extension ValueSyntax {
     ) -> Self where Value == [Item] {
         Self(
             validValues: values, read: { $0.section.values($0.key, expectation, parse) },
-            checksumInput: { canonical(unordered: $0) })
+            checksumInput: { canonicalDescription(unordered: $0) })
     }
 }
 

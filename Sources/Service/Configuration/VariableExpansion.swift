@@ -25,7 +25,7 @@ struct VariableExpansion {
 
     private mutating func expanded(_ text: String, _ path: String, _ place: JSON5.TextPosition) -> String {
         func failing(_ reason: String) -> String {
-            report.error(path, place, reason)
+            report.addError(path, place, reason)
             return text
         }
         let parts = text.split(bytes: "${", omittingEmptySubsequences: false)

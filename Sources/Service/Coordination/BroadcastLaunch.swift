@@ -19,26 +19,26 @@ package struct BroadcastLaunch<Failure: Error>: Sendable {
 
     package enum Step: Sendable {
         /// Pass a read barrier.
-        case catchUp
-        /// The outcome is `found`, with the list's unfinished broadcasts.
+        case catchUpStore
+        /// The outcome is `foundBroadcasts`, with the list's unfinished broadcasts.
         case listUnfinished
         /// Write the broadcast's cancellation to a majority.
         case cancelAbandoned(JournalID), confirmCancellation(JournalID)
         /// The outcome is `status`.
         case readStatus(of: OtherBroadcast, after: Duration, attempt: Int)
         /// Fail if the request is a duplicate.
-        case check(includingUnstarted: Bool)
+        case checkForDuplicate(includingUnstarted: Bool)
         /// Write the new broadcast to a majority.
-        case store
-        /// Fail if the stored broadcast is a duplicate. Otherwise the outcome is `found`, with the cancelled broadcasts that it
+        case storeBroadcast
+        /// Fail if the stored broadcast is a duplicate. Otherwise the outcome is `foundBroadcasts`, with the cancelled broadcasts that it
         /// would repeat if they had queued mail.
-        case recheck
-        case openJournal, setStarted, cancelOwn
+        case recheckForDuplicate
+        case openJournal, setStarted, cancelOwnBroadcast
     }
 
     package enum Outcome: Sendable {
         case done
-        case found([OtherBroadcast])
+        case foundBroadcasts([OtherBroadcast])
         case status(BroadcastStatus?)
         /// No majority has confirmed a write, which may still take effect.
         case unconfirmed(Failure)
@@ -49,63 +49,69 @@ package struct BroadcastLaunch<Failure: Error>: Sendable {
     private static var maximumStatusReads: Int { 50 }
     private static var statusReadInterval: Duration { .milliseconds(100) }
 
-    private var steps: [Step]
+    private var remainingSteps: [Step]
     private var isStored = false
     package private(set) var failure: Failure?
 
     /// - Parameter detectsAbandoned: Whether all nodes write the flag `started`, as they do from cluster version 3 on.
     package init(isDryRun: Bool, detectsAbandoned: Bool) {
         // Catch up, so that the duplicate check sees any broadcast that the previous holder of the claim started.
-        steps = [.catchUp]
-        if detectsAbandoned, !isDryRun { steps.append(.listUnfinished) }
+        remainingSteps = [.catchUpStore]
+        if detectsAbandoned, !isDryRun { remainingSteps.append(.listUnfinished) }
         // A dry run cannot cancel the broadcasts that never started, so they must not count as duplicates.
-        steps.append(.check(includingUnstarted: !detectsAbandoned))
-        // A paused node can lose its claim. If two nodes have each stored a broadcast, at least one's `recheck` sees the other's.
-        if !isDryRun { steps += [.store, .catchUp, .recheck, .openJournal, .setStarted] }
+        remainingSteps.append(.checkForDuplicate(includingUnstarted: !detectsAbandoned))
+        // A paused node can lose its claim. If two nodes have each stored a broadcast, at least one's `recheckForDuplicate` sees the other's.
+        if !isDryRun {
+            remainingSteps += [.storeBroadcast, .catchUpStore, .recheckForDuplicate, .openJournal, .setStarted]
+        }
     }
 
     /// Nil once the request has ended, with or without a `failure`.
-    package var step: Step? { steps.first }
+    package var step: Step? { remainingSteps.first }
 
     package mutating func advance(_ outcome: Outcome) {
-        switch (steps.removeFirst(), outcome) {
+        switch (remainingSteps.removeFirst(), outcome) {
         case (.setStarted, _):
             // The flag keeps the next request from cancelling the broadcast. If this write fails, the journal's owner sets it.
             break
-        case (.cancelOwn, .failed(let error)): failure = error
-        case (.cancelOwn, _):
+        case (.cancelOwnBroadcast, .failed(let error)): failure = error
+        case (.cancelOwnBroadcast, _):
             // The cancellation replicates later if there is no majority now.
             break
-        case (.store, .done): isStored = true
-        case (.store, .unconfirmed(let error)):
+        case (.storeBroadcast, .done): isStored = true
+        case (.storeBroadcast, .unconfirmed(let error)):
             isStored = true
             fail(error)
         case (_, .failed(let error)), (_, .unconfirmed(let error)): fail(error)
-        case (.listUnfinished, .found(let others)):
+        case (.listUnfinished, .foundBroadcasts(let others)):
             // Their nodes died while starting them, and a retry must not be rejected as their duplicate.
             let abandoned = others.filter { !$0.status.isStarted && !$0.status.isCancelled }
-            steps = abandoned.flatMap { [.cancelAbandoned($0.id)] + verificationSteps(of: $0) } + steps
-        case (.recheck, .found(let others)):
+            remainingSteps =
+                abandoned.flatMap { [.cancelAbandoned($0.id)] + verificationSteps(of: $0) } + remainingSteps
+        case (.recheckForDuplicate, .foundBroadcasts(let others)):
             // The published count lags behind the journal, and the owner may not know of the cancellation yet.
-            let unfinished = others.filter { $0.status.finalCount == nil }
-            steps = unfinished.flatMap { [.confirmCancellation($0.id)] + verificationSteps(of: $0) } + steps
+            let unfinished = others.filter { $0.status.finalMessageCount == nil }
+            remainingSteps =
+                unfinished.flatMap { [.confirmCancellation($0.id)] + verificationSteps(of: $0) } + remainingSteps
         case (.readStatus(let other, _, let attempt), .status(let status)):
-            guard let status, status.isStarted, status.finalCount != 0 else { return }
-            guard status.finalCount == nil, attempt < Self.maximumStatusReads else { return fail(other.conflictError) }
-            steps.insert(.readStatus(of: other, after: Self.statusReadInterval, attempt: attempt + 1), at: 0)
+            guard let status, status.isStarted, status.finalMessageCount != 0 else { return }
+            guard status.finalMessageCount == nil, attempt < Self.maximumStatusReads else {
+                return fail(other.conflictError)
+            }
+            remainingSteps.insert(.readStatus(of: other, after: Self.statusReadInterval, attempt: attempt + 1), at: 0)
         case (_, .done): break
         case (let step, _): preconditionFailure("\(outcome) is no outcome of \(step)")
         }
     }
 
-    /// The steps that verify that a cancelled broadcast has queued no mail, and never will. See `StartAnnouncement`.
+    /// The steps that verify that a cancelled broadcast has queued no mail, and never will. See `BroadcastStartStep`.
     private func verificationSteps(of other: OtherBroadcast) -> [Step] {
-        [.catchUp, .readStatus(of: other, after: .zero, attempt: 1)]
+        [.catchUpStore, .readStatus(of: other, after: .zero, attempt: 1)]
     }
 
     private mutating func fail(_ error: Failure) {
         failure = error
-        steps = isStored ? [.cancelOwn] : []
+        remainingSteps = isStored ? [.cancelOwnBroadcast] : []
     }
 }
 
@@ -113,12 +119,12 @@ package struct BroadcastStatus: Sendable {
     let isStarted: Bool
     let isCancelled: Bool
     /// The number of messages that the broadcast has queued; nil until it is finished.
-    let finalCount: Int?
+    let finalMessageCount: Int?
 
-    package init(isStarted: Bool, isCancelled: Bool, finalCount: Int?) {
+    package init(isStarted: Bool, isCancelled: Bool, finalMessageCount: Int?) {
         self.isStarted = isStarted
         self.isCancelled = isCancelled
-        self.finalCount = finalCount
+        self.finalMessageCount = finalMessageCount
     }
 }
 
@@ -126,9 +132,9 @@ package struct BroadcastStatus: Sendable {
 ///
 /// A retried request cancels a broadcast that lacks the flag `started`. The request writes `cancelled` and the owner writes
 /// `started`; each then catches up, so at least one of them sees the other's flag.
-package enum StartAnnouncement: Sendable {
-    case setStarted, catchUp, complete
+package enum BroadcastStartStep: Sendable {
+    case setStarted, catchUpStore, complete
 
     /// Call it when a majority has confirmed the step.
-    package mutating func advance() { self = self == .setStarted ? .catchUp : .complete }
+    package mutating func advance() { self = self == .setStarted ? .catchUpStore : .complete }
 }

@@ -3,16 +3,16 @@ internal import MailHistory
 /// The nodes that take part in one round of `HistoryCopying`, and the days that they have.
 package struct ClusterHistoryOverview: Sendable {
     /// A change stamp for each day's file, and `CopyPlan.Inventory.framesReadByJournal`.
-    package typealias Overview = (stamps: [Int: String], reading: [String: Int])
+    package typealias NodeOverview = (stamps: [Int: String], reading: [String: Int])
 
     /// Everything that decides whether a day has enough copies.
-    struct DayState: Equatable {
+    struct DayReplicationState: Equatable {
         var changeStampsByNode: [String: String]
         var requiredCopyCount: Int
     }
 
     let localNode: String
-    let overviews: [String: Overview]
+    let overviews: [String: NodeOverview]
     let hasAllNodes: Bool
     /// How many of the nodes in this round should hold each segment.
     let requiredCopyCount: Int
@@ -20,7 +20,7 @@ package struct ClusterHistoryOverview: Sendable {
     /// - Parameters:
     ///   - overviews: By node, including this one.
     ///   - absent: The number of known nodes without an overview.
-    package init(me: String, overviews: [String: Overview], absent: Int, replicas: Int) {
+    package init(me: String, overviews: [String: NodeOverview], absent: Int, replicas: Int) {
         self.localNode = me
         self.overviews = overviews
         hasAllNodes = absent == 0
@@ -34,8 +34,8 @@ package struct ClusterHistoryOverview: Sendable {
             .sorted(by: >)
     }
 
-    func state(of day: Int) -> DayState {
-        DayState(
+    func state(of day: Int) -> DayReplicationState {
+        DayReplicationState(
             changeStampsByNode: overviews.compactMapValues { $0.stamps[day] }, requiredCopyCount: requiredCopyCount)
     }
 
@@ -44,7 +44,7 @@ package struct ClusterHistoryOverview: Sendable {
     }
 
     /// Whether a damaged file counts as replaced if this round finds nothing to copy.
-    func canReplace(_ file: QuarantinedFile) -> Bool {
+    func canMarkReplaced(_ file: QuarantinedFile) -> Bool {
         requiredCopyCount > 1 && hasAllNodes && file.day.map { !peers(having: $0).isEmpty } ?? true
     }
 }

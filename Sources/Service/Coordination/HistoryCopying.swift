@@ -27,7 +27,7 @@ package struct HistoryCopying: Sendable {
     package enum Outcome: Sendable {
         case done
         /// By node and journal.
-        case segments([String: [String: MailHistory.Position]])
+        case segments([String: [String: MailHistory.SegmentPosition]])
         /// At least one of the requested segments, in their order.
         case totals([SegmentTotals])
         case rows(next: Int64?)
@@ -42,7 +42,7 @@ package struct HistoryCopying: Sendable {
 
     /// The days that had enough copies, and need no comparison until their state changes. The key is whether all nodes took part in
     /// the round, so that a peer's restart does not discard the results.
-    private var fullyReplicatedDays: [Bool: [Int: ClusterHistoryOverview.DayState]] = [:]
+    private var fullyReplicatedDays: [Bool: [Int: ClusterHistoryOverview.DayReplicationState]] = [:]
     /// Each day's `CopyPlan.highestNoteCounts` from an earlier plan, and when that plan was made.
     private var earlierNoteCountsByDay: [Int: (counts: [String: Int], since: Instant)] = [:]
 
@@ -56,12 +56,12 @@ package struct HistoryCopying: Sendable {
     /// Nil once the round has ended.
     package private(set) var step: Step?
     /// Whether this round has copied anything. If so, another round has to confirm that nothing is missing.
-    package private(set) var hasCopied = false
+    package private(set) var hasCopiedThisRound = false
 
     package init() {}
 
     /// The number of days of which this round has yet to request segments.
-    package var daysLeft: Int { Set(transfers.map(\.day)).count }
+    package var daysLeftToCopy: Int { Set(transfers.map(\.day)).count }
 
     package mutating func beginRound(_ survey: ClusterHistoryOverview, quarantined: [QuarantinedFile], today: Int) {
         let days = survey.days(today: today)
@@ -71,9 +71,9 @@ package struct HistoryCopying: Sendable {
         self.clusterOverview = survey
         fullyReplicatedDays[survey.hasAllNodes] = unchanged
         uncomparedDays = days.filter { unchanged[$0] == nil }[...]
-        replaceableFiles = quarantined.filter(survey.canReplace)[...]
+        replaceableFiles = quarantined.filter(survey.canMarkReplaced)[...]
         transfers = []
-        hasCopied = false
+        hasCopiedThisRound = false
         // One peer may still have rows that another peer has erased.
         step = .exchangeErasures
     }
@@ -98,7 +98,7 @@ package struct HistoryCopying: Sendable {
             step = .storeTotals(pendingTotals, day: transfer.day, hasRows: false)
         case (.storeTotals, .done):
             pendingTotals = []
-            hasCopied = true
+            hasCopiedThisRound = true
             step = takeNextStep(clusterOverview)
         case (.exchangeErasures, .done), (.markReplaced, .done): step = takeNextStep(clusterOverview)
         default: preconditionFailure("\(outcome) is no outcome of \(completed)")
@@ -113,11 +113,11 @@ package struct HistoryCopying: Sendable {
             transfer.journals = Array(transfer.journals.prefix(HistoryCopying.segmentsPerRequest))
             return .fetchTotals(transfer)
         }
-        return hasCopied ? nil : replaceableFiles.popFirst().map(Step.markReplaced)
+        return hasCopiedThisRound ? nil : replaceableFiles.popFirst().map(Step.markReplaced)
     }
 
     private mutating func planTransfers(
-        _ day: Int, _ segments: [String: [String: MailHistory.Position]], _ survey: ClusterHistoryOverview,
+        _ day: Int, _ segments: [String: [String: MailHistory.SegmentPosition]], _ survey: ClusterHistoryOverview,
         at now: Instant
     ) {
         let inventories = survey.overviews.map { node, overview in

@@ -7,7 +7,7 @@ package struct RequestClaim: Sendable {
     fileprivate let token: UInt64
     fileprivate let voters: [ReplicaID]
     /// The stored response, if a peer reports that an earlier request with the same `name` has already completed.
-    package fileprivate(set) var response: StoredResponse?
+    package fileprivate(set) var earlierResponse: StoredResponse?
 }
 
 /// What a node currently knows about its peers.
@@ -30,7 +30,7 @@ package struct RequestClaims: Sendable {
             self.id = id
             self.name = name
             self.voters = voters
-            deadline = now + RequestClaims.retryPeriod
+            deadline = now + RequestClaims.acquisitionTimeout
         }
     }
 
@@ -67,13 +67,13 @@ package struct RequestClaims: Sendable {
     package static let voteTimeout = Duration.seconds(2)
     /// A grant expires after this time, in case its release message was lost.
     private static let grantLifetime = Duration.seconds(60)
-    private static let retryPeriod = Duration.seconds(10)
+    private static let acquisitionTimeout = Duration.seconds(10)
 
     private var random: SeededRandom
     private var grants: [String: Grant] = [:]
     /// The undecided attempts, by token.
     private var ballots: [UInt64: Ballot] = [:]
-    private var nextSweep = Instant(nanoseconds: 0)
+    private var nextGrantSweepAt = Instant(nanoseconds: 0)
 
     package init(seed: UInt64) { random = SeededRandom(seed: seed) }
 
@@ -98,12 +98,12 @@ package struct RequestClaims: Sendable {
         guard var ballot = ballots.removeValue(forKey: message.token) else { return [] }
         ballot.pendingVoteCount -= 1
         if vote?.isGranted == true { ballot.missingGrantCount -= 1 }
-        if let entry = vote?.storedResponse { ballot.requestClaim.response = StoredResponse(entry) }
+        if let entry = vote?.storedResponse { ballot.requestClaim.earlierResponse = StoredResponse(entry) }
         if ballot.missingGrantCount > 0, ballot.pendingVoteCount > 0 {
             ballots[message.token] = ballot
             return []
         }
-        if ballot.missingGrantCount == 0 || ballot.requestClaim.response != nil {
+        if ballot.missingGrantCount == 0 || ballot.requestClaim.earlierResponse != nil {
             return [.finish(ballot.request, ballot.requestClaim)]
         }
         return release(ballot.requestClaim) + [backOff(ballot.request)]
@@ -126,9 +126,9 @@ package struct RequestClaims: Sendable {
     package mutating func grant(
         _ message: RequestClaimMessage, to peer: ReplicaID?, _ peers: some PeerLiveness, at now: Instant
     ) -> Bool {
-        if now >= nextSweep {
+        if now >= nextGrantSweepAt {
             grants = grants.filter { now < $0.value.expiresAt }
-            nextSweep = now + RequestClaims.grantLifetime
+            nextGrantSweepAt = now + RequestClaims.grantLifetime
         }
         if let grant = grants[message.name], now < grant.expiresAt, grant.isHolderAlive(peers) {
             return grant.token == message.token

@@ -9,7 +9,7 @@ struct LogFormatter: Sendable {
     /// Whether lines carry their priority for systemd's journal.
     let isSystemdJournal: Bool
 
-    func append(_ entry: LogWriter.Entry, to text: inout LogText) {
+    func append(_ entry: LogWriter.Entry, to text: inout LogLineBuffer) {
         switch entry {
         case .nodeEvent(let logEvent, let wall):
             guard level <= logEvent.level else { return }
@@ -28,7 +28,7 @@ struct LogFormatter: Sendable {
         }
     }
 
-    private func append(_ rejection: Rejection, _ wall: WallTime, to text: inout LogText) {
+    private func append(_ rejection: Rejection, _ wall: WallTime, to text: inout LogLineBuffer) {
         // Log collectors truncate long lines, so a long recipient list is split over several.
         let perLine = 25
         for start in stride(from: 0, to: max(1, rejection.recipients.count), by: perLine) {
@@ -45,7 +45,7 @@ struct LogFormatter: Sendable {
         }
     }
 
-    private func append(_ logEvent: LogEvent, _ wall: WallTime, to text: inout LogText) {
+    private func append(_ logEvent: LogEvent, _ wall: WallTime, to text: inout LogLineBuffer) {
         switch logEvent {
         case .accepted(let accepted, let took): append(accepted, took: took, wall, to: &text)
         case .result(let result): append(result, wall, to: &text)
@@ -66,7 +66,7 @@ struct LogFormatter: Sendable {
         }
     }
 
-    private func append(_ accepted: LogEvent.Accepted, took: Duration, _ wall: WallTime, to text: inout LogText) {
+    private func append(_ accepted: LogEvent.Accepted, took: Duration, _ wall: WallTime, to text: inout LogLineBuffer) {
         text.begin("accepted", at: wall)
         text.add("id", accepted.id.ulid)
         text.add("client", accepted.client)
@@ -76,14 +76,14 @@ struct LogFormatter: Sendable {
         text.add("from", accepted.from)
         text.add("message_id", accepted.messageIDField)
         text.add("size", Int(clamping: accepted.size))
-        text.add("recipients", accepted.recipients)
+        text.add("recipients", accepted.recipientCount)
         if let concerns = accepted.originalMessageID { text.add("concerns", concerns.ulid) }
         text.add("node", node)
         text.add("ms", thousandths: took.nanoseconds / 1000)
         text.end()
     }
 
-    private func append(_ result: LogEvent.Result, _ wall: WallTime, to text: inout LogText) {
+    private func append(_ result: LogEvent.Result, _ wall: WallTime, to text: inout LogLineBuffer) {
         text.begin("result", at: wall)
         text.add("id", result.id.ulid)
         text.add("to", result.to)
@@ -98,11 +98,11 @@ struct LogFormatter: Sendable {
             text.add("remote_id", remote)
         }
         text.add("attempt", Int(result.attempt))
-        text.add("delay", thousandths: result.delay.milliseconds)
-        text.add("delays", thousandths: result.queued.milliseconds, result.transaction.milliseconds)
+        text.add("delay", thousandths: result.timeSinceAcceptance.milliseconds)
+        text.add("delays", thousandths: result.queueDuration.milliseconds, result.transactionDuration.milliseconds)
         text.add("node", node)
         text.add("epoch", Int(clamping: result.epoch))
-        if let next = result.next { text.add("next", next.short.filter { $0 != " " }) }
+        if let next = result.retryDelay { text.add("next", next.shortDescription.filter { $0 != " " }) }
         text.end()
     }
 }

@@ -38,24 +38,24 @@ package final class LogWriter: Sendable {
 
     private let settings: LogSettings
     private let inbox = Mailbox<Entry>(limit: LogWriter.maximumQueuedEntries)
-    private let writing = WriteInProgress()
+    private let currentWrite = WriteInProgress()
     private let thread: SystemThread
 
-    package init(level: Level, format: LogText.Format, node: String, descriptor: CInt = STDOUT_FILENO) {
+    package init(level: Level, format: LogLineBuffer.Format, node: String, descriptor: CInt = STDOUT_FILENO) {
         let settings = LogSettings(level, format)
         self.settings = settings
-        let (inbox, writing) = (inbox, writing)
+        let (inbox, writing) = (inbox, currentWrite)
         let isJournal = SystemdJournal.isJournalStream(descriptor)
         thread = SystemThread("log") {
             var batch: [Entry] = []
-            var text = LogText(format)
+            var text = LogLineBuffer(format)
             while inbox.receive(into: &batch) {
                 let dropped = inbox.takeDroppedCount()
                 if dropped > 0 {
                     batch.append(.event("log-dropped", .error, [.init("lines", String(dropped))], Clock.wall()))
                 }
                 let (level, format) = settings.current
-                if format != text.format { text = LogText(format) }
+                if format != text.format { text = LogLineBuffer(format) }
                 let formatter = LogFormatter(node: node, level: level, isSystemdJournal: isJournal)
                 for index in batch.indices {
                     formatter.append(batch[index], to: &text)
@@ -71,7 +71,9 @@ package final class LogWriter: Sendable {
     }
 
     /// How long the current write has been waiting for the log's reader; zero if none is in progress.
-    package var blockedFor: Duration { writing.since.withLock { $0 }.map { Clock.instant() - $0 } ?? .zero }
+    package var writeStallDuration: Duration {
+        currentWrite.since.withLock { $0 }.map { Clock.instant() - $0 } ?? .zero
+    }
 
     package func reload(_ log: Configuration.Log) { settings.set(Level(log.level), log.format) }
 
@@ -97,13 +99,13 @@ private final class WriteInProgress: Sendable {
 
 /// The log settings that a reload can change.
 private final class LogSettings: Sendable {
-    private let state: Mutex<(level: LogWriter.Level, format: LogText.Format)>
+    private let state: Mutex<(level: LogWriter.Level, format: LogLineBuffer.Format)>
 
-    init(_ level: LogWriter.Level, _ format: LogText.Format) { state = Mutex((level, format)) }
+    init(_ level: LogWriter.Level, _ format: LogLineBuffer.Format) { state = Mutex((level, format)) }
 
-    var current: (level: LogWriter.Level, format: LogText.Format) { state.withLock { $0 } }
+    var current: (level: LogWriter.Level, format: LogLineBuffer.Format) { state.withLock { $0 } }
 
-    func set(_ level: LogWriter.Level, _ format: LogText.Format) { state.withLock { $0 = (level, format) } }
+    func set(_ level: LogWriter.Level, _ format: LogLineBuffer.Format) { state.withLock { $0 = (level, format) } }
 }
 
 private func writeAll(_ text: UnsafeRawBufferPointer, to descriptor: CInt) {

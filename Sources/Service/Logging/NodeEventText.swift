@@ -6,13 +6,14 @@ internal import Primitives
 extension LogEvent {
     var level: LogWriter.Level {
         switch self {
-        case .accepted, .repeated, .possibleDuplicate, .result, .done, .upstreamUp, .upstreamReturning,
+        case .accepted, .resubmitted, .possibleDuplicate, .result, .done, .upstreamUp, .upstreamRampingUp,
             .upstreamUnblocked, .takeover,
-            .reclaimed,
-            .handedOver, .copyMade, .peerUp, .opened, .diskOK, .suppressed, .suppressionsChanged, .ruled, .ruleEnded:
+            .firstDeliveryAfterTakeover,
+            .handedOver, .copyMade, .peerUp, .journalOpened, .diskOK, .suppressed, .suppressionsChanged, .ruled,
+            .ruleEnded:
             .info
         case .mailStranded: .info
-        case .lateOutcome, .retired: .debug
+        case .lateOutcome, .journalRetired: .debug
         case .upstreamDown, .upstreamRefusing, .upstreamEjected, .upstreamBlocked, .bounceStorm, .providerOutage,
             .ownershipLost,
             .peerDown, .clockStepped, .diskReverted,
@@ -30,18 +31,21 @@ extension LogEvent {
     package var nameAndFields: (StaticString, [LogWriter.Field]) {
         switch self {
         case .accepted, .result, .done: ("mail", [])
-        case .repeated(let first, let client): ("repeated", [.init("id", "\(first)"), .init("client", client)])
+        case .resubmitted(let first, let client): ("repeated", [.init("id", "\(first)"), .init("client", client)])
         case .possibleDuplicate(let id, let reason):
             ("possible-duplicate", [.init("id", "\(id)"), .init("reason", reason)])
         case .upstreamDown(let name, let reason, let next):
-            ("upstream-down", [.init("upstream", name), .init("reason", reason), .init("next", next.short)])
+            ("upstream-down", [.init("upstream", name), .init("reason", reason), .init("next", next.shortDescription)])
         case .upstreamUp(let name): ("upstream-up", [.init("upstream", name)])
         case .upstreamRefusing(let name, let reply):
             ("upstream-refusing", [.init("upstream", name), .init("reply", reply)])
         case .upstreamEjected(let name, let mail, let period, let reply):
             (
                 "upstream-ejected",
-                [.init("upstream", name), .init("mail", mail), .init("period", period.short), .init("reply", reply)]
+                [
+                    .init("upstream", name), .init("mail", mail), .init("period", period.shortDescription),
+                    .init("reply", reply),
+                ]
             )
         case .upstreamSilent(let name, true): ("upstream-silent", [.init("upstream", name)])
         case .upstreamSilent(let name, false): ("upstream-reporting", [.init("upstream", name)])
@@ -50,12 +54,12 @@ extension LogEvent {
                 "resent",
                 [
                     .init("id", "\(command.message)"), .init("to", "\(recipient)"), .init("upstream", upstream),
-                    .init("by", command.by), .init("reason", command.reason),
+                    .init("by", command.issuedBy), .init("reason", command.reason),
                 ]
             )
         case .upstreamBlocked(let name, let provider, let reply):
             ("upstream-blocked", [.init("upstream", name), .init("provider", provider), .init("reply", reply)])
-        case .upstreamReturning(let name, let provider, let percent):
+        case .upstreamRampingUp(let name, let provider, let percent):
             (
                 "upstream-returning",
                 [.init("upstream", name), .init("provider", provider), .init("percent", "\(percent)")]
@@ -72,7 +76,7 @@ extension LogEvent {
                     .init("messages", "\(messages)"), .init("uncertain", "\(uncertain)"), .milliseconds(took),
                 ]
             )
-        case .reclaimed(let journal, let after):
+        case .firstDeliveryAfterTakeover(let journal, let after):
             ("reclaimed", [.init("journal", journal.description), .milliseconds(after)])
         case .ownershipLost(let journal, let epoch, let reason):
             (
@@ -108,14 +112,14 @@ extension LogEvent {
             )
         case .lateOutcome(let message, let isUsed):
             ("late-outcome", [.init("id", message.description), .init("used", isUsed ? "yes" : "no")])
-        case .opened(let journal): ("journal-opened", [.init("journal", journal.description)])
-        case .retired(let journal): ("journal-retired", [.init("journal", journal.description)])
+        case .journalOpened(let journal): ("journal-opened", [.init("journal", journal.description)])
+        case .journalRetired(let journal): ("journal-retired", [.init("journal", journal.description)])
         case .compactionFailed(let journal, let reason):
             ("compaction-failed", [.init("journal", journal.description), .init("reason", reason)])
         case .damage(let journal, let at, let reason):
             ("damage", [.init("journal", journal.description), .init("at", "\(at)"), .init("reason", reason)])
         case .diskReverted(let witness): ("disk-reverted", [.init("peer", witness.node)])
-        case .clockStepped(let by): ("clock-stepped", [.init("by", by.short)])
+        case .clockStepped(let by): ("clock-stepped", [.init("by", by.shortDescription)])
         case .bounceDropped(let message, let reason):
             ("bounce-dropped", [.init("id", message.description), .init("reason", reason)])
         case .providerOutage(let provider, let reply):
@@ -164,7 +168,7 @@ extension LogWriter.Field {
     }
 }
 
-extension LossReason {
+extension OwnershipLossReason {
     fileprivate var displayText: String {
         switch self {
         case .leaseLapsed: "lease-lapsed"

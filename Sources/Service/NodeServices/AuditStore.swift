@@ -7,11 +7,11 @@ package import Store
 
 /// This node's copy of the audit log: in its store, or in `audit.db` before cluster version 3.
 package final class AuditStore: Sendable {
-    package let legacy: LegacyFile<AuditFile>
+    package let legacyFile: LegacyFile<AuditFile>
     private let log: LogWriter
 
     package init(path: String, log: LogWriter, store: @escaping @Sendable () -> Store? = { nil }) {
-        legacy = LegacyFile(AuditFile(path: path), thread: "audit", replacementStore: store)
+        legacyFile = LegacyFile(AuditFile(path: path), thread: "audit", replacementStore: store)
         self.log = log
     }
 
@@ -19,7 +19,7 @@ package final class AuditStore: Sendable {
     @discardableResult
     package func add(_ entries: [AuditEntry], _ lists: [AuditedMessages] = []) async -> DatabaseError? {
         do throws(DatabaseError) {
-            let store = try await legacy.write { file throws(DatabaseError) in
+            let store = try await legacyFile.write { file throws(DatabaseError) in
                 try file.add(entries, lists, now: Clock.agreedWall() ?? .epoch)
             }
             try await store.map(AuditLog.init)?.add(entries, lists)
@@ -32,24 +32,25 @@ package final class AuditStore: Sendable {
 
     /// Whether a majority of the nodes has stored all entries of this node in time. Always false before cluster version 3.
     package func awaitMajority(within timeout: Duration) async -> Bool {
-        await legacy.store?.waitForMajority(within: timeout) ?? false
+        await legacyFile.store?.waitForMajority(within: timeout) ?? false
     }
 
     package func find(_ query: AuditLog.Query) async -> Result<[AuditEntry], DatabaseError> {
         do throws(DatabaseError) {
-            let old = try await legacy.read { file throws(DatabaseError) in try file.find(query) } ?? []
-            let new = try await legacy.store.map(AuditLog.init)?.find(query) ?? []
+            let old = try await legacyFile.read { file throws(DatabaseError) in try file.find(query) } ?? []
+            let new = try await legacyFile.store.map(AuditLog.init)?.find(query) ?? []
             return .success(Array(Set(old + new).sorted { $0.id > $1.id }.prefix(query.limit)))
         } catch {
             return .failure(error)
         }
     }
 
-    package func lists(from key: String, limit: Int) async -> Result<[AuditedMessages], DatabaseError> {
+    package func messageLists(from key: String, limit: Int) async -> Result<[AuditedMessages], DatabaseError> {
         do throws(DatabaseError) {
             let old =
-                try await legacy.read { file throws(DatabaseError) in try file.lists(from: key, limit: limit) } ?? []
-            let new = try await legacy.store.map(AuditLog.init)?.lists(from: key, limit: limit) ?? []
+                try await legacyFile.read { file throws(DatabaseError) in try file.messageLists(from: key, limit: limit)
+                } ?? []
+            let new = try await legacyFile.store.map(AuditLog.init)?.messageLists(from: key, limit: limit) ?? []
             return .success(Array(Set(old + new).sorted { $0.key < $1.key }.prefix(limit)))
         } catch {
             return .failure(error)
@@ -57,9 +58,10 @@ package final class AuditStore: Sendable {
     }
 
     /// The keys of the message lists in `audit.db`, which peers fetch before cluster version 3.
-    package func listKeys(after key: String) async -> Result<[String], DatabaseError> {
+    package func messageListKeys(after key: String) async -> Result<[String], DatabaseError> {
         do {
-            return .success(try await legacy.read { file throws(DatabaseError) in try file.listKeys(after: key) } ?? [])
+            return .success(
+                try await legacyFile.read { file throws(DatabaseError) in try file.messageListKeys(after: key) } ?? [])
         } catch {
             return .failure(error)
         }
@@ -74,7 +76,7 @@ extension Result where Failure == DatabaseError {
 }
 
 extension AuditEntry {
-    /// The entry with its texts truncated to `maximumText`; nil if its id is malformed. Use it on decoded entries.
+    /// The entry with its texts truncated to `maximumTextBytes`; nil if its id is malformed. Use it on decoded entries.
     package var validated: AuditEntry? {
         ULID(text: id).map {
             AuditEntry(

@@ -9,16 +9,16 @@ package struct AuditedChange: Sendable {
     package var subject: String
     package var count: Int?
     /// For a route that serves several commands, the word to append to its audit action, such as `retry` in `queue retry`.
-    package var verb: String?
+    package var actionSuffix: String?
     /// The ids of the affected messages, unless `subject` names them all.
     package var messageIDs: [String] = []
 
     package static let maximumListedNames = 3
 
-    package init(_ subject: String, count: Int? = nil, verb: String? = nil) {
+    package init(_ subject: String, count: Int? = nil, actionSuffix: String? = nil) {
         self.subject = subject
         self.count = count
-        self.verb = verb
+        self.actionSuffix = actionSuffix
     }
 
     package init(listing names: [String]) { self.init(AuditedChange.abbreviatedList(names), count: names.count) }
@@ -34,17 +34,17 @@ extension NodeServices {
     /// Records a change after it was made, on a majority of the nodes if possible.
     package func audit(_ change: AuditedChange, by caller: Caller, waitsForMajority: Bool = true) async {
         EnsureMode.current?.markChanged()
-        guard let from = caller.origin else { return }
+        guard let from = caller.clientAddress else { return }
         let now = await state.time()
         let id = ULID(
             high: UInt64(max(0, now.milliseconds)) << 16 | .random(in: 0..<1 << 16), low: .random(in: 0 ... .max))
         let entry = AuditEntry(
-            id: id, by: caller.name, from: from, node: await state.facts().name,
-            action: [caller.action, change.verb].compactMap(\.self).joined(separator: " "),
+            id: id, by: caller.name, from: from, node: await state.processFacts().name,
+            action: [caller.auditAction, change.actionSuffix].compactMap(\.self).joined(separator: " "),
             subject: change.subject, count: change.count, reason: caller.reason)
         let lists = AuditedMessages.lists(of: change.messageIDs, for: entry)
         // A stalled disk must not block commands. On timeout, the local write finishes later and peers get the entry directly.
-        let isConfirmed = Flag()
+        let isConfirmed = AtomicFlag()
         await TaskPool.wait(atMost: .seconds(5)) { [audit] in
             guard await audit.add([entry], lists) == nil else { return }
             if waitsForMajority, await !audit.awaitMajority(within: PeerTimeout.quickQuery) { return }
@@ -73,7 +73,7 @@ extension NodeServices {
     }
 }
 
-private final class Flag: Sendable {
+private final class AtomicFlag: Sendable {
     private let value = Atomic(false)
 
     var isSet: Bool { value.load(ordering: .relaxed) }

@@ -9,7 +9,7 @@ internal import Synchronization
 /// A service skips writes that would change nothing. Every write is audited, and auditing sets the response's `changed` flag.
 package final class EnsureMode: Sendable {
     /// A path prefix is used instead of a body field, so that an older node rejects the request before it changes anything.
-    package static let prefix = Endpoints.prefix + "ensure/"
+    package static let pathPrefix = Endpoints.prefix + "ensure/"
     @TaskLocal static var current: EnsureMode?
 
     package static var isRequested: Bool { current != nil }
@@ -39,7 +39,7 @@ package final class EnsureMode: Sendable {
 }
 
 /// The response to an idempotent removal of something that does not exist. It is thrown to end a command early.
-package struct AbsentAnswer: Codable, Error {
+package struct AlreadyAbsentAnswer: Codable, Error {
     var changed = false
     package var absent: String
 }
@@ -62,6 +62,6 @@ extension NodeServices {
             }
         }
         response.body = ensure.wrap(response.body)
-        return absence.map { .json(AbsentAnswer(absent: $0.error)) } ?? response
+        return absence.map { .json(AlreadyAbsentAnswer(absent: $0.error)) } ?? response
     }
 }

@@ -15,19 +15,19 @@ package typealias NodeRuntime = NodeProcess & NodeStorage & JournalMaintenance &
 /// The process's settings, credentials and shared components.
 package protocol NodeProcess: Sendable {
     /// As it was when the process started.
-    var configuration: Configuration { get }
+    var startupConfiguration: Configuration { get }
     /// As it is after the last reload.
     var currentConfiguration: Configuration { get }
     var directory: DataDirectory { get }
     var log: LogWriter { get }
     var pipeline: Pipeline { get }
-    var keys: SendingKeys { get }
+    var sendingKeys: SendingKeys { get }
     var feedback: FeedbackRecorder { get }
-    var reportingUpstreams: Set<String> { get }
+    var deliveryReportingUpstreams: Set<String> { get }
 
     /// Whether the cluster has been finalized to this version.
     func isActive(version: UInt32) async -> Bool
-    func managedKeys() async -> [ManagedKey]
+    func managedDKIMKeys() async -> [ManagedDKIMKey]
     func answerJoiningHosts(with responder: @escaping JoinProtocol.Responder) async
 }
 
@@ -36,11 +36,11 @@ package protocol NodeStorage: Sendable {
     var auditStore: Store? { get }
     var requestStore: Store? { get }
     /// Unlike `NodeState.history`, also set while the history is off, because its files and erasures remain.
-    var historyFiles: HistoryFollower? { get }
+    var historyEvenIfDisabled: HistoryFollower? { get }
     var backup: BackupAccess { get }
 
     func store() async -> Store?
-    func isStoreCurrent() async -> Bool
+    func isStoreCaughtUp() async -> Bool
     func catchUpStore() async -> Bool
 }
 
@@ -59,7 +59,7 @@ package protocol JournalMaintenance: Sendable {
 /// The journals into which broadcasts queue their mail.
 package protocol MailProducers: Sendable {
     func allotJournalID() async -> (id: JournalID, time: WallTime)
-    func produce(_ request: ProducerRequest) async -> RecordOutcome
+    func performProducerRequest(_ request: ProducerRequest) async -> RecordOutcome
     func producerStatuses() async -> [ProducerStatus]
     func unfinishedMessages(in journal: JournalID, limit: Int) async -> [MessageID]
     func rulesInForce() async -> [MailRule]
@@ -73,7 +73,7 @@ package protocol RequestClaimService: Sendable {
 }
 
 extension RelayHandle: NodeRuntime {
-    package var historyFiles: HistoryFollower? { historyFollower }
+    package var historyEvenIfDisabled: HistoryFollower? { historyFollower }
     package var backup: BackupAccess { BackupAccess(self) }
 
     package func allotJournalID() async -> (id: JournalID, time: WallTime) {

@@ -26,13 +26,13 @@ package struct NodeServices: Sendable {
 
     package var process: any NodeProcess { state.runtime }
     package var storage: any NodeStorage { state.runtime }
-    package var journals: any JournalMaintenance { state.runtime }
+    package var journalMaintenance: any JournalMaintenance { state.runtime }
     package var producers: any MailProducers { state.runtime }
     package var requestClaims: any RequestClaimService { state.runtime }
     package var history: HistoryFollower? { state.history }
 
-    package func recordValues<Value: RecordValue>(_: Value.Type) async -> [Value] {
-        await records.records(prefix: Value.prefix).compactMap { Value($0) }
+    package func recordValues<Value: ClusterRecordValue>(_: Value.Type) async -> [Value] {
+        await records.records(prefix: Value.recordKeyPrefix).compactMap { Value($0) }
     }
 }
 
@@ -49,7 +49,7 @@ package protocol NodeState: Sendable {
     func time() async -> WallTime
     /// The system clock's time. Unlike `time`, it is not corrected to follow the majority of the nodes.
     func systemTime() async -> WallTime
-    func facts() async -> NodeFacts
+    func processFacts() async -> NodeProcessFacts
     /// Nil while the suppression list is in the cluster's records.
     func suppressionStore() async -> SuppressionStore?
     /// Nil until cluster version 2 is active.
@@ -66,11 +66,11 @@ package protocol NodeQueue: Sendable {
     /// A message's events, also after it has finished.
     func trace(_ id: MessageID) async -> Trace?
     /// What upstreams reported about a message after they had accepted it.
-    func notes(on id: MessageID) async -> [MailNote.WithSubject]
+    func notes(on id: MessageID) async -> [MailNote.WithRecipientKey]
     /// The recent SMTP dialogues with upstreams about a message.
-    func dialogues(of id: MessageID) async -> [Dialogue]
+    func dialogues(of id: MessageID) async -> [SMTPDialogue]
     /// Messages whose last attempt has no outcome in this node's copies of these journals.
-    func undecidedMessages(in journals: Set<JournalID>) async -> [MessageID]
+    func messagesWithoutOutcome(in journals: Set<JournalID>) async -> [MessageID]
     func perform(_ command: Command) async -> CommandAnswer
     func submit(_ imported: ImportedMessage) async -> ImportOutcome
 }
@@ -86,11 +86,11 @@ package protocol RecordService: Sendable {
     /// Writes all of the records or none.
     func write(_ records: [RecordWrite], by: String) async -> RecordOutcome
     /// Declares a node permanently gone.
-    func forget(_ node: String, acceptsLoss: Bool) async -> RecordOutcome
+    func forgetNode(_ node: String, acceptsLoss: Bool) async -> RecordOutcome
     /// Declares disks permanently lost, so that journals continue without them.
     func declareDisksLost(_ disks: [ReplicaID]) async -> RecordOutcome
     /// Lets all nodes write this format version.
-    func finalize(_ version: UInt32, reason: [UInt8]) async -> RecordOutcome
+    func finalizeClusterVersion(_ version: UInt32, reason: [UInt8]) async -> RecordOutcome
 }
 
 /// Requests between nodes, over the cluster's connections.
@@ -100,7 +100,7 @@ package protocol PeerTransport: Sendable {
     /// The other nodes that must store this idempotency key; nil if all nodes must.
     func holders(ofKeyWithHash hash: UInt64) async -> KeyHolders?
     /// Sets the handler for other nodes' requests.
-    func answerPeers(with answer: @escaping @Sendable ([UInt8]) async -> [UInt8]) async
+    func setPeerRequestHandler(with answer: @escaping @Sendable ([UInt8]) async -> [UInt8]) async
 }
 
 extension NodeServices {

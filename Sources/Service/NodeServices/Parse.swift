@@ -4,7 +4,7 @@ internal import SMTP
 /// Parses values that occur in the requests of several features. `name` is the field name to use in error messages.
 package enum Parse {
     /// `*@example.org` is a valid address, but whoever writes it means more than one.
-    package static func rejectPattern(_ address: String, remedy: String) throws(ServiceError) {
+    package static func rejectWildcardAddress(_ address: String, remedy: String) throws(ServiceError) {
         guard let local = address.split(atLast: "@")?.before,
             local.hasPrefix("*") || local.hasSuffix("*") || local == "%"
         else { return }

@@ -65,7 +65,7 @@ package enum PeerTimeout {
     package static let listing = Duration.seconds(5)
     /// A command waits for a majority to sync, and a bulk command for many syncs. This stays below the client's 30 s.
     package static let command = Duration.seconds(25)
-    package static let examination = Duration.seconds(20)
+    package static let doctorChecks = Duration.seconds(20)
 }
 
 /// The other nodes' responses to one request.
@@ -89,8 +89,9 @@ package struct PeerAnswers: Sendable {
     }
 
     /// Decodes the successful responses. Any other response except 404 adds its node to `silent`.
-    package mutating func decoded<Answer: Decodable>(as: Answer.Type = Answer.self) -> [(node: String, answer: Answer)]
-    {
+    package mutating func decodeMarkingFailures<Answer: Decodable>(as: Answer.Type = Answer.self) -> [(
+        node: String, answer: Answer
+    )] {
         var good: [(node: String, answer: Answer)] = []
         for one in answers {
             if one.response.status == 200, let answer: Answer = one.response.decode() {
@@ -112,12 +113,12 @@ extension NodeServices {
     ) async -> (responses: [(node: String, answer: Response)], silent: [String]) {
         let members = if let members { members } else { await otherNodes() }
         var peers = await askPeers(endpoint.request(body), members, timeout)
-        let responses = peers.decoded(as: Response.self)
+        let responses = peers.decodeMarkingFailures(as: Response.self)
         return (responses, peers.unresponsiveNodes)
     }
 
     /// Calls an endpoint on one other node; nil if it failed or did not respond.
-    package func call<Request: Encodable, Response: Decodable>(
+    package func callPeer<Request: Encodable, Response: Decodable>(
         _ endpoint: Endpoint<Request, Response>, _ body: Request? = nil, on node: String, timeout: Duration
     ) async -> Response? {
         await gatherFromPeers(endpoint, body, from: otherNodes().filter { $0.name == node }, timeout: timeout).responses

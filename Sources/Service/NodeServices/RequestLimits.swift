@@ -3,7 +3,6 @@ internal import Primitives
 /// Limits that apply to every route of the admin API (`ops/docs/reference/http.md`, 'Limits'). They keep journal and audit log entries small,
 /// and ensure that a forwarded request fits into one peer message.
 package enum RequestLimits {
-    /// `maximumReasonBytes`, `maximumNameBytes`, `maximumFilterBytes` and `maximumParameterBytes` are lengths in bytes.
     package static let maximumReasonBytes = 1000
     package static let maximumNameBytes = 255
     package static let maximumFilterBytes = 1000
@@ -38,7 +37,7 @@ package enum RequestLimits {
 
     static func checkBody(_ body: [UInt8]) throws(ServiceError) {
         guard !body.isEmpty else { return }
-        guard JSONSize(of: body).valueCount <= maximumJSONValues else {
+        guard JSONComplexity(of: body).valueCount <= maximumJSONValues else {
             throw ServiceError("the body has more than \(maximumJSONValues) JSON values; split the request", .tooLarge)
         }
     }

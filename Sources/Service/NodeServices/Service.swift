@@ -5,12 +5,12 @@ package struct Caller: Sendable {
     package let name: String
     package let reason: String
     /// The client's address, or `socket`. Nil if another node forwarded the request; that node writes the audit entry.
-    package let origin: String?
+    package let clientAddress: String?
     /// The action name under which the audit log records the caller's changes.
-    package let action: String?
+    package let auditAction: String?
 
-    package init(name: String, reason: String, origin: String?, action: String?) {
-        (self.name, self.reason, self.origin, self.action) = (name, reason, origin, action)
+    package init(name: String, reason: String, clientAddress: String?, auditAction: String?) {
+        (self.name, self.reason, self.clientAddress, self.auditAction) = (name, reason, clientAddress, auditAction)
     }
 }
 

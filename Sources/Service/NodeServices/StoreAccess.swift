@@ -82,7 +82,7 @@ extension ServiceError {
 
 extension NodeServices {
     /// Runs work on the event log or the unsubscriptions.
-    package func withEvents<Value>(_ work: (EventServices) async throws(DatabaseError) -> Value)
+    package func withEventServices<Value>(_ work: (EventServices) async throws(DatabaseError) -> Value)
         async throws(ServiceError)
         -> Value
     {
@@ -110,7 +110,7 @@ extension NodeServices {
     }
 
     /// Like `catchUpStore`, but throws after a failure.
-    package func waitForStore() async throws(ServiceError) {
+    package func requireStoreCaughtUp() async throws(ServiceError) {
         if await catchUpStore() { return }
         throw ServiceError(
             "this node cannot catch up with a majority of the nodes; try again, or see baton status", .unavailable)

@@ -2,7 +2,7 @@ internal import Node
 package import NodeServices
 internal import Primitives
 
-extension ActionRequest.Filter {
+extension QueueActionRequest.Filter {
     /// Reads a filter from query parameters, which have the same names as its JSON keys.
     package init(query: Query<QueueParameter>) throws(ServiceError) {
         self.init()

@@ -18,10 +18,10 @@ extension ImportedMessage {
             throw ServiceError("recipients: expected at least one address, and no empty one")
         }
         guard (-9...9).contains(options.priority ?? 0) else { throw ServiceError("priority: expected -9 to 9") }
-        try RequestLimits.check(id, "id", atMost: RequestLimits.maximumNameBytes)
+        try RequestLimits.check(sourceID, "id", atMost: RequestLimits.maximumNameBytes)
         try RequestLimits.check(user, "user", atMost: RequestLimits.maximumNameBytes)
         try RequestLimits.check(holdReason, "hold", atMost: RequestLimits.maximumReasonBytes)
-        guard fields.reduce(0, { $0 + $1.utf8.count + 1 }) <= Self.maximumStoredFieldBytes else {
+        guard storedFields.reduce(0, { $0 + $1.utf8.count + 1 }) <= Self.maximumStoredFieldBytes else {
             throw ServiceError("fields: expected at most \(Self.maximumStoredFieldBytes) bytes in all")
         }
         try check(sender.utf8, "sender")

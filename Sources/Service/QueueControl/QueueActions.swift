@@ -9,9 +9,11 @@ extension QueueService {
     /// The number of commands that run concurrently. Each waits for the disk, and concurrent commands share one sync.
     private static let maximumConcurrentCommands = 64
     /// How long a cancelled message can be restored.
-    private static let restorePeriod = Duration.hours(24)
+    private static let cancellationUndoPeriod = Duration.hours(24)
 
-    package func performAction(_ asked: ActionRequest, for caller: Caller) async throws(ServiceError) -> ActionAnswer {
+    package func performAction(_ asked: QueueActionRequest, for caller: Caller) async throws(ServiceError)
+        -> QueueActionAnswer
+    {
         var asked = asked
         asked.by = caller.name
         guard let verb = Command.Verb(rawValue: asked.verb) else {
@@ -45,7 +47,7 @@ extension QueueService {
                     "upstream: expected one of \(names.joined(separator: ", ")), got \(asked.upstream ?? "nothing")")
             }
         }
-        let answer: ActionAnswer
+        let answer: QueueActionAnswer
         if reach == .local {
             answer = try await performLocally(asked, verb)
         } else {
@@ -58,18 +60,18 @@ extension QueueService {
 
     /// Discards a sender's kept, unconfirmed mail. Otherwise a provider's block could cause a resend through another upstream.
     package func cancelUnconfirmedMail(of scope: SenderScope, for caller: Caller) async throws(ServiceError)
-        -> ActionAnswer
+        -> QueueActionAnswer
     {
-        var (action, filter) = (ActionRequest(verb: Command.Verb.cancel.rawValue), ActionRequest.Filter())
+        var (action, filter) = (QueueActionRequest(verb: Command.Verb.cancel.rawValue), QueueActionRequest.Filter())
         (filter.sender, filter.state) = (scope, MessageStatus.State.unconfirmed.rawValue)
         action.filter = filter
-        guard await services.state.status().versions.mayWrite(3) else { return ActionAnswer(action, matched: 0) }
+        guard await services.state.status().versions.mayWrite(3) else { return QueueActionAnswer(action, matched: 0) }
         return try await performAction(action, for: caller)
     }
 
     /// Builds the filter for `resend`. Without ids it must name an upstream, or mail at healthy upstreams would be duplicated.
-    private func resendFilter(_ given: ActionRequest.Filter, isByID: Bool) async throws(ServiceError)
-        -> ActionRequest.Filter
+    private func resendFilter(_ given: QueueActionRequest.Filter, isByID: Bool) async throws(ServiceError)
+        -> QueueActionRequest.Filter
     {
         var filter = given
         filter.state = MessageStatus.State.unconfirmed.rawValue
@@ -90,25 +92,26 @@ extension QueueService {
     // MARK: Bulk actions
 
     /// Acts on the selected messages that this node owns.
-    private func performLocally(_ asked: ActionRequest, _ verb: Command.Verb) async throws(ServiceError) -> ActionAnswer
+    private func performLocally(_ asked: QueueActionRequest, _ verb: Command.Verb) async throws(ServiceError)
+        -> QueueActionAnswer
     {
         var filter = try (asked.filter ?? .init()).queueFilter(ids: asked.ids ?? [])
         // Releasing everything after an outage must not send mail early that its sender scheduled.
         filter.withoutScheduled =
             (verb == .retry || verb == .release) && filter.ids.isEmpty && filter.state == nil
-        (filter.unfinishedOnly, filter.withAllKept) = (filter.ids.isEmpty, verb == .cancel)
+        (filter.unfinishedOnly, filter.includesDeferredKeptMail) = (filter.ids.isEmpty, verb == .cancel)
         let (messages, matched) = await find(
             filter, isOnlyIDs: (asked.filter ?? .init()).isEmpty, limit: RequestLimits.messagesPerAction)
         let status = await services.state.status()
-        let me = await services.state.facts().name
+        let me = await services.state.processFacts().name
         let owners = JournalOwners(status, me: me)
         let counted = messages.filter(owners.isCountedLocally)
         let samples = counted.prefix(3).map { message in
             var sample = MessageAnswer(message, at: status.time, owner: owners.owner(of: message))
-            sample.matchedRecipients = message.selected?.map { message.recipients[$0].address }
+            sample.matchedRecipients = message.matchingRecipientIndices?.map { message.recipients[$0].address }
             return sample
         }
-        var answer = ActionAnswer(
+        var answer = QueueActionAnswer(
             verb: verb.rawValue, dryRun: asked.dryRun ?? false,
             matched: matched - (messages.count - counted.count),
             samples: samples,
@@ -122,8 +125,8 @@ extension QueueService {
         return answer
     }
 
-    private func performOnAllNodes(_ asked: ActionRequest, _ verb: Command.Verb) async throws(ServiceError)
-        -> ActionAnswer
+    private func performOnAllNodes(_ asked: QueueActionRequest, _ verb: Command.Verb) async throws(ServiceError)
+        -> QueueActionAnswer
     {
         // An invalid filter must fail before any node acts.
         _ = try asked.filter?.queueFilter(ids: [])
@@ -136,32 +139,32 @@ extension QueueService {
         return answer
     }
 
-    private func performOnPeers(_ asked: ActionRequest) async -> [(String, ActionAnswer?)] {
+    private func performOnPeers(_ asked: QueueActionRequest) async -> [(String, QueueActionAnswer?)] {
         let nodes = await services.otherNodes().map(\.name)
-        return await withTaskGroup(of: (String, ActionAnswer?).self) { group in
+        return await withTaskGroup(of: (String, QueueActionAnswer?).self) { group in
             for node in nodes { group.addTask { (node, await performAction(asked, at: node)) } }
-            var answers: [(String, ActionAnswer?)] = []
+            var answers: [(String, QueueActionAnswer?)] = []
             for await answer in group { answers.append(answer) }
             return answers.sorted { $0.0 < $1.0 }
         }
     }
 
     /// Asks one node to act on the messages that it owns; nil if the node does not respond.
-    private func performAction(_ asked: ActionRequest, at node: String) async -> ActionAnswer? {
-        if await node == services.state.facts().name, let verb = Command.Verb(rawValue: asked.verb) {
+    private func performAction(_ asked: QueueActionRequest, at node: String) async -> QueueActionAnswer? {
+        if await node == services.state.processFacts().name, let verb = Command.Verb(rawValue: asked.verb) {
             // Ignore errors: only an invalid filter or id throws, and both were validated when the messages were looked up.
             return try? await performLocally(asked, verb)
         }
-        return await services.call(Endpoints.queueAction, asked, on: node, timeout: PeerTimeout.command)
+        return await services.callPeer(Endpoints.queueAction, asked, on: node, timeout: PeerTimeout.command)
     }
 
     // MARK: Single messages
 
     private func performOnMessages(
-        _ ids: [String], _ asked: ActionRequest, _ verb: Command.Verb
-    ) async throws(ServiceError) -> ActionAnswer {
-        let found = try await resolve(ids, asked.filter ?? .init())
-        var answer = ActionAnswer(asked, matched: found.messages.count)
+        _ ids: [String], _ asked: QueueActionRequest, _ verb: Command.Verb
+    ) async throws(ServiceError) -> QueueActionAnswer {
+        let found = try await resolveMessageIDs(ids, asked.filter ?? .init())
+        var answer = QueueActionAnswer(asked, matched: found.messages.count)
         (answer.samples, answer.silent) = (
             found.messages.prefix(3).map((asked.filter ?? .init()).withMatchedRecipients), found.silent
         )
@@ -181,7 +184,9 @@ extension QueueService {
     }
 
     /// Sends an action to the owner of these messages. Messages that the owner no longer has count as `tryAgain`.
-    package func forward(_ owner: String, _ ids: [String], _ asked: ActionRequest, into answer: inout ActionAnswer)
+    package func forward(
+        _ owner: String, _ ids: [String], _ asked: QueueActionRequest, into answer: inout QueueActionAnswer
+    )
         async
     {
         var theirs = asked
@@ -197,11 +202,12 @@ extension QueueService {
     }
 
     /// Throws unless each id or prefix names exactly one message of the cluster.
-    private func resolve(_ ids: [String], _ filter: ActionRequest.Filter) async throws(ServiceError) -> QueueListAnswer
+    private func resolveMessageIDs(_ ids: [String], _ filter: QueueActionRequest.Filter) async throws(ServiceError)
+        -> QueueListAnswer
     {
         var all = QueueListAnswer(matched: 0, messages: [], silent: [])
         var seen: Set<String> = []
-        var scope = ActionRequest.Filter()
+        var scope = QueueActionRequest.Filter()
         if filter.state == MessageStatus.State.unconfirmed.rawValue { scope.state = filter.state }
         for part in PeerMessage.idBatches(Set(ids).sorted()) {
             var found = try await listAll(scope, ids: part)
@@ -237,13 +243,13 @@ extension QueueService {
 
     /// Runs `maximumConcurrentCommands` commands at a time. The results are in the order of the messages.
     private func perform(
-        _ verb: Command.Verb, _ messages: [MessageStatus], _ asked: ActionRequest
+        _ verb: Command.Verb, _ messages: [MessageStatus], _ asked: QueueActionRequest
     ) async -> [(MessageID, CommandAnswer)] {
         let commands = messages.map { message in
             var command = Command(
                 verb, message.id, by: asked.by ?? "admin", reason: asked.reason ?? "", upstream: asked.upstream ?? "")
-            if verb == .cancel, asked.now != true { command.keptFor = Self.restorePeriod }
-            command.recipients = message.selected.map { Set($0) }
+            if verb == .cancel, asked.now != true { command.restorableFor = Self.cancellationUndoPeriod }
+            command.recipients = message.matchingRecipientIndices.map { Set($0) }
             return command
         }
         return await withTaskGroup(of: (Int, CommandAnswer).self) { group in
@@ -265,7 +271,7 @@ extension QueueService {
     }
 }
 
-extension ActionRequest.Filter {
+extension QueueActionRequest.Filter {
     fileprivate func withMatchedRecipients(_ message: MessageAnswer) -> MessageAnswer {
         var sample = message
         // Only the owner can evaluate `provider`.
@@ -283,14 +289,14 @@ extension ActionRequest.Filter {
     }
 }
 
-extension ActionAnswer {
+extension QueueActionAnswer {
     /// The most messages whose outcome is listed individually.
     fileprivate static let maximumListedOutcomes = 1000
     package static let doneOutcomes = ["done", "unanswered"]
     static let unknownOutcomes = ["undecided", "noAnswer"]
-    private static let affectingOutcomes = doneOutcomes + unknownOutcomes
+    private static let possiblyAppliedOutcomes = doneOutcomes + unknownOutcomes
 
-    package init(_ asked: ActionRequest, matched: Int) {
+    package init(_ asked: QueueActionRequest, matched: Int) {
         self.init(
             verb: asked.verb, dryRun: asked.dryRun ?? false, matched: matched, samples: [], outcomes: [:], messages: [],
             remaining: 0, silent: [])
@@ -305,11 +311,11 @@ extension ActionAnswer {
     mutating func recordOutcome(_ outcome: String, _ id: String) {
         outcomes[outcome, default: 0] += 1
         if affected == nil { affected = [] }
-        if ActionAnswer.affectingOutcomes.contains(outcome) { affected?.append(id) }
-        if messages.count < ActionAnswer.maximumListedOutcomes { messages.append(.init(id: id, outcome: outcome)) }
+        if QueueActionAnswer.possiblyAppliedOutcomes.contains(outcome) { affected?.append(id) }
+        if messages.count < QueueActionAnswer.maximumListedOutcomes { messages.append(.init(id: id, outcome: outcome)) }
     }
 
-    fileprivate mutating func add(_ other: ActionAnswer) {
+    fileprivate mutating func add(_ other: QueueActionAnswer) {
         matched += other.matched
         remaining += other.remaining
         silent += other.silent
@@ -317,17 +323,17 @@ extension ActionAnswer {
         addOutcomes(of: other)
     }
 
-    fileprivate mutating func addOutcomes(of other: ActionAnswer) {
+    fileprivate mutating func addOutcomes(of other: QueueActionAnswer) {
         affected = affectedIDs + other.affectedIDs
         for (outcome, count) in other.outcomes { outcomes[outcome, default: 0] += count }
-        messages += other.messages.prefix(max(0, ActionAnswer.maximumListedOutcomes - messages.count))
+        messages += other.messages.prefix(max(0, QueueActionAnswer.maximumListedOutcomes - messages.count))
     }
 }
 
 extension AuditedChange {
     /// The audit entry for a queue action; nil if the action certainly changed nothing.
-    fileprivate init?(_ asked: ActionRequest, _ answer: ActionAnswer) {
-        let (done, unknown) = (ActionAnswer.doneOutcomes, ActionAnswer.unknownOutcomes)
+    fileprivate init?(_ asked: QueueActionRequest, _ answer: QueueActionAnswer) {
+        let (done, unknown) = (QueueActionAnswer.doneOutcomes, QueueActionAnswer.unknownOutcomes)
         func sum(_ names: [String]) -> Int { names.reduce(0) { $0 + answer.outcomes[$1, default: 0] } }
         let isBulk = (asked.ids ?? []).isEmpty
         // A node that did not respond may have acted.
@@ -341,7 +347,7 @@ extension AuditedChange {
         if answer.verb == "cancel", asked.now == true { subject += ", permanently" }
         if sum(unknown) > 0 { subject += ", \(sum(unknown)) unconfirmed" }
         if !silent.isEmpty { subject += ", no response from \(AuditedChange.abbreviatedList(silent))" }
-        self.init(subject, count: sum(done), verb: answer.verb)
+        self.init(subject, count: sum(done), actionSuffix: answer.verb)
         if isBulk || ids.count > AuditedChange.maximumListedNames { messageIDs = ids }
     }
 }

@@ -87,7 +87,7 @@ package struct QueueSummaryAnswer: Codable, Hashable, Sendable {
 }
 
 /// The body of `POST /api/v1/queue/actions`.
-package struct ActionRequest: Codable, Hashable, Sendable {
+package struct QueueActionRequest: Codable, Hashable, Sendable {
     private enum CodingKeys: CodingKey { case verb, ids, filter, all, reason, by, dryRun, upstream, now }
 
     package struct Filter: Codable, Hashable, Sendable {
@@ -128,7 +128,7 @@ package struct ActionRequest: Codable, Hashable, Sendable {
 }
 
 /// The response to `POST /api/v1/queue/actions`.
-package struct ActionAnswer: Codable, Hashable, Sendable {
+package struct QueueActionAnswer: Codable, Hashable, Sendable {
     package struct Outcome: Codable, Hashable, Sendable {
         package var id: String
         package var outcome: String
@@ -175,7 +175,7 @@ package struct DialogueAnswer: Codable, Hashable, Sendable {
 }
 
 extension DialogueAnswer.Transaction {
-    init(_ dialogue: Dialogue, node: String) {
+    init(_ dialogue: SMTPDialogue, node: String) {
         self.init(
             node: node, upstream: dialogue.upstream, remote: dialogue.remote, attempt: dialogue.attempt,
             lines: dialogue.lines.map { Line(time: $0.time.rfc3339, from: $0.speaker.name, text: $0.text) })

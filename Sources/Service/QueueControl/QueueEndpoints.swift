@@ -17,23 +17,23 @@ extension Endpoints {
     package static let trace = QueryEndpoint<TraceAnswer>.get("trace/{id}", .read, "baton trace")
     package static let dialogue = QueryEndpoint<DialogueAnswer>
         .get("trace/{id}/dialogue", .read, "baton trace --dialogue")
-    package static let queueAction = Endpoint<ActionRequest, ActionAnswer>
+    package static let queueAction = Endpoint<QueueActionRequest, QueueActionAnswer>
         .post("queue/actions", .operate, "the queue actions", audit: "queue", dryRun: .supported)
-    package static let queueActionAlias = Endpoint<ActionRequest, ActionAnswer>
+    package static let queueActionAlias = Endpoint<QueueActionRequest, QueueActionAnswer>
         .post("queue/exact-actions", .operate, "an alias of `queue/actions`", audit: "queue", dryRun: .supported)
     package static let suppressions = Endpoint<Query<SuppressionsParameter>, SuppressionsAnswer>
         .get(
             "suppressions", .read, "baton suppressions list")
     package static let suppression = QueryEndpoint<SuppressionAnswer>
         .get("suppressions/{address}", .read, "baton suppressions list ADDRESS")
-    package static let addSuppressions = Endpoint<SuppressionsRequest, SuppressionsChange>
+    package static let addSuppressions = Endpoint<SuppressionsRequest, SuppressionsChangeAnswer>
         .post("suppressions", .operate, audit: "suppressions add", dryRun: .supported)
-    package static let removeSuppressions = Endpoint<SuppressionsRequest, SuppressionsChange>
+    package static let removeSuppressions = Endpoint<SuppressionsRequest, SuppressionsChangeAnswer>
         .post("suppressions/remove", .operate, audit: "suppressions remove", dryRun: .supported)
         .acceptingFields(.suppressions).acceptingNestedFields([SuppressionsRequest.Entry.CodingKeys.address])
 }
 
-extension ActionRequest: EndpointRequest {
+extension QueueActionRequest: EndpointRequest {
     package static let fields = BodyField.all(in: Self(verb: "")).filter { $0.name != "filterKeys" }
 
     package init(body: JSONBody) throws(ServiceError) {
@@ -43,12 +43,12 @@ extension ActionRequest: EndpointRequest {
     }
 }
 
-extension ActionRequest.Filter {
+extension QueueActionRequest.Filter {
     /// The keys that users may give. Only nodes send `sender`.
-    package static let keys = BodyField.all(in: Self()).map(\.name).filter { $0 != "sender" }
+    package static let userFilterKeys = BodyField.all(in: Self()).map(\.name).filter { $0 != "sender" }
 }
 
-extension SuppressionsRequest: SharedRequest {
+extension SuppressionsRequest: MultiEndpointRequest {
     package static let fields = BodyField.all(in: Self([Entry(address: "")]))
 
     package init(body: JSONBody) throws(ServiceError) {

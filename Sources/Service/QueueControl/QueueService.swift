@@ -47,12 +47,12 @@ package struct QueueService: Sendable {
     }
 
     private func listLocally(
-        _ given: ActionRequest.Filter, ids: [String], after: ULID?, limit: Int
+        _ given: QueueActionRequest.Filter, ids: [String], after: ULID?, limit: Int
     ) async throws(ServiceError) -> QueueListAnswer {
         var filter = try given.queueFilter(ids: ids)
         filter.after = after
         let status = await services.state.status()
-        let owners = JournalOwners(status, me: await services.state.facts().name)
+        let owners = JournalOwners(status, me: await services.state.processFacts().name)
         let (messages, matched) = await find(filter, isOnlyIDs: given.isEmpty, limit: limit)
         var room = RequestLimits.maximumRecipientsPerPage
         let page = messages.prefix(limit).prefix { message in
@@ -81,11 +81,11 @@ package struct QueueService: Sendable {
 
     /// A page of unfinished messages, oldest first. Each appears once, as its owner reports it.
     package func list(
-        _ filter: ActionRequest.Filter, ids: [String], after: ULID? = nil, limit: Int
+        _ filter: QueueActionRequest.Filter, ids: [String], after: ULID? = nil, limit: Int
     ) async throws(ServiceError) -> QueueListAnswer {
         let own = try await listLocally(filter, ids: ids, after: after, limit: limit)
         guard reach == .cluster else { return own }
-        let me = await services.state.facts().name
+        let me = await services.state.processFacts().name
         let peers = await services.gatherFromPeers(
             filter.listEndpoint(ids: ids, after: after, limit: limit), timeout: PeerTimeout.listing)
         let others = peers.responses
@@ -106,7 +106,9 @@ package struct QueueService: Sendable {
     }
 
     /// All pages for these ids. Stops early if there are more messages than ids, which means that a prefix is ambiguous.
-    package func listAll(_ filter: ActionRequest.Filter, ids: [String]) async throws(ServiceError) -> QueueListAnswer {
+    package func listAll(_ filter: QueueActionRequest.Filter, ids: [String]) async throws(ServiceError)
+        -> QueueListAnswer
+    {
         var all = try await list(filter, ids: ids, limit: RequestLimits.maximumPageSize)
         while all.messages.count <= ids.count, let after = all.next.flatMap({ ULID(text: $0) }) {
             let page = try await list(filter, ids: ids, after: after, limit: RequestLimits.maximumPageSize)
@@ -132,7 +134,9 @@ package struct QueueService: Sendable {
         return message
     }
 
-    package func summary(_ given: ActionRequest.Filter, by: String) async throws(ServiceError) -> QueueSummaryAnswer {
+    package func summary(_ given: QueueActionRequest.Filter, by: String) async throws(ServiceError)
+        -> QueueSummaryAnswer
+    {
         guard let key = QueueSummaryAnswer.Grouping(rawValue: by) else {
             let names = QueueSummaryAnswer.Grouping.allCases.map(\.rawValue).joined(separator: ", ")
             throw ServiceError("by: expected one of \(names), got \(by)")
@@ -140,10 +144,11 @@ package struct QueueService: Sendable {
         let filter = try given.queueFilter(ids: [])
         let (messages, matched) = await services.queue.list(filter, limit: RequestLimits.messagesPerAction)
         let status = await services.state.status()
-        let owners = JournalOwners(status, me: await services.state.facts().name)
+        let owners = JournalOwners(status, me: await services.state.processFacts().name)
         let counted = messages.filter(owners.isCountedLocally)
         var answer = QueueSummaryAnswer(
-            counted, by: key, matched: matched - (messages.count - counted.count), deferring: status.destinations,
+            counted, by: key, matched: matched - (messages.count - counted.count),
+            deferring: status.backedOffDestinations,
             at: status.time)
         guard reach == .cluster else { return answer }
         let peers = await services.gatherFromPeers(
@@ -155,7 +160,7 @@ package struct QueueService: Sendable {
 
     /// Reads the whole message into memory. `smtp.maximumMessageSize` bounds its size.
     package func content(of message: MessageAnswer) async throws(ServiceError) -> [UInt8] {
-        let me = await services.state.facts().name
+        let me = await services.state.processFacts().name
         if message.owner == nil || message.owner == me || reach == .local, let id = ULID(text: message.id),
             let found = await services.queue.message(MessageID(id)),
             let content = await services.queue.content(of: found)

@@ -42,7 +42,7 @@ extension NodeStatus.DestinationStatus {
     var displayText: String {
         let now =
             switch state {
-            case .closed: "deferred, \(parked) parked, next try in \((nextProbe ?? .zero).short)"
+            case .closed: "deferred, \(parked) parked, next try in \((nextProbe ?? .zero).shortDescription)"
             case .probing: "deferred, \(parked) parked, probing now"
             case .opening: "opening, \(parked) parked"
             }

@@ -71,7 +71,7 @@ package struct SuppressionsRequest: Codable, Hashable, Sendable {
 }
 
 /// The result of a change. A refused entry does not keep the others from being written.
-package struct SuppressionsChange: Codable, Hashable, Sendable {
+package struct SuppressionsChangeAnswer: Codable, Hashable, Sendable {
     package struct RefusedEntry: Codable, Hashable, Sendable {
         /// Its index in the request.
         package var index: Int

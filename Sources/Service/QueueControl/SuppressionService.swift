@@ -12,9 +12,9 @@ package struct SuppressionService: Service {
     package init(_ services: NodeServices, for caller: Caller) { (self.services, self.caller) = (services, caller) }
 
     /// The most entries in one request, since they are written atomically.
-    package static let maximumSuppressions = 10_000
+    package static let maximumEntriesPerRequest = 10_000
     /// With `count=false`, a page ends after this many scan steps, so that the response is timely even if few entries match.
-    private static let scansPerPage = 100
+    private static let maximumScanStepsPerPage = 100
 
     package func list(_ filter: SuppressionFilter, after: String, limit: Int, isCounted: Bool)
         async throws(ServiceError) -> SuppressionsAnswer
@@ -28,7 +28,7 @@ package struct SuppressionService: Service {
         var steps = 0
         var lastKey = ""
         while let start = cursor, scansAll || answer.next == nil {
-            if !isCounted, steps == Self.scansPerPage {
+            if !isCounted, steps == Self.maximumScanStepsPerPage {
                 answer.next = start
                 break
             }
@@ -64,11 +64,12 @@ package struct SuppressionService: Service {
         return SuppressionAnswer(entry)
     }
 
-    package func add(_ asked: SuppressionsRequest) async throws(ServiceError) -> SuppressionsChange {
+    package func add(_ asked: SuppressionsRequest) async throws(ServiceError) -> SuppressionsChangeAnswer {
         try Self.checkCount(asked.suppressions.count)
         let now = await services.state.time()
         let end = try Parse.futureTime(asked.until, from: now)
-        var change = SuppressionsChange(dryRun: asked.dryRun ?? false, added: 0, changed: 0, removed: 0, refused: [])
+        var change = SuppressionsChangeAnswer(
+            dryRun: asked.dryRun ?? false, added: 0, changed: 0, removed: 0, refused: [])
         var entries: [String: Suppression] = [:]
         for (index, entry) in asked.suppressions.enumerated() {
             do throws(ServiceError) {
@@ -99,13 +100,14 @@ package struct SuppressionService: Service {
         return change
     }
 
-    package func remove(_ asked: SuppressionsRequest) async throws(ServiceError) -> SuppressionsChange {
+    package func remove(_ asked: SuppressionsRequest) async throws(ServiceError) -> SuppressionsChangeAnswer {
         try Self.checkCount(asked.suppressions.count)
-        try await services.waitForStore()
+        try await services.requireStoreCaughtUp()
         let source = await SuppressionSource(services)
         let wanted = Set(asked.suppressions.flatMap { Suppression.keys($0.address) })
         let known = Set(try await source.find(wanted, at: services.state.time()).map(\.key))
-        var change = SuppressionsChange(dryRun: asked.dryRun ?? false, added: 0, changed: 0, removed: 0, refused: [])
+        var change = SuppressionsChangeAnswer(
+            dryRun: asked.dryRun ?? false, added: 0, changed: 0, removed: 0, refused: [])
         var keys: Set<String> = []
         for (index, entry) in asked.suppressions.enumerated() {
             let found = Suppression.keys(entry.address).filter(known.contains)
@@ -129,8 +131,8 @@ package struct SuppressionService: Service {
     }
 
     private static func checkCount(_ count: Int) throws(ServiceError) {
-        guard count > maximumSuppressions else { return }
-        throw ServiceError("at most \(maximumSuppressions) addresses in one request", .tooLarge)
+        guard count > maximumEntriesPerRequest else { return }
+        throw ServiceError("at most \(maximumEntriesPerRequest) addresses in one request", .tooLarge)
     }
 
     private func suppression(
@@ -140,13 +142,14 @@ package struct SuppressionService: Service {
         guard text.contains(bytes: "@") else {
             throw ServiceError("address: \(text) is not a valid address; write a whole domain as @example.net")
         }
-        try Parse.rejectPattern(text, remedy: "write a whole domain as @\(text.split(atLast: "@")?.after ?? "")")
+        try Parse.rejectWildcardAddress(
+            text, remedy: "write a whole domain as @\(text.split(atLast: "@")?.after ?? "")")
         let address =
             text.hasPrefix(bytes: "@")
             ? "@" + (try Parse.domain(String(text.unicodeScalars.dropFirst()), "address"))
             : try Parse.mailbox(text, "address")
-        guard canonicalAddress(address).utf8.count <= Suppression.maximumAddress else {
-            throw ServiceError("address: longer than \(Suppression.maximumAddress) bytes")
+        guard canonicalAddress(address).utf8.count <= Suppression.maximumAddressBytes else {
+            throw ServiceError("address: longer than \(Suppression.maximumAddressBytes) bytes")
         }
         let own = try Parse.futureTime(entry.until.flatMap { $0.isEmpty ? nil : $0 }, from: now)
         return Suppression(

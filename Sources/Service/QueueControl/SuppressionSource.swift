@@ -17,7 +17,7 @@ package enum SuppressionSource {
             self = .records(records, services.records)
             return
         }
-        await store.includeLateRecords()
+        await store.migrateLateRecords()
         self = .store(store)
     }
 

@@ -11,7 +11,7 @@ extension TraceAnswer {
     }
 
     /// Adds opens, clicks and unsubscribes, and any upstream reports that the trace does not have yet.
-    mutating func add(_ notes: [MailNote.WithSubject], showsWholeLinks: Bool = false) {
+    mutating func add(_ notes: [MailNote.WithRecipientKey], showsWholeLinks: Bool = false) {
         let spellings = Dictionary(recipients.map { ($0.lowercased(), $0) }) { first, _ in first }
         let known = Dictionary(grouping: events) { $0.recipient?.lowercased() }
         if notes.contains(where: { $0.note.kind == .uncertain }) { uncertain = true }
@@ -23,13 +23,13 @@ extension TraceAnswer {
                     $0.text.contains(bytes: ": \(words), ") && $0.text.contains(bytes: " \(note.upstream)")
                 }
                 guard isKnown != true else { continue }
-                event.text += ": \(words), \(note.attribution)"
+                event.text += ": \(words), \(note.reportSourcePhrase)"
                 if !note.isSuperseded {
                     (event.mark, feedback) = (mark, feedback ?? Feedback())
                     feedback?[keyPath: counter] += 1
                 }
             } else {
-                let detail = showsWholeLinks ? note.text : note.publicText
+                let detail = showsWholeLinks ? note.text : note.textWithoutLinkPath
                 event.text += ": \(note.kind)\(detail.isEmpty ? "" : " " + detail)"
                 if !note.source.isEmpty {
                     event.text += " (likely \(note.source == "scanner" ? "a scanner" : "a privacy proxy"))"
@@ -63,7 +63,7 @@ extension MailNote.Kind {
 
 extension MailNote {
     /// Such as `according to an event from ses: 550 5.1.1 no such user (mx.example.com)`.
-    fileprivate var attribution: String {
+    fileprivate var reportSourcePhrase: String {
         var words = "according to \(source == "report" ? "a report for" : "an event from") \(upstream)"
         if !reply.isEmpty { words += ": " + reply.replacing(bytes: "\n", with: " ") }
         if !host.isEmpty { words += " (\(host))" }

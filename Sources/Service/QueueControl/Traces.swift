@@ -8,8 +8,8 @@ extension QueueService {
     package func trace(_ id: MessageID, showsWholeLinks: Bool = false) async -> (trace: TraceAnswer?, silent: [String])
     {
         var traces: [TraceAnswer] = []
-        let (me, notes) = await (services.state.facts().name, services.queue.notes(on: id))
-        let reports = notes.filter(\.note.kind.isReport)
+        let (me, notes) = await (services.state.processFacts().name, services.queue.notes(on: id))
+        let reports = notes.filter(\.note.kind.isUpstreamReport)
         if var own = await services.queue.trace(id).map(TraceAnswer.init)
             ?? (reports.isEmpty ? nil : TraceAnswer(of: id))
         {
@@ -29,7 +29,7 @@ extension QueueService {
 
     /// The SMTP dialogues about a message, verbatim, from the nodes that had them.
     package func dialogue(_ id: ULID) async -> DialogueAnswer {
-        let me = await services.state.facts().name
+        let me = await services.state.processFacts().name
         let own = await services.queue.dialogues(of: MessageID(id)).map { DialogueAnswer.Transaction($0, node: me) }
         var answer = DialogueAnswer(id: id.description, transactions: own, silent: [])
         if reach == .cluster {
@@ -49,7 +49,7 @@ extension TraceAnswer {
             recipients: trace.recipients, bytes: trace.size.bytes, messageId: trace.messageIDField,
             delivered: trace.deliveredCount, finished: trace.isFinished, takeovers: trace.takeoverCount,
             uncertain: trace.mayBeDuplicated, labels: trace.labels.isEmpty ? nil : trace.labels,
-            labelsAreContent: trace.areLabelsContent ? true : nil, message: nil,
+            labelsAreContent: trace.areLabelsTemplateData ? true : nil, message: nil,
             events: trace.events.map {
                 TraceAnswer.Event(time: $0.time.rfc3339, node: $0.node, text: $0.summary, mark: $0.mark?.rawValue)
             }, knownBy: [], silent: [])

@@ -19,12 +19,12 @@ struct ClientIdentity {
     let address: SocketAddress
     let trust: Trust
     /// The key for per-client limits; nil for balancers and proxies, which are not counted.
-    let client: ClientUsage.Client?
+    let limitKey: ClientUsage.Client?
 
     init(_ address: SocketAddress, _ trust: Trust) {
         self.address = address
         self.trust = trust
-        client =
+        limitKey =
             switch trust {
             case .balancer, .proxy: nil
             case .trusted, .untrusted: address.address.map { .address($0.rateLimitKey) }
@@ -44,9 +44,9 @@ extension IPAddress {
 /// on errors and new connections, and have reserved connection slots that untrusted clients cannot use.
 extension SMTPServer {
     /// The share of `maximumConnections` that untrusted clients may use.
-    private var untrustedSlots: Int { maximumConnections - maximumConnections / 10 }
+    private var maximumUntrustedConnections: Int { maximumConnections - maximumConnections / 10 }
 
-    var isNearConnectionLimit: Bool { connectionCount > untrustedSlots * 4 / 5 }
+    var isNearConnectionLimit: Bool { connectionCount > maximumUntrustedConnections * 4 / 5 }
 
     private func connectionLimit(of identity: ClientIdentity) -> Int {
         let standard = identity.trust == .trusted ? max(1, maximumConnections / 2) : 200
@@ -60,31 +60,31 @@ extension SMTPServer {
 
     private func connectionLimitReply(for identity: ClientIdentity, besides connectionCount: Int) -> Reply? {
         if drainStage == .closed { return .shuttingDown }
-        let places = identity.trust == .untrusted ? untrustedSlots : maximumConnections
+        let places = identity.trust == .untrusted ? maximumUntrustedConnections : maximumConnections
         if connectionCount >= places { return Reply(421, 4, 3, 2, "Too many connections, try again later") }
-        guard let client = identity.client else { return nil }
+        guard let client = identity.limitKey else { return nil }
         let now = Clock.wall()
         let address = identity.address.host
         if identity.trust == .untrusted {
             if let rate = settings.perAddress.errorRate,
-                node.withClients({ $0.used(.errors, of: client, per: rate.period, at: now) }) >= rate.count
+                node.withClientUsage({ $0.used(.errors, of: client, per: rate.period, at: now) }) >= rate.count
             {
                 return Reply(421, 4, 7, 0, "Too many errors from \(address) (limit \(rate)), try again later")
             }
             let limits = settings.perAddress.connectionRate.map { [$0] } ?? []
-            if let rate = node.withClients({ $0.reserve(.connections, of: client, within: limits, at: now) }) {
+            if let rate = node.withClientUsage({ $0.reserve(.connections, of: client, within: limits, at: now) }) {
                 return Reply(421, 4, 7, 0, "Too many new connections from \(address) (limit \(rate)), try again later")
             }
         }
         let limit = connectionLimit(of: identity)
-        guard node.withClients({ $0.open(by: client, limit: limit) }) else {
+        guard node.withClientUsage({ $0.admitConnection(by: client, limit: limit) }) else {
             return Reply(421, 4, 7, 0, "Too many connections from \(address) (limit \(limit)), close some or wait")
         }
         return nil
     }
 
     func releaseConnectionSlot(_ identity: ClientIdentity) {
-        if let client = identity.client { node.withClients { $0.close(by: client) } }
+        if let client = identity.limitKey { node.withClientUsage { $0.releaseConnection(by: client) } }
     }
 
     /// Replaces a session's identity with the client that a proxy named. Returns the rejection if that client is over a limit.
@@ -99,16 +99,16 @@ extension SMTPServer {
     }
 
     func countError(of identity: ClientIdentity) {
-        guard identity.trust == .untrusted, let client = identity.client, let rate = settings.perAddress.errorRate
+        guard identity.trust == .untrusted, let client = identity.limitKey, let rate = settings.perAddress.errorRate
         else {
             return
         }
-        node.withClients { $0.add(.errors, of: client, within: [rate], at: Clock.wall()) }
+        node.withClientUsage { $0.add(.errors, of: client, within: [rate], at: Clock.wall()) }
     }
 
     /// At MAIL: the rejection if the sender's domain is not allowed or the client exceeds its message rate.
     func messageLimitReply(from sender: Address?, by identity: ClientIdentity) -> Reply? {
-        if let sender, let refusal = pipeline.senderDomainReply(for: sender) { return refusal }
+        if let sender, let refusal = pipeline.senderDomainRefusal(for: sender) { return refusal }
         return rateLimitReply(of: .messages, by: identity)
     }
 
@@ -116,11 +116,11 @@ extension SMTPServer {
     func recipientLimitReply(for identity: ClientIdentity) -> Reply? { rateLimitReply(of: .recipients, by: identity) }
 
     private func rateLimitReply(of measure: ClientUsage.Measure, by identity: ClientIdentity) -> Reply? {
-        guard !settings.perAddress.rates.isEmpty, let client = identity.client else { return nil }
+        guard !settings.perAddress.rates.isEmpty, let client = identity.limitKey else { return nil }
         let counted: Rate.CountedUnit = measure == .messages ? .messages : .recipients
-        let limits = settings.perAddress.rates.filter { $0.counted == counted }
+        let limits = settings.perAddress.rates.filter { $0.countedUnit == counted }
         guard
-            let rate = node.withClients({ $0.reserve(measure, of: client, within: limits, at: Clock.wall()) }
+            let rate = node.withClientUsage({ $0.reserve(measure, of: client, within: limits, at: Clock.wall()) }
             )
         else {
             return nil

@@ -9,8 +9,8 @@ final class ClientReader: @unchecked Sendable {
     /// Reading pauses while more than this many bytes of replies are waiting to be sent to the client.
     static let maximumQueuedReplyBytes = 4 << 10
 
-    var pace = ClientPace()
-    private(set) var pauses = ClientPauses()
+    var timeoutTracker = ClientTimeoutTracker()
+    private(set) var pauses = ClientIdleDetector()
     var message: ArrivingMessage?
     /// The bytes of a BDAT chunk that `receive` has yet to read. Nil if the message is sent with DATA.
     var remainingChunkBytes: UInt64?
@@ -19,15 +19,15 @@ final class ClientReader: @unchecked Sendable {
 
     func read(from connection: Connection, until end: Instant) async throws(ConnectionError) {
         let start = Clock.instant()
-        let deadline = min(pace.beginWait(from: start), end)
+        let deadline = min(timeoutTracker.beginWait(from: start), end)
         let before = connection.input.count
         if connection.queuedByteCount > ClientReader.maximumQueuedReplyBytes {
             try await connection.flush(until: .empty, deadline: deadline)
         }
         guard try await connection.readMore(deadline: deadline) else { throw .closed }
         let now = Clock.instant()
-        pace.recordBytes(connection.input.count - before, at: now)
-        pauses.add(now - start)
+        timeoutTracker.recordBytes(connection.input.count - before, at: now)
+        pauses.recordPause(now - start)
     }
 
     func readContent(from connection: Connection, until end: Instant, _ pipeline: Pipeline)
@@ -50,8 +50,8 @@ final class ClientReader: @unchecked Sendable {
             }
             connection.input.consume(consumed)
             if isComplete { return true }
-        } while message.hasRoom()
-        if pipeline.isShortOfMemory { connection.trimInput() }
+        } while message.hasBufferSpace()
+        if pipeline.isShortOfMemory { connection.shrinkInputBuffer() }
         return false
     }
 

@@ -8,13 +8,15 @@ package import Submission
 package final class Login: Sendable {
     let user: User
     /// Identifies the secret (`StoredSecret.hash`).
-    let hash: String
+    let secretHash: String
     /// Nil for a user from the users file.
     let credential: (any Credential)?
     var name: String { user.name }
 
     init(_ user: User, _ credential: (any Credential)? = nil) {
-        (self.user, self.credential, hash) = (user, credential, credential?.currentSecret.hash ?? user.password.text)
+        (self.user, self.credential, secretHash) = (
+            user, credential, credential?.currentSecret.hash ?? user.password.text
+        )
     }
 
     func applyPriority(to envelope: inout Envelope) {
@@ -33,7 +35,7 @@ package final class Login: Sendable {
                 name: key.name,
                 password: password ?? DecoyPasswordGenerator(secret: Array(key.hash.utf8)).password(of: key.name),
                 senders: key.senders)
-            user.limits = HourlyUse.Limits(messages: key.messagesPerHour, recipients: key.recipientsPerHour)
+            user.limits = HourlyUserQuota.Limits(messages: key.messagesPerHour, recipients: key.recipientsPerHour)
             // Applications that log in with a provider's key expect its control headers to work.
             user.obeysProviderHeaders = true
             return Login(user, key)

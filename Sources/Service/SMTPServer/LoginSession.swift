@@ -32,7 +32,7 @@ extension SMTPSession {
                 else { return try await refuseLogin(name, logins) }
                 if !last.isEmpty, try await sendChallenge(last) == nil { return }
                 return try await acceptLogin(login)
-            case .password(let password, let name):
+            case .verifyPassword(let password, let name):
                 switch await logins.check(password, of: name) {
                 case .accepted(let login): return try await acceptLogin(login)
                 case .invalidCredentials: return try await refuseLogin(name, logins, password: password)
@@ -66,17 +66,17 @@ extension SMTPSession {
         self.login = login
         let (host, now) = (client.host, Clock.wall())
         guard login.credential?.denialReason(of: host, at: now) == nil else { return nil }
-        server.pipeline.activity.recordUse(
-            of: login.hash, by: login.name, expiry: login.credential?.expiry, from: host, at: now)
+        server.pipeline.senderActivity.recordUse(
+            of: login.secretHash, by: login.name, expiry: login.credential?.expiry, from: host, at: now)
         loginValidity = (Clock.instant() + .seconds(1), server.logins.reloadCount)
         return login
     }
 
     private func acceptLogin(_ login: Login) async throws {
-        let (activity, now) = (server.pipeline.activity, Clock.wall())
+        let (activity, now) = (server.pipeline.senderActivity, Clock.wall())
         if let credential = login.credential, let denial = credential.denialReason(of: client.host, at: now) {
             let reply = Reply(535, 5, 7, 8, "Login denied: \(denial.printableASCII)")
-            if credential.identifiesSender(at: now) { recordRefusedLogin(of: login.name, reply) }
+            if credential.attributesRefusalsToSender(at: now) { recordRefusedLogin(of: login.name, reply) }
             return try await perform(session.authenticationFailed(reply))
         }
         (self.login, user, loginValidity) = (login, login.name, nil)
@@ -90,18 +90,18 @@ extension SMTPSession {
     private var bannableAddress: IPAddress? { identity.trust == .balancer ? nil : client.address }
 
     /// - Parameter password: Nil with SCRAM, in which the client does not send its password.
-    private func refuseLogin(_ name: String, _ logins: Logins, password: String? = nil) async throws {
+    private func refuseLogin(_ name: String, _ logins: LoginAuthenticator, password: String? = nil) async throws {
         // Postmark's clients send the key as the user name too, and it must not reach the log.
         let mayBeKey =
             name.hasPrefix(bytes: "baton_") || password == nil && name.utf8.count >= 16 && !name.contains(bytes: "@")
         let isSecret =
-            name == password && name.utf8.count >= 16 || logins.key(secret: name) != nil
+            name == password && name.utf8.count >= 16 || logins.keyLogin(secret: name) != nil
             || mayBeKey && logins.logins(named: name).isEmpty
         let name = isSecret ? "(a key)" : name
         let reply: Reply = password == nil && logins.isLocked(name, at: bannableAddress) ? .nameLocked : .wrongPassword
         let delay = logins.recordFailure(name, password: password, from: bannableAddress)
         server.log.log("login-failed", .info, [.init("client", client.host), .init("user", name)])
-        if server.pipeline.activity.knowsClient(client.host, user: name) { recordRefusedLogin(of: name, reply) }
+        if server.pipeline.senderActivity.knowsClient(client.host, user: name) { recordRefusedLogin(of: name, reply) }
         try await connection.loop.sleep(until: Clock.instant() + delay)
         try await perform(session.authenticationFailed(reply))
     }
@@ -109,7 +109,7 @@ extension SMTPSession {
     private func recordRefusedLogin(of name: String, _ reply: Reply) {
         var rejection = Rejection(client: client.host, stage: "auth", reply)
         rejection.user = name
-        server.pipeline.activity.recordRejection(rejection, .access, at: Clock.now())
+        server.pipeline.senderActivity.recordRejection(rejection, .accessDenied, at: Clock.now())
     }
 }
 

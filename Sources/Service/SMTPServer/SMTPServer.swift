@@ -26,14 +26,14 @@ package final class SMTPServer: @unchecked Sendable {
     package var isDraining: Bool { drainStage > .serving }
     /// When a client last sent a message.
     package internal(set) var lastMessageAt: Instant?
-    package var tls: ClientTLS?
-    package internal(set) var handshakes = Handshakes()
-    let logins: Logins
+    package var tls: InboundTLS?
+    package internal(set) var handshakeLimiter = TLSHandshakeLimiter()
+    let logins: LoginAuthenticator
     /// The number of connections that the file descriptor limit allows. More could leave no descriptor for a journal.
-    private var descriptorBudget: Int
+    private var descriptorConnectionLimit: Int
     /// Whether some addresses are bound but not listening yet. They refuse connections until the node first becomes ready, so that
     /// load balancers and clients use another node.
-    package private(set) var opensWhenReady = false
+    package private(set) var listensWhenNodeIsReady = false
     package private(set) var refusalCounts: [RefusalKey: UInt64] = [:]
     private var boundListeners: [BoundListener] = []
     /// Listeners that accept PROXY or XCLIENT, by configured address.
@@ -43,9 +43,9 @@ package final class SMTPServer: @unchecked Sendable {
     private var awaitingProxyHeader: [ObjectIdentifier: Connection] = [:]
     private var evictionTimer: TimerToken?
     /// Rejected connections whose reply is still being sent.
-    private var pendingRejections = 0
+    private var pendingRejectionCount = 0
     private var lastRelayClient: (address: IPAddress, until: Instant)?
-    var memory = SessionMemory()
+    var sessionMemory = SessionMemory()
 
     /// The most rejected connections that stay open for the client to read the reply. In a flood, the others close at once.
     private static let maximumPendingRejections = 1000
@@ -67,15 +67,15 @@ package final class SMTPServer: @unchecked Sendable {
 
     /// - Parameter room: How many connections the file descriptor limit allows.
     package init(
-        _ pipeline: Pipeline, pool: LoopPool, tls: ClientTLS?, room: Int, loginSecret: [UInt8], loginWorker: WorkThread
+        _ pipeline: Pipeline, pool: LoopPool, tls: InboundTLS?, room: Int, loginSecret: [UInt8], loginWorker: WorkThread
     ) {
         self.pipeline = pipeline
         self.pool = pool
         node = pipeline.node
-        self.descriptorBudget = room
+        self.descriptorConnectionLimit = room
         self.tls = tls
         proxyListeners = pipeline.settings.proxyListeners
-        logins = Logins(decoySecret: loginSecret, node: node, worker: loginWorker)
+        logins = LoginAuthenticator(decoySecret: loginSecret, node: node, worker: loginWorker)
     }
 
     /// Replaces all users and keys. The change also applies to sessions that have already logged in.
@@ -120,8 +120,8 @@ package final class SMTPServer: @unchecked Sendable {
     }
 
     /// Call it after the pipeline's reload. Open sessions keep the policy that they started with.
-    package func reload(tls: ClientTLS?, room: Int, new: [BoundListener]) {
-        self.descriptorBudget = room
+    package func reload(tls: InboundTLS?, room: Int, new: [BoundListener]) {
+        self.descriptorConnectionLimit = room
         let wanted = SMTPServer.addresses(settings)
         for place in boundListeners {
             if let same = wanted.first(where: { $0.address == place.configuredAddress }) {
@@ -132,31 +132,31 @@ package final class SMTPServer: @unchecked Sendable {
         }
         boundListeners =
             boundListeners.filter { place in wanted.contains { $0.address == place.configuredAddress } } + new
-        if isDraining { close(new) } else if !new.isEmpty { opensWhenReady = true }
+        if isDraining { close(new) } else if !new.isEmpty { listensWhenNodeIsReady = true }
         self.tls = tls
         proxyListeners = settings.proxyListeners
     }
 
-    package var hasUserLimits: Bool { logins.hasLimits }
+    package var hasUserLimits: Bool { logins.hasHourlyLimits }
 
     /// The bound addresses, with the actual port where port 0 was configured.
     package var boundAddresses: [SocketAddress] { boundListeners.map(\.listener.boundAddress) }
-    package var isAccepting: Bool { !isDraining && !opensWhenReady && !boundListeners.isEmpty }
+    package var isAccepting: Bool { !isDraining && !listensWhenNodeIsReady && !boundListeners.isEmpty }
     package var connectionCount: Int { sessions.count + awaitingProxyHeader.count }
     var isReadingProxyHeaders: Bool { !awaitingProxyHeader.isEmpty }
-    var maximumConnections: Int { min(settings.maximumConnections, descriptorBudget) }
+    var maximumConnections: Int { min(settings.maximumConnections, descriptorConnectionLimit) }
 
-    /// Binds an address; `open` starts listening on it.
+    /// Binds an address; `startListening` starts listening on it.
     package func bind(to address: SocketAddress, _ settings: Configuration.Listener) throws(ListenError) {
         let listener = try Listener(address: address, on: pipeline.loop, listens: false)
         boundListeners.append(BoundListener(address, settings, listener))
         // A node that starts drained listens only once it is resumed.
-        if isDraining { listener.close() } else { opensWhenReady = true }
+        if isDraining { listener.close() } else { listensWhenNodeIsReady = true }
     }
 
     /// Starts listening and serving connections on every address that is not listening yet.
-    package func open() throws(ListenError) {
-        opensWhenReady = false
+    package func startListening() throws(ListenError) {
+        listensWhenNodeIsReady = false
         for place in boundListeners where !place.listener.isListening {
             try place.listener.listen()
             pipeline.loop.spawnLocal {
@@ -172,8 +172,8 @@ package final class SMTPServer: @unchecked Sendable {
         }
         let session = SMTPSession(connection, from: identity, self, place.settings)
         sessions[ObjectIdentifier(session)] = session
-        scheduleEviction()
-        await session.quarantine.scope.run { await session.run() }
+        scheduleSlowSessionEviction()
+        await session.quarantine.activityScope.run { await session.run() }
         sessions[ObjectIdentifier(session)] = nil
         releaseConnectionSlot(session.identity)
     }
@@ -212,30 +212,31 @@ package final class SMTPServer: @unchecked Sendable {
     ) async {
         let rejection = Rejection(client: client.host, stage: stage, reply)
         logRejection(rejection, reply)
-        if pipeline.activity.knowsClient(rejection.client, user: "") {
-            pipeline.activity.recordRejection(rejection, reply.isAboutAccess ? .access : .other, at: Clock.now())
+        if pipeline.senderActivity.knowsClient(rejection.client, user: "") {
+            pipeline.senderActivity.recordRejection(
+                rejection, reply.isSecurityOrPolicyStatus ? .accessDenied : .other, at: Clock.now())
         }
         // A client that expects a TLS handshake cannot read a reply.
         if place.settings.tls == .implicit { return connection.close() }
         var bytes: [UInt8] = []
         reply.append(to: &bytes)
         connection.write(bytes)
-        guard pendingRejections < SMTPServer.maximumPendingRejections else { return connection.close() }
-        pendingRejections += 1
-        defer { pendingRejections -= 1 }
+        guard pendingRejectionCount < SMTPServer.maximumPendingRejections else { return connection.close() }
+        pendingRejectionCount += 1
+        defer { pendingRejectionCount -= 1 }
         // Drain input that the client sent early. Closing with unread input would reset the connection and lose the reply.
-        await connection.finish(deadline: Clock.instant() + .seconds(1))
+        await connection.closeGracefully(deadline: Clock.instant() + .seconds(1))
     }
 
     /// Near the connection limit, closes idle untrusted sessions once a second.
-    private func scheduleEviction() {
+    private func scheduleSlowSessionEviction() {
         guard isNearConnectionLimit, evictionTimer == nil else { return }
-        evictionTimer = pipeline.loop.timer(at: Clock.instant() + .seconds(1)) { [weak self] in
+        evictionTimer = pipeline.loop.scheduleTimer(at: Clock.instant() + .seconds(1)) { [weak self] in
             guard let self else { return }
             evictionTimer = nil
             let now = Clock.instant()
             for session in sessions.values { session.closeIfSlowDuringOverload(at: now) }
-            scheduleEviction()
+            scheduleSlowSessionEviction()
         }
     }
 
@@ -255,7 +256,7 @@ package final class SMTPServer: @unchecked Sendable {
         guard let address = client.address, let now = lastMessageAt else { return }
         if let lastRelayClient, lastRelayClient.address == address, now < lastRelayClient.until { return }
         lastRelayClient = (address, now + .minutes(1))
-        pipeline.activity.recordClient(client.host, user: "")
+        pipeline.senderActivity.recordClient(client.host, user: "")
     }
 
     func logRejection(_ rejection: Rejection, _ reply: Reply) {
@@ -269,7 +270,7 @@ package final class SMTPServer: @unchecked Sendable {
 
     /// Refuses new connections until `resume`.
     package func stopListening() {
-        opensWhenReady = false
+        listensWhenNodeIsReady = false
         for place in boundListeners { place.listener.close() }
     }
 
@@ -288,7 +289,7 @@ package final class SMTPServer: @unchecked Sendable {
         }
         (drainStage, pipeline.isDraining) = (.serving, false)
         for (place, listener) in zip(closed, bound) { place.listener = listener }
-        opensWhenReady = !boundListeners.isEmpty
+        listensWhenNodeIsReady = !boundListeners.isEmpty
     }
 
     package func closeAll() {

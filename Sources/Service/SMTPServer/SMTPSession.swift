@@ -13,13 +13,13 @@ final class SMTPSession {
     /// limit by default, because Django's `send_mass_mail` does not reconnect and would lose the remaining messages.
     private static let untrustedLimits = (messages: 1000, age: Duration.minutes(10))
 
-    enum End: Error { case closed }
+    enum SessionEnded: Error { case closed }
 
     let connection: Connection
     /// The connection's peer, or the real client as reported by a PROXY header or XCLIENT.
-    private(set) var identity: ClientIdentity { didSet { clientName = identity.address.description } }
+    private(set) var identity: ClientIdentity { didSet { clientAddressText = identity.address.description } }
     /// The client's address as text, cached because every message records it.
-    private(set) var clientName: String
+    private(set) var clientAddressText: String
     /// The user name with which the client authenticated, here or at a proxy; empty for none.
     var user = ""
     /// The local user whose limits and permitted senders apply to this session; nil for none.
@@ -40,10 +40,10 @@ final class SMTPSession {
     private var pendingRecipientCount = 0
     /// The suppression keys that the current RCPT needs from the store. The command stays in the input until `fetchedSuppressions` is set.
     private var suppressionKeysToFetch: [String] = []
-    private var fetchedSuppressions: StoredSuppressions?
+    private var fetchedSuppressions: SuppressionLookupResult?
     let listener: Configuration.Listener
     /// The peer has used XCLIENT, so its TLS certificate is the proxy's and gives the client no rights.
-    var isProxy = false
+    var hasUsedXClient = false
     var scanner: CommandLineScanner
     private(set) var isWaitingForCommand = false
     /// The last reply accepted a message.
@@ -64,10 +64,10 @@ final class SMTPSession {
     ) {
         self.connection = connection
         self.identity = identity
-        clientName = identity.address.description
+        clientAddressText = identity.address.description
         quarantine = SessionQuarantine(client: identity.address.host, server.pipeline.quarantine)
         connection.honoursCancellation = false
-        connection.pool = server.pool
+        connection.workerPool = server.pool
         self.listener = listener
         self.server = server
         let settings = server.settings
@@ -78,16 +78,17 @@ final class SMTPSession {
             offersStartTLS: listener.tls != .off && server.tls != nil, requiresTLS: listener.tls == .required,
             mayRelay: server.mayRelay(identity.address.address), reportDomain: server.node.reportDomain,
             maximumNullSenderRecipients: identity.trust == .trusted ? .max : 1,
-            refusesEarlyTalkers: settings.earlyTalkers == .refuse && identity.client != nil)
-        policy.domain = Array(settings.domain.utf8)
+            refusesEarlyTalkers: settings.earlyTalkers == .refuse && identity.limitKey != nil)
+        policy.defaultAddressDomain = Array(settings.domain.utf8)
         policy.malformed = listener.malformed
         policy.allowsXClient = identity.trust == .proxy
-        policy.offersDSN = server.node.sendsReports
-        policy.hold = settings.maximumHold.map { HoldLimit($0, now: Clock.wall()) }
+        policy.offersDSN = server.node.sendsDSNs
+        policy.futureReleaseLimit = settings.maximumHold.map { FutureReleaseLimit($0, now: Clock.wall()) }
         if listener.authentication != .off {
             policy.authentication = ServerPolicy.Authentication(
                 isRequired: listener.authentication == .required,
-                isOfferedWithoutTLS: listener.authenticationWithoutTLS, mechanisms: Logins.mechanisms(of: listener))
+                isOfferedWithoutTLS: listener.authenticationWithoutTLS,
+                mechanisms: LoginAuthenticator.mechanisms(of: listener))
         }
         authentication = policy.authentication
         session = ServerSession(policy: policy, client: ClientInfo(address: identity.address.host))
@@ -112,7 +113,7 @@ final class SMTPSession {
             }
         } catch {
             abandonChunks()
-            await connection.finish(deadline: Clock.instant() + .seconds(2))
+            await connection.closeGracefully(deadline: Clock.instant() + .seconds(2))
         }
     }
 
@@ -126,7 +127,8 @@ final class SMTPSession {
 
     /// Near the connection limit, closes a slow untrusted session to free its slot.
     func closeIfSlowDuringOverload(at now: Instant) {
-        guard isUntrusted, session.acceptedMessageCount == 0, reader.pace.exceedsOverloadTimeout(at: now) else {
+        guard isUntrusted, session.acceptedMessageCount == 0, reader.timeoutTracker.exceedsOverloadTimeout(at: now)
+        else {
             return
         }
         refuse(.serverBusy, at: stage)
@@ -141,7 +143,7 @@ final class SMTPSession {
         let errors = session.errorCount
         while let action = bufferedAction() {
             guard case .reply(let reply, _) = action, session.errorCount == errors else { return action }
-            answer(reply)
+            sendReply(reply)
             if session.isIdle { releasePendingRecipients() }
         }
         return nil
@@ -160,30 +162,30 @@ final class SMTPSession {
         let found = connection.input.withUnreadBytes { scanner.next(in: $0, from: 0) }
         guard let action = action(found) else { return nil }
         // Do not restart the timeout between BDAT chunks: it applies to the whole message.
-        if partialChunkedMessage == nil { reader.pace.beginCommand() }
+        if partialChunkedMessage == nil { reader.timeoutTracker.beginCommand() }
         return action
     }
 
-    private func answer(_ reply: Reply) {
+    private func sendReply(_ reply: Reply) {
         // The reply is flushed at the latest when the next read has to wait.
         write(reply)
         if reply.code >= 400 { logRejection(reply, stage) }
     }
 
-    private func action(_ found: CommandLineScanner.Found) -> ServerSession.Action? {
+    private func action(_ found: CommandLineScanner.LineScanResult) -> ServerSession.Action? {
         switch found {
         case .line(let range, let next):
             if server.drainStage >= .endingAtNoopOrReset, closeIfNoopOrReset(range, next: next) { return nil }
             followsAcceptedMessage = false
             stage = connection.input.withUnreadBytes { SMTPSession.stage(of: $0, from: range.lowerBound) }
             if let refusal = quarantineReply(for: range) { return .close(refusal) }
-            let age = maximumAge
+            let age = maximumSessionAge
             let action = connection.input.withUnreadBytes { bytes in
                 session.receive(
                     line: UnsafeRawBufferPointer(rebasing: bytes[range]), isFollowed: next < bytes.count,
-                    mailRefusal: { sessionExpiryReply(after: age) ?? senderReply(for: $0) },
-                    recipientRefusal: { recipientReply(for: $0) },
-                    reportRefusal: { server.node.reportAddressReply(for: $0) })
+                    mailRefusal: { sessionExpiryReply(after: age) ?? senderRefusal(for: $0) },
+                    recipientRefusal: { recipientRefusal(for: $0) },
+                    reportRefusal: { server.node.reportAddressRefusal(for: $0) })
             }
             guard suppressionKeysToFetch.isEmpty else { return nil }
             fetchedSuppressions = nil
@@ -212,35 +214,37 @@ final class SMTPSession {
     }
 
     /// The rejection for MAIL, or nil. It must not access `session`, because it is called while `session` is being mutated.
-    private func senderReply(for sender: Address?) -> Reply? {
+    private func senderRefusal(for sender: Address?) -> Reply? {
         if let refusal = server.node.admissionRefusal() { return refusal }
         if login != nil {
             guard let account = validLogin()?.user else { return .userRemoved }
-            if let refusal = server.logins.senderReply(for: sender, from: account) { return refusal }
+            if let refusal = server.logins.senderRefusal(for: sender, from: account) { return refusal }
         }
         return server.node.suspensionReply(forSender: sender, user: user)
             ?? server.messageLimitReply(from: sender, by: identity)
     }
 
-    private func recipientReply(for address: Address) -> Reply? {
-        guard server.memory.recipientCount < SessionMemory.maximumRecipients else { return .tooManyPendingRecipients }
+    private func recipientRefusal(for address: Address) -> Reply? {
+        guard server.sessionMemory.recipientCount < SessionMemory.maximumRecipients else {
+            return .tooManyPendingRecipients
+        }
         if fetchedSuppressions == nil {
             suppressionKeysToFetch = server.node.suppressionKeys(of: address)
             if !suppressionKeysToFetch.isEmpty { return ServerSession.recipientCheckPending }
         }
         if let refusal = server.node.blockedRecipientReply(
-            for: address, stored: fetchedSuppressions ?? StoredSuppressions())
-            ?? server.pipeline.policyReply(for: address) ?? server.recipientLimitReply(for: identity)
+            for: address, stored: fetchedSuppressions ?? SuppressionLookupResult())
+            ?? server.pipeline.recipientPolicyRefusal(for: address) ?? server.recipientLimitReply(for: identity)
         {
             return refusal
         }
         pendingRecipientCount += 1
-        server.memory.recipientCount += 1
+        server.sessionMemory.recipientCount += 1
         return nil
     }
 
     private func releasePendingRecipients() {
-        server.memory.recipientCount -= pendingRecipientCount
+        server.sessionMemory.recipientCount -= pendingRecipientCount
         pendingRecipientCount = 0
     }
 
@@ -270,20 +274,20 @@ final class SMTPSession {
 
     /// The latest deadline for any read. It enforces the session's maximum age, even if the client never times out.
     var readDeadline: Instant {
-        maximumAge.map { openedAt + $0 + (session.isIdle ? .zero : ClientPace.transactionGracePeriod) }
+        maximumSessionAge.map { openedAt + $0 + (session.isIdle ? .zero : ClientTimeoutTracker.transactionGracePeriod) }
             ?? .distantFuture
     }
 
     /// The reply that ends the session if no further transaction may begin; otherwise nil. An open transaction is completed first.
     private var closingReply: Reply? {
-        if let expiry = sessionExpiryReply(after: maximumAge) { return expiry }
+        if let expiry = sessionExpiryReply(after: maximumSessionAge) { return expiry }
         if followsAcceptedMessage, server.drainStage >= .endingAfterMessages { return .shuttingDown }
         let limit =
             server.settings.maximumMessagesPerSession ?? (session.mayRelay ? .max : Self.untrustedLimits.messages)
         return session.acceptedMessageCount >= limit ? .tooManyMessages : nil
     }
 
-    private var maximumAge: Duration? {
+    private var maximumSessionAge: Duration? {
         server.settings.maximumSessionAge ?? (session.mayRelay ? nil : Self.untrustedLimits.age)
     }
 
@@ -295,26 +299,26 @@ final class SMTPSession {
 
     func perform(_ action: ServerSession.Action) async throws {
         switch action {
-        case .reply(let reply, _): answer(reply)
+        case .reply(let reply, _): sendReply(reply)
         case .collectMessage(let envelope, let reply):
             write(reply)
-            reader.pace.beginContent()
+            reader.timeoutTracker.beginContent()
             let answer = try await collect(envelope)
             finishMessage(answer)
-            reader.pace.beginCommand()
+            reader.timeoutTracker.beginCommand()
             write(answer)
             if answer.code >= 400 { logRejection(answer, "content", envelope) }
         case .collectChunk(let envelope, let chunk):
-            if partialChunkedMessage == nil { reader.pace.beginContent() }
+            if partialChunkedMessage == nil { reader.timeoutTracker.beginContent() }
             let answer = try await collect(chunk, envelope)
             if chunk.isLast, let answer { finishMessage(answer) } else { session.chunkEnded(refusal: answer) }
-            if partialChunkedMessage == nil { reader.pace.beginCommand() }
-            write(answer ?? .chunkOk(chunk.count))
+            if partialChunkedMessage == nil { reader.timeoutTracker.beginCommand() }
+            write(answer ?? .chunkOk(chunk.byteCount))
             if let answer, answer.code >= 400 { logRejection(answer, "content", envelope) }
         case .skipChunk(let count, let reply):
-            reader.pace.beginContent()
+            reader.timeoutTracker.beginContent()
             try await discardBytes(count)
-            reader.pace.beginCommand()
+            reader.timeoutTracker.beginCommand()
             write(reply)
             logRejection(reply, stage)
         case .startOver(let override): try applyXClient(override)
@@ -366,7 +370,7 @@ final class SMTPSession {
             server.log.log("connected", .debug, fields)
             if let refusal = server.replaceIdentity(&identity, for: named, isAuthenticated: !user.isEmpty) {
                 refuse(refusal, at: "connect")
-                throw End.closed
+                throw SessionEnded.closed
             }
         }
         quarantine.setClientAddress(client.host)
@@ -380,10 +384,11 @@ final class SMTPSession {
         policy.authentication = user.isEmpty ? authentication : nil
         policy.mayRelay = !user.isEmpty || server.mayRelay(client.address)
         policy.maximumNullSenderRecipients = identity.trust == .trusted ? .max : 1
-        isProxy = true
+        hasUsedXClient = true
         var tls = session.client.tls
         tls?.mayRelay = false
-        session.startOver(policy, ClientInfo(address: client.host, name: override.name.value ?? [], tls: tls))
+        session.resetForProxiedClient(
+            policy, ClientInfo(address: client.host, name: override.name.value ?? [], tls: tls))
         write(session.greeting)
     }
 
@@ -399,7 +404,7 @@ final class SMTPSession {
 
     func close(_ reply: Reply) throws {
         write(reply)
-        throw End.closed
+        throw SessionEnded.closed
     }
 }
 

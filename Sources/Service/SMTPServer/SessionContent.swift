@@ -11,20 +11,20 @@ internal import Synchronization
 /// Receives a message, from the first byte of its content to the reply.
 extension SMTPSession {
     private func makeArrivingMessage(_ envelope: Envelope) -> ArrivingMessage {
-        let isReport = session.isForReports(envelope)
+        let isReport = session.isForReportDomain(envelope)
         var collector = ContentCollector(
             maximumSize: session.maximumMessageSize, headerFields: isReport ? [] : server.pipeline.collectedFieldNames,
-            body: envelope.body, malformed: session.mayRelay ? listener.malformed : .reject)
+            body: envelope.body, malformedMailPolicy: session.mayRelay ? listener.malformed : .reject)
         // GMX sends bounces with overlong header lines.
         if isReport, listener.malformed == .repair { collector.tolerateLongHeaderLines() }
         return ArrivingMessage(
-            isReport ? .report : .mail, collector, envelope, in: server.pipeline,
+            isReport ? .report : .smtpMail, collector, envelope, in: server.pipeline,
             rewrite: isReport ? nil : matchingRewrite(envelope))
     }
 
     private func matchingRewrite(_ envelope: Envelope) -> Configuration.Rewrite? {
         server.pipeline.rewrites.matching(
-            user: user, sender: envelope.reversePath, client: clientName, recipients: envelope.recipients)
+            user: user, sender: envelope.reversePath, client: clientAddressText, recipients: envelope.recipients)
     }
 
     /// Receives the message after DATA.
@@ -36,12 +36,12 @@ extension SMTPSession {
     }
 
     /// Receives one BDAT chunk. Returns nil if it was accepted and more follow.
-    func collect(_ chunk: Chunk, _ envelope: Envelope) async throws -> Reply? {
+    func collect(_ chunk: ChunkHeader, _ envelope: Envelope) async throws -> Reply? {
         let message = partialChunkedMessage.take() ?? makeArrivingMessage(envelope)
         let answer: Reply?
         do {
-            if chunk.count > 0 {
-                try await receive(message, chunk: chunk.count)
+            if chunk.byteCount > 0 {
+                try await receive(message, chunk: chunk.byteCount)
                 await message.spillToSpoolIfNeeded()
             }
             if chunk.isLast { message.endChunks() }
@@ -62,18 +62,18 @@ extension SMTPSession {
     private func receive(_ message: ArrivingMessage, chunk: UInt64?) async throws {
         let (reader, end, pipeline) = (reader, readDeadline, server.pipeline)
         (reader.message, reader.remainingChunkBytes) = (message, chunk)
-        reader.activity = quarantine.scope.activity
+        reader.activity = quarantine.activityScope.activity
         defer { reader.message = nil }
         @Sendable func receive(_ connection: Connection) async throws(ConnectionError) -> Bool {
             try await reader.receive(from: connection, until: end, pipeline)
         }
         do throws(ConnectionError) {
             // Read untrusted clients on the session's own loop, because `closeIfSlowDuringOverload` checks their data rate there.
-            while try await !(isUntrusted ? receive(connection) : connection.withSocket(receive)) {
+            while try await !(isUntrusted ? receive(connection) : connection.runOnSocketLoop(receive)) {
                 await message.spillToSpoolIfNeeded()
             }
         } catch {
-            try endContent(after: error)
+            try abortContentRead(after: error)
         }
     }
 
@@ -96,11 +96,11 @@ extension SMTPSession {
         do throws(ConnectionError) {
             try await reader.readContent(from: connection, until: readDeadline, server.pipeline)
         } catch {
-            try endContent(after: error)
+            try abortContentRead(after: error)
         }
     }
 
-    private func endContent(after error: ConnectionError) throws {
+    private func abortContentRead(after error: ConnectionError) throws {
         if error == .timedOut { try closeAsTooSlow(at: "content") }
         throw error
     }
@@ -114,16 +114,16 @@ extension SMTPSession {
         do throws(ArrivingMessage.Refusal) {
             try await message.validate(envelope)
             if account?.obeysProviderHeaders == true || needsSendingAPI(message, envelope),
-                !session.isForReports(envelope),
-                let reply = try await applyControlHeaders(of: message, envelope, account)
+                !session.isForReportDomain(envelope),
+                let reply = try await submitWithControlHeaders(of: message, envelope, account)
             {
                 return reply
             }
-            content = try await message.end(envelope, user: user, senders: senders)
+            content = try await message.finishProcessing(envelope, user: user, senders: senders)
         } catch {
             return error.reply
         }
-        if case .inline(let report) = content, session.isForReports(envelope) {
+        if case .inline(let report) = content, session.isForReportDomain(envelope) {
             return await server.node.receive(report: report, envelope)
         }
         let time = Clock.wall()
@@ -138,24 +138,27 @@ extension SMTPSession {
     /// Whether the message must go through the sending API, for tracking or Baton's options. Never for bounces or untrusted mail.
     private func needsSendingAPI(_ message: ArrivingMessage, _ envelope: Envelope) -> Bool {
         let isTracked = server.pipeline.isTracked(user: user)
-        return (isTracked || message.hasOptionFields) && envelope.reversePath != nil && session.mayRelay
+        return (isTracked || message.hasBatonOptionHeaders) && envelope.reversePath != nil && session.mayRelay
     }
 
     /// Submits the message through the sending API, and returns the reply. Nil if the message can take the normal SMTP path.
-    private func applyControlHeaders(
+    private func submitWithControlHeaders(
         of message: ArrivingMessage, _ envelope: Envelope, _ account: User?
     ) async throws(ArrivingMessage.Refusal) -> Reply? {
-        guard let handler = server.pipeline.controlHeaders else { return Reply(451, 4, 3, 2, "Starting, try again") }
+        guard let handler = server.pipeline.controlHeaderHandler else {
+            return Reply(451, 4, 3, 2, "Starting, try again")
+        }
         let names =
             needsSendingAPI(message, envelope)
-            ? nil : handler.fieldNames(isTracking: server.pipeline.tracking.url != nil)
+            ? nil : handler.controlHeaderNames(isTracking: server.pipeline.tracking.url != nil)
         guard let content = try await message.content(ifHeaderHas: names, envelope) else { return nil }
         var envelope = envelope
         server.qualifyPostmaster(in: &envelope)
         login?.applyPriority(to: &envelope)
         let mail = MailWithControlHeaders(
-            content, headerSize: message.summary.headerSize, envelope, by: account, client: clientName,
-            trace: ReceivedField(session: session, envelope: envelope, id: ULID(high: 0, low: 0), time: Clock.wall()),
+            content, headerSize: message.summary.headerSize, envelope, by: account, client: clientAddressText,
+            receivedField: ReceivedField(
+                session: session, envelope: envelope, id: ULID(high: 0, low: 0), time: Clock.wall()),
             maximumSize: Int(clamping: session.maximumMessageSize),
             idempotencyHeaderName: server.settings.idempotencyHeader.lowercased())
         let client = ClientPresence()
@@ -170,7 +173,7 @@ extension SMTPSession {
     private func makeIncomingMessage(
         _ message: ArrivingMessage, _ envelope: Envelope, _ content: Submission.Content, _ quota: Quota?,
         at time: WallTime
-    ) -> IncomingMessage {
+    ) -> PendingSubmission {
         var summary = message.summary
         if !server.settings.addMissingHeaders {
             summary.hasDate = true
@@ -179,7 +182,7 @@ extension SMTPSession {
         let id = server.node.allotMessageID()
         let trace = ReceivedField(session: session, envelope: envelope, id: id.ulid, time: time)
         var prefix: [UInt8] = []
-        trace.appendPrefix(for: summary, hidesClient: server.pipeline.settings.hideClient, to: &prefix)
+        trace.appendGeneratedFields(for: summary, hidesClient: server.pipeline.settings.hideClient, to: &prefix)
         summary.assignMissingMessageID(by: trace)
         var envelope = envelope
         server.qualifyPostmaster(in: &envelope)
@@ -193,9 +196,9 @@ extension SMTPSession {
             && (envelope.smtputf8 || envelope.reversePath?.isInternationalized == true
                 || envelope.recipients.contains(where: \.isInternationalized))
         if summary.isTLSOptional, envelope.options.tls == nil { envelope.options.tls = .optional }
-        return IncomingMessage(
-            id: id, envelope: envelope, content: content, prefix: prefix, summary: summary, digest: message.digest,
-            fingerprint: message.fingerprint, client: clientName, helo: session.hello?.name ?? [],
+        return PendingSubmission(
+            id: id, envelope: envelope, content: content, prefix: prefix, summary: summary, digest: message.dkimDigest,
+            fingerprint: message.fingerprint, client: clientAddressText, helo: session.hello?.name ?? [],
             tls: connection.tls?.protocolVersion ?? "", user: user, quota: quota)
     }
 }

@@ -10,7 +10,7 @@ internal import Submission
 package enum DrainStage: Comparable, Sendable {
     case serving
     /// The node reports that it is not ready, and changes nothing else.
-    case announced
+    case reportingNotReady
     /// The load balancers have noticed the drain, so idle sessions are closed.
     case noticedByBalancers
     /// A session ends when its client checks the connection with NOOP or RSET.
@@ -66,7 +66,7 @@ extension SMTPSession {
     fileprivate func endIfIdle(at now: Instant) {
         let isClosed = server.drainStage == .closed
         if isClosed { endTarpitDelay() }
-        guard isWaitingForCommand, session.isIdle, let since = reader.pace.waitsSince else { return }
+        guard isWaitingForCommand, session.isIdle, let since = reader.timeoutTracker.waitStartedAt else { return }
         if isClosed || reader.pauses.isIdle(since: since, at: now) { interrupt() }
     }
 

@@ -29,10 +29,10 @@ extension SMTPSession {
     }
 
     private func recordRefusedMail(_ rejection: Rejection, _ reply: Reply) {
-        let activity = server.pipeline.activity
+        let activity = server.pipeline.senderActivity
         guard session.mayRelay || activity.knowsClient(rejection.client, user: "") else { return }
         var rejection = rejection
-        var kind: SenderActivity.Refusal = reply.isAboutAccess ? .access : .other
+        var kind: SenderActivity.RefusalKind = reply.isSecurityOrPolicyStatus ? .accessDenied : .other
         switch rejection.stage.description {
         case "mail": mailCommandRejection = reply
         case "rcpt" where session.isIdle:
@@ -55,7 +55,7 @@ extension SMTPSession {
 
 extension Reply {
     /// Whether the enhanced status code is X.7.X, the class for security and policy (RFC 3463 §3.8).
-    var isAboutAccess: Bool { enhanced?.subject == 7 }
+    var isSecurityOrPolicyStatus: Bool { enhanced?.subject == 7 }
 }
 
 extension ServerSession.Action {

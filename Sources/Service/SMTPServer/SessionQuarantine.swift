@@ -7,19 +7,19 @@ internal import SMTP
 /// A submission is identified by the client's address, the transaction's commands so far and, once the message is complete,
 /// its size. The content is left out, because many clients retry with a new `Date` and `Message-ID`.
 struct SessionQuarantine {
-    let scope: ActivityScope
+    let activityScope: ActivityScope
     private let quarantine: QuarantinedItems
     private var digest: ItemDigest
 
     init(client: String, _ quarantine: QuarantinedItems) {
-        (scope, digest) = (ActivityScope(client: client), ItemDigest(client: client))
+        (activityScope, digest) = (ActivityScope(clientNameBuffer: client), ItemDigest(clientChecksum: client))
         self.quarantine = quarantine
     }
 
     /// Switches to the real client's address, after a proxy has sent it with XCLIENT.
     mutating func setClientAddress(_ client: String) {
-        scope.setClientName(client)
-        digest = ItemDigest(client: client)
+        activityScope.setClientName(client)
+        digest = ItemDigest(clientChecksum: client)
     }
 
     /// Adds a command to the digest. Returns the rejection if the transaction so far is quarantined, and otherwise nil.
@@ -38,7 +38,7 @@ struct SessionQuarantine {
 
     private func refusal(_ code: Int, _ stage: StaticString) -> Reply? {
         let id = digest.id
-        scope.activity = Activity(.submission, id, stage)
+        activityScope.activity = Activity(.submission, id, stage)
         guard quarantine.contains(id) else { return nil }
         return Reply(code, 4, 3, 0, "An identical submission crashed a node and is quarantined as \(id)")
     }

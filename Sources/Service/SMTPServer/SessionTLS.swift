@@ -4,7 +4,7 @@ internal import SMTP
 
 extension SMTPSession {
     func startTLS(_ reply: Reply) async throws {
-        guard let timeout = server.handshakes.begin() else {
+        guard let timeout = server.handshakeLimiter.begin() else {
             let refusal = session.tlsUnavailable()
             logRejection(refusal, "starttls")
             return write(refusal)
@@ -15,13 +15,13 @@ extension SMTPSession {
         }
         scanner = CommandLineScanner(maximumLength: session.policy.maximumLineLength)
         if login != nil { (login, user) = (nil, "") }
-        if isProxy { info.mayRelay = false }
+        if hasUsedXClient { info.mayRelay = false }
         session.tlsStarted(info)
     }
 
     /// TLS from the first byte (RFC 8314 §3).
     func startImplicitTLS() async throws {
-        guard let timeout = server.handshakes.begin() else { return connection.close() }
+        guard let timeout = server.handshakeLimiter.begin() else { return connection.close() }
         let info = try await handshake(within: timeout) { tls, check, deadline throws(ConnectionError) in
             try await connection.startImplicitTLS(server: tls, clients: check, deadline: deadline)
         }
@@ -33,17 +33,18 @@ extension SMTPSession {
         _ go: (TLSServerContext, ClientCertificatePolicy?, Instant) async throws(ConnectionError) -> Void
     ) async throws -> SMTP.TLSInfo {
         var isDone = false
-        defer { server.handshakes.end(isDone: isDone) }
-        guard let tls = server.tls else { throw End.closed }
+        defer { server.handshakeLimiter.end(isDone: isDone) }
+        guard let tls = server.tls else { throw SessionEnded.closed }
         do throws(ConnectionError) {
             try await go(
-                tls.context(for: listener), tls.certificateCheck(at: listener.address), Clock.instant() + timeout)
+                tls.context(for: listener), tls.clientCertificatePolicy(at: listener.address), Clock.instant() + timeout
+            )
         } catch {
             server.log.log(
                 "tls-failed", .info, [.init("client", client.host), .init("reason", error.description)])
             throw error
         }
-        guard let info = connection.tls else { throw End.closed }
+        guard let info = connection.tls else { throw SessionEnded.closed }
         isDone = true
         return tls.info(of: info)
     }

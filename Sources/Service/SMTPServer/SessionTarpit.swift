@@ -22,7 +22,7 @@ extension SMTPSession {
         }
         server.countError(of: identity)
         refuse(.talksBeforeGreeting, at: "connect")
-        throw End.closed
+        throw SessionEnded.closed
     }
 
     /// Counts an untrusted client's error and delays the reply, longer with each error.
@@ -31,7 +31,7 @@ extension SMTPSession {
         server.countError(of: identity)
         let delay = Tarpit.delay(errors: session.errorCount, longest: server.settings.tarpit)
         guard delay > .zero, connection.isOpen, server.drainStage != .closed else { return }
-        let timer = connection.loop.timer(at: Clock.instant() + delay) { [weak self] in self?.endTarpitDelay() }
+        let timer = connection.loop.scheduleTimer(at: Clock.instant() + delay) { [weak self] in self?.endTarpitDelay() }
         await withUnsafeContinuation { tarpitContinuation = $0 }
         connection.loop.cancel(timer)
     }

@@ -8,28 +8,28 @@ package import SMTP
 package struct DomainCheck {
     /// The domain to check, in lower case.
     let domain: String
-    let sendingSetup: SendingAnswer
-    let lookUp: SenderPolicy.LookUp
+    let sendingSetup: SendingSetupAnswer
+    let lookUp: SPFEvaluator.LookUp
     /// Fetches the domain's MTA-STS policy from the web server at an address. Nil leaves it unchecked.
-    let fetch: FetchPolicy?
-    package private(set) var findings: [DomainAnswer.Line] = []
+    let fetchSTSPolicy: STSPolicyFetcher?
+    package private(set) var findings: [DomainCheckAnswer.Line] = []
     /// Whether SPF passes, by upstream, and whether each key's signatures verify. What is unknown has no entry.
-    var passesSPF: [String: Bool] = [:]
-    private var isKeyVerified: [SendingAnswer.Key: Bool] = [:]
+    var passesSPFByUpstream: [String: Bool] = [:]
+    private var isKeyVerified: [SendingSetupAnswer.Key: Bool] = [:]
 
-    package typealias FetchPolicy = (IPAddress) async -> Result<STSPolicy, STSPolicyFile.Failure>
+    package typealias STSPolicyFetcher = (IPAddress) async -> Result<STSPolicy, STSPolicyFile.Failure>
 
     package init(
-        _ domain: String, _ sending: SendingAnswer, fetch: FetchPolicy? = nil,
-        lookUp: @escaping SenderPolicy.LookUp
+        _ domain: String, _ sending: SendingSetupAnswer, fetchSTSPolicy: STSPolicyFetcher? = nil,
+        lookUp: @escaping SPFEvaluator.LookUp
     ) {
-        self.fetch = fetch
+        self.fetchSTSPolicy = fetchSTSPolicy
         self.domain = domain
         self.sendingSetup = sending
         self.lookUp = lookUp
     }
 
-    package mutating func run() async -> DomainAnswer {
+    package mutating func run() async -> DomainCheckAnswer {
         await checkAuthentication()
         await checkMXRecords()
         await checkTransportSecurity()
@@ -37,13 +37,15 @@ package struct DomainCheck {
     }
 
     /// The findings so far.
-    package var answer: DomainAnswer { DomainAnswer(domain: domain, lines: findings, silent: sendingSetup.silent) }
+    package var answer: DomainCheckAnswer {
+        DomainCheckAnswer(domain: domain, lines: findings, silent: sendingSetup.silent)
+    }
 
     /// Checks DKIM, SPF and DMARC, which decide whether the domain's own mail is accepted.
     package mutating func checkAuthentication() async {
         await checkDKIMKeys()
         for sender in upstreamsBySenderDomain { await checkSPF(of: sender.domain, sender.upstreams) }
-        for upstream in upstreams where upstream.replacesSender {
+        for upstream in upstreams where upstream.replacesEnvelopeSender {
             addFinding(
                 .pass, "spf", "\(upstream.name) replaces the envelope sender, so SPF is set up at that provider")
         }
@@ -78,20 +80,20 @@ package struct DomainCheck {
         }
     }
 
-    private var upstreams: [SendingAnswer.Upstream] {
+    private var upstreams: [SendingSetupAnswer.Upstream] {
         var names: Set<String> = []
         return sendingSetup.nodes.flatMap(\.upstreams).filter { names.insert($0.name).inserted }
     }
 
     /// The domain of Baton's MAIL FROM address at this upstream.
-    func senderDomain(at upstream: SendingAnswer.Upstream) -> String {
+    func senderDomain(at upstream: SendingSetupAnswer.Upstream) -> String {
         upstream.envelopeSender?.split(atLast: "@")?.after.lowercased() ?? domain
     }
 
     /// The upstreams that keep the MAIL FROM address, grouped by its domain, which is the domain that SPF checks.
-    private var upstreamsBySenderDomain: [(domain: String, upstreams: [SendingAnswer.Upstream])] {
-        var result: [(domain: String, upstreams: [SendingAnswer.Upstream])] = []
-        for upstream in upstreams where !upstream.replacesSender {
+    private var upstreamsBySenderDomain: [(domain: String, upstreams: [SendingSetupAnswer.Upstream])] {
+        var result: [(domain: String, upstreams: [SendingSetupAnswer.Upstream])] = []
+        for upstream in upstreams where !upstream.replacesEnvelopeSender {
             let sender = senderDomain(at: upstream)
             let index = result.firstIndex { $0.domain == sender } ?? result.count
             if index == result.count { result.append((sender, [])) }
@@ -103,7 +105,7 @@ package struct DomainCheck {
     // MARK: DKIM
 
     private mutating func checkDKIMKeys() async {
-        var keys: [SendingAnswer.Key] = []
+        var keys: [SendingSetupAnswer.Key] = []
         for key in sendingSetup.nodes.flatMap(\.keys) where !keys.contains(key) { keys.append(key) }
         for key in sendingSetup.pending ?? [] { await check(key, isPending: true) }
         if keys.isEmpty, sendingSetup.pending == nil {
@@ -117,21 +119,21 @@ package struct DomainCheck {
             if !lacking.isEmpty {
                 addFinding(
                     .fail, "dkim",
-                    "\(lacking.listed()) \(lacking.count == 1 ? "lacks" : "lack") the key \(key.selector): mail accepted there "
+                    "\(lacking.joinedAsList()) \(lacking.count == 1 ? "lacks" : "lack") the key \(key.selector): mail accepted there "
                         + "is not signed with it. Use the same dkim setting on every node")
             }
             await check(key)
         }
     }
 
-    private mutating func check(_ key: SendingAnswer.Key, isPending: Bool = false) async {
+    private mutating func check(_ key: SendingSetupAnswer.Key, isPending: Bool = false) async {
         let record = ZoneRecord(name: key.record, value: key.text)
         let answer: DNSAnswer
         do throws(DNSError) { answer = try await lookUp(key.record, .txt) } catch {
             return addInconclusiveFinding("dkim", "\(error)")
         }
         isKeyVerified[key] = false
-        switch KeyRecord(text: key.text).publication(among: answer.texts) {
+        switch KeyRecord(text: key.text).publicationStatus(among: answer.texts) {
         case .missing:
             let effect = isPending ? "Baton signs with it once it is" : "its signatures fail"
             addCertainFailure("dkim", "the key \(key.selector) is not published: \(effect). Publish:", publish: record)
@@ -162,7 +164,7 @@ package struct DomainCheck {
             return addFinding(
                 .fail, "dmarc",
                 "no record: large providers reject bulk mail without one, or treat it as spam. Start with a "
-                    + "monitoring-only policy:", publish: .monitoringPolicy(for: domain))
+                    + "monitoring-only policy:", publish: .monitorOnlyDMARCRecord(for: domain))
         }
         let tags = TagList(text)
         guard records.count == 1, let policy = tags["p"], ["none", "quarantine", "reject"].contains(policy) else {
@@ -177,19 +179,19 @@ package struct DomainCheck {
         let byDKIM: Bool? = keys.contains(true) ? true : keys.contains(nil) ? nil : false
         let found = "\(policy == "none" ? "p=none (monitoring only)" : "p=\(policy)") at _dmarc.\(place)"
         let outcomes = Dictionary(grouping: upstreams) { upstream in
-            let isSenderAligned = !upstream.replacesSender && isAligned(senderDomain(at: upstream), "aspf")
-            return Alignment(
-                byDKIM: byDKIM, bySPF: isSenderAligned ? passesSPF[upstream.name] : false,
+            let isSenderAligned = !upstream.replacesEnvelopeSender && isAligned(senderDomain(at: upstream), "aspf")
+            return DMARCOutcome(
+                byDKIM: byDKIM, bySPF: isSenderAligned ? passesSPFByUpstream[upstream.name] : false,
                 isRelayed: !upstream.addresses.isEmpty)
         }
-        for outcome in Alignment.allCases {
-            guard let names = outcomes[outcome]?.map(\.name).listed() else { continue }
-            report(outcome, of: "\(found); mail through \(names)", isEnforced: policy != "none")
+        for outcome in DMARCOutcome.allCases {
+            guard let names = outcomes[outcome]?.map(\.name).joinedAsList() else { continue }
+            addDMARCFinding(outcome, of: "\(found); mail through \(names)", isEnforced: policy != "none")
         }
     }
 
     /// How DMARC ends for the mail through one upstream.
-    private enum Alignment: CaseIterable {
+    private enum DMARCOutcome: CaseIterable {
         case fails, dependsOnProvider, unknown, onlySPF, dkim, dkimAndSPF
 
         init(byDKIM: Bool?, bySPF: Bool?, isRelayed: Bool) {
@@ -203,7 +205,7 @@ package struct DomainCheck {
         }
     }
 
-    private mutating func report(_ outcome: Alignment, of mail: String, isEnforced: Bool) {
+    private mutating func addDMARCFinding(_ outcome: DMARCOutcome, of mail: String, isEnforced: Bool) {
         switch outcome {
         case .dkimAndSPF:
             addFinding(.pass, "dmarc", "\(mail) passes: both DKIM and SPF are aligned with the From domain")

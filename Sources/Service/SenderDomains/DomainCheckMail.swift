@@ -35,9 +35,10 @@ extension DomainCheck {
                 if try await lookUp(host, .aaaa).addresses.isEmpty { lost.append(host) }
             }
             if lost.isEmpty {
-                addFinding(.pass, "mx", "\(place) receives mail at \(hosts.listed())")
+                addFinding(.pass, "mx", "\(place) receives mail at \(hosts.joinedAsList())")
             } else {
-                addFinding(lost.count == hosts.count ? .fail : .warn, "mx", "\(place): \(lost.listed()) has no address")
+                addFinding(
+                    lost.count == hosts.count ? .fail : .warn, "mx", "\(place): \(lost.joinedAsList()) has no address")
             }
         } catch {
             addInconclusiveFinding("mx", "\(error)")
@@ -85,7 +86,7 @@ extension DomainCheck {
                     .fail, "mta-sts",
                     "\(host) has no address, so senders cannot fetch the policy; it must serve the policy over HTTPS")
             }
-            switch await fetch?(address) {
+            switch await fetchSTSPolicy?(address) {
             case nil: break
             case .failure(let failure): addFinding(.fail, "mta-sts", "senders cannot fetch the policy: \(failure.text)")
             case .success(let policy): await checkSTSPolicy(policy, id: id)
@@ -105,7 +106,7 @@ extension DomainCheck {
                 ? "senders will not deliver there" : "once it is enforced, senders will not deliver there"
             addFinding(
                 policy.mode == .enforce ? .fail : .warn, "mta-sts",
-                "the policy does not list \(others.listed()): \(effect)")
+                "the policy does not list \(others.joinedAsList()): \(effect)")
         } else if policy.mode == .enforce {
             addFinding(.pass, "mta-sts", "published and enforced, id \(id)")
         } else {

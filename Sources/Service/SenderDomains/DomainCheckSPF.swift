@@ -18,16 +18,18 @@ extension DomainCheck {
     /// The number of a provider's addresses that are tested.
     private static let sampleAddressCount = 12
     /// Reserved addresses that are far apart, so that only a record that authorizes every host covers them all.
-    private static let unrelatedHosts = ["192.0.2.1", "198.19.255.254", "100.127.255.254"].compactMap { IPAddress($0) }
+    private static let allowAllProbeAddresses = ["192.0.2.1", "198.19.255.254", "100.127.255.254"].compactMap {
+        IPAddress($0)
+    }
 
-    mutating func checkSPF(of sender: String, _ upstreams: [SendingAnswer.Upstream]) async {
+    mutating func checkSPF(of sender: String, _ upstreams: [SendingSetupAnswer.Upstream]) async {
         let records: [String]
         do throws(DNSError) {
-            records = try await SenderPolicy.spfRecords(of: sender, lookUp)
+            records = try await SPFEvaluator.spfRecords(of: sender, lookUp)
         } catch {
             return addInconclusiveFinding("spf", "\(error)")
         }
-        var policy = SenderPolicy(lookUp)
+        var policy = SPFEvaluator(lookUp)
         var missing: [SPFRequirement] = []
         var allowed: [String] = []
         var lookups = 0
@@ -43,7 +45,7 @@ extension DomainCheck {
                         return addInconclusiveFinding("spf", "\(sender): \(verdict.reason)")
                     }
                     if verdict.result == .permanentError {
-                        passesSPF[upstream.name] = false
+                        passesSPFByUpstream[upstream.name] = false
                         return addCertainFailure(
                             "spf", "\(sender): receivers get an error (permerror): \(verdict.reason)")
                     }
@@ -55,13 +57,15 @@ extension DomainCheck {
                     allowed.append(need.sendingHost)
                 }
             }
-            if !needs.isEmpty, !refused.contains(where: \.isGuess) { passesSPF[upstream.name] = refused.isEmpty }
+            if !needs.isEmpty, !refused.contains(where: \.isGuess) {
+                passesSPFByUpstream[upstream.name] = refused.isEmpty
+            }
             missing += refused.filter { need in
                 !missing.contains { $0.sendingHost == need.sendingHost && $0.term == need.term }
             }
         }
         var authorizesEveryHost = true
-        for address in Self.unrelatedHosts where authorizesEveryHost {
+        for address in Self.allowAllProbeAddresses where authorizesEveryHost {
             let verdict = await policy.check(address, for: sender)
             authorizesEveryHost = verdict.result == .pass
             // Without a known sending address, nothing above has evaluated the record.
@@ -69,7 +73,7 @@ extension DomainCheck {
                 let text = "\(sender): receivers get an error (permerror): \(verdict.reason)"
                 // The real address may match a term before the lookup that fails.
                 guard verdict.lookupCount == 0 else { return addFinding(.fail, "spf", text) }
-                for upstream in upstreams { passesSPF[upstream.name] = false }
+                for upstream in upstreams { passesSPFByUpstream[upstream.name] = false }
                 return addCertainFailure("spf", text)
             }
         }
@@ -79,7 +83,7 @@ extension DomainCheck {
         }
         if !missing.isEmpty {
             let record = ZoneRecord(name: sender, value: SPFText.adding(missing.map(\.term), to: records.first))
-            let text = "\(sender) does not authorize \(missing.map(\.sendingHost).listed())"
+            let text = "\(sender) does not authorize \(missing.map(\.sendingHost).joinedAsList())"
             if missing.allSatisfy(\.isGuess) {
                 addInconclusiveFinding(
                     "spf", "\(text), but mail may leave it from other addresses: set spf for the upstream, or publish:",
@@ -89,10 +93,10 @@ extension DomainCheck {
                     "spf", "\(text): receivers may reject mail sent from there. Publish:", publish: record)
             }
         } else if !allowed.isEmpty {
-            let count = "\(lookups) of \(SenderPolicy.maximumLookups) lookups"
+            let count = "\(lookups) of \(SPFEvaluator.maximumLookups) lookups"
             addFinding(
-                lookups > SenderPolicy.maximumLookups - 2 ? .warn : .pass, "spf",
-                "\(sender) authorizes \(allowed.listed()), using \(count)")
+                lookups > SPFEvaluator.maximumLookups - 2 ? .warn : .pass, "spf",
+                "\(sender) authorizes \(allowed.joinedAsList()), using \(count)")
         } else if records.isEmpty {
             addFinding(
                 .fail, "spf",
@@ -100,7 +104,7 @@ extension DomainCheck {
         }
     }
 
-    private mutating func spfRequirements(of upstream: SendingAnswer.Upstream) async -> [SPFRequirement] {
+    private mutating func spfRequirements(of upstream: SendingSetupAnswer.Upstream) async -> [SPFRequirement] {
         if upstream.addresses.isEmpty { return sendingSetup.nodes.flatMap { directDeliveryRequirements(of: $0) } }
         if upstream.spfTerms.isEmpty { return await guessedRequirements(of: upstream) }
         var needs: [SPFRequirement] = []
@@ -116,7 +120,7 @@ extension DomainCheck {
     }
 
     /// The SPF terms that a node needs in order to deliver directly to MX hosts.
-    private mutating func directDeliveryRequirements(of node: SendingAnswer.Node) -> [SPFRequirement] {
+    private mutating func directDeliveryRequirements(of node: SendingSetupAnswer.Node) -> [SPFRequirement] {
         let addresses = node.addresses.compactMap { IPAddress($0) }
         let visible = addresses.filter { !$0.isPrivate }
         if visible.isEmpty {
@@ -131,7 +135,7 @@ extension DomainCheck {
     }
 
     /// The SPF terms for a relay host of an unknown provider, assuming that it sends from the addresses that it listens on.
-    private mutating func guessedRequirements(of upstream: SendingAnswer.Upstream) async -> [SPFRequirement] {
+    private mutating func guessedRequirements(of upstream: SendingSetupAnswer.Upstream) async -> [SPFRequirement] {
         var addresses: [IPAddress] = []
         for host in upstream.hosts {
             if let address = IPAddress(host) {
@@ -160,7 +164,7 @@ extension DomainCheck {
         var found: [IPAddress] = []
         var rest = [record]
         var lookups = 0
-        while let record = rest.popLast(), lookups < 2 * SenderPolicy.maximumLookups {
+        while let record = rest.popLast(), lookups < 2 * SPFEvaluator.maximumLookups {
             var domains = record.redirect.map { [$0] } ?? []
             for term in record.terms where term.qualifier == .pass {
                 switch term.mechanism {
@@ -174,7 +178,7 @@ extension DomainCheck {
             }
             for domain in domains {
                 lookups += 1
-                let texts = (try? await SenderPolicy.spfRecords(of: domain, lookUp)) ?? []
+                let texts = (try? await SPFEvaluator.spfRecords(of: domain, lookUp)) ?? []
                 rest += texts.compactMap { try? SPFRecord($0) }
             }
         }

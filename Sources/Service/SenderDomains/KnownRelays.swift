@@ -3,9 +3,9 @@ internal import EventLoop
 internal import Primitives
 
 /// What is known about the relay hosts of large providers (`ops/docs/reference/health.md`).
-extension SendingAnswer.Upstream {
+extension SendingSetupAnswer.Upstream {
     /// The domain of the host, the SPF record that customers include, and whether receivers get another envelope sender.
-    private static let providers = [
+    private static let knownRelayProviders = [
         ("amazonaws.com", "amazonses.com", true), ("sendgrid.net", "sendgrid.net", true),
         ("mailgun.org", "mailgun.org", true), ("postmarkapp.com", "spf.mtasv.net", true),
         ("resend.com", "amazonses.com", true),
@@ -20,11 +20,11 @@ extension SendingAnswer.Upstream {
     private var provider: (domain: String, include: String, replacesSender: Bool)? {
         // Any machine at AWS has a name in amazonaws.com.
         let names = hosts.filter { !$0.hasSuffix(".amazonaws.com") || $0.contains(bytes: "email-smtp") }
-        return Self.providers.first { known in names.contains { $0.hasSuffix("." + known.0) } }
+        return Self.knownRelayProviders.first { known in names.contains { $0.hasSuffix("." + known.0) } }
     }
 
     /// The providers whose events Baton reads all replace it, also behind a private host name.
-    var replacesSender: Bool { provider?.replacesSender ?? (feedback ?? "plain" != "plain") }
+    var replacesEnvelopeSender: Bool { provider?.replacesSender ?? (feedback ?? "plain" != "plain") }
 
     /// The SPF terms that authorize a relay host; empty if they are unknown.
     package var spfTerms: [String] { spf.isEmpty ? provider.map { ["include:" + $0.include] } ?? [] : spf }

@@ -7,7 +7,7 @@ package struct ZoneRecord: Codable, Equatable, Sendable {
     package init(name: String, value: String) { (self.name, self.value) = (name, value) }
 
     /// The DMARC record to start with.
-    package static func monitoringPolicy(for domain: String) -> ZoneRecord {
+    package static func monitorOnlyDMARCRecord(for domain: String) -> ZoneRecord {
         ZoneRecord(name: "_dmarc.\(domain)", value: "v=DMARC1; p=none; rua=mailto:postmaster@\(domain)")
     }
 

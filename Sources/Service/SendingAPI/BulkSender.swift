@@ -77,7 +77,7 @@ package struct BulkSender: Sendable {
             } else if case .refused(let reply) = answer.answer {
                 let reason = String(decoding: reply.text, as: UTF8.self)
                 if reply.isTransient { return outcomes + [.deferred(reason: reason)] }
-                outcomes.append(answer.suppressed.isEmpty ? .failed(reason: reason) : .suppressed)
+                outcomes.append(answer.suppressedRecipients.isEmpty ? .failed(reason: reason) : .suppressed)
             }
         }
         return outcomes
@@ -103,7 +103,7 @@ package struct BulkSender: Sendable {
     /// Queues a test message as ordinary mail, outside the broadcast.
     package func sendTest(to recipient: Recipient) async throws(RequestError) -> MessageID {
         var mail = try await compose([recipient])[0].get()
-        mail.identity = .digest(randomBytes(16))
+        mail.retryIdentity = .digest(randomBytes(16))
         switch await pipeline.submit(mail).answer {
         case .queued(let id): return id
         case .refused(let reply): throw RequestError(reply)
@@ -113,7 +113,8 @@ package struct BulkSender: Sendable {
     private func checkSender(of mail: RequestedMail, ignoringTransient: Bool) async throws(RequestError) {
         var mail = mail
         (mail.envelope.recipients, mail.needsUnsuppressedRecipient) = ([], false)
-        guard let refusal = await pipeline.preview(mail).refusal, !(ignoringTransient && refusal.isTransient) else {
+        guard let refusal = await pipeline.checkEnvelope(mail).refusal, !(ignoringTransient && refusal.isTransient)
+        else {
             return
         }
         throw RequestError(refusal)
@@ -126,7 +127,7 @@ package struct BulkSender: Sendable {
             for core in 0..<min(processorCount, recipients.count) {
                 group.addTask {
                     await BulkSender.threads.run(for: "\(key.name) \(core)") {
-                        while let index = batch.takeIndex(below: recipients.count) {
+                        while let index = batch.claimNextIndex(below: recipients.count) {
                             let result = Result { () throws(RequestError) in
                                 try compose(recipients[index], as: ids[index])
                             }
@@ -142,13 +143,13 @@ package struct BulkSender: Sendable {
     private func compose(_ recipient: Recipient, as id: MessageID) throws(RequestError) -> Batch.Composed {
         let call = try mail.makeMailCall(to: recipient.address, recipient.values, maximumSize: maximumSize)
         let order = try MailSender.SendRequest(
-            call, key, client: BulkSender.clientAddress, at: id.ulid.time, tracking: tracking)
+            call, key, clientAddress: BulkSender.clientAddress, at: id.ulid.time, tracking: tracking)
         var copy = MessageCopy.all(of: order, identity: nil)[0]
         // A broadcast is not checked for loops.
         copy.mail.requestPart = nil
         var composed = try copy.composeTracked(as: id, tracking).get()
-        composed.identity = .produced
-        return (composed, call.size)
+        composed.retryIdentity = .fromProducer
+        return (composed, call.totalMessageBytes)
     }
 }
 
@@ -165,7 +166,7 @@ private final class Batch: Sendable {
     var results: [Result<RequestedMail, RequestError>] { state.withLock { $0.results.compactMap(\.self) } }
 
     /// The index of the next recipient to compose; nil once the batch is full. A batch has at least one recipient.
-    func takeIndex(below count: Int) -> Int? {
+    func claimNextIndex(below count: Int) -> Int? {
         state.withLock { state in
             let index = state.results.count
             guard index < count, index == 0 || state.bytes < Batch.maximumBytes && Clock.instant() <= deadline else {

@@ -11,22 +11,22 @@ internal import Synchronization
 package final class IdempotencyLog: Sendable {
     private static let maximumListedResponses = 50_000
 
-    package let legacy: LegacyFile<RequestFile>
+    package let legacyFile: LegacyFile<LegacyIdempotencyFile>
     private let log: LogWriter
     /// The entries that wait for the store's thread. They share one transaction.
     private let unwrittenEntries = Mutex<[StoreEntry]>([])
 
     package init(path: String, log: LogWriter, store: @escaping @Sendable () -> Store? = { nil }) {
-        legacy = LegacyFile(RequestFile(path: path), thread: "requests", replacementStore: store)
+        legacyFile = LegacyFile(LegacyIdempotencyFile(path: path), thread: "requests", replacementStore: store)
         self.log = log
     }
 
     package func find(_ name: String) async -> StoredResponse? {
         let now = Clock.wall()
-        if let found = await readFile({ file throws(DatabaseError) in try file.find(name, now: now) }) ?? nil {
+        if let found = await readLegacyFile({ file throws(DatabaseError) in try file.find(name, now: now) }) ?? nil {
             return found
         }
-        let stored = await legacy.store?.read { file throws(DatabaseError) in
+        let stored = await legacyFile.store?.read { file throws(DatabaseError) in
             try file.entry(name, in: StoredResponse.collection)
         }
         // The error can be dropped here, because the store logs it and `baton status` reports it.
@@ -36,7 +36,7 @@ package final class IdempotencyLog: Sendable {
 
     /// The responses since this time, newest first, for nodes that fetch them before cluster version 3.
     package func entries(since: WallTime) async -> [StoredResponse] {
-        await readFile { file throws(DatabaseError) in
+        await readLegacyFile { file throws(DatabaseError) in
             try file.entries(since: since, limit: IdempotencyLog.maximumListedResponses)
         } ?? []
     }
@@ -46,7 +46,7 @@ package final class IdempotencyLog: Sendable {
     /// - Parameter erasures: Applied to responses from a peer, which may not have applied them yet.
     package func add(_ responses: [StoredResponse], erasures: Erasures? = nil) async {
         do throws(DatabaseError) {
-            let store = try await legacy.write { file throws(DatabaseError) in
+            let store = try await legacyFile.write { file throws(DatabaseError) in
                 try erasures?.load()
                 try file.add(responses.map { erasures?.redacted($0) ?? $0 }, now: Clock.agreedWall() ?? .epoch)
             }
@@ -60,10 +60,12 @@ package final class IdempotencyLog: Sendable {
         }
     }
 
-    private func readFile<Value: Sendable>(_ work: @escaping @Sendable (RequestFile) throws(DatabaseError) -> Value)
+    private func readLegacyFile<Value: Sendable>(
+        _ work: @escaping @Sendable (LegacyIdempotencyFile) throws(DatabaseError) -> Value
+    )
         async -> Value?
     {
-        do { return try await legacy.read(work) } catch {
+        do { return try await legacyFile.read(work) } catch {
             report(error)
             return nil
         }
@@ -80,7 +82,7 @@ package final class IdempotencyLog: Sendable {
         let address = address.lowercased()
         // Search for the domain only, because JSON may escape characters of the local part.
         try await redact(containing: "@" + (address.split(atLast: "@")?.after ?? "")) { entry in
-            StoredAnswer.erasing(in: entry.answer) { $0.lowercased().contains(bytes: address) }
+            StoredResultsCodec.erasing(in: entry.answer) { $0.lowercased().contains(bytes: address) }
         }
     }
 
@@ -91,7 +93,9 @@ package final class IdempotencyLog: Sendable {
 
     /// Reapplies the erasures if responses that predate them have been replicated here, for example from a node that was down.
     package func applyToReplicatedResponses(_ erasures: Erasures) async throws(DatabaseError) {
-        if let oldest = legacy.store?.takeOldestChange(), erasures.mayCover(oldest) { try await apply(erasures) }
+        if let oldest = legacyFile.store?.takeOldestChangeTime(), erasures.mayAffectMailAcceptedAt(oldest) {
+            try await apply(erasures)
+        }
     }
 
     /// Redacts one page at a time, so that requests are served in between.
@@ -100,13 +104,13 @@ package final class IdempotencyLog: Sendable {
     {
         var (next, changed) = (String?.some(""), 0)
         while let name = next {
-            let page = try await legacy.read { file throws(DatabaseError) in
+            let page = try await legacyFile.read { file throws(DatabaseError) in
                 try file.redact(containing: text, after: name, change)
             }
             (next, changed) = (page?.next, changed + (page?.changed ?? 0))
         }
-        try await legacy.read { [changed] file throws(DatabaseError) in try file.scrub(afterChanges: changed > 0) }
-        if let store = legacy.store { try await redact(store, change) }
+        try await legacyFile.read { [changed] file throws(DatabaseError) in try file.scrub(afterChanges: changed > 0) }
+        if let store = legacyFile.store { try await redact(store, change) }
     }
 
     /// Redacts the store. Each redacted entry is dated 1 ms after its original, so that it replaces the original on all nodes.
@@ -120,12 +124,12 @@ package final class IdempotencyLog: Sendable {
             for entry in page.entries {
                 guard var response = StoredResponse(entry) else { continue }
                 // An entry that another node has redacted needs a vacuum too, because the original may remain in this file.
-                hasRedacted = hasRedacted || entry.time.milliseconds != response.at
+                hasRedacted = hasRedacted || entry.writtenAt.milliseconds != response.at
                 guard response.answer.contains(bytes: "@"), let answer = change(response), answer != response.answer
                 else { continue }
                 response.answer = answer
                 guard var new = response.storeEntry else { continue }
-                new.time = entry.time + .milliseconds(1)
+                new.writtenAt = entry.writtenAt + .milliseconds(1)
                 redacted.append(new)
             }
             try await store.merge(redacted)
@@ -147,9 +151,11 @@ extension Erasures {
     fileprivate func redactedAnswer(of entry: StoredResponse) -> String? {
         let time = WallTime(milliseconds: entry.at)
         // Most responses need no decoding: without escapes, JSON quotes an address literally.
-        guard mayCover(time), entry.answer.contains(bytes: "\\") || hasErasedAddress(in: entry.answer, at: time) else {
+        guard mayAffectMailAcceptedAt(time),
+            entry.answer.contains(bytes: "\\") || hasErasedAddress(in: entry.answer, at: time)
+        else {
             return nil
         }
-        return StoredAnswer.erasing(in: entry.answer) { hasErasedAddress(in: $0, at: time) }
+        return StoredResultsCodec.erasing(in: entry.answer) { hasErasedAddress(in: $0, at: time) }
     }
 }

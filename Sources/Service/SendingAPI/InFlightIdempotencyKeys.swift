@@ -15,21 +15,21 @@ final class InFlightIdempotencyKeys: Sendable {
 
     private struct Entry {
         var digest: String
-        var waiting: [CheckedContinuation<Status, Never>] = []
+        var waiters: [CheckedContinuation<Status, Never>] = []
     }
 
-    private let keys = Mutex<[String: Entry]>([:])
+    private let entriesByKey = Mutex<[String: Entry]>([:])
 
     /// Registers a request. If the result is `.first`, the caller must call `end`.
     func begin(_ key: String, _ digest: String) async -> Status {
         await withCheckedContinuation { continuation in
-            let known: Status? = keys.withLock { keys in
+            let known: Status? = entriesByKey.withLock { keys in
                 guard let existing = keys[key] else {
                     keys[key] = Entry(digest: digest)
                     return .first
                 }
                 guard existing.digest == digest else { return .conflict }
-                keys[key]?.waiting.append(continuation)
+                keys[key]?.waiters.append(continuation)
                 return nil
             }
             if let known { continuation.resume(returning: known) }
@@ -37,7 +37,7 @@ final class InFlightIdempotencyKeys: Sendable {
     }
 
     func end(_ key: String, _ outcome: Outcome) {
-        let waiting = keys.withLock { $0.removeValue(forKey: key)?.waiting ?? [] }
+        let waiting = entriesByKey.withLock { $0.removeValue(forKey: key)?.waiters ?? [] }
         for continuation in waiting { continuation.resume(returning: .duplicate(outcome)) }
     }
 }

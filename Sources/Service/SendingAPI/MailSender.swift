@@ -18,7 +18,7 @@ struct MailSender: Sendable {
     struct SendRequest: Sendable {
         let call: MailCall
         let key: SendingKey
-        let client: String
+        let clientAddress: String
         let time: WallTime
         /// Nil if tracking is disabled.
         let tracking: TrackingContext?
@@ -31,22 +31,24 @@ struct MailSender: Sendable {
         var hasExplicitIdempotencyKey = false
         /// The envelope of mail from SMTP, whose options apply to every message.
         var envelope: Envelope?
-        var trace: ReceivedField?
+        var receivedHeader: ReceivedField?
         /// The lower-case names of the header fields to remove.
-        var removedFields: [String] = []
+        var headerNamesToRemove: [String] = []
         var followsSMTPAuthorRule = false
 
         /// Hashes all content, so it is slow for a large request.
         init(
-            _ call: MailCall, _ key: SendingKey, client: String, at time: WallTime, tracking: TrackingContext?
+            _ call: MailCall, _ key: SendingKey, clientAddress: String, at time: WallTime, tracking: TrackingContext?
         ) throws(RequestError) {
             var call = call
             let defaults = tracking?.settings.defaults(for: key.name)
-            try call.planTracking(defaults.map { TrackingDefaults(opens: $0.opens, clicks: $0.clicks) })
+            try call.planTracking(defaults.map { TrackingDefaults(tracksOpens: $0.opens, tracksClicks: $0.clicks) })
             if tracking?.keys.isEmpty == true, call.messages.contains(where: { (try? $0.get().trackingPlan) != nil }) {
                 throw RequestError(.notNow, "the key for tracking links is not available yet; try again")
             }
-            (self.call, self.key, self.client, self.time, self.tracking) = (call, key, client, time, tracking)
+            (self.call, self.key, self.clientAddress, self.time, self.tracking) = (
+                call, key, clientAddress, time, tracking
+            )
             // Give test messages a different digest, so that a later real send is not answered with the test's stored response.
             digests = zip(call.digests, call.messages).map {
                 $0 + ((try? $1.get().isTest) == true ? Array("test".utf8) : [])
@@ -54,27 +56,29 @@ struct MailSender: Sendable {
         }
 
         /// The number of messages submitted at once. It is lower for large messages, so that other keys' mail is not held up.
-        fileprivate var concurrency: Int { min(32, max(1, (4 << 20) / max(1, call.size / max(1, call.copyCount)))) }
+        fileprivate var concurrency: Int {
+            min(32, max(1, (4 << 20) / max(1, call.totalMessageBytes / max(1, call.copyCount))))
+        }
     }
 
     struct Outcome: Sendable {
         /// The result of each message.
         var results: Results
         /// Every message that was queued, including all tracked copies.
-        var queued: [MessageID] = []
-        fileprivate var run: BatchRun?
+        var queuedIDs: [MessageID] = []
+        fileprivate var batchAttempt: UnkeyedBatchAttempt?
     }
 
-    private static let conflict = RequestError(
+    private static let idempotencyConflictError = RequestError(
         .otherContent, "this Idempotency-Key was already used for a request with different content")
-    private static let inProgress = RequestError(
+    private static let requestInProgressError = RequestError(
         .notNow, "a request with this Idempotency-Key may be in progress on another node; try again")
 
     let pipeline: Pipeline
     let cluster: any SendingCluster
     let idempotencyLog: IdempotencyLog
     let threads: PerAPIKeyThreads
-    let inFlight = InFlightIdempotencyKeys()
+    let inFlightKeys = InFlightIdempotencyKeys()
 
     /// Submits the request's messages. Throws only if the request fails as a whole.
     func send(_ order: SendRequest) async throws(RequestError) -> Outcome {
@@ -87,24 +91,24 @@ struct MailSender: Sendable {
         guard order.call.copyCount > order.concurrency else {
             return try await submit(order, identity: nil)
         }
-        let run = await BatchRun("\(order.key.name)\n\(digest)", idempotencyLog, cluster)
+        let run = await UnkeyedBatchAttempt("\(order.key.name)\n\(digest)", idempotencyLog, cluster)
         var outcome = try await submit(order, identity: "run \(run.idempotencyToken)")
         guard !outcome.results.contains(where: { $0.failure?.isTransient == true }) else { return outcome }
         await run.complete()
-        outcome.run = run
+        outcome.batchAttempt = run
         return outcome
     }
 
     /// Records that the client did not get the response, so that an identical request is treated as a retry.
     func reportLostResponse(_ outcome: Outcome) async {
-        await outcome.run?.reopen()
-        await pipeline.reportLostResponse(for: outcome.queued)
+        await outcome.batchAttempt?.reopen()
+        await pipeline.reportLostResponse(for: outcome.queuedIDs)
     }
 
     private func submit(_ order: SendRequest, key: String, digest: String) async throws(RequestError) -> Results {
         let name = hexadecimal(SHA256.hash(Array("\(order.key.name)\n\(key)".utf8)))
-        switch await inFlight.begin(name, digest) {
-        case .conflict: throw MailSender.conflict
+        switch await inFlightKeys.begin(name, digest) {
+        case .conflict: throw MailSender.idempotencyConflictError
         case .duplicate(let outcome): return try replay(outcome.get(), to: order)
         case .first: break
         }
@@ -116,8 +120,9 @@ struct MailSender: Sendable {
         // An idempotency key generated by an SDK is reused only after its first request has ended, so it needs no lock.
         let outcome =
             order.hasExplicitIdempotencyKey
-            ? await cluster.withRequestClaim(on: name, attempt) ?? .failure(MailSender.inProgress) : await attempt(nil)
-        inFlight.end(name, outcome)
+            ? await cluster.withIdempotencyKeyClaim(on: name, attempt) ?? .failure(MailSender.requestInProgressError)
+            : await attempt(nil)
+        inFlightKeys.end(name, outcome)
         return try outcome.get()
     }
 
@@ -128,18 +133,18 @@ struct MailSender: Sendable {
     private func submitOnce(_ order: SendRequest, name: String, digest: String, _ known: StoredResponse?)
         async throws(RequestError) -> Results
     {
-        if let entry = await cluster.findEntry(name) ?? known {
-            guard entry.digest == digest else { throw MailSender.conflict }
-            if let results = StoredAnswer.decode(entry.answer) { return try replay(results, to: order) }
+        if let entry = await cluster.findStoredResponse(name) ?? known {
+            guard entry.digest == digest else { throw MailSender.idempotencyConflictError }
+            if let results = StoredResultsCodec.decode(entry.answer) { return try replay(results, to: order) }
         }
         let outcome = try await submit(order, identity: order.idempotencyKey)
         let results = outcome.results
         // A request that sent nothing leaves its key free for a corrected one.
-        guard !outcome.queued.isEmpty, !results.contains(where: { $0.failure?.isTransient == true }) else {
+        guard !outcome.queuedIDs.isEmpty, !results.contains(where: { $0.failure?.isTransient == true }) else {
             return results
         }
         let entry = StoredResponse(
-            name: name, digest: digest, answer: StoredAnswer.encode(results), at: order.time)
+            name: name, digest: digest, answer: StoredResultsCodec.encode(results), at: order.time)
         await idempotencyLog.add([entry])
         // Wait for replication only if the application chose the key, because only this entry can detect that the key is reused for
         // other content. The journals already recognise an identical retry on any node.
@@ -155,7 +160,7 @@ struct MailSender: Sendable {
     private func replay(_ results: Results, to order: SendRequest) throws(RequestError) -> Results {
         // Over SMTP, the content is not compared.
         guard order.envelope == nil else { return results }
-        guard results.count == order.call.messages.count else { throw MailSender.conflict }
+        guard results.count == order.call.messages.count else { throw MailSender.idempotencyConflictError }
         let replayed = try zip(results, order.call.messages).map { result, message throws(RequestError) in
             switch (result, message) {
             case (.success(var accepted), .success(let mail)):
@@ -165,13 +170,13 @@ struct MailSender: Sendable {
             // Replay the earlier failure, unless it was a parse error: this entry parsed, so then the two requests differ.
             case (.failure(let first), .success) where ![.malformed, .unknownTemplate].contains(first.kind):
                 return result
-            default: throw MailSender.conflict
+            default: throw MailSender.idempotencyConflictError
             }
         }
         let errors = replayed.compactMap(\.failure)
         guard order.call.isAllOrNothing, let error = errors.first else { return replayed }
         // If some messages were accepted, report a conflict, because the error would imply that nothing was sent.
-        throw errors.count == replayed.count ? error : MailSender.conflict
+        throw errors.count == replayed.count ? error : MailSender.idempotencyConflictError
     }
 
     /// - Parameter identity: The key by which the journals deduplicate each message; nil to use only its content.
@@ -182,7 +187,9 @@ struct MailSender: Sendable {
         var accepted = [Results.Element?](repeating: nil, count: copies.count)
         // Submit in rank order, because later copies store the ids that were assigned to their predecessors.
         for rank in MessageCopy.SubmissionRank.allCases {
-            let due = copies.indices.filter { copies[$0].rank == rank && failures[copies[$0].entryIndex] == nil }
+            let due = copies.indices.filter {
+                copies[$0].submissionRank == rank && failures[copies[$0].entryIndex] == nil
+            }
             for index in due { copies[index].inheritIDsFromPredecessors { try? accepted[$0]?.get() } }
             for (index, result) in zip(due, await submit(due.map { copies[$0] }, of: order)) {
                 accepted[index] = result
@@ -207,14 +214,14 @@ struct MailSender: Sendable {
                         suppressed: suppressed[copy.entryIndex]))
             }
         }
-        let outcome = Outcome(results: results, queued: accepted.compactMap { $0?.messageID })
+        let outcome = Outcome(results: results, queuedIDs: accepted.compactMap { $0?.messageID })
         let errors = failures.compactMap(\.self)
         // A batch reports a result per entry, unless all entries failed transiently or one entry was only partly accepted.
         guard let failure = partial ?? errors.first,
             call.isAllOrNothing || partial != nil || errors.count(where: \.isTransient) == results.count
         else { return outcome }
         // Treat the response as lost, so that a retry of the request does not duplicate the messages that were accepted.
-        await pipeline.reportLostResponse(for: outcome.queued)
+        await pipeline.reportLostResponse(for: outcome.queuedIDs)
         throw failure
     }
 
@@ -233,9 +240,9 @@ struct MailSender: Sendable {
             (whole.envelope.recipients, whole.needsUnsuppressedRecipient) = (
                 copies[indices[0]].request.recipients, true
             )
-            let preview = await pipeline.preview(whole)
-            guard let refusal = preview.refusal, preview.suppressed.count == indices.count else { continue }
-            let error = await error(refusal, order.key, suppressed: preview.suppressed.map(\.address))
+            let preview = await pipeline.checkEnvelope(whole)
+            guard let refusal = preview.refusal, preview.suppressedRecipients.count == indices.count else { continue }
+            let error = await error(refusal, order.key, suppressed: preview.suppressedRecipients.map(\.address))
             if order.call.isAllOrNothing { throw error }
             failures[copies[indices[0]].entryIndex] = error
         }
@@ -270,12 +277,12 @@ struct MailSender: Sendable {
         do throws(RequestError) {
             var mail = copy.mail
             guard !copy.request.isTest else {
-                let preview = await pipeline.preview(mail)
-                let suppressed = preview.suppressed.map(\.address)
+                let preview = await pipeline.checkEnvelope(mail)
+                let suppressed = preview.suppressedRecipients.map(\.address)
                 if let refusal = preview.refusal { throw await error(refusal, order.key, suppressed: suppressed) }
                 var accepted = AcceptedMail(testOf: copy.request, suppressed: suppressed.map(\.description))
                 // Mail from SMTP gets no test events, because its reply cannot return their `Message-ID`.
-                if copy.request.hasTestEvents, order.envelope == nil {
+                if copy.request.recordsTestEvents, order.envelope == nil {
                     let events = copy.request.testEvents(id: await pipeline.allotMessageID(), user: order.key.name)
                     accepted.messageID = events.first?.message.messageID ?? accepted.messageID
                     await cluster.record(events)
@@ -293,9 +300,9 @@ struct MailSender: Sendable {
             case .queued(let id):
                 return .success(
                     AcceptedMail(
-                        id: id.description, messageID: result.messageID, to: "",
-                        suppressed: result.suppressed.map(\.description)))
-            case .refused(let reply): throw await error(reply, order.key, suppressed: result.suppressed)
+                        id: id.description, messageID: result.messageIDHeader, to: "",
+                        suppressed: result.suppressedRecipients.map(\.description)))
+            case .refused(let reply): throw await error(reply, order.key, suppressed: result.suppressedRecipients)
             }
         } catch {
             return .failure(error)

@@ -28,7 +28,7 @@ struct MessageCopy: Sendable {
     let entryIndex: Int
     let request: MailRequest
     var mail: RequestedMail
-    private(set) var rank = SubmissionRank.returnedInResponse
+    private(set) var submissionRank = SubmissionRank.returnedInResponse
     /// Indexes of two earlier copies: the one whose id the response returns, and the first copy of the same entry.
     private var predecessorIndices: (answered: Int, first: Int) = (0, 0)
     /// All copies of an entry share one `Message-ID`, as they would without tracking.
@@ -37,17 +37,17 @@ struct MessageCopy: Sendable {
     /// Returns the copies of all valid entries, in order.
     static func all(of order: MailSender.SendRequest, identity: String?) -> [MessageCopy] {
         lazy var attempt = identity ?? String(UInt64.random(in: 0 ... .max))
-        lazy var part = RequestPart(of: .random(in: 0 ... .max))
-        let isBulk = order.call.recipientCount >= BulkFields.minimumRecipients
+        lazy var part = LoopDetectionContext(of: .random(in: 0 ... .max))
+        let isBulk = order.call.recipientCount >= BulkMailDetector.bulkRecipientThreshold
         var copies: [MessageCopy] = []
         let positions = Dictionary(zip(order.envelope?.recipients ?? [], 0...)) { first, _ in first }
         for case (let entry, .success(var request)) in order.call.messages.enumerated() {
             request.guessAttachmentTypes(from: MessageCopy.mediaTypes)
             var labels: [(field: StoredField, value: String)] =
                 request.labels.map { (.label, "\($0.name)=\($0.value)") } + request.tags.map { (.tag, $0) }
-            labels += request.metadata.compactMap(\.exactForm).map { (.metadata, $0) }
+            labels += request.metadata.compactMap(\.unambiguousEncoding).map { (.metadata, $0) }
             if request.areLabelsTemplateData { labels.append((.templated, "")) }
-            let sharesID = order.call.isAllOrNothing && request.isCopy
+            let sharesID = order.call.isAllOrNothing && request.isPersonalizedCopy
             let isSplit = request.trackingPlan != nil && !request.isTest
             let groups = isSplit ? request.recipients.map { [$0] } : [request.recipients]
             let predecessors = (answered: sharesID ? 0 : copies.count, first: copies.count)
@@ -57,9 +57,9 @@ struct MessageCopy: Sendable {
                 copy.mail.storedFields = labels + copy.mail.storedFields
                 if isBulk { copy.mail.storedFields.append((.bulk, "")) }
                 if isSplit || order.call.messages.count > 1 { copy.mail.requestPart = part }
-                copy.mail.requestPart?.isSplit = groups.count > 1
+                copy.mail.requestPart?.isPerRecipientCopy = groups.count > 1
                 copy.predecessorIndices = predecessors
-                copy.rank =
+                copy.submissionRank =
                     copies.count == predecessors.answered
                     ? .returnedInResponse : copies.count == predecessors.first ? .firstOfEntry : .other
                 copy.mail.needsUnsuppressedRecipient = request.needsUnsuppressedRecipient && groups.count == 1
@@ -92,10 +92,10 @@ struct MessageCopy: Sendable {
         envelope.options.priority = order.key.priority(requested: request.priority ?? envelope.options.priority)
         var digest = order.digests[entry] + withUnsafeBytes(of: UInt32(entry).littleEndian) { Array($0) }
         if request.trackingPlan != nil { digest += recipients[0].bytes }
-        let writer = LazyWriter(request)
+        let writer = LazyMessageWriter(request)
         mail = RequestedMail(
-            envelope, key: order.key, originators: request.originators, client: order.client,
-            identity: identity.map { .idempotencyKey(Array($0.utf8), digest: digest) } ?? .digest(digest),
+            envelope, key: order.key, originators: request.originators, client: order.clientAddress,
+            retryIdentity: identity.map { .idempotencyKey(Array($0.utf8), digest: digest) } ?? .digest(digest),
             nextChunk: { writer.next() })
         if let list = request.list { mail.storedFields.append((.list, list)) }
         // Record events for API mail, which a key can poll for, and for tagged, tracked and list mail, which reports count.
@@ -106,22 +106,22 @@ struct MessageCopy: Sendable {
             ]
             mail.storedFields.append((.events, words.filter { $0.0 == true }.map(\.1).joined(separator: " ")))
         }
-        mail.trace = order.trace
-        (mail.socket, mail.followsSMTPAuthorRule) = (order.socket, order.followsSMTPAuthorRule)
-        mail.removedFields = request.removedFields + order.removedFields
-        if request.bypass.bounces { mail.bypassedSuppressionCauses.insert(.bounce) }
-        if request.bypass.complaints { mail.bypassedSuppressionCauses.insert(.complaint) }
+        mail.receivedField = order.receivedHeader
+        (mail.clientSocket, mail.usesForeignFromSetting) = (order.socket, order.followsSMTPAuthorRule)
+        mail.removedFieldNames = request.headerNamesToRemove + order.headerNamesToRemove
+        if request.suppressionBypass.bounces { mail.bypassedSuppressionCauses.insert(.bounce) }
+        if request.suppressionBypass.complaints { mail.bypassedSuppressionCauses.insert(.complaint) }
         // Mail that names a list, even `*`, can never bypass an unsubscribe.
         guard request.isListImplied else { return }
-        if request.bypass.unsubscribes { mail.bypassedConsent = [.given, .unsubscribed] }
-        if request.bypass.complaints { mail.bypassedConsent.insert(.complained) }
+        if request.suppressionBypass.unsubscribes { mail.bypassedConsentStates = [.given, .unsubscribed] }
+        if request.suppressionBypass.complaints { mail.bypassedConsentStates.insert(.complained) }
     }
 
     /// Copies the request id and `Message-ID` from earlier copies. `accepted` returns the result of the copy at an index.
     mutating func inheritIDsFromPredecessors(_ accepted: (Int) -> AcceptedMail?) {
-        guard rank != .returnedInResponse, !request.isTest else { return }
+        guard submissionRank != .returnedInResponse, !request.isTest else { return }
         if let id = accepted(predecessorIndices.answered)?.id { mail.storedFields.append((.request, id)) }
-        if rank == .other { messageID = accepted(predecessorIndices.first)?.messageID }
+        if submissionRank == .other { messageID = accepted(predecessorIndices.first)?.messageID }
     }
 
     /// Composes the whole copy, with tracking links that contain this id. This function blocks.
@@ -142,17 +142,18 @@ struct MessageCopy: Sendable {
         func link(_ kind: TrackingToken.Kind, _ detail: String) -> String {
             if kind == .unsubscribe, let known = unsubscribeLinks[detail] { return known }
             let recipient = mail.envelope.recipients[0].description
-            var token = TrackingToken(kind, message: id, user: mail.key.name, recipient: recipient, detail: detail)
+            var token = TrackingToken(
+                kind, message: id, user: mail.key.name, recipient: recipient, linkOrListName: detail)
             if kind == .unsubscribe, let from = request.from {
                 let domain = from.address.domainKey.truncated(toBytes: 64)
-                token.sender = from.name.isEmpty ? domain : "\(from.name.truncated(toBytes: 64)) (\(domain))"
+                token.senderDisplayName = from.name.isEmpty ? domain : "\(from.name.truncated(toBytes: 64)) (\(domain))"
             }
             let url = context.url + context.keys.path(for: token)
             if kind == .unsubscribe { unsubscribeLinks[detail] = url }
             return url
         }
         return Result { () throws(RequestError) in
-            let source = try MessageWriter(request, boundary: LazyWriter.newBoundary())
+            let source = try MessageWriter(request, boundary: LazyMessageWriter.newBoundary())
             var message = try collect { write in while let piece = source.next() { write(piece) } }
             if request.mayNeedRepair {
                 message = try collect {
@@ -160,14 +161,14 @@ struct MessageCopy: Sendable {
                 }
             }
             var tracked = mail
-            tracked.requestPart?.untracked = sketch(of: message)
+            tracked.requestPart?.sketchBeforeTracking = sketch(of: message)
             if let plan = request.trackingPlan {
                 message = try collect {
                     plan.apply(
                         to: RawMessage(message), messageID: messageID, origin: context.url, link: link, output: $0)
                 }
             }
-            let writer = LazyWriter(composed: message)
+            let writer = LazyMessageWriter(composed: message)
             (tracked.id, tracked.nextChunk) = (id, { writer.next() })
             return tracked
         }

@@ -4,7 +4,7 @@ internal import Synchronization
 /// Runs slow work on one thread per API key, so that a key's requests wait only for each other.
 final class PerAPIKeyThreads: Sendable {
     /// The most idle threads that are kept for the next requests, because starting a thread costs as much as parsing one.
-    private static let maximumIdle = 4
+    private static let maximumIdleThreads = 4
 
     private struct State {
         var busy: [String: (thread: WorkThread, users: Int)] = [:]
@@ -27,7 +27,7 @@ final class PerAPIKeyThreads: Sendable {
             guard state.busy[key]?.users == 0 else { return nil }
             state.busy[key] = nil
             state.idle.append(thread)
-            return state.idle.count > PerAPIKeyThreads.maximumIdle ? state.idle.removeFirst() : nil
+            return state.idle.count > PerAPIKeyThreads.maximumIdleThreads ? state.idle.removeFirst() : nil
         }
         surplus?.stop()
         return value

@@ -29,16 +29,17 @@ struct RejectionLog {
     private func add(_ error: RequestError, of mail: MailRequest?) {
         // Truncate the reason, because an error can quote a field of any length.
         let reason = String(decoding: error.textWithField.utf8.characterSafePrefix(512), as: UTF8.self)
-        var rejection = Rejection(client: request.client, stage: "http", code: api.answer(error).status, reason: reason)
+        var rejection = Rejection(
+            client: request.clientAddress, stage: "http", code: api.answer(error).status, reason: reason)
         rejection.user = user
         rejection.sender = mail?.sender?.description
         rejection.recipients = mail?.recipients ?? []
-        log.log(.refused(rejection, request.time))
+        log.log(.refused(rejection, request.receivedAt))
         let isAboutAccess =
             switch error.kind {
             case .wrongKey, .foreignSender, .tooFast: true
             default: false
             }
-        activity?.recordRejection(rejection, isAboutAccess ? .access : .other, at: Clock.now())
+        activity?.recordRejection(rejection, isAboutAccess ? .accessDenied : .other, at: Clock.now())
     }
 }

@@ -13,5 +13,5 @@ package final class RequestCounts: Sendable {
 
     package var all: [Key: UInt64] { counts.withLock { $0 } }
 
-    func count(api: String, status: Int) { counts.withLock { $0[Key(api: api, status: status), default: 0] += 1 } }
+    func increment(api: String, status: Int) { counts.withLock { $0[Key(api: api, status: status), default: 0] += 1 } }
 }

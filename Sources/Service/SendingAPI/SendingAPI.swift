@@ -41,7 +41,7 @@ struct SendingAPI: HTTPService {
             return nil
         } catch {
             if isKnown, !request.isForStatus { rejectionLog(for: request, api).add(error) }
-            return HTTPResponse(api.answer(error, now: request.time))
+            return HTTPResponse(api.answer(error, now: request.receivedAt))
         }
     }
 
@@ -50,7 +50,7 @@ struct SendingAPI: HTTPService {
         let api = MailAPIs.api(for: request).api
         let error = RequestError(error)
         rejectionLog(for: request, api).add(error)
-        return HTTPResponse(api.answer(error, now: request.time))
+        return HTTPResponse(api.answer(error, now: request.receivedAt))
     }
 
     func answer(_ http: HTTPRequest) async -> HTTPResponse {
@@ -58,7 +58,7 @@ struct SendingAPI: HTTPService {
         request.maximumMessageSize = maximumMessageSize.bytes.load(ordering: .relaxed)
         if request.isForOpenAPI { return HTTPResponse(OpenAPI.answer) }
         let api = MailAPIs.api(for: request).api
-        let isVerified = Flag()
+        let isVerified = AtomicFlag()
         var rejections = RejectionLog(log: log, api: api, request: request)
         do throws(RequestError) {
             let credentials = try Credentials(request)
@@ -68,8 +68,8 @@ struct SendingAPI: HTTPService {
                 return .json(try await status(request, key))
             }
             rejections.user = key.name
-            if !key.senders.isEmpty, key.identifiesSender(at: request.time) {
-                rejections.activity = sender.pipeline.activity
+            if !key.senders.isEmpty, key.attributesRefusalsToSender(at: request.receivedAt) {
+                rejections.activity = sender.pipeline.senderActivity
             }
             let order = try await parse(request, as: api, credentials, key, socket: http.socket, isVerified)
             // The public test token must not reveal the suppression list or the state of the node.
@@ -92,16 +92,16 @@ struct SendingAPI: HTTPService {
         } catch {
             if !isVerified.value.load(ordering: .relaxed) { rejections.activity = nil }
             if !request.isForStatus { rejections.add(error) }
-            return HTTPResponse(api.answer(error, now: request.time))
+            return HTTPResponse(api.answer(error, now: request.receivedAt))
         }
     }
 
     /// The log for a request whose body is not read. A signature needs the body, so only a secret key can identify the sender.
     private func rejectionLog(for head: MailAPIRequest, _ api: any MailAPI) -> RejectionLog {
         guard case .secret(let secret)? = try? Credentials(head), let key = keys.key(secret: secret),
-            key.identifiesSender(at: head.time)
+            key.attributesRefusalsToSender(at: head.receivedAt)
         else { return RejectionLog(log: log, api: api, request: head) }
-        return RejectionLog(log: log, api: api, request: head, user: key.name, activity: sender.pipeline.activity)
+        return RejectionLog(log: log, api: api, request: head, user: key.name, activity: sender.pipeline.senderActivity)
     }
 
     /// Rejects an expired secret or a disallowed network before reading the body. Signed requests are checked after verification.
@@ -115,10 +115,12 @@ struct SendingAPI: HTTPService {
     }
 
     private func checkKeyRestrictions(_ request: MailAPIRequest, _ key: SendingKey) throws(RequestError) {
-        if let denial = key.denialReason(of: request.client, at: request.time) { throw RequestError(.wrongKey, denial) }
+        if let denial = key.denialReason(of: request.clientAddress, at: request.receivedAt) {
+            throw RequestError(.wrongKey, denial)
+        }
         guard !key.senders.isEmpty else { return }
-        sender.pipeline.activity.recordUse(
-            of: key.hash, by: key.name, expiry: key.expiry, from: request.client, at: request.time)
+        sender.pipeline.senderActivity.recordUse(
+            of: key.hash, by: key.name, expiry: key.expiry, from: request.clientAddress, at: request.receivedAt)
     }
 
     /// Looks up the API key of a request. On the sending routes, Postmark's test token works without being added as a key.
@@ -135,7 +137,8 @@ struct SendingAPI: HTTPService {
                 "the test token needs an uncompressed body with a Content-Length of at most \(SendingAPI.maximumTestTokenBodyBytes)"
             )
         }
-        return SendingKey(name: postmarkTestToken, secret: "", accessKeyID: nil, senders: [], by: "", at: request.time)
+        return SendingKey(
+            name: postmarkTestToken, secret: "", accessKeyID: nil, senders: [], by: "", at: request.receivedAt)
     }
 
     func key(_ credentials: Credentials) throws(RequestError) -> SendingKey {
@@ -156,7 +159,7 @@ struct SendingAPI: HTTPService {
 
     private func parse(
         _ request: MailAPIRequest, as api: any MailAPI, _ credentials: Credentials, _ key: SendingKey, socket: Int32?,
-        _ isVerified: Flag
+        _ isVerified: AtomicFlag
     ) async throws(RequestError) -> MailSender.SendRequest {
         try TestFlag.rejectInQuery(of: request)
         let encoding = request.header("Content-Encoding")?.lowercased() ?? ""
@@ -172,7 +175,8 @@ struct SendingAPI: HTTPService {
                 isVerified.value.store(true, ordering: .relaxed)
                 try checkKeyRestrictions(request, key)
                 var order = try MailSender.SendRequest(
-                    api.read(request), key, client: request.client, at: request.time, tracking: tracking)
+                    api.read(request), key, clientAddress: request.clientAddress, at: request.receivedAt,
+                    tracking: tracking)
                 order.socket = socket
                 order.idempotencyKey = try request.idempotencyKey(credentials)
                 order.hasExplicitIdempotencyKey = request.hasExplicitIdempotencyKey
@@ -185,9 +189,10 @@ struct SendingAPI: HTTPService {
             // Loading a template blocks, so a request that turns out to need one is parsed again on its API key's thread.
             let probe = TemplateLibrary { _, _ in nil }
             let result = parse(isPublic ? nil : probe)
-            if !probe.isUsed { return try result.get() }
+            if !probe.hasLoadedTemplates { return try result.get() }
         }
-        let templates = isPublic ? nil : TemplateLibrary(of: sender.cluster.account(of: key, client: request.client))
+        let templates =
+            isPublic ? nil : TemplateLibrary(of: sender.cluster.account(of: key, client: request.clientAddress))
         return try await sender.threads.run(for: key.name) { parse(templates) }.get()
     }
 
@@ -206,7 +211,7 @@ struct SendingAPI: HTTPService {
     }
 }
 
-private final class Flag: Sendable {
+private final class AtomicFlag: Sendable {
     let value = Atomic(false)
 }
 
@@ -253,8 +258,8 @@ extension MailAPIRequest {
     init(_ request: HTTPRequest) {
         self.init(
             method: request.method, path: request.path, query: request.query, headers: request.headers,
-            body: request.spooledBody ?? RequestBody([]), time: Clock.wall())
-        client = request.client
+            body: request.spooledBody ?? RequestBody([]), receivedAt: Clock.wall())
+        clientAddress = request.clientAddress
         compressedBodyHash = request.compressedBodyHash
     }
 

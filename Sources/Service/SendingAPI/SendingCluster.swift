@@ -8,11 +8,11 @@ package import Submission
 package protocol SendingCluster: Sendable {
     /// Runs `work` while no other request in the cluster holds this idempotency key, and passes it any response that a peer has.
     /// Nil if another request did not finish in time.
-    func withRequestClaim<Value>(on name: String, _ work: (StoredResponse?) async -> Value) async -> Value?
+    func withIdempotencyKeyClaim<Value>(on name: String, _ work: (StoredResponse?) async -> Value) async -> Value?
     /// Waits until the other nodes have the entry, so that any of them answers a retry the same way.
     func replicate(_ entry: StoredResponse) async
     /// Looks up an entry of the idempotency log, on this node or on the nodes that store it.
-    func findEntry(_ name: String) async -> StoredResponse?
+    func findStoredResponse(_ name: String) async -> StoredResponse?
     /// Adds events that do not come from a journal to the event log, if the cluster has one.
     func record(_ events: [MailEvent]) async
     /// Nil if no node knows the message, or it belongs to another user. Throws if the history cannot be read.

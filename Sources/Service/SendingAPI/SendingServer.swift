@@ -16,12 +16,12 @@ package final class SendingServer: Sendable {
     ) throws(HTTPServerError) {
         let sender = MailSender(
             pipeline: pipeline, cluster: cluster, idempotencyLog: idempotencyLog, threads: PerAPIKeyThreads())
-        pipeline.loop.post { _ in pipeline.controlHeaders = ControlledSMTPMail(sender: sender) }
+        pipeline.loop.post { _ in pipeline.controlHeaderHandler = SMTPToAPIAdapter(sender: sender) }
         maximumMessageSize.bytes.store(Int(configuration.smtp.maximumMessageSize.bytes), ordering: .relaxed)
         server = try ReloadableServer(
             "api.listen", on: configuration.api.listen, try SendingServer.options(configuration),
             SendingService(
-                sending: SendingAPI(
+                sendingAPI: SendingAPI(
                     sender: sender, keys: keys, maximumMessageSize: maximumMessageSize),
                 cluster: cluster
             ).withQuarantineFilter)
@@ -29,7 +29,7 @@ package final class SendingServer: Sendable {
 
     /// Rereads the certificate and binds a changed address.
     package func prepareReload(_ configuration: Configuration) throws(HTTPServerError) -> PreparedChange {
-        let change = try server.prepare(configuration.api.listen, try SendingServer.options(configuration))
+        let change = try server.prepareReload(configuration.api.listen, try SendingServer.options(configuration))
         let size = Int(configuration.smtp.maximumMessageSize.bytes)
         return PreparedChange(
             commit: { [maximumMessageSize] in
@@ -38,7 +38,7 @@ package final class SendingServer: Sendable {
             }, cancel: change.cancel)
     }
 
-    package var clients: HTTPClients { server.clients }
+    package var clients: HTTPClientTracker { server.clients }
 
     package func stop() async { await server.stop() }
 

@@ -5,64 +5,69 @@ internal import Submission
 
 /// The service on `api.listen`. It answers the calls that send no mail and passes all other requests to `SendingAPI`.
 struct SendingService: HTTPService {
-    let sending: SendingAPI
+    let sendingAPI: SendingAPI
     let cluster: any SendingCluster
 
     /// This service with a quarantine guard, which identifies clients by API key, because a retry may come from another host.
     var withQuarantineFilter: some HTTPService {
-        QuarantineGuard(self, sending.sender.pipeline.quarantine, stage: "api") { request in
+        QuarantineGuard(self, sendingAPI.sender.pipeline.quarantine, serviceName: "api") { request in
             // Without a valid key the request is rejected anyway.
-            (try? sending.key(Credentials(MailAPIRequest(request))))?.name ?? request.client
+            (try? sendingAPI.key(Credentials(MailAPIRequest(request))))?.name ?? request.clientAddress
         }
     }
 
     func refusal(of head: HTTPRequest) -> HTTPResponse? {
         let request = MailAPIRequest(head)
-        guard let call = AccountCall(request) else { return sending.refusal(of: head).map { finish($0, request) } }
+        guard let call = AccountCall(request) else {
+            return sendingAPI.refusal(of: head).map { finalizeResponse($0, request) }
+        }
         do throws(RequestError) {
             let credentials = try Credentials(request)
-            try sending.checkHead(request, credentials, sending.key(credentials))
+            try sendingAPI.checkHead(request, credentials, sendingAPI.key(credentials))
             return nil
         } catch {
-            return finish(HTTPResponse(call.api.answer(error, now: request.time)), request, call)
+            return finalizeResponse(HTTPResponse(call.api.answer(error, now: request.receivedAt)), request, call)
         }
     }
 
     /// Only a secret key authenticates at this point, because an SES signature cannot be verified without the body.
     func isAuthenticated(_ head: HTTPRequest) -> Bool {
         guard case .secret(let secret)? = try? Credentials(MailAPIRequest(head)) else { return false }
-        return sending.keys.key(secret: secret) != nil
+        return sendingAPI.keys.key(secret: secret) != nil
     }
 
     func response(for error: BadRequest, to http: HTTPRequest) -> HTTPResponse {
         let request = MailAPIRequest(http)
-        guard let call = AccountCall(request) else { return finish(sending.response(for: error, to: http), request) }
-        return finish(HTTPResponse(call.api.answer(RequestError(error), now: request.time)), request, call)
+        guard let call = AccountCall(request) else {
+            return finalizeResponse(sendingAPI.response(for: error, to: http), request)
+        }
+        return finalizeResponse(
+            HTTPResponse(call.api.answer(RequestError(error), now: request.receivedAt)), request, call)
     }
 
     func answer(_ http: HTTPRequest) async -> HTTPResponse {
         let request = MailAPIRequest(http)
-        guard let call = AccountCall(request) else { return finish(await sending.answer(http), request) }
+        guard let call = AccountCall(request) else { return finalizeResponse(await sendingAPI.answer(http), request) }
         let id = ULID.random()
         let answer: MailAPIAnswer
         do throws(RequestError) {
             let credentials = try Credentials(request)
-            let key = try sending.key(credentials)
-            try sending.authorize(request, credentials, key)
-            let account = cluster.account(of: key, client: request.client)
-            answer = await call.answer(request, id: id, origin: http.origin, account)
+            let key = try sendingAPI.key(credentials)
+            try sendingAPI.authorize(request, credentials, key)
+            let account = cluster.account(of: key, client: request.clientAddress)
+            answer = await call.answer(request, id: id, origin: http.baseURL, account)
         } catch {
-            answer = call.api.answer(error, now: request.time)
+            answer = call.api.answer(error, now: request.receivedAt)
         }
-        return finish(HTTPResponse(answer), request, call, id: id)
+        return finalizeResponse(HTTPResponse(answer), request, call, id: id)
     }
 
     /// Counts the response, and adds the request id that clients of SES read.
-    private func finish(
+    private func finalizeResponse(
         _ response: HTTPResponse, _ request: MailAPIRequest, _ call: AccountCall? = nil, id: ULID? = nil
     ) -> HTTPResponse {
         let api = call?.api ?? MailAPIs.api(for: request).api
-        cluster.requestCounts.count(api: api.metricsName, status: response.status)
+        cluster.requestCounts.increment(api: api.metricsName, status: response.status)
         var response = response
         if api.isSES { response.headers.append(("x-amzn-RequestId", (id ?? .random()).uuid)) }
         return response
@@ -78,7 +83,7 @@ extension RequestError {
 
 extension HTTPRequest {
     /// The scheme and host of the URL that the client used.
-    fileprivate var origin: String {
+    fileprivate var baseURL: String {
         let isSecure = isTLS || header("X-Forwarded-Proto")?.lowercased() == "https"
         return "\(isSecure ? "https" : "http")://\(header("Host") ?? "")"
     }

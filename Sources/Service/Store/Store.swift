@@ -31,13 +31,13 @@ package final class Store: @unchecked Sendable {
 
     package struct Status: Sendable {
         /// The number of visible entries in each collection. It reflects expiries within a minute.
-        package var counts: [String: Int] = [:]
+        package var entryCounts: [String: Int] = [:]
         /// The peers whose changes this node has applied completely.
         package var caughtUpPeers: Set<String> = []
         /// The peers whose logs this node is still reading for the first time since it opened its file.
         package var peersInInitialSync: Set<String> = []
-        /// An upper bound on the changes still to fetch, for each peer that has been ahead for `backlogDelay`.
-        package var backlog: [String: Int] = [:]
+        /// An upper bound on the changes still to fetch, for each peer that has been ahead for `backlogReportDelay`.
+        package var backlogByPeer: [String: Int] = [:]
         /// The last read and write errors. Each is cleared when the next operation of its kind succeeds.
         package var readFailure: DatabaseError?
         package var writeFailure: DatabaseError?
@@ -45,7 +45,7 @@ package final class Store: @unchecked Sendable {
         package var damagedFiles: [String] = []
     }
 
-    private struct Waiter {
+    private struct MajorityWaiter {
         enum Goal { case storedByMajority(position: Int64), passed(barrier: Int64) }
 
         let goal: Goal
@@ -54,7 +54,7 @@ package final class Store: @unchecked Sendable {
     }
 
     private static let fileName = "store.db"
-    private static let backlogDelay = Duration.seconds(10)
+    private static let backlogReportDelay = Duration.seconds(10)
 
     private let directory: String
     private let usesSecureDelete: Bool
@@ -65,11 +65,11 @@ package final class Store: @unchecked Sendable {
     /// Nil until the first use, and while the file cannot be opened.
     private var replica: StoreReplica?
     private var peers: Set<String>
-    private var waiters: [Waiter] = []
-    private var salvage: Salvage?
+    private var waiters: [MajorityWaiter] = []
+    private var salvageReader: DamagedStoreReader?
     private var nextMaintenance = Instant(nanoseconds: .min)
     private var lastReportedFailure = ""
-    private let oldestChange = Mutex<WallTime?>(nil)
+    private let oldestChangeTime = Mutex<WallTime?>(nil)
 
     /// - Parameter peers: The names of the other known nodes, alive or not.
     /// - Parameter overwrites: Whether replaced and discarded values are overwritten in the file.
@@ -84,12 +84,12 @@ package final class Store: @unchecked Sendable {
     package var status: Status { publishedStatus.withLock { $0 } }
 
     /// Returns the earliest timestamp among the entries that were stored since the last call; nil if none were.
-    package func takeOldestChange() -> WallTime? { oldestChange.withLock { $0.take() } }
+    package func takeOldestChangeTime() -> WallTime? { oldestChangeTime.withLock { $0.take() } }
 
     package func stop() {
         thread.enqueue { [self] in
             abandonWaiters()
-            (replica, salvage) = (nil, nil)
+            (replica, salvageReader) = (nil, nil)
         }
         thread.stop()
         snapshotThread.stopWithoutWaiting()
@@ -168,7 +168,7 @@ package final class Store: @unchecked Sendable {
     /// Returns whether a majority of the nodes stored all earlier changes of this node in time.
     package func waitForMajority(within timeout: Duration) async -> Bool {
         let result = await wait(within: timeout, writing: false) { replica, now throws(DatabaseError) in
-            .storedByMajority(position: try replica.announce(at: now))
+            .storedByMajority(position: try replica.announceLogHead(at: now))
         }
         // The failure is logged, and published in `status`.
         return (try? result.get()) == true
@@ -177,13 +177,13 @@ package final class Store: @unchecked Sendable {
     /// Fetches every write that any node has acknowledged so far. Returns false if no majority responded in time.
     package func catchUp(within timeout: Duration) async -> Result<Bool, DatabaseError> {
         await wait(within: timeout, writing: false) { replica, now throws(DatabaseError) in
-            .passed(barrier: try replica.beginBarrier(at: now))
+            .passed(barrier: try replica.beginReadBarrier(at: now))
         }
     }
 
     private func wait(
         within timeout: Duration, writing: Bool,
-        for begin: @escaping @Sendable (inout StoreReplica, Now) throws(DatabaseError) -> Waiter.Goal
+        for begin: @escaping @Sendable (inout StoreReplica, Now) throws(DatabaseError) -> MajorityWaiter.Goal
     ) async -> Result<Bool, DatabaseError> {
         await withCheckedContinuation { continuation in
             thread.enqueue { [self] in
@@ -194,7 +194,7 @@ package final class Store: @unchecked Sendable {
                 case .failure(let error): continuation.resume(returning: .failure(error))
                 case .success(let goal):
                     waiters.append(
-                        Waiter(goal: goal, deadline: environment.now().instant + timeout) {
+                        MajorityWaiter(goal: goal, deadline: environment.now().instant + timeout) {
                             continuation.resume(returning: .success($0))
                         })
                     resumeWaiters()
@@ -258,7 +258,7 @@ package final class Store: @unchecked Sendable {
                 try replica.tick(peers: names, at: now)
                 // Start a new barrier in case messages were lost. It also satisfies the waiters of earlier barriers.
                 if waiters.contains(where: { if case .passed = $0.goal { true } else { false } }) {
-                    try replica.beginBarrier(at: now)
+                    try replica.beginReadBarrier(at: now)
                 }
                 if now.instant >= nextMaintenance || !status.damagedFiles.isEmpty {
                     try runMaintenance(replica, at: now)
@@ -273,7 +273,7 @@ package final class Store: @unchecked Sendable {
             let isReached =
                 switch waiter.goal {
                 case .storedByMajority(let position): replica?.replication.isHeldByMajority(position) == true
-                case .passed(let barrier): replica?.replication.hasPassed(barrier) == true
+                case .passed(let barrier): replica?.replication.hasPassedBarrier(barrier) == true
                 }
             guard isReached || now >= waiter.deadline else { return false }
             waiter.resume(isReached)
@@ -308,7 +308,7 @@ package final class Store: @unchecked Sendable {
         if case .failure(let error) = result {
             failure = error
             reportFailure(error.description)
-            if error.isDamaged { setFileAside() }
+            if error.isDamaged { setDamagedFileAside() }
         }
         publishedStatus.withLock { if writing { $0.writeFailure = failure } else { $0.readFailure = failure } }
         resumeWaiters()
@@ -330,16 +330,18 @@ package final class Store: @unchecked Sendable {
         let now = environment.now()
         if !replica.changedEntries.isEmpty {
             environment.onChange(replica.changedEntries)
-            let oldest = replica.changedEntries.lazy.map(\.time).min()
-            oldestChange.withLock { $0 = [$0, oldest].compactMap(\.self).min() }
+            let oldest = replica.changedEntries.lazy.map(\.writtenAt).min()
+            oldestChangeTime.withLock { $0 = [$0, oldest].compactMap(\.self).min() }
             let counts = replica.file.countsAtLastChange
-            publishedStatus.withLock { $0.counts = counts }
+            publishedStatus.withLock { $0.entryCounts = counts }
         }
         for (message, peer) in replica.outbox { environment.send(message.encoded, peer) }
         (replica.changedEntries, replica.outbox) = ([], [])
         let (caughtUp, unread) = (replica.replication.caughtUpPeers, replica.replication.peersInInitialSync)
-        let backlog = replica.replication.backlog(since: now.instant + (.zero - Store.backlogDelay))
-        publishedStatus.withLock { ($0.caughtUpPeers, $0.peersInInitialSync, $0.backlog) = (caughtUp, unread, backlog) }
+        let backlog = replica.replication.backlog(since: now.instant + (.zero - Store.backlogReportDelay))
+        publishedStatus.withLock {
+            ($0.caughtUpPeers, $0.peersInInitialSync, $0.backlogByPeer) = (caughtUp, unread, backlog)
+        }
     }
 
     /// Recounts the entries, lists the damaged files, and starts salvaging one if any is waiting.
@@ -349,9 +351,9 @@ package final class Store: @unchecked Sendable {
         let paths = try mappingFileErrors { () throws(FileError) in try directoryEntries(directory) }
             .sorted().map { directory + "/" + $0 }
         let damaged = paths.filter { $0.hasSuffix(".salvage") || $0.hasSuffix(".damaged") }
-        publishedStatus.withLock { ($0.counts, $0.damagedFiles) = (counts, damaged) }
-        guard salvage == nil, let path = damaged.first(where: { $0.hasSuffix(".salvage") }) else { return }
-        salvage = Salvage(path)
+        publishedStatus.withLock { ($0.entryCounts, $0.damagedFiles) = (counts, damaged) }
+        guard salvageReader == nil, let path = damaged.first(where: { $0.hasSuffix(".salvage") }) else { return }
+        salvageReader = DamagedStoreReader(path)
         thread.enqueue { [self] in continueSalvage() }
     }
 
@@ -369,7 +371,7 @@ package final class Store: @unchecked Sendable {
 
     /// Renames the damaged file. The next operation creates an empty one, which is filled from the peers and from the
     /// damaged file's intact rows.
-    private func setFileAside() {
+    private func setDamagedFileAside() {
         replica = nil
         abandonWaiters()
         publishedStatus.withLock { $0.caughtUpPeers = [] }
@@ -384,7 +386,7 @@ package final class Store: @unchecked Sendable {
     /// Salvages one batch of entries per call, so that lookups are served in between. After a failure or a crash,
     /// `runMaintenance` restarts the salvage.
     private func continueSalvage() {
-        guard var current = salvage.take() else { return }
+        guard var current = salvageReader.take() else { return }
         let result = withReplica(writing: true) { replica throws(DatabaseError) -> Bool in
             guard let entries = try current.next() else { return false }
             try replica.commit(entries, .merge, at: environment.now())
@@ -392,12 +394,12 @@ package final class Store: @unchecked Sendable {
         }
         guard case .success(let hasMore) = result else { return }
         if hasMore {
-            salvage = current
+            salvageReader = current
             return thread.enqueue { [self] in continueSalvage() }
         }
         let path = current.path
         // Replacing the reader closes the damaged file, which removes its write-ahead log.
-        current = Salvage(path)
+        current = DamagedStoreReader(path)
         if rename(path, path.dropLast("salvage".count) + "damaged") != 0 {
             reportFailure(FileError("rename", path).description)
         }

@@ -14,24 +14,24 @@ package struct StoreEntry: Hashable, Sendable {
     package var value: [UInt8]
     package var expiry: WallTime?
     /// When the entry was written. The writing node ensures that this is later than the time of the entry being replaced.
-    package var time: WallTime
+    package var writtenAt: WallTime
 
     package init(
         collection: String, key: String, value: [UInt8], expiry: WallTime? = nil,
-        time: WallTime = WallTime(milliseconds: 0)
+        writtenAt: WallTime = WallTime(milliseconds: 0)
     ) {
         self.collection = collection
         self.key = key
         self.value = value
         self.expiry = expiry
-        self.time = time
+        self.writtenAt = writtenAt
     }
 
     package func isVisible(at now: WallTime) -> Bool { !value.isEmpty && expiry.map { now < $0 } ?? true }
 
     /// A total order, so that all nodes pick the same winner of two concurrent writes. At equal times a removal wins.
     package func supersedes(_ other: StoreEntry) -> Bool {
-        if time != other.time { return time > other.time }
+        if writtenAt != other.writtenAt { return writtenAt > other.writtenAt }
         if value != other.value { return value.lexicographicallyPrecedes(other.value) }
         return expiry?.milliseconds ?? .max > other.expiry?.milliseconds ?? .max
     }
@@ -44,7 +44,7 @@ package struct StoreEntry: Hashable, Sendable {
         if value.count > StoreEntry.maximumValueSize {
             return "a value can have at most \(StoreEntry.maximumValueSize) bytes, got \(value.count)"
         }
-        let isInRange = StoreEntry.validTimeRange.contains(time.milliseconds) && expiry?.milliseconds ?? 1 > 0
+        let isInRange = StoreEntry.validTimeRange.contains(writtenAt.milliseconds) && expiry?.milliseconds ?? 1 > 0
         return isInRange ? nil : "the time or expiry of \(key) is out of range"
     }
 
@@ -63,7 +63,7 @@ package struct StoreEntry: Hashable, Sendable {
         writer.writeString(Array(key.utf8))
         writer.writeString(value)
         writer.writeVarint(UInt64(bitPattern: expiry?.milliseconds ?? 0))
-        writer.writeVarint(UInt64(bitPattern: time.milliseconds))
+        writer.writeVarint(UInt64(bitPattern: writtenAt.milliseconds))
     }
 
     init(from reader: inout ByteReader) throws(MalformedBytes) {
@@ -72,7 +72,7 @@ package struct StoreEntry: Hashable, Sendable {
         value = try reader.readBytes()
         let end = Int64(bitPattern: try reader.readVarint())
         expiry = end == 0 ? nil : WallTime(milliseconds: end)
-        time = WallTime(milliseconds: Int64(bitPattern: try reader.readVarint()))
+        writtenAt = WallTime(milliseconds: Int64(bitPattern: try reader.readVarint()))
         if let validationError { throw MalformedBytes(validationError) }
     }
 }

@@ -15,7 +15,7 @@ package struct StoreExport: Sendable {
     }
 
     /// The entries in the replication encoding, including removal markers.
-    package var entries: [UInt8]
+    package var encodedEntries: [UInt8]
     /// Where the next page starts; nil after the last page.
     package var next: Cursor?
 
@@ -34,28 +34,32 @@ package struct StoreExport: Sendable {
 }
 
 extension StoreFile {
-    package var headPosition: Int64 { log.head.position }
+    package var headPosition: Int64 { logState.head.position }
 
     /// How far the log of each peer has been applied.
-    package var appliedPositionsByPeer: [String: Int64] { log.cursors.mapValues(\.position) }
+    package var appliedPositionsByPeer: [String: Int64] { logState.cursorsByPeer.mapValues(\.position) }
 
     package func export(after cursor: StoreExport.Cursor, bytes: Int) throws(DatabaseError) -> StoreExport {
         let page = try changes(after: cursor, bytes: bytes)
-        return StoreExport(entries: StoreExport.encode(page.entries), next: page.isLast ? nil : page.end)
+        return StoreExport(encodedEntries: StoreExport.encode(page.entries), next: page.isLast ? nil : page.end)
     }
 
     /// The next page of this node's log.
     package func changes(
         after cursor: StoreExport.Cursor, bytes: Int
     ) throws(DatabaseError) -> (entries: [StoreEntry], end: StoreExport.Cursor, isLast: Bool) {
-        let after = LogMark(session: cursor.session, position: cursor.position)
+        let after = ChangeLogCursor(session: cursor.session, position: cursor.position)
         // A page omits the entries that came from the requester. Use an id that matches none: sessions are odd, local writes are 0.
         let nobody: Int64 = 2
         var page = StorePage(
-            after: after, requesterSession: nobody, senderSession: 0, endPosition: headPosition, head: log.head,
+            startCursor: after, requesterSession: nobody, senderSession: 0, endPosition: headPosition,
+            head: logState.head,
             entries: [])
-        try fill(&page, after: log.position(of: after), bytes: bytes)
-        return (page.entries, .init(session: page.end.session, position: page.end.position), page.end == page.head)
+        try fill(&page, after: logState.position(of: after), bytes: bytes)
+        return (
+            page.entries, .init(session: page.endCursor.session, position: page.endCursor.position),
+            page.endCursor == page.head
+        )
     }
 }
 
@@ -64,16 +68,16 @@ extension StoreFile {
     /// The most rows of the log that one call walks through.
     private static let maximumRowsPerScan: Int64 = 20_000
 
-    package var endCursor: StoreExport.Cursor { .init(session: log.head.session, position: headPosition) }
+    package var endCursor: StoreExport.Cursor { .init(session: logState.head.session, position: headPosition) }
 
     /// For each peer, a position in its log up to which this node has every entry.
     package var peerCursors: [String: StoreExport.Cursor] {
-        log.cursors.mapValues { .init(session: $0.session, position: $0.position) }
+        logState.cursorsByPeer.mapValues { .init(session: $0.session, position: $0.position) }
     }
 
     /// The cursor's position in this file's log; nil if the cursor comes from another store file.
     package func position(of cursor: StoreExport.Cursor) -> Int64? {
-        log.sessions[cursor.session].map { min($0, cursor.position) }
+        logState.lastPositionBySession[cursor.session].map { min($0, cursor.position) }
     }
 
     /// Returns the next entries after a log position. `end` is the position reached, which is `headPosition` if there are no more.

@@ -22,8 +22,8 @@ package final class StoreFile {
 
     let path: String
     let database: Database
-    private(set) var log = LogState()
-    private var savedCursors: [String: LogMark] = [:]
+    private(set) var logState = LogState()
+    private var savedPeerCursors: [String: ChangeLogCursor] = [:]
     private(set) var countsAtLastChange: [String: Int] = [:]
 
     /// - Parameter overwrites: Whether deleted content is overwritten in the file.
@@ -38,13 +38,13 @@ package final class StoreFile {
             """)
         try migrate()
         try database.run("SELECT session, position FROM sessions ORDER BY position") { row in
-            log.head = LogMark(session: row.integer(0), position: row.integer(1))
-            log.sessions[log.head.session] = log.head.position
+            logState.head = ChangeLogCursor(session: row.integer(0), position: row.integer(1))
+            logState.lastPositionBySession[logState.head.session] = logState.head.position
         }
         try database.run("SELECT peer, session, position FROM cursors") { row in
-            log.cursors[row.text(0)] = LogMark(session: row.integer(1), position: row.integer(2))
+            logState.cursorsByPeer[row.text(0)] = ChangeLogCursor(session: row.integer(1), position: row.integer(2))
         }
-        savedCursors = log.cursors
+        savedPeerCursors = logState.cursorsByPeer
     }
 
     private func migrate() throws(DatabaseError) {
@@ -199,7 +199,7 @@ package final class StoreFile {
         /// Entries that keep their times, and replace only older ones.
         case merge
         /// Like `merge`, for a page from a peer. The peer's cursor moves to the end of the page.
-        case peer(String, session: Int64, cursor: LogMark)
+        case peer(String, session: Int64, cursor: ChangeLogCursor)
     }
 
     /// Stores the entries in one synced transaction, and returns those that changed something.
@@ -207,20 +207,24 @@ package final class StoreFile {
         _ entries: [StoreEntry], _ origin: Origin, session: Int64, at now: WallTime
     ) throws(DatabaseError) -> [StoreEntry] {
         var changed: [StoreEntry] = []
-        var new = log
+        var new = logState
         var source: Int64 = 0
         var counts: [String: Int] = [:]
         try database.transaction { () throws(DatabaseError) in
             counts = try self.counts(at: now)
-            if case .peer(let name, let sender, let cursor) = origin { (source, new.cursors[name]) = (sender, cursor) }
+            if case .peer(let name, let sender, let cursor) = origin {
+                (source, new.cursorsByPeer[name]) = (sender, cursor)
+            }
             for var entry in entries {
                 let old = try self.entry(entry.key, in: entry.collection)
-                if case .write = origin { entry.time = max(now, old.map { $0.time + .milliseconds(1) } ?? now) }
+                if case .write = origin {
+                    entry.writtenAt = max(now, old.map { $0.writtenAt + .milliseconds(1) } ?? now)
+                }
                 // Removal markers never expire, and `counts` relies on their absence from the index of expiries.
                 if entry.value.isEmpty { entry.expiry = nil }
                 if let defect = entry.validationError { throw .invalid(defect) }
                 if let old, !entry.supersedes(old) { continue }
-                new.head = LogMark(session: session, position: new.head.position + 1)
+                new.head = ChangeLogCursor(session: session, position: new.head.position + 1)
                 try insert(entry, at: new.head.position, source: source)
                 counts[entry.collection, default: 0] +=
                     (entry.isVisible(at: now) ? 1 : 0) - (old?.isVisible(at: now) == true ? 1 : 0)
@@ -228,8 +232,8 @@ package final class StoreFile {
             }
             // Most pages only repeat entries that came from another peer. Skip the sync, and advance the cursor only in memory.
             guard !changed.isEmpty else { return }
-            try writeCursors(new.cursors)
-            new.sessions[session] = new.head.position
+            try writeCursors(new.cursorsByPeer)
+            new.lastPositionBySession[session] = new.head.position
             try database.run("REPLACE INTO sessions VALUES (?, ?)", [.integer(session), .integer(new.head.position)])
             for collection in Set(changed.lazy.map(\.collection)) {
                 try database.run(
@@ -237,21 +241,21 @@ package final class StoreFile {
                     [.text(collection), .integer(Int64(counts[collection] ?? 0)), .integer(now.milliseconds)])
             }
         }
-        (log, countsAtLastChange) = (new, counts)
-        if !changed.isEmpty { savedCursors = new.cursors }
+        (logState, countsAtLastChange) = (new, counts)
+        if !changed.isEmpty { savedPeerCursors = new.cursorsByPeer }
         return changed
     }
 
     /// Whether a peer's cursor has advanced only in memory. After a crash, those pages would be fetched again.
-    var hasUnsavedCursors: Bool { savedCursors != log.cursors }
+    var hasUnsavedCursors: Bool { savedPeerCursors != logState.cursorsByPeer }
 
     func saveCursors() throws(DatabaseError) {
-        try database.transaction { () throws(DatabaseError) in try writeCursors(log.cursors) }
-        savedCursors = log.cursors
+        try database.transaction { () throws(DatabaseError) in try writeCursors(logState.cursorsByPeer) }
+        savedPeerCursors = logState.cursorsByPeer
     }
 
-    private func writeCursors(_ cursors: [String: LogMark]) throws(DatabaseError) {
-        for (name, cursor) in cursors where cursor != savedCursors[name] {
+    private func writeCursors(_ cursors: [String: ChangeLogCursor]) throws(DatabaseError) {
+        for (name, cursor) in cursors where cursor != savedPeerCursors[name] {
             try database.run(
                 "REPLACE INTO cursors VALUES (?, ?, ?)",
                 [.text(name), .integer(cursor.session), .integer(cursor.position)])
@@ -263,7 +267,7 @@ package final class StoreFile {
             "REPLACE INTO entries VALUES (?, ?, ?, ?, ?, ?, ?, ?)",
             [
                 .integer(position), .text(entry.collection), .text(entry.key),
-                entry.expiry.map { .integer($0.milliseconds) } ?? .null, .integer(entry.time.milliseconds),
+                entry.expiry.map { .integer($0.milliseconds) } ?? .null, .integer(entry.writtenAt.milliseconds),
                 .integer(source), .integer(entry.checksum), entry.value.isEmpty ? .text("") : .blob(entry.value),
             ])
     }
@@ -275,7 +279,7 @@ extension StoreEntry {
         self.init(
             collection: row.text(0), key: row.text(1), value: row.blob(2),
             expiry: row.isNull(3) ? nil : WallTime(milliseconds: row.integer(3)),
-            time: WallTime(milliseconds: row.integer(4)))
+            writtenAt: WallTime(milliseconds: row.integer(4)))
         guard checksum == row.integer(5) else { return nil }
     }
 }

@@ -1,7 +1,7 @@
 package import Primitives
 
 /// A position in one node's change log. The default value is the start of any log.
-package struct LogMark: Hashable, Sendable {
+package struct ChangeLogCursor: Hashable, Sendable {
     /// The session that last wrote to the log. Each opening of the file is a session, with a random id.
     var session: Int64 = 0
     var position: Int64 = 0
@@ -9,25 +9,25 @@ package struct LogMark: Hashable, Sendable {
 
 /// Consecutive changes of the sender's log.
 package struct StorePage: Hashable, Sendable {
-    /// `after` and `requesterSession` echo the `fetch` that this page answers.
-    var after: LogMark
+    /// `startCursor` and `requesterSession` echo the `fetch` that this page answers.
+    var startCursor: ChangeLogCursor
     var requesterSession: Int64
 
     var senderSession: Int64
     /// The position up to which the page covers the log.
     var endPosition: Int64
-    var head: LogMark
+    var head: ChangeLogCursor
     var entries: [StoreEntry]
 
     /// Where the next page starts.
-    var end: LogMark { LogMark(session: head.session, position: endPosition) }
+    var endCursor: ChangeLogCursor { ChangeLogCursor(session: head.session, position: endPosition) }
 }
 
 /// What the stores of two nodes send each other (`store.md`).
 package enum StoreMessage: Hashable, Sendable {
     /// `head` is the end of the sender's log. `held` is how far the sender has durably applied the receiver's log.
-    case status(head: LogMark, held: LogMark)
-    case fetch(after: LogMark, session: Int64)
+    case status(head: ChangeLogCursor, held: ChangeLogCursor)
+    case fetch(after: ChangeLogCursor, session: Int64)
     case page(StorePage)
 
     package var encoded: [UInt8] {
@@ -43,7 +43,7 @@ package enum StoreMessage: Hashable, Sendable {
             writer.write(session)
         case .page(let page):
             writer.write(UInt8(3))
-            writer.write(page.after)
+            writer.write(page.startCursor)
             writer.write(page.requesterSession)
             writer.write(page.senderSession)
             writer.write(page.endPosition)
@@ -60,7 +60,8 @@ package enum StoreMessage: Hashable, Sendable {
         case 2: self = .fetch(after: try reader.readMark(), session: try reader.read())
         case 3:
             var page = StorePage(
-                after: try reader.readMark(), requesterSession: try reader.read(), senderSession: try reader.read(),
+                startCursor: try reader.readMark(), requesterSession: try reader.read(),
+                senderSession: try reader.read(),
                 endPosition: try reader.readPosition(), head: try reader.readMark(), entries: [])
             while !reader.isAtEnd { page.entries.append(try StoreEntry(from: &reader)) }
             self = .page(page)
@@ -71,15 +72,15 @@ package enum StoreMessage: Hashable, Sendable {
 }
 
 extension ByteWriter {
-    fileprivate mutating func write(_ mark: LogMark) {
+    fileprivate mutating func write(_ mark: ChangeLogCursor) {
         write(mark.session)
         write(mark.position)
     }
 }
 
 extension ByteReader {
-    fileprivate mutating func readMark() throws(MalformedBytes) -> LogMark {
-        LogMark(session: try read(), position: try readPosition())
+    fileprivate mutating func readMark() throws(MalformedBytes) -> ChangeLogCursor {
+        ChangeLogCursor(session: try read(), position: try readPosition())
     }
 
     fileprivate mutating func readPosition() throws(MalformedBytes) -> Int64 {

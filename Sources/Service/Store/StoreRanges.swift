@@ -54,7 +54,7 @@ extension StoreFile {
     }
 
     /// Deletes the removal markers that come before the first log entry written at or after `time`. Returns how many it deleted.
-    package func discardMarkers(before time: WallTime, limit: Int) throws(DatabaseError) -> Int {
+    package func discardRemovalMarkers(before time: WallTime, limit: Int) throws(DatabaseError) -> Int {
         try database.run(
             """
             DELETE FROM entries WHERE position IN (

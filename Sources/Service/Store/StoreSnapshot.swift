@@ -5,7 +5,7 @@ package struct StoreSnapshot {
     let database: Database
 
     /// Sets a time limit. Reads that exceed it fail with an error whose `isInterrupted` is true.
-    package func limit(to time: Duration) { database.limitRunTime(to: time) }
+    package func limitRunTime(to time: Duration) { database.limitRunTime(to: time) }
 
     /// Visits the entries of a collection that have a value, in no order. For speed, their checksums are not verified.
     package func forEach(in collection: String, _ visit: (_ key: String, _ value: [UInt8]) -> Void)

@@ -15,14 +15,14 @@ package final class ArrivingMessage {
     /// The most bytes to pass to `feed` at once, so that pieces stay below the size limit of a journal frame.
     package static let maximumFeedSize = 64 << 10
     /// Larger messages go to the spool while they arrive.
-    static let spoolThreshold = Node.inlineLimit - maximumFeedSize
+    static let spoolThreshold = Node.maximumInlineContentBytes - maximumFeedSize
     /// How many bytes of an incoming bounce or complaint are kept. Its machine-readable part precedes the returned message.
     static let maximumReportSize = 1 << 20
 
     package enum Purpose {
-        case mail, report
+        case smtpMail, report
         /// Submitted over HTTP: Bcc is removed regardless of `keepBcc`.
-        case request
+        case httpRequest
         /// An imported message, which was signed and fingerprinted when it was first accepted.
         case imported
     }
@@ -32,7 +32,7 @@ package final class ArrivingMessage {
     private let pipeline: Pipeline
     private let purpose: Purpose
     /// Whether `smtp.foreignFrom` applies to an unauthorized From address. Set for SMTP mail that goes through the sending API.
-    var followsSMTPAuthorRule = false
+    var usesForeignFromSetting = false
     /// Keeps the content in memory whatever its size. Set for a producer, such as a broadcast, which writes its own journal.
     var staysInMemory = false
     private let rewrite: Configuration.Rewrite?
@@ -40,18 +40,18 @@ package final class ArrivingMessage {
     private var framing: ContentFraming
     private var content = SpooledContent()
     private var spoolFailureReply: Reply?
-    private var isRepaired = false
+    private var isValidated = false
     private var fingerprinter: MessageFingerprinter
     /// Signed mail is made 7-bit first, so that no later server has to change it (RFC 6376 §5.3).
-    private var sevenBitEncoder: SevenBitContent?
+    private var sevenBitEncoder: SevenBitConverter?
     private var stream: StreamID?
-    /// The buffer capacity that is counted in `Pipeline.contentInMemory`.
+    /// The buffer capacity that is counted in `Pipeline.bufferedContentBytes`.
     private var accountedMemoryBytes = 0
     /// Nil if the message is not to be signed.
-    package private(set) var digest: MessageDigest?
-    // Valid after `end`.
+    package private(set) var dkimDigest: DKIMSigningInput?
+    // Valid after `finishProcessing`.
     package private(set) var summary = ContentSummary()
-    package private(set) var fingerprint: Fingerprint?
+    package private(set) var fingerprint: MessageFingerprint?
 
     /// - Parameter fields: The lower-case names of further header fields to remove.
     package init(
@@ -64,11 +64,12 @@ package final class ArrivingMessage {
         self.collector = collector
         framing = .data(declaredSize: envelope.declaredSize)
         let removed =
-            purpose == .mail ? pipeline.removedFields : purpose == .request ? MessageFingerprinter.envelopeFields : []
+            purpose == .smtpMail
+            ? pipeline.removedFieldNames : purpose == .httpRequest ? MessageFingerprinter.bccAndReturnPathNames : []
         fingerprinter = MessageFingerprinter(
-            idempotencyHeaderName: purpose == .mail ? pipeline.idempotencyHeaderName : [], removing: removed,
+            idempotencyHeaderName: purpose == .smtpMail ? pipeline.idempotencyHeaderName : [], removing: removed,
             and: fields)
-        digest = purpose == .mail || purpose == .request ? pipeline.signer.digest : nil
+        dkimDigest = purpose == .smtpMail || purpose == .httpRequest ? pipeline.signer.newDigest : nil
         content.tail.reserveCapacity(
             min(Int(clamping: envelope.declaredSize ?? 0), pipeline.bufferLimitPerMessage) + 4096)
         updateMemoryAccounting(content.tail.capacity)
@@ -110,10 +111,10 @@ package final class ArrivingMessage {
     /// Why the message will be rejected, if that is known already.
     package var refusal: Reply? { spoolFailureReply ?? collector.refusal }
 
-    /// Updates `Pipeline.contentInMemory`, and returns whether more content can be fed before `spillToSpoolIfNeeded` must be called.
+    /// Updates `Pipeline.bufferedContentBytes`, and returns whether more content can be fed before `spillToSpoolIfNeeded` must be called.
     ///
     /// This method and `feed` may run on another thread, while the task that owns the message is suspended.
-    package func hasRoom() -> Bool {
+    package func hasBufferSpace() -> Bool {
         updateMemoryAccounting(content.tail.capacity)
         return !collector.isRefused && spoolFailureReply == nil && content.tail.count <= pipeline.bufferLimitPerMessage
     }
@@ -139,7 +140,7 @@ package final class ArrivingMessage {
 
     private func updateMemoryAccounting(_ count: Int) {
         if count != accountedMemoryBytes {
-            pipeline.contentInMemory.add(count - accountedMemoryBytes, ordering: .relaxed)
+            pipeline.bufferedContentBytes.add(count - accountedMemoryBytes, ordering: .relaxed)
         }
         accountedMemoryBytes = count
     }
@@ -149,8 +150,8 @@ package final class ArrivingMessage {
     /// Rejects or repairs the complete message. Its header can be trusted only afterwards.
     package func validate(_ envelope: Envelope) async throws(Refusal) {
         if let refusal { throw Refusal(reply: refusal) }
-        guard purpose != .report, !isRepaired else { return }
-        isRepaired = true
+        guard purpose != .report, !isValidated else { return }
+        isValidated = true
         summary = collector.result
         if summary.needsRepair { try await repair(envelope) }
     }
@@ -158,7 +159,7 @@ package final class ArrivingMessage {
     /// Processes the complete message, and returns where its content is.
     ///
     /// - Parameter senders: The addresses that the user may send as; nil for any.
-    package func end(
+    package func finishProcessing(
         _ envelope: Envelope, user: String, senders: PermittedSenders? = nil
     ) async throws(Refusal) -> Submission.Content {
         try await validate(envelope)
@@ -171,31 +172,33 @@ package final class ArrivingMessage {
             fingerprinter.consume(&piece)
             if hasHeader { try processHeader(in: &piece, isWhole: false, user: user, senders) }
             piece = sevenBitEncoder?.append(piece[...]) ?? piece
-            digest?.append(piece)
+            dkimDigest?.append(piece)
             try await appendToJournal(piece)
             (piece, hasHeader) = ([], false)
         }
         if piece.isEmpty { swap(&piece, &content.tail) } else { piece += content.tail }
         if purpose != .imported { fingerprint = fingerprinter.finish(&piece, envelope, &summary, user: user) }
         if hasHeader { try processHeader(in: &piece, isWhole: true, user: user, senders) }
-        finish(&piece)
-        let bulk = pipeline.bulkFields.extractBulkMarker(
+        processLastPiece(&piece)
+        let bulk = pipeline.bulkMailDetector.extractBulkMarker(
             from: &summary.headerFields, recipients: envelope.recipients.count)
         // An import brings its own stored fields.
         if let bulk, purpose != .imported { summary.headerFields.append(bulk) }
-        guard stream != nil || piece.count > Node.inlineLimit && !staysInMemory else { return .inline(piece) }
+        guard stream != nil || piece.count > Node.maximumInlineContentBytes && !staysInMemory else {
+            return .inline(piece)
+        }
         return .streamed(try await appendToJournal(piece))
     }
 
-    /// After `validate`: whether the header has one of `Pipeline.optionFields`.
-    package var hasOptionFields: Bool {
+    /// After `validate`: whether the header has one of `Pipeline.optionFieldNames`.
+    package var hasBatonOptionHeaders: Bool {
         summary.headerFields.contains {
-            $0.starts(with: "x-baton-".utf8) && Pipeline.optionFields.contains(Array($0.prefix { $0 != 0x3a }))
+            $0.starts(with: "x-baton-".utf8) && Pipeline.optionFieldNames.contains(Array($0.prefix { $0 != 0x3a }))
         }
     }
 
     /// Returns the repaired message without dot-stuffing, and frees the buffers that held it. Returns nil instead if `names` is
-    /// given and the header has none of those fields. Call it before `end`.
+    /// given and the header has none of those fields. Call it before `finishProcessing`.
     package func content(ifHeaderHas names: [[UInt8]]?, _ envelope: Envelope) async throws(Refusal) -> RequestBody? {
         try await validate(envelope)
         var (bytes, extents) = ([UInt8](), content.extents[...])
@@ -216,8 +219,8 @@ package final class ArrivingMessage {
         let settings = pipeline.settings
         let domain = settings.domain.isEmpty ? envelope.reversePath?.domainKey ?? settings.hostname : settings.domain
         let author = envelope.reversePath ?? Address(parsed: Array("MAILER-DAEMON@\(domain)".utf8))
-        let addsFrom = (settings.addMissingHeaders || purpose == .request) && rewrite?.setsFrom != true
-        let defaults = MessageRepair.Defaults(domain: domain, author: addsFrom ? author : nil)
+        let addsFrom = (settings.addMissingHeaders || purpose == .httpRequest) && rewrite?.setsFromHeader != true
+        let defaults = MessageRepair.AddressDefaults(domain: domain, author: addsFrom ? author : nil)
         let (original, spool) = (content, pipeline.spool)
         defer { spool.release(original.extents) }
         let repair = { @Sendable [framing, fields = pipeline.collectedFieldNames] in
@@ -235,45 +238,45 @@ package final class ArrivingMessage {
     private func processHeader(
         in piece: inout [UInt8], isWhole: Bool, user: String, _ senders: PermittedSenders?
     ) throws(Refusal) {
-        if let senders { try authorize(Originators(ofStuffed: piece), user: user, senders) }
+        if let senders { try authorizeFromAddress(Originators(ofStuffed: piece), user: user, senders) }
         if let rewrite {
-            let growth = rewrite.apply(to: &piece, hops: summary.receivedCount)
+            let growth = rewrite.apply(to: &piece, hops: summary.hopCount)
             summary.size = UInt64(max(0, Int64(summary.size) + Int64(growth)))
             summary.beginsWithHeader = true
         }
         // Encoding would break a signature that the client has made.
-        if summary.hasEightBit, digest?.hasSigningKey(for: piece) == true,
+        if summary.hasEightBit, dkimDigest?.hasSigningKey(for: piece) == true,
             HeaderSection.fieldRanges(of: Array("dkim-signature".utf8), inStuffed: piece).isEmpty
         {
-            sevenBitEncoder = SevenBitContent(signing: piece, isWhole: isWhole)
+            sevenBitEncoder = SevenBitConverter(signing: piece, isWhole: isWhole)
         }
     }
 
     /// Authorizes the From address. SMTP allows any by default, because forwarders and mailing lists keep the original From.
-    private func authorize(
+    private func authorizeFromAddress(
         _ originators: Originators, user: String, _ senders: PermittedSenders
     ) throws(Refusal) {
-        let isKey = purpose == .request && !followsSMTPAuthorRule
+        let isKey = purpose == .httpRequest && !usesForeignFromSetting
         if isKey || pipeline.settings.foreignFrom == .reject {
             let name = isKey ? "The key \(user)" : "The user \(user)"
             if let reply = senders.rejection(of: originators, by: name) { throw Refusal(reply: reply) }
         }
         guard rewrite?.replacesAuthors(of: originators) != true else { return }
-        digest?.restrict(to: originators)
+        dkimDigest?.restrict(to: originators)
         if let author = originators.authors.first(where: senders.isForeignDomain) {
-            digest = nil
+            dkimDigest = nil
             pipeline.recordForeignAuthor(author, user: user)
         }
     }
 
-    private func finish(_ piece: inout [UInt8]) {
+    private func processLastPiece(_ piece: inout [UInt8]) {
         rewrite?.apply(to: &summary.headerFields, wanted: pipeline.collectedFieldNames)
         if sevenBitEncoder != nil, var encoding = sevenBitEncoder.take() {
             piece = encoding.append(piece[...]) + encoding.finish()
             summary.hasEightBit = encoding.hasEightBit
             summary.hasInternationalizedField = encoding.hasInternationalizedField
         }
-        digest?.appendLast(piece)
+        dkimDigest?.appendLast(piece)
     }
 
     private func read(_ extent: ContentSpool.Extent) async throws(Refusal) -> [UInt8] {
@@ -288,8 +291,10 @@ package final class ArrivingMessage {
         let node = pipeline.node
         stream = stream ?? node.beginStream()
         guard let stream else { throw Refusal(reply: node.admissionRefusal() ?? .messageLost) }
-        for start in stride(from: 0, to: piece.count, by: Node.inlineLimit) {
-            let frame = piece.count > Node.inlineLimit ? Array(piece[start...].prefix(Node.inlineLimit)) : piece
+        for start in stride(from: 0, to: piece.count, by: Node.maximumInlineContentBytes) {
+            let frame =
+                piece.count > Node.maximumInlineContentBytes
+                ? Array(piece[start...].prefix(Node.maximumInlineContentBytes)) : piece
             guard await node.append(frame, to: stream) else {
                 throw Refusal(reply: node.admissionRefusal() ?? .messageLost)
             }

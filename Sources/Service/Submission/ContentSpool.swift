@@ -16,7 +16,7 @@ final class ContentSpool: Sendable {
     struct Extent: Sendable {
         fileprivate let offset: UInt64
         fileprivate let slotSize: Int
-        let count: Int
+        let byteCount: Int
     }
 
     private struct Slots {
@@ -48,8 +48,8 @@ final class ContentSpool: Sendable {
     }
 
     func read(_ extent: Extent) throws(FileError) -> [UInt8] {
-        let bytes = try file().read(at: extent.offset, count: extent.count)
-        guard bytes.count == extent.count else { throw FileError("read", path, code: EIO) }
+        let bytes = try file().read(at: extent.offset, count: extent.byteCount)
+        guard bytes.count == extent.byteCount else { throw FileError("read", path, code: EIO) }
         return bytes
     }
 
@@ -72,11 +72,11 @@ final class ContentSpool: Sendable {
             slots.usedCount += 1
             for size in stride(from: needed, through: Self.maximumSlotSize, by: Self.blockSize) {
                 if let offset = slots.freeOffsetsBySize[size]?.popLast() {
-                    return Extent(offset: offset, slotSize: size, count: count)
+                    return Extent(offset: offset, slotSize: size, byteCount: count)
                 }
             }
             defer { slots.end += UInt64(needed) }
-            return Extent(offset: slots.end, slotSize: needed, count: count)
+            return Extent(offset: slots.end, slotSize: needed, byteCount: count)
         }
     }
 

@@ -7,7 +7,7 @@ package import SMTP
 /// options, and to mail with a provider's control headers, such as `X-SMTPAPI`, from a user with `providerHeaders`.
 package protocol ControlHeaderHandler: Sendable {
     /// The lower-case names of the providers' control header fields.
-    func fieldNames(isTracking: Bool) -> [[UInt8]]
+    func controlHeaderNames(isTracking: Bool) -> [[UInt8]]
 
     /// Returns the id of the first copy; a test message gets a 250 without being queued.
     ///
@@ -25,18 +25,18 @@ package struct MailWithControlHeaders: Sendable {
     package var user: User?
     package var client: String
     /// The session's `Received` field. Each copy sets its own id, recipient and time.
-    package var trace: ReceivedField
+    package var receivedField: ReceivedField
     package var maximumSize: Int
     /// The lower-case name of the field with the client's idempotency key; empty for none.
     package var idempotencyHeaderName: String
 
     package init(
         _ content: RequestBody, headerSize: Int, _ envelope: Envelope, by user: User?, client: String,
-        trace: ReceivedField,
+        receivedField: ReceivedField,
         maximumSize: Int, idempotencyHeaderName: String
     ) {
         (self.content, self.envelope, self.user) = (content, envelope, user)
-        (self.headerSize, self.trace) = (headerSize, trace)
+        (self.headerSize, self.receivedField) = (headerSize, receivedField)
         (self.client, self.maximumSize, self.idempotencyHeaderName) = (client, maximumSize, idempotencyHeaderName)
     }
 }

@@ -2,7 +2,7 @@ package import Primitives
 internal import Routing
 
 /// What API keys and stored SMTP users have in common. The name identifies the sender; its secret can be replaced.
-package protocol Credential: RecordValue {
+package protocol Credential: ClusterRecordValue {
     var name: String { get }
     var senders: [String] { get set }
     var messagesPerHour: Int? { get set }
@@ -11,11 +11,11 @@ package protocol Credential: RecordValue {
     var by: String { get set }
     var at: String { get set }
     var currentSecret: StoredSecret { get set }
-    var terms: CredentialTerms? { get set }
+    var terms: CredentialOptions? { get set }
 }
 
 /// The settings that need cluster version 3, because older nodes would ignore them. Times are in milliseconds.
-package struct CredentialTerms: Codable, Hashable, Sendable {
+package struct CredentialOptions: Codable, Hashable, Sendable {
     /// The networks from which clients may connect; nil permits any.
     package var networks: [String]?
     package var expires: Int64?
@@ -66,11 +66,11 @@ extension Credential {
     }
 
     /// Whether rejections of this secret count against its sender. They stop a week after expiry, so a leak cannot alert forever.
-    package func identifiesSender(at now: WallTime) -> Bool { expiry.map { now - $0 < .days(7) } ?? true }
+    package func attributesRefusalsToSender(at now: WallTime) -> Bool { expiry.map { now - $0 < .days(7) } ?? true }
 
     /// The priority of a message of this sender. A message may lower the sender's priority, but not raise it.
     package func priority(requested: Int8?) -> Int8? {
-        guard let own = priority.flatMap({ Route.Priority(rawValue: $0) })?.level else { return requested }
+        guard let own = priority.flatMap({ Route.Priority(rawValue: $0) })?.mtPriority else { return requested }
         return min(own, requested ?? own)
     }
 }

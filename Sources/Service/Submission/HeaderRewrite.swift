@@ -24,10 +24,10 @@ extension [Configuration.Rewrite] {
 
 extension Configuration.Rewrite {
     /// Whether the rewrite sets From. The operator then chooses the author, and the client's From has no effect on signing.
-    var setsFrom: Bool { (replaced + added).contains { $0.name.lowercased() == "from" } }
+    var setsFromHeader: Bool { (replaced + added).contains { $0.name.lowercased() == "from" } }
 
     func replacesAuthors(of originators: Originators) -> Bool {
-        setsFrom
+        setsFromHeader
             || !authors.isEmpty && !originators.authors.isEmpty
                 && originators.authors.allSatisfy { replacement(forAuthor: $0) != nil }
     }

@@ -7,7 +7,7 @@ package import SMTP
 /// An unfinished message from another data directory (`baton journal import`) or from a backup.
 package struct ImportedMessage: Sendable {
     /// The message's id at its source. A message that is imported twice is queued once.
-    package var id: String
+    package var sourceID: String
     /// Empty for the null reverse-path.
     package var sender: String
     package var recipients: [String]
@@ -17,19 +17,19 @@ package struct ImportedMessage: Sendable {
     /// The reason for putting the message on hold; nil to deliver it at once.
     package var holdReason: String?
     /// Marks a held message as possibly delivered.
-    package var isUncertain = false
+    package var isPossiblyDelivered = false
     package var options = EnvelopeOptions()
     /// The list, tags and other stored fields, as `StoredField.encodeForExport` returns them.
-    package var fields: [String] = []
+    package var storedFields: [String] = []
     /// The text that is recorded as the client's address.
     package var client = "import"
     /// The message's id in this cluster, if the caller has already allocated one.
     package var newID: MessageID?
 
     package init(
-        id: String, sender: String, recipients: [String], user: String, content: [UInt8], holdReason: String?
+        sourceID: String, sender: String, recipients: [String], user: String, content: [UInt8], holdReason: String?
     ) {
-        self.id = id
+        self.sourceID = sourceID
         self.sender = sender
         self.recipients = recipients
         self.user = user
@@ -39,7 +39,7 @@ package struct ImportedMessage: Sendable {
 }
 
 package enum ImportOutcome: Sendable {
-    /// `isRepeat` means that the message was imported before, and was not queued again.
+    /// `isDuplicate` means that the message was imported before, and was not queued again.
     case queued(MessageID, isRepeat: Bool)
     case refused(Reply)
 }
@@ -60,21 +60,22 @@ extension Pipeline {
         message.endChunks()
         let content: Submission.Content
         do throws(ArrivingMessage.Refusal) {
-            content = try await message.end(envelope, user: imported.user)
+            content = try await message.finishProcessing(envelope, user: imported.user)
         } catch {
             return .refused(error.reply)
         }
         envelope.smtputf8 = message.summary.hasInternationalizedField
         let id = imported.newID ?? node.allotMessageID()
         var summary = message.summary
-        summary.headerFields += StoredField.decodeFromExport(imported.fields).filter {
+        summary.headerFields += StoredField.decodeFromExport(imported.storedFields).filter {
             node.recordsEvents || StoredField.events.values(in: [$0]).isEmpty
         }
-        let incoming = IncomingMessage(
+        let incoming = PendingSubmission(
             id: id, envelope: envelope, content: content, summary: summary,
-            fingerprint: Fingerprint(envelope, key: Array("import \(imported.id)".utf8), user: imported.user),
+            fingerprint: MessageFingerprint(
+                envelope, key: Array("import \(imported.sourceID)".utf8), user: imported.user),
             client: imported.client, user: imported.user,
-            hold: imported.holdReason.map { Submission.Hold(reason: $0, isUncertain: imported.isUncertain) },
+            hold: imported.holdReason.map { Submission.Hold(reason: $0, isUncertain: imported.isPossiblyDelivered) },
             origin: .import)
         switch await incoming.submit(to: self, at: Clock.wall()) {
         case .queued(let queued): return .queued(queued, isRepeat: queued != id)

@@ -7,28 +7,28 @@ internal import SMTP
 /// from the header: the idempotency key (`smtp.idempotencyHeader`), `Bcc`, `Return-Path`, and an mbox separator.
 struct MessageFingerprinter {
     /// Only the server that makes the final delivery may add `Return-Path` (RFC 5321 §4.4).
-    static let returnPath = Array("return-path".utf8)
-    static let envelopeFields = [Array("bcc".utf8), Array("resent-bcc".utf8), returnPath]
+    static let returnPathFieldName = Array("return-path".utf8)
+    static let bccAndReturnPathNames = [Array("bcc".utf8), Array("resent-bcc".utf8), returnPathFieldName]
 
     /// The name of the idempotency key's field, in lower case; empty for none.
     private let idempotencyHeaderName: [UInt8]
     /// The lower-case names of the fields to remove.
     private let removedFieldNames: [[UInt8]]
     /// Whether `removedFieldNames` includes fields whose presence `ContentSummary` does not report.
-    private let hasUnreportedFields: Bool
+    private let removesExtraFields: Bool
     private var checksum = CRC32C()
-    private var hasBegun = false
+    private var hasConsumedHeader = false
 
     init(idempotencyHeaderName: [UInt8], removing names: [[UInt8]], and others: [[UInt8]] = []) {
         self.idempotencyHeaderName = idempotencyHeaderName
         removedFieldNames = others.isEmpty ? names : names + others
-        hasUnreportedFields = !others.isEmpty
+        removesExtraFields = !others.isEmpty
     }
 
     /// Processes a long message's next piece before it is journaled. The first piece contains the whole header.
     mutating func consume(_ piece: inout [UInt8]) {
-        if !hasBegun { HeaderSection.remove(removedFieldNames, fromStuffed: &piece) }
-        hasBegun = true
+        if !hasConsumedHeader { HeaderSection.remove(removedFieldNames, fromStuffed: &piece) }
+        hasConsumedHeader = true
         checksum.update(piece.span.bytes)
     }
 
@@ -37,15 +37,17 @@ struct MessageFingerprinter {
     /// - Returns: Nil if a retry could not be distinguished from a new message with the same content.
     mutating func finish(
         _ content: inout [UInt8], _ envelope: Envelope, _ summary: inout ContentSummary, user: String
-    ) -> Fingerprint? {
+    ) -> MessageFingerprint? {
         let key = takeIdempotencyKey(&summary)
-        if !hasBegun, key != nil || summary.hasEnvelopeFields || summary.hasMboxSeparator || hasUnreportedFields {
+        if !hasConsumedHeader,
+            key != nil || summary.hasBccOrReturnPath || summary.hasMboxSeparator || removesExtraFields
+        {
             HeaderSection.remove(removedFieldNames, fromStuffed: &content)
         }
-        if let key, !key.isEmpty { return Fingerprint(envelope, key: key, user: user) }
+        if let key, !key.isEmpty { return MessageFingerprint(envelope, key: key, user: user) }
         guard !summary.messageID.isEmpty, summary.hasDate else { return nil }
         checksum.update(content.span.bytes)
-        return Fingerprint(envelope, messageID: summary.messageID, size: summary.size, checksum: checksum.value)
+        return MessageFingerprint(envelope, messageID: summary.messageID, size: summary.size, checksum: checksum.value)
     }
 
     /// Removes the idempotency key from the summary's fields, and returns its value.

@@ -17,15 +17,15 @@ package protocol NodeGateway: AnyObject {
     var quarantine: QuarantinedItems { get }
     func suspensionReply(forSender sender: Address?, user: String) -> Reply?
     /// - Parameter stored: The result of looking up the address's `suppressionKeys`.
-    func blockedRecipientReply(for address: Address, stored: StoredSuppressions) -> Reply?
+    func blockedRecipientReply(for address: Address, stored: SuppressionLookupResult) -> Reply?
     /// The two checks of `blockedRecipientReply` as separate calls, for HTTP requests, which cannot reject a single recipient.
     func suspensionReply(to address: Address) -> Reply?
-    func suppression(of address: Address, stored: StoredSuppressions) -> Suppression?
+    func suppression(of address: Address, stored: SuppressionLookupResult) -> Suppression?
 
     // The suppression list on disk.
     /// The store keys to look up for this address; nearly always none.
     func suppressionKeys(of address: Address) -> [String]
-    func lookUpSuppressions(_ keys: [String]) async -> StoredSuppressions
+    func lookUpSuppressions(_ keys: [String]) async -> SuppressionLookupResult
     func consent(of address: Address, toList list: String, user: String) async -> ListConsent
 
     // The queue.
@@ -38,15 +38,15 @@ package protocol NodeGateway: AnyObject {
     /// Returns once the message is committed or rejected. Until then the node watches for `client` to disconnect.
     func submit(_ submission: Submission, from client: Connection?) async -> SubmissionAnswer
     /// Reports that the client missed the reply for this message, so that an identical submission counts as a retry.
-    func reportLostSubmitter(_ id: MessageID)
+    func reportClientMissedReply(_ id: MessageID)
 
     // Limits that are shared by the cluster.
     /// Whether the quota allows one more message, according to this node's counts.
-    func check(_ quota: Quota) -> HourlyUse.Reservation
+    func check(_ quota: Quota) -> HourlyUserQuota.ReservationResult
     /// Counts messages against the quota, unless they would exceed it.
-    func charge(_ quota: Quota, messages: Int, recipients: Int) async -> HourlyUse.Reservation
+    func charge(_ quota: Quota, messages: Int, recipients: Int) async -> HourlyUserQuota.ReservationResult
     /// Gives access to the connection counts and rates of each client address.
-    func withClients<Result>(_ body: (inout ClientUsage) -> Result) -> Result
+    func withClientUsage<Result>(_ body: (inout ClientUsage) -> Result) -> Result
     func ban(of network: String) -> Ban?
     func add(_ ban: Ban)
 
@@ -59,11 +59,11 @@ package protocol NodeGateway: AnyObject {
 
     // Delivery reports.
     /// Whether the node sends delivery status notifications.
-    var sendsReports: Bool { get }
+    var sendsDSNs: Bool { get }
     /// The domain of the tagged envelope senders (VERP), to which upstreams send reports; nil if none is configured.
     var reportDomain: String? { get }
     /// The rejection for an address in `reportDomain`; nil if the address is a valid tagged envelope sender.
-    func reportAddressReply(for address: Address) -> Reply?
+    func reportAddressRefusal(for address: Address) -> Reply?
     /// Records mail to a tagged sender as feedback. It is never relayed.
     func receive(report content: [UInt8], _ envelope: Envelope) async -> Reply
 }

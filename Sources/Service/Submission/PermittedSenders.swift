@@ -26,7 +26,7 @@ package struct PermittedSenders {
     ///
     /// - Parameter name: The subject of the reply's sentence, such as "The key shop".
     func rejection(of originators: Originators, by name: String) -> Reply? {
-        if let reason = originators.ambiguity {
+        if let reason = originators.ambiguityReason {
             return Reply(553, 5, 7, 1, "The author of the message cannot be verified: \(reason)")
         }
         guard let foreign = (originators.authors + originators.senders).first(where: { !contains($0) }) else {

@@ -13,28 +13,28 @@ internal import Tracking
 /// The path of every message into the queue, whether it arrives over SMTP, over HTTP or by import:
 ///
 ///     receive → repair → authorize → rewrite                 `ArrivingMessage`
-///     readdress → count against the quota → sign → enqueue   `IncomingMessage`
+///     readdress → count against the quota → sign → enqueue   `PendingSubmission`
 ///
 /// This object holds the settings and resources that all messages share.
 // Sendable: its state is confined to `loop`. Methods that other threads may call switch to `loop` first.
 package final class Pipeline: @unchecked Sendable {
     /// The memory for all arriving messages together, in bytes. Above it, each message may buffer only `minimumBufferPerMessage`.
-    private static let maximumContentInMemory = 128 << 20
+    private static let maximumBufferedContentBytes = 128 << 20
     private static let minimumBufferPerMessage = 8 << 10
 
     package let node: any NodeGateway
     package let loop: Loop
     package let log: LogWriter
-    package let signer: Signer
+    package let signer: DKIMSigner
     package let quarantine: QuarantinedItems
-    package let activity = SenderActivity()
+    package let senderActivity = SenderActivity()
     let spool: ContentSpool
     /// Composes large messages off the loop.
-    let composer: WorkThread
+    let composerThread: WorkThread
 
     package private(set) var settings: Configuration.SMTP
     package private(set) var rewrites: [Configuration.Rewrite] = []
-    private(set) var recipients = RecipientPolicy()
+    private(set) var recipientPolicy = RecipientPolicy()
     /// Caches `!recipients.isEmpty`, so that the per-message check is cheap.
     private(set) var hasRecipientPolicy = false
     package private(set) var tracking = Configuration.Tracking()
@@ -42,34 +42,34 @@ package final class Pipeline: @unchecked Sendable {
     let isTrackingConfigured = Atomic(false)
     // Header field names, in lower case.
     /// Baton's own options in SMTP mail.
-    package static let optionFields = ["x-baton-track", "x-baton-list", "x-baton-tag", "x-baton-metadata"].map {
+    package static let optionFieldNames = ["x-baton-track", "x-baton-list", "x-baton-tag", "x-baton-metadata"].map {
         Array($0.utf8)
     }
     /// The field with the client's idempotency key; empty for none.
     private(set) var idempotencyHeaderName: [UInt8] = []
     /// Fields that are removed from SMTP mail.
-    private(set) var removedFields: [[UInt8]] = []
+    private(set) var removedFieldNames: [[UInt8]] = []
     /// Fields whose values are collected: those that routes match, the idempotency key, options, and the marks of bulk mail.
     package private(set) var collectedFieldNames: [[UInt8]] = []
-    private(set) var bulkFields = BulkFields()
+    private(set) var bulkMailDetector = BulkMailDetector()
 
     /// Nil until the sending API has started.
-    package var controlHeaders: (any ControlHeaderHandler)?
+    package var controlHeaderHandler: (any ControlHeaderHandler)?
     /// No new message is accepted; SMTP transactions in flight still finish.
     package var isDraining = false
     /// The buffer capacity of all arriving messages, in bytes. Atomic, because the pool's event loops update it too.
-    let contentInMemory = Atomic(0)
-    var foreignAuthors = ForeignAuthors()
+    let bufferedContentBytes = Atomic(0)
+    var foreignFromTracker = ForeignFromTracker()
 
     package init(
-        _ configuration: Configuration, node: any NodeGateway, loop: Loop, log: LogWriter, composer: WorkThread
+        _ configuration: Configuration, node: any NodeGateway, loop: Loop, log: LogWriter, composerThread: WorkThread
     ) {
         self.node = node
         self.loop = loop
         self.log = log
-        self.composer = composer
+        self.composerThread = composerThread
         quarantine = node.quarantine
-        signer = Signer(log: log)
+        signer = DKIMSigner(log: log)
         spool = ContentSpool(directory: configuration.node.dataDirectory)
         settings = configuration.smtp
         reload(configuration)
@@ -78,21 +78,23 @@ package final class Pipeline: @unchecked Sendable {
     package func reload(_ configuration: Configuration) {
         settings = configuration.smtp
         rewrites = configuration.rewrites
-        recipients = configuration.recipients
-        hasRecipientPolicy = !recipients.isEmpty
+        recipientPolicy = configuration.recipients
+        hasRecipientPolicy = !recipientPolicy.isEmpty
         let old = exchange(&tracking, with: configuration.tracking)
         (tracking.opensOf, tracking.clicksOf) = (old.opensOf, old.clicksOf)
         isTrackingConfigured.store(tracking.url != nil, ordering: .relaxed)
         idempotencyHeaderName = Array(settings.idempotencyHeader.lowercased().utf8)
         let key = idempotencyHeaderName.isEmpty ? [] : [idempotencyHeaderName]
         let routed = Route.headerFields(of: configuration.routes).map { Array($0.utf8) }
-        collectedFieldNames = routed + key + Pipeline.optionFields + BulkFields.names
-        bulkFields = BulkFields(keeping: routed)
-        removedFields =
-            key + (settings.keepBcc ? [MessageFingerprinter.returnPath] : MessageFingerprinter.envelopeFields)
+        collectedFieldNames = routed + key + Pipeline.optionFieldNames + BulkMailDetector.bulkHeaderNames
+        bulkMailDetector = BulkMailDetector(keeping: routed)
+        removedFieldNames =
+            key
+            + (settings.keepBcc
+                ? [MessageFingerprinter.returnPathFieldName] : MessageFingerprinter.bccAndReturnPathNames)
     }
 
-    package func applyTracking(of credentials: [any Credential]) {
+    package func applyTrackingOverrides(of credentials: [any Credential]) {
         (tracking.opensOf, tracking.clicksOf) = ([:], [:])
         for credential in credentials {
             if let opens = credential.terms?.trackOpens { tracking.opensOf[credential.name] = opens }
@@ -108,15 +110,17 @@ package final class Pipeline: @unchecked Sendable {
     }
 
     package var problems: [Problem] {
-        foreignAuthors.problems(at: Clock.instant()) + activity.problems(at: Clock.now())
+        foreignFromTracker.problems(at: Clock.instant()) + senderActivity.problems(at: Clock.now())
     }
 
     package func isTracked(user: String) -> Bool {
         tracking.url != nil && tracking.defaults(for: user) != (false, false) && node.trackingKeys != nil
     }
 
-    /// Whether the arriving messages together hold more than `maximumContentInMemory` in memory. It can be read from any thread.
-    package var isShortOfMemory: Bool { contentInMemory.load(ordering: .relaxed) > Pipeline.maximumContentInMemory }
+    /// Whether the arriving messages together hold more than `maximumBufferedContentBytes` in memory. It can be read from any thread.
+    package var isShortOfMemory: Bool {
+        bufferedContentBytes.load(ordering: .relaxed) > Pipeline.maximumBufferedContentBytes
+    }
 
     /// How much of one message is kept in memory before it moves to the spool.
     var bufferLimitPerMessage: Int {
@@ -125,7 +129,7 @@ package final class Pipeline: @unchecked Sendable {
 
     /// Rejects envelope senders that are certainly forged, so that no bounce goes to them: senders outside `smtp.senderDomains`,
     /// and invalid addresses in the report domain. Also applies `smtp.rejectSenders`.
-    package func senderDomainReply(for sender: Address) -> Reply? {
+    package func senderDomainRefusal(for sender: Address) -> Reply? {
         if settings.rejectedSenders?.contains(sender) == true {
             return Reply(553, 5, 7, 1, "This sender is not accepted (smtp.rejectSenders)")
         }
@@ -136,7 +140,7 @@ package final class Pipeline: @unchecked Sendable {
             return Reply(553, 5, 7, 1, "Senders of this domain are not accepted (smtp.senderDomains)")
         }
         guard let domain = node.reportDomain, domain.utf8.count == sender.domain.count, domain == sender.domainKey,
-            node.reportAddressReply(for: sender) != nil
+            node.reportAddressRefusal(for: sender) != nil
         else { return nil }
         return Reply(553, 5, 7, 1, "This sender domain is reserved for the relay's own bounce addresses")
     }

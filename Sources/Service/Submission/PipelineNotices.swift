@@ -21,13 +21,13 @@ extension Pipeline {
             for start in stride(from: 0, to: body.count, by: 76) {
                 content += body[start...].prefix(76) + [0x0d, 0x0a]
             }
-            var (summary, digest) = (ContentSummary(), self.signer.digest)
+            var (summary, digest) = (ContentSummary(), self.signer.newDigest)
             (summary.size, summary.messageID) = (UInt64(content.count), Array(messageID.utf8))
             digest?.append(content)
             var envelope = Envelope(reversePath: from, recipients: to, body: .sevenBit)
             // Raise the priority, so that a notice about a backlog does not wait behind that backlog.
             envelope.options.priority = 4
-            let message = IncomingMessage(
+            let message = PendingSubmission(
                 id: id, envelope: envelope, content: .inline(content), summary: summary, digest: digest,
                 client: "baton",
                 origin: .report)

@@ -12,21 +12,21 @@ package import Tracking
 
 package struct RequestedMailAnswer: Sendable {
     package var answer: SubmissionAnswer
-    package var messageID = ""
+    package var messageIDHeader = ""
     /// The recipients who are suppressed or unsubscribed.
-    package var suppressed: [Address] = []
+    package var suppressedRecipients: [Address] = []
     /// A message from a producer, such as a broadcast, that has passed all checks but is not queued yet.
     package var preparedSubmission: Submission?
     /// The DKIM digest of `preparedSubmission`; nil unless that message is to be signed.
-    var digest: MessageDigest?
+    var dkimDigest: DKIMSigningInput?
 }
 
 /// The result of the checks that an SMTP session makes at MAIL and RCPT.
-package struct EnvelopeCheck: Sendable {
+package struct EnvelopeCheckResult: Sendable {
     package var refusal: Reply?
     /// The suppressed recipients in the order of the envelope, and then the unsubscribed ones.
-    package var suppressed: [(address: Address, reply: Reply)] = []
-    var bypassesList = false
+    package var suppressedRecipients: [(address: Address, reply: Reply)] = []
+    var bypassesListUnsubscribes = false
 }
 
 package struct TrackingContext: Sendable {
@@ -38,7 +38,9 @@ package struct TrackingContext: Sendable {
 /// The entry points for mail submitted over HTTP. They can be called from any thread.
 extension Pipeline {
     /// Checks the message's sender and recipients as `submit` would, but queues nothing and charges no quota.
-    package func preview(_ mail: RequestedMail) async -> EnvelopeCheck { await loop.perform { await self.check(mail) } }
+    package func checkEnvelope(_ mail: RequestedMail) async -> EnvelopeCheckResult {
+        await loop.perform { await self.check(mail) }
+    }
 
     /// Checks the messages of an all-or-nothing request, and counts them against their key's quota.
     ///
@@ -65,7 +67,7 @@ extension Pipeline {
             }
             return answers
         }
-        guard answers.contains(where: { $0.digest != nil }) else { return answers }
+        guard answers.contains(where: { $0.dkimDigest != nil }) else { return answers }
         // Limit the pending signatures to two per core: that keeps every core busy, and other mail has few to wait behind.
         await withTaskGroup(of: (Int, Submission?).self) { group in
             for (index, answer) in answers.enumerated() {
@@ -110,43 +112,46 @@ extension Pipeline {
 
     /// Reports that the client missed the response for these messages, so that an identical request counts as a retry.
     package func reportLostResponse(for messages: [MessageID]) async {
-        await loop.perform { for id in messages { self.node.reportLostSubmitter(id) } }
+        await loop.perform { for id in messages { self.node.reportClientMissedReply(id) } }
     }
 
     // MARK: On the loop
 
     private func signed(_ answer: RequestedMailAnswer) async -> Submission? {
-        guard let mail = answer.preparedSubmission, let digest = answer.digest else { return answer.preparedSubmission }
-        return mail.replacing(prefix: await signer.signed(mail.addedHeaders, digest, mail.id, at: Clock.wall()))
+        guard let mail = answer.preparedSubmission, let digest = answer.dkimDigest else {
+            return answer.preparedSubmission
+        }
+        return mail.replacing(
+            prefix: await signer.prependingSignatures(mail.addedHeaders, digest, mail.id, at: Clock.wall()))
     }
 
-    private func check(_ mail: RequestedMail) async -> EnvelopeCheck {
-        if mail.originalMessageID != nil { return EnvelopeCheck() }
+    private func check(_ mail: RequestedMail) async -> EnvelopeCheckResult {
+        if mail.originalMessageID != nil { return EnvelopeCheckResult() }
         let keys = mail.envelope.recipients.prefix(settings.maximumRecipients).flatMap { node.suppressionKeys(of: $0) }
-        let stored = keys.isEmpty ? StoredSuppressions() : await node.lookUpSuppressions(keys)
-        var result = EnvelopeCheck(refusal: refusal(of: mail))
+        let stored = keys.isEmpty ? SuppressionLookupResult() : await node.lookUpSuppressions(keys)
+        var result = EnvelopeCheckResult(refusal: refusal(of: mail))
         guard result.refusal == nil else { return result }
         for address in mail.envelope.recipients {
             guard let entry = node.suppression(of: address, stored: stored),
                 !(mail.bypassedSuppressionCauses.contains(entry.cause) && entry.isCaused(by: mail.key.name)),
-                !(entry.isAutomatic && isReplaced(address))
+                !(entry.isAutomatic && isRedirected(address))
             else { continue }
-            result.suppressed.append((address, entry.refusal(for: mail.key.name)))
+            result.suppressedRecipients.append((address, entry.refusal(for: mail.key.name)))
         }
-        if mail.needsUnsuppressedRecipient, result.suppressed.count == mail.envelope.recipients.count {
-            result.refusal = result.suppressed.first?.reply
+        if mail.needsUnsuppressedRecipient, result.suppressedRecipients.count == mail.envelope.recipients.count {
+            result.refusal = result.suppressedRecipients.first?.reply
         }
         // A producer has checked its recipients' consent already.
         guard !mail.isFromProducer, let list = mail.storedFields.first(where: { $0.field == .list })?.value else {
             return result
         }
-        let suppressed = Set(result.suppressed.map(\.address))
+        let suppressed = Set(result.suppressedRecipients.map(\.address))
         for address in mail.envelope.recipients where !suppressed.contains(address) {
             let consent = await node.consent(of: address, toList: list, user: mail.key.name)
-            if mail.bypassedConsent.contains(consent) {
-                result.bypassesList = true
+            if mail.bypassedConsentStates.contains(consent) {
+                result.bypassesListUnsubscribes = true
             } else if consent != .given {
-                result.suppressed.append((address, Unsubscription.refusal))
+                result.suppressedRecipients.append((address, Unsubscription.refusal))
             }
         }
         return result
@@ -159,19 +164,21 @@ extension Pipeline {
         if let sender, !senders.contains(sender) {
             return Reply(553, 5, 7, 1, "The key \(mail.key.name) may not send as \(sender.description.printableASCII)")
         }
-        if !mail.followsSMTPAuthorRule,
+        if !mail.usesForeignFromSetting,
             let refusal = senders.rejection(of: mail.originators, by: "The key \(mail.key.name)")
         {
             return refusal
         }
-        if let sender, let refusal = senderDomainReply(for: sender) { return refusal }
+        if let sender, let refusal = senderDomainRefusal(for: sender) { return refusal }
         if let refusal = node.suspensionReply(forSender: sender, user: mail.key.name) { return refusal }
-        if let refusal = mail.pendingQuota?.check(on: node) { return refusal }
+        if let refusal = mail.unchargedQuota?.check(on: node) { return refusal }
         guard mail.envelope.recipients.count <= settings.maximumRecipients else {
             return Reply(550, 5, 5, 3, "A message can have at most \(settings.maximumRecipients) recipients")
         }
         for recipient in mail.envelope.recipients {
-            if let refusal = node.suspensionReply(to: recipient) ?? policyReply(for: recipient) { return refusal }
+            if let refusal = node.suspensionReply(to: recipient) ?? recipientPolicyRefusal(for: recipient) {
+                return refusal
+            }
         }
         let (now, longest) = (Clock.wall(), settings.maximumHold ?? .zero)
         guard let release = mail.envelope.options.releaseTime(accepted: now), release > now + longest else {
@@ -179,12 +186,12 @@ extension Pipeline {
         }
         // Until a majority of nodes has confirmed this node's clock, an absolute date is not checked against `smtp.maximumHold`.
         if case .until = mail.envelope.options.hold, longest > .zero, Clock.agreedWall() == nil { return nil }
-        return Reply(501, 5, 5, 4, "Mail can be scheduled at most \(longest.short) ahead (smtp.maximumHold)")
+        return Reply(501, 5, 5, 4, "Mail can be scheduled at most \(longest.shortDescription) ahead (smtp.maximumHold)")
     }
 
     /// Marks a retry, so that it is not charged to the quota twice. Without a quota, the node detects the retry at submission.
     private func markingRetry(_ mail: RequestedMail) async -> RequestedMail {
-        guard mail.pendingQuota != nil, let fingerprint = mail.fingerprint else { return mail }
+        guard mail.unchargedQuota != nil, let fingerprint = mail.fingerprint else { return mail }
         var mail = mail
         mail.originalMessageID = await node.originalMessageID(
             of: fingerprint, mail.envelope, user: mail.key.name, client: mail.client)
@@ -212,9 +219,9 @@ extension Pipeline {
     private func receive(_ mail: RequestedMail, startingWith first: [UInt8]) async -> RequestedMailAnswer {
         var mail = await markingRetry(mail)
         let checked = await check(mail)
-        if checked.bypassesList { mail.storedFields.removeAll { $0.field == .list } }
+        if checked.bypassesListUnsubscribes { mail.storedFields.removeAll { $0.field == .list } }
         // Do not bounce unsubscribed recipients yet: each delivery attempt checks the unsubscribes again.
-        let bounced = checked.suppressed.filter { $0.reply != Unsubscription.refusal }
+        let bounced = checked.suppressedRecipients.filter { $0.reply != Unsubscription.refusal }
         var answer =
             if let refusal = checked.refusal {
                 RequestedMailAnswer(answer: .refused(refusal))
@@ -222,7 +229,7 @@ extension Pipeline {
                 await receive(
                     mail, startingWith: first, suppressed: Dictionary(bounced.map { ($0, $1) }) { $1 })
             }
-        answer.suppressed = checked.suppressed.map(\.address)
+        answer.suppressedRecipients = checked.suppressedRecipients.map(\.address)
         return answer
     }
 
@@ -233,23 +240,24 @@ extension Pipeline {
         let rewrite = rewrites.matching(
             user: mail.key.name, sender: envelope.reversePath, client: mail.client, recipients: envelope.recipients)
         let collector = ContentCollector(
-            maximumSize: settings.maximumMessageSize.bytes, headerFields: collectedFieldNames, malformed: .repair)
+            maximumSize: settings.maximumMessageSize.bytes, headerFields: collectedFieldNames,
+            malformedMailPolicy: .repair)
         let message = ArrivingMessage(
-            .request, collector, envelope, in: self, rewrite: rewrite,
-            removing: mail.removedFields.map { Array($0.utf8) })
-        (message.followsSMTPAuthorRule, message.staysInMemory) = (mail.followsSMTPAuthorRule, mail.isFromProducer)
+            .httpRequest, collector, envelope, in: self, rewrite: rewrite,
+            removing: mail.removedFieldNames.map { Array($0.utf8) })
+        (message.usesForeignFromSetting, message.staysInMemory) = (mail.usesForeignFromSetting, mail.isFromProducer)
         defer { message.release() }
         var piece = first
         while !piece.isEmpty {
             await message.receive(piece)
             // A short first piece is the whole message.
-            piece = first.count < ArrivingMessage.maximumFeedSize ? [] : await composer.run(mail.nextChunk) ?? []
+            piece = first.count < ArrivingMessage.maximumFeedSize ? [] : await composerThread.run(mail.nextChunk) ?? []
         }
         message.endChunks()
         do throws(ArrivingMessage.Refusal) {
             // An empty name means a trusted SMTP client that did not log in, which may use any sender.
             let senders = mail.key.name.isEmpty ? nil : PermittedSenders(mail.key.senders)
-            let content = try await message.end(envelope, user: mail.key.name, senders: senders)
+            let content = try await message.finishProcessing(envelope, user: mail.key.name, senders: senders)
             return await enqueue(
                 mail, message, content, rewrittenSender: rewrite?.envelopeSender, suppressed: suppressed)
         } catch {
@@ -261,11 +269,11 @@ extension Pipeline {
         _ mail: RequestedMail, _ message: ArrivingMessage, _ content: Submission.Content, rewrittenSender: Address?,
         suppressed: [Address: Reply]
     ) async -> RequestedMailAnswer {
-        let client = RequestingClient(mail.socket)
+        let client = ClientDisconnectWatch(mail.clientSocket)
         defer { client?.release() }
         // Reject the message if the client has disconnected, because it may already have sent a retry.
-        if let refusal = client?.isGone == true
-            ? .clientGone : await mail.pendingQuota?.charge(recipients: mail.envelope.recipients.count, on: node)
+        if let refusal = client?.isDisconnected == true
+            ? .clientGone : await mail.unchargedQuota?.charge(recipients: mail.envelope.recipients.count, on: node)
         {
             node.abort(content)
             return RequestedMailAnswer(answer: .refused(refusal))
@@ -276,7 +284,7 @@ extension Pipeline {
         var trace = ReceivedField(
             application: mail.key.name, client: mail.client, hostname: settings.hostname, envelope: envelope,
             id: id.ulid, time: Clock.wall())
-        if var session = mail.trace {
+        if var session = mail.receivedField {
             (session.id, session.recipient, session.time) = (trace.id, trace.recipient, trace.time)
             session.messageIDDomain = trace.messageIDDomain
             trace = session
@@ -285,31 +293,33 @@ extension Pipeline {
         summary.headerFields += mail.storedFields.filter { $0.field != .events || node.recordsEvents }.map {
             $0.field.encodedField($0.value)
         }
-        if mail.trace == nil, !mail.isFromProducer,
+        if mail.receivedField == nil, !mail.isFromProducer,
             !(mail.key.terms?.bounceMail ?? !node.hasBounceWebhook(of: mail.key.name))
         {
             summary.headerFields.append(StoredField.silent.encodedField(""))
         }
         var prefix: [UInt8] = []
-        trace.appendPrefix(for: summary, hidesClient: settings.hideClient, to: &prefix)
+        trace.appendGeneratedFields(for: summary, hidesClient: settings.hideClient, to: &prefix)
         summary.assignMissingMessageID(by: trace)
         let answer: SubmissionAnswer
         if let original = mail.originalMessageID {
             node.abort(content)
             answer = .queued(original)
         } else {
-            client?.watch(on: loop) { [node] in node.reportLostSubmitter(id) }
-            let incoming = IncomingMessage(
-                id: id, envelope: envelope, content: content, prefix: prefix, summary: summary, digest: message.digest,
-                fingerprint: mail.fingerprint, client: mail.client, helo: mail.trace?.hello ?? [],
-                tls: mail.trace?.tls.map { String(decoding: $0.version, as: UTF8.self) } ?? "", user: mail.key.name,
+            client?.watch(on: loop) { [node] in node.reportClientMissedReply(id) }
+            let incoming = PendingSubmission(
+                id: id, envelope: envelope, content: content, prefix: prefix, summary: summary,
+                digest: message.dkimDigest,
+                fingerprint: mail.fingerprint, client: mail.client, helo: mail.receivedField?.hello ?? [],
+                tls: mail.receivedField?.tls.map { String(decoding: $0.version, as: UTF8.self) } ?? "",
+                user: mail.key.name,
                 suppressedRecipients: suppressed, requestPart: mail.requestPart
             )
             if mail.isFromProducer {
                 do {
                     return RequestedMailAnswer(
                         answer: .queued(id), preparedSubmission: try await incoming.prepared(in: self),
-                        digest: message.digest)
+                        dkimDigest: message.dkimDigest)
                 } catch {
                     return RequestedMailAnswer(answer: .refused(error.reply))
                 }
@@ -320,7 +330,7 @@ extension Pipeline {
         if !message.summary.hasMessageID, case .queued(let accepted) = answer {
             summary.messageID = trace.messageID(of: accepted)
         }
-        return RequestedMailAnswer(answer: answer, messageID: String(decoding: summary.messageID, as: UTF8.self))
+        return RequestedMailAnswer(answer: answer, messageIDHeader: String(decoding: summary.messageID, as: UTF8.self))
     }
 }
 

@@ -12,28 +12,29 @@ package import SMTP
 /// the section has changed, and the archive address is never revealed.
 extension Pipeline {
     /// At RCPT, and for each recipient of a request: the rejection, or nil.
-    package func policyReply(for recipient: Address) -> Reply? {
+    package func recipientPolicyRefusal(for recipient: Address) -> Reply? {
         guard hasRecipientPolicy else { return nil }
         do {
             let address = recipient.hasDomain ? recipient : Address(parsed: Array(settings.postmaster.utf8))
-            return try recipients.destinations(of: address).lazy.compactMap { self.node.suspensionReply(to: $0) }.first
+            return try recipientPolicy.destinations(of: address).lazy.compactMap { self.node.suspensionReply(to: $0) }
+                .first
         } catch {
             return error.reply
         }
     }
 
     func readdressed(
-        _ submission: Submission, from origin: IncomingMessage.Origin
+        _ submission: Submission, from origin: PendingSubmission.Origin
     ) async throws(RecipientPolicy.Refusal) -> Submission {
         var envelope = submission.envelope
         switch origin {
         case .client: return try await readdressed(submission)
         case .report:
-            envelope.recipients = envelope.recipients.flatMap(recipients.destinations(ofReportTo:))
+            envelope.recipients = envelope.recipients.flatMap(recipientPolicy.destinations(ofReportTo:))
             return submission.replacing(envelope, archiveStart: nil, suppressed: nil)
         case .import:
             // An import is already readdressed, but its archive copies are unmarked: recognise them at the end of the recipients.
-            let start = (envelope.recipients.lastIndex { !recipients.isArchive($0) } ?? -1) + 1
+            let start = (envelope.recipients.lastIndex { !recipientPolicy.isArchive($0) } ?? -1) + 1
             for index in envelope.recipients.indices[start...] {
                 envelope.options.set(RecipientOptions(notify: []), of: index)
             }
@@ -42,18 +43,18 @@ extension Pipeline {
     }
 
     private func readdressed(_ submission: Submission) async throws(RecipientPolicy.Refusal) -> Submission {
-        let (policy, named) = (recipients, submission.envelope.recipients)
+        let (policy, named) = (recipientPolicy, submission.envelope.recipients)
         var suppressed = submission.suppressedRecipients ?? [:]
         let expand = { @Sendable [suppressed, original = submission.envelope] in
             Result { () throws(RecipientPolicy.Refusal) in try policy.readdressed(original) { suppressed[$0] != nil } }
         }
         // Each recipient can expand to 1,000 addresses. Expand many on a worker thread, or the node would miss heartbeats.
-        var envelope = try await (named.count > 10 ? composer.run(expand) : expand()).get()
+        var envelope = try await (named.count > 10 ? composerThread.run(expand) : expand()).get()
         // Skip an HTTP request's original recipients: their suppressions were already checked, and the request may bypass them.
         let checked = Set(submission.suppressedRecipients == nil ? [] : named)
         let unchecked = envelope.recipients.filter { !checked.contains($0) }
         let keys = unchecked.flatMap { node.suppressionKeys(of: $0) }
-        let stored = keys.isEmpty ? StoredSuppressions() : await node.lookUpSuppressions(keys)
+        let stored = keys.isEmpty ? SuppressionLookupResult() : await node.lookUpSuppressions(keys)
         for address in unchecked {
             guard let entry = node.suppression(of: address, stored: stored) else { continue }
             suppressed[address] = entry.refusal(for: submission.user)
@@ -71,8 +72,8 @@ extension Pipeline {
     }
 
     /// Whether mail for this address is redirected elsewhere, so that a suppression from its own bounces must not apply.
-    func isReplaced(_ address: Address) -> Bool {
-        hasRecipientPolicy && (try? recipients.destinations(of: address))?.contains(address) == false
+    func isRedirected(_ address: Address) -> Bool {
+        hasRecipientPolicy && (try? recipientPolicy.destinations(of: address))?.contains(address) == false
     }
 }
 

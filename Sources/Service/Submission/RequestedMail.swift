@@ -15,7 +15,7 @@ package struct RequestedMail: Sendable {
         /// The digest of the request. It matches only if the first response may have been lost.
         case digest([UInt8])
         /// From a producer such as a broadcast, whose stored position prevents duplicates. The producer queues the message itself.
-        case produced
+        case fromProducer
     }
 
     package var envelope: Envelope
@@ -23,27 +23,27 @@ package struct RequestedMail: Sendable {
     /// The From and Sender addresses, for rejecting a request before any message is queued. The final header is checked again.
     package var originators: Originators
     package var client: String
-    package var identity: RetryIdentity
+    package var retryIdentity: RetryIdentity
     /// Facts that are stored with the message but not sent.
     package var storedFields: [(field: StoredField, value: String)] = []
     /// Nil for a request's only message, unless it is tracked.
-    package var requestPart: RequestPart?
+    package var requestPart: LoopDetectionContext?
     /// The message's id, if it was allocated in advance because the content contains it.
     package var id: MessageID?
     /// The lower-case names of header fields to remove.
-    package var removedFields: [String] = []
+    package var removedFieldNames: [String] = []
     /// Suppressions with these causes are ignored, if this key's mail caused them.
     package var bypassedSuppressionCauses: Set<Suppression.Cause> = []
     /// If a recipient has one of these states, the message is queued without its list, so that unsubscribes do not block it.
-    package var bypassedConsent: Set<ListConsent> = []
+    package var bypassedConsentStates: Set<ListConsent> = []
     /// Rejects the message if all recipients are suppressed. Otherwise it is accepted, and they bounce.
     package var needsUnsuppressedRecipient = false
     /// For mail that arrived over SMTP: the session's `Received` field.
-    package var trace: ReceivedField?
+    package var receivedField: ReceivedField?
     /// Whether `smtp.foreignFrom` applies to a From address that the user may not send as. Set for mail from SMTP.
-    package var followsSMTPAuthorRule = false
+    package var usesForeignFromSetting = false
     /// The client's socket, which stays open until the response; nil if no client is waiting.
-    package var socket: Int32?
+    package var clientSocket: Int32?
     /// Returns the next piece of the message; nil at its end.
     package var nextChunk: @Sendable () -> [UInt8]?
     /// Whether the key's quota was already charged, either for the whole request or for the `originalMessageID` of this retry.
@@ -52,27 +52,27 @@ package struct RequestedMail: Sendable {
     var originalMessageID: MessageID?
 
     package init(
-        _ envelope: Envelope, key: SendingKey, originators: Originators, client: String, identity: RetryIdentity,
+        _ envelope: Envelope, key: SendingKey, originators: Originators, client: String, retryIdentity: RetryIdentity,
         nextChunk: @escaping @Sendable () -> [UInt8]?
     ) {
         self.envelope = envelope
         self.key = key
         self.originators = originators
         self.client = client
-        self.identity = identity
+        self.retryIdentity = retryIdentity
         self.nextChunk = nextChunk
     }
 
     /// The quota that the message still has to be counted against; nil if there is none, or it is already counted.
-    var pendingQuota: Quota? { isQuotaCharged ? nil : key.quota }
+    var unchargedQuota: Quota? { isQuotaCharged ? nil : key.quota }
 
-    var isFromProducer: Bool { if case .produced = identity { true } else { false } }
+    var isFromProducer: Bool { if case .fromProducer = retryIdentity { true } else { false } }
 
-    var fingerprint: Fingerprint? {
-        switch identity {
-        case .idempotencyKey(let name, let digest): Fingerprint(envelope, key: name + digest, user: key.name)
-        case .digest(let digest): Fingerprint(envelope, messageID: digest, size: 0, checksum: 0)
-        case .produced: nil
+    var fingerprint: MessageFingerprint? {
+        switch retryIdentity {
+        case .idempotencyKey(let name, let digest): MessageFingerprint(envelope, key: name + digest, user: key.name)
+        case .digest(let digest): MessageFingerprint(envelope, messageID: digest, size: 0, checksum: 0)
+        case .fromProducer: nil
         }
     }
 }

@@ -3,11 +3,11 @@ internal import Node
 package import Primitives
 internal import Synchronization
 
-/// Tracks the secrets and clients in use on this node, and refused mail. `SenderLog` persists the data. Thread-safe.
+/// Tracks the secrets and clients in use on this node, and refused mail. `SenderActivityLog` persists the data. Thread-safe.
 package final class SenderActivity: Sendable {
-    package enum Refusal: Sendable {
+    package enum RefusalKind: Sendable {
         /// The sender lacks a permission, or has reached a limit. Only this kind makes `status` report a problem.
-        case access
+        case accessDenied
         case other
         /// A pipelined RCPT after a rejected MAIL. It records the recipient, but does not count as another refusal.
         case recipientAfterRejectedMail
@@ -16,7 +16,7 @@ package final class SenderActivity: Sendable {
     package struct SecretUse: Sendable {
         package var time: WallTime
         package var client: String
-        var name: String
+        var credentialName: String
         var expiry: WallTime?
     }
 
@@ -24,12 +24,12 @@ package final class SenderActivity: Sendable {
 
     private struct State {
         /// The last use of each secret, keyed by `StoredSecret.hash`.
-        var uses: [String: SecretUse] = [:]
+        var lastUseBySecretHash: [String: SecretUse] = [:]
         /// The last uses of secrets that expire within a day.
         var expiringSecretUses: [String: SecretUse] = [:]
         /// The known clients, each as `ADDRESS USER`. The user is empty for a client that relayed without a login.
         var knownClients: Set<String> = []
-        var seenClients: Set<String> = []
+        var recentlySeenClients: Set<String> = []
         var refusals = RefusalTable()
     }
 
@@ -43,21 +43,27 @@ package final class SenderActivity: Sendable {
 
     package func recordUse(of hash: String, by name: String, expiry: WallTime?, from client: String, at time: WallTime)
     {
-        state.withLock { $0.uses[hash] = SecretUse(time: time, client: client, name: name, expiry: expiry) }
+        state.withLock {
+            $0.lastUseBySecretHash[hash] = SecretUse(time: time, client: client, credentialName: name, expiry: expiry)
+        }
     }
 
     /// Remembers a client that has relayed mail or logged in. Its later refusals are then recorded, unlike an unknown client's.
     package func recordClient(_ address: String, user: String) {
-        state.withLock { if $0.seenClients.count < Self.maximumClients { $0.seenClients.insert(address + " " + user) } }
+        state.withLock {
+            if $0.recentlySeenClients.count < Self.maximumClients {
+                $0.recentlySeenClients.insert(address + " " + user)
+            }
+        }
     }
 
     package func knowsClient(_ address: String, user: String) -> Bool {
         let key = address + " " + user
-        return state.withLock { $0.knownClients.contains(key) || $0.seenClients.contains(key) }
+        return state.withLock { $0.knownClients.contains(key) || $0.recentlySeenClients.contains(key) }
     }
 
     /// Records a rejection. Call it only for known senders, such as clients that `knowsClient` recognises.
-    package func recordRejection(_ rejection: Rejection, _ kind: Refusal, at now: Now) {
+    package func recordRejection(_ rejection: Rejection, _ kind: RefusalKind, at now: Now) {
         state.withLock { $0.refusals.add(rejection, kind, at: now) }
         if kind == .other, rejection.isDeferral { onDeferral.withLock { $0 }?(rejection) }
     }
@@ -66,23 +72,23 @@ package final class SenderActivity: Sendable {
         state.withLock { exchange(&$0.refusals.unsavedChanges, with: ([:], [:])) }
     }
 
-    package func takeUses(at now: WallTime) -> [String: SecretUse] {
+    package func takeSecretUses(at now: WallTime) -> [String: SecretUse] {
         state.withLock { state in
             state.expiringSecretUses = state.expiringSecretUses.filter {
                 now - $0.value.time < .hours(1) && now < $0.value.expiry ?? now
             }
-            for (hash, use) in state.uses {
+            for (hash, use) in state.lastUseBySecretHash {
                 state.expiringSecretUses[hash] = use.expiry.flatMap { $0 - now < .days(1) ? use : nil }
             }
-            return exchange(&state.uses, with: [:])
+            return exchange(&state.lastUseBySecretHash, with: [:])
         }
     }
 
     /// Returns the clients seen since the last call, and replaces the known clients with those clients plus `stored`.
-    package func exchangeClients(_ stored: Set<String>) -> Set<String> {
+    package func syncKnownClients(_ stored: Set<String>) -> Set<String> {
         state.withLock { state in
-            state.knownClients = stored.union(state.seenClients)
-            return exchange(&state.seenClients, with: [])
+            state.knownClients = stored.union(state.recentlySeenClients)
+            return exchange(&state.recentlySeenClients, with: [])
         }
     }
 
@@ -91,10 +97,11 @@ package final class SenderActivity: Sendable {
             ($0.refusals.problems(at: now.instant), $0.expiringSecretUses.values)
         }
         return refused
-            + expiring.sorted { $0.name < $1.name }.prefix(20).map { use in
+            + expiring.sorted { $0.credentialName < $1.credentialName }.prefix(20).map { use in
                 Problem(
-                    .credentialExpiring, severity: .warning, subject: use.name,
-                    summary: "\(use.client) uses a secret of \(use.name) that expires at \(use.expiry?.rfc3339 ?? "")",
+                    .credentialExpiring, severity: .warning, subject: use.credentialName,
+                    summary:
+                        "\(use.client) uses a secret of \(use.credentialName) that expires at \(use.expiry?.rfc3339 ?? "")",
                     effect: "its mail will be refused from then on", automaticAction: "accepts the secret until then",
                     remedy:
                         "give the application the current secret, or extend --expires: baton key show NAME · baton user show NAME"

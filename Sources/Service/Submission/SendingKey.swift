@@ -18,7 +18,7 @@ package struct SendingKey: Credential, Hashable {
     package var secret: String?
     /// A `StoredPassword` as text, for logins with SCRAM. Keys from older releases have none.
     package var password: String?
-    package var terms: CredentialTerms?
+    package var terms: CredentialOptions?
     /// The permitted senders, as in the users file: addresses, domains, or patterns of either.
     package var senders: [String]
     package var messagesPerHour: Int?
@@ -44,7 +44,9 @@ package struct SendingKey: Credential, Hashable {
         set(new) { (hash, accessKeyID, secret, password) = (new.hash, new.accessKeyID, new.secret, new.password) }
     }
 
-    var quota: Quota? { Quota(user: name, HourlyUse.Limits(messages: messagesPerHour, recipients: recipientsPerHour)) }
+    var quota: Quota? {
+        Quota(user: name, HourlyUserQuota.Limits(messages: messagesPerHour, recipients: recipientsPerHour))
+    }
 
     package static func hash(_ secret: [UInt8]) -> String { hexadecimal(SHA256.hash(secret)) }
 }
@@ -54,9 +56,9 @@ package final class SendingKeys: Sendable {
     private struct Table {
         /// Keyed by hash, so the time of a lookup reveals nothing about a key.
         var byHash: [String: SendingKey] = [:]
-        var byID: [String: SendingKey] = [:]
+        var byAccessKeyID: [String: SendingKey] = [:]
         var byName: [String: SendingKey] = [:]
-        var hasLimits = false
+        var hasHourlyLimits = false
     }
 
     private let table = Mutex(Table())
@@ -75,13 +77,13 @@ package final class SendingKeys: Sendable {
         return table.withLock { $0.byHash[hash] }
     }
 
-    package func key(id: String) -> SendingKey? { table.withLock { $0.byID[id] } }
+    package func key(id: String) -> SendingKey? { table.withLock { $0.byAccessKeyID[id] } }
 
     package func key(named name: String) -> SendingKey? { table.withLock { $0.byName[name] } }
 
     package func has(name: String) -> Bool { table.withLock { $0.byName[name] != nil } }
 
-    package var hasLimits: Bool { table.withLock { $0.hasLimits } }
+    package var hasHourlyLimits: Bool { table.withLock { $0.hasHourlyLimits } }
 
     package func replace(with keys: [SendingKey]) {
         var new = Table()
@@ -89,9 +91,9 @@ package final class SendingKeys: Sendable {
             new.byName[key.name] = key
             for version in key.copiesPerSecret {
                 new.byHash[version.hash] = version
-                if let id = version.accessKeyID { new.byID[id] = version }
+                if let id = version.accessKeyID { new.byAccessKeyID[id] = version }
             }
-            if key.quota != nil { new.hasLimits = true }
+            if key.quota != nil { new.hasHourlyLimits = true }
         }
         let table = new
         self.table.withLock { $0 = table }

@@ -37,7 +37,8 @@ struct SpooledContent: Sendable {
     ///
     /// The result passes through a strict collector, so a fault in the repair causes a rejection and never invalid output.
     func repaired(
-        _ framing: ContentFraming, _ defaults: MessageRepair.Defaults, headerFields: [[UInt8]], spool: ContentSpool
+        _ framing: ContentFraming, _ defaults: MessageRepair.AddressDefaults, headerFields: [[UInt8]],
+        spool: ContentSpool
     ) -> (SpooledContent, ContentSummary) {
         var readFailure: FileError?
         let wire = RawMessage(pieceCount: extents.count + 1) { number in

@@ -1,10 +1,10 @@
 package import SMTP
 
 /// A DKIM key from `baton domain add` or `rotate`: the cluster record `dkim/DOMAIN/SELECTOR`. The record is immutable.
-package struct StoredDomainKey: RecordValue, Hashable {
+package struct StoredDomainKey: ClusterRecordValue, Hashable {
     /// Marks a key as allowed to sign, once a node has found it in the DNS. It is a separate record, because updating the key's
     /// record could undo a concurrent removal of the key.
-    package struct Activation: RecordValue, Hashable {
+    package struct Activation: ClusterRecordValue, Hashable {
         package static let kind = "dkim-active"
 
         package var recordName: String
@@ -40,7 +40,7 @@ package struct StoredDomainKey: RecordValue, Hashable {
 }
 
 /// A stored DKIM key, parsed, with its place in the rotation of its domain.
-package struct ManagedKey: Sendable {
+package struct ManagedDKIMKey: Sendable {
     package enum State: String, Codable, Sendable { case pending, signing, retired }
 
     package let stored: StoredDomainKey
@@ -57,8 +57,8 @@ package struct ManagedKey: Sendable {
     }
 
     /// Sorts the keys by domain, newest first. The newest activated key of a domain signs, and retires all older ones.
-    package static func assigningStates(_ keys: [ManagedKey], by activations: [StoredDomainKey.Activation])
-        -> [ManagedKey]
+    package static func assigningStates(_ keys: [ManagedDKIMKey], by activations: [StoredDomainKey.Activation])
+        -> [ManagedDKIMKey]
     {
         let activations = Dictionary(activations.map { ($0.recordName, $0) }) { first, _ in first }
         var signed: Set<String> = []

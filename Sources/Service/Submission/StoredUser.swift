@@ -17,7 +17,7 @@ package struct StoredUser: Credential, Hashable {
     package var maximumMessageSize: UInt64?
     package var providerHeaders = false
     package var priority: String?
-    package var terms: CredentialTerms?
+    package var terms: CredentialOptions?
     /// Who last changed the user, and when.
     package var by = ""
     package var at = ""
@@ -39,7 +39,7 @@ package struct StoredUser: Credential, Hashable {
     package var user: User? {
         guard let password = StoredPassword(text: password) else { return nil }
         var user = User(name: name, password: password, senders: senders)
-        user.limits = HourlyUse.Limits(messages: messagesPerHour, recipients: recipientsPerHour)
+        user.limits = HourlyUserQuota.Limits(messages: messagesPerHour, recipients: recipientsPerHour)
         user.maximumMessageSize = maximumMessageSize.map { ByteCount(bytes: $0) }
         user.obeysProviderHeaders = providerHeaders
         return user

@@ -5,7 +5,7 @@ import Routing
 import SMTP
 
 /// A fault that keeps one node from using an upstream that works for the other nodes.
-package enum Barrier: CaseIterable, Sendable {
+package enum ReachabilityFault: CaseIterable, Sendable {
     /// Connecting fails immediately: no route, a firewall that rejects, or broken DNS.
     case refused
     /// All packets are dropped, also on established connections.
@@ -26,10 +26,10 @@ package enum Barrier: CaseIterable, Sendable {
 extension Simulation {
     /// How long deliverable mail may make no progress. After random faults, a journal's new owner may wait ten minutes for the
     /// result of the former owner's open attempt. With direct delivery, a peer may wait equally long for its turn to try the mail.
-    private var deliveryTimeout: Duration { plan.faults.isEmpty ? .minutes(1) : .minutes(30) }
+    private var deliveryProgressTimeout: Duration { plan.faults.isEmpty ? .minutes(1) : .minutes(30) }
 
     /// Puts a barrier between a node and an upstream; nil removes it.
-    package func setBarrier(_ barrier: Barrier?, from node: Int, to upstream: String) {
+    package func setBarrier(_ barrier: ReachabilityFault?, from node: Int, to upstream: String) {
         guard let index = upstreams.firstIndex(where: { $0.name == upstream }) else { return }
         upstreams[index].barriers[node] = barrier
         logTrace("between \(machines[node].name) and \(upstream): \(barrier.map { "\($0)" } ?? "no barrier")")
@@ -40,7 +40,7 @@ extension Simulation {
         var random = SeededRandom(seed: plan.seed ^ 0xba22_1e25)
         for change in 0..<random.number(1...4) {
             let time = change == 0 && random.chance(0.5) ? .zero : random.duration(.zero...plan.duration)
-            var barriers: [(Barrier?, node: Int, upstream: String)] = []
+            var barriers: [(ReachabilityFault?, node: Int, upstream: String)] = []
             let share = random.pick([0.3, 0.6, 0.9])
             let isPerNode = random.chance(0.5)
             for node in machines.indices {
@@ -48,7 +48,7 @@ extension Simulation {
                 for upstream in upstreams {
                     // Omit barriers that could bounce mail. With direct delivery, a rejection at RCPT is final. A blocklist
                     // rejection is final too, unless a peer takes the mail over within a minute, which other faults can prevent.
-                    let kinds = Barrier.allCases.filter {
+                    let kinds = ReachabilityFault.allCases.filter {
                         $0 != .blocklisted && ($0 != .blockedAtRecipient || upstream.settings.kind == .smtp)
                     }
                     let hasBarrier = isPerNode ? isAffected : random.chance(share)
@@ -56,44 +56,51 @@ extension Simulation {
                 }
             }
             scheduler.after(time) { [unowned self, barriers] in
-                guard !isHealed else { return }
-                count(.egress)
+                guard !areFaultsHealed else { return }
+                countFault(.egress)
                 for (barrier, node, upstream) in barriers { setBarrier(barrier, from: node, to: upstream) }
             }
         }
     }
 
-    func barrier(_ link: Link) -> Barrier? { upstreams[link.upstream].barriers[link.machine.index] }
+    func barrier(_ link: UpstreamLink) -> ReachabilityFault? {
+        upstreams[link.upstreamIndex].barriers[link.machine.index]
+    }
 
     /// How, and after how long, a barrier makes a new connection fail; nil if it lets the connection through.
-    func barrierFailure(_ link: Link) -> (after: Duration, failure: UpstreamFailure)? {
+    func barrierFailure(_ link: UpstreamLink) -> (after: Duration, failure: ConnectionSetupFailure)? {
         switch barrier(link) {
-        case .refused: (randomUpstreamLatency(), UpstreamFailure(stage: .connect, text: "no route to host"))
+        case .refused: (randomUpstreamLatency(), ConnectionSetupFailure(stage: .connect, text: "no route to host"))
         case .blackHole:
-            (upstreams[link.upstream].settings.timeouts.connect, UpstreamFailure(stage: .connect, text: "timed out"))
+            (
+                upstreams[link.upstreamIndex].settings.timeouts.connect,
+                ConnectionSetupFailure(stage: .connect, text: "timed out")
+            )
         case .badCertificate:
-            (randomUpstreamLatency(), UpstreamFailure(stage: .startTLS, text: "unknown certificate authority"))
+            (randomUpstreamLatency(), ConnectionSetupFailure(stage: .startTLS, text: "unknown certificate authority"))
         case .badCredentials:
             (
                 randomUpstreamLatency(),
-                UpstreamFailure(stage: .login, text: "the password file is empty", isLoginNegotiationFailure: true)
+                ConnectionSetupFailure(
+                    stage: .login, text: "the password file is empty", isLoginNegotiationFailure: true)
             )
         case .blockedAtGreeting:
             (
                 randomUpstreamLatency(),
-                UpstreamFailure(stage: .greeting, reply: Reply(554, 5, 7, 1, "your address is blocked"), text: "")
+                ConnectionSetupFailure(
+                    stage: .greeting, reply: Reply(554, 5, 7, 1, "your address is blocked"), text: "")
             )
         case .blockedAtRecipient, .blocklisted, nil: nil
         }
     }
 
     /// Drops a packet that an established connection sends into a `blackHole` barrier. The connection stays silent afterwards.
-    func dropPacket(_ link: Link) {
+    func dropPacket(_ link: UpstreamLink) {
         guard link.server.phase != .closed else { return }
         link.server.phase = .closed
-        scheduleAfter(upstreams[link.upstream].settings.timeouts.connect, link) { [unowned self] in
-            upstreams[link.upstream].unreachableFrom.insert(link.machine.index)
-            if link.isReady { feed(link.machine, .connectionSilent(link.id)) }
+        scheduleAfter(upstreams[link.upstreamIndex].settings.timeouts.connect, link) { [unowned self] in
+            upstreams[link.upstreamIndex].unreachableFrom.insert(link.machine.index)
+            if link.isReady { enqueueEvent(link.machine, .connectionSilent(link.id)) }
         }
     }
 
@@ -112,10 +119,11 @@ extension Simulation {
         var left = deliverableMessages
         var progressAt = scheduler.now
         while violation == nil, let first = left.first {
-            if scheduler.now - progressAt > deliveryTimeout {
+            if scheduler.now - progressAt > deliveryProgressTimeout {
                 let owner = owner(of: first).map { machines[$0].name } ?? "nobody"
                 let state = status(of: first)?.state.rawValue ?? "unknown"
-                return fail("I11: \(first.short) is not delivered, although a live node can: \(state) on \(owner)")
+                return fail(
+                    "I11: \(first.abbreviation) is not delivered, although a live node can: \(state) on \(owner)")
             }
             run(for: .seconds(1))
             let before = left
@@ -142,7 +150,7 @@ extension Simulation {
             return upstreams.prefix(message.reversePath == nil ? 1 : upstreams.count).contains { upstream in
                 !upstream.everLackedRequiredCapability(message) && nodes.contains { upstream.barriers[$0] == nil }
                     && message.recipients.contains {
-                        $0.final == nil && !$0.isHeld && !$0.resentFrom.contains(upstream.name)
+                        $0.finalState == nil && !$0.isHeld && !$0.resentFromUpstreams.contains(upstream.name)
                     }
             }
         }
@@ -159,25 +167,25 @@ extension Simulation {
         guard machine.inbox.isEmpty else { return }
         for key in oracle.openAttempts where key.journal == journal && oracle.attempts[key]?.epoch == epoch {
             let isOnBrokenConnection = links.values.contains { link in
-                link.machine === machine && upstreams[link.upstream].unreachableFrom.contains(machine.index)
+                link.machine === machine && upstreams[link.upstreamIndex].unreachableFrom.contains(machine.index)
                     && link.transactions.values.contains {
                         $0.message == key.message && $0.attempt == key.number
-                            && link.contentSent.contains($0.request.id)
+                            && link.transactionsWithContentSent.contains($0.request.id)
                     }
             }
             if !isOnBrokenConnection {
-                fail("I11: \(machine.name) hands over \(key.message.short) with an open attempt")
+                fail("I11: \(machine.name) hands over \(key.message.abbreviation) with an open attempt")
             }
         }
     }
 
     /// A run in which the node that accepted a message is the only one that cannot reach the upstream.
-    static func strandedMessage(_ mutations: Set<Mutation>) -> Simulation {
-        let simulation = threeNodes(mutations)
+    static func strandedMessageScenario(_ mutations: Set<Mutation>) -> Simulation {
+        let simulation = makeThreeNodeCluster(mutations)
         simulation.setBarrier(.refused, from: 0, to: "up1")
         simulation.send(to: ["r@example.net"])
         simulation.run(for: .seconds(1))
-        simulation.settle()
+        simulation.healAndRunToCompletion()
         return simulation
     }
 }

@@ -8,12 +8,12 @@ extension Simulation {
     func scheduleFaults() {
         // Report free disk space rarely, because a run can last for days.
         scheduleRepeating(every: min(.minutes(10), plan.duration / 2 + .seconds(5))) { simulation in
-            for machine in simulation.live where !simulation.isInDelayedSync(machine) {
+            for machine in simulation.liveMachines where !simulation.isInDelayedSync(machine) {
                 simulation.reportDiskSpace(machine)
             }
         }
         if plan.faults.contains(.kill) || plan.faults.contains(.powerLoss) {
-            scheduleAtRandomIntervals(plan.crashEvery) { $0.withRandomMachine { $0.injectRandomCrash($1) } }
+            scheduleAtRandomIntervals(plan.meanCrashInterval) { $0.withRandomMachine { $0.injectRandomCrash($1) } }
         }
         if plan.faults.contains(.wallJump) { scheduleAtRandomIntervals(plan.duration / 3) { $0.jumpRandomWallClock() } }
         if plan.faults.contains(.diskFull) {
@@ -32,7 +32,7 @@ extension Simulation {
         }
         if plan.faults.contains(.reconfigure) { scheduleAtRandomIntervals(plan.duration / 2) { $0.reconfigure() } }
         if plan.nodes > 1 { scheduleClusterFaults() }
-        if plan.faults.contains(.revertedDisk) { scheduleReverts() }
+        if plan.faults.contains(.revertedDisk) { scheduleDiskReverts() }
         if plan.faults.contains(.longAbsence) {
             scheduleAtRandomIntervals(plan.duration / 2) { $0.injectLongAbsence() }
         }
@@ -41,13 +41,13 @@ extension Simulation {
         let possible = SimulatedUpstream.possibleFaults + [.reducedCapabilities]
         if !plan.faults.isDisjoint(with: possible) {
             for index in upstreams.indices {
-                scheduleAtRandomIntervals(plan.faultProfileEvery) { $0.changeFaultProfile(index) }
+                scheduleAtRandomIntervals(plan.faultProfileChangeInterval) { $0.changeFaultProfile(index) }
             }
         }
     }
 
     private func withRandomMachine(_ body: (Simulation, Machine) -> Void) {
-        let candidates = live
+        let candidates = liveMachines
         if !candidates.isEmpty { body(self, random.pick(candidates)) }
     }
 
@@ -61,7 +61,7 @@ extension Simulation {
     /// Calls `body` at random intervals of about `mean`, until the faults are healed.
     func scheduleAtRandomIntervals(_ mean: Duration, _ body: @escaping (Simulation) -> Void) {
         scheduler.after(random.duration(mean / 10...(mean * 2))) { [unowned self] in
-            guard !isHealed else { return }
+            guard !areFaultsHealed else { return }
             if !isAwaitingRevertDetection { body(self) }
             scheduleAtRandomIntervals(mean, body)
         }
@@ -78,10 +78,10 @@ extension Simulation {
         setFaultProfile(index, faultProfile)
         if plan.faults.contains(.reducedCapabilities) {
             if random.chance(0.5) {
-                count(.reducedCapabilities)
+                countFault(.reducedCapabilities)
                 upstreams[index].reduceCapabilities(&random)
             } else {
-                upstreams[index].offer(upstreams[index].fullCapabilities)
+                upstreams[index].setCapabilities(upstreams[index].fullCapabilities)
             }
         }
         if faultProfile.faults[.failTLS] != nil { upstreams[index].capabilities.startTLS = true }
@@ -101,7 +101,7 @@ extension Simulation {
     }
 
     func jumpWallClock(of machine: Machine, by step: Duration) {
-        count(.wallJump)
+        countFault(.wallJump)
         logTrace("the wall clock of \(machine.name) jumps by \(step)")
         machine.wallOffset += step
         hasAnyClockStepped = true
@@ -110,9 +110,9 @@ extension Simulation {
     }
 
     private func fillDisk(_ machine: Machine) {
-        count(.diskFull)
+        countFault(.diskFull)
         machine.disk.isFull = true
-        machine.disk.hasReserve = machines.count == 1 || random.chance(0.5)
+        machine.disk.hasReservedSpace = machines.count == 1 || random.chance(0.5)
         logTrace("the disk of \(machine.name) is full")
         reportDiskSpace(machine)
         let disk = machine.disk
@@ -127,15 +127,15 @@ extension Simulation {
         logTrace("the disk of \(machine.name) has space again")
         if machine.disk === disk {
             reportDiskSpace(machine)
-            scheduleDisk(machine)
+            scheduleDiskRound(machine)
         }
     }
 
     func reportDiskSpace(_ machine: Machine) {
         let process = machine.processNumber
-        machine.whenLive { [unowned self] in
+        machine.runWhenUnpaused { [unowned self] in
             guard machine.processNumber == process, machine.isUp else { return }
-            feed(machine, .diskSpace(free: diskFree(machine), total: plan.diskTotal))
+            enqueueEvent(machine, .diskSpace(free: diskFree(machine), total: plan.diskCapacity))
         }
     }
 
@@ -146,25 +146,26 @@ extension Simulation {
         let verbs: [Command.Verb] = [.hold, .hold, .release, .release, .retry, .retry, .retry, .cancel, .bounce]
         var command = Command(random.pick(verbs), id, by: "somebody")
         // Every second command targets one recipient by index, unless a salvage may have renumbered the recipients.
-        if let message = oracle.messages[id], !message.isDamaged, message.journals.count == 1, totals.commands % 2 == 1
+        if let message = oracle.messages[id], !message.isDamaged, message.journals.count == 1,
+            totals.operatorCommands % 2 == 1
         {
-            command.recipients = [totals.commands / 2 % message.recipients.count]
+            command.recipients = [totals.operatorCommands / 2 % message.recipients.count]
         }
         issue(command)
     }
 
     private func toggleUpstream() {
-        guard let machine = live.first else { return }
-        count(.toggleUpstream)
+        guard let machine = liveMachines.first else { return }
+        countFault(.toggleUpstream)
         let upstream = random.pick(upstreams)
         let key = "upstream/\(upstream.name)/off"
         write(
             record: key, random.chance(0.6) ? Array("somebody".utf8) : nil,
-            at: random.chance(0.5) ? machine : random.pick(live))
+            at: random.chance(0.5) ? machine : random.pick(liveMachines))
     }
 
     private func reconfigure() {
-        count(.reconfigure)
+        countFault(.reconfigure)
         let retry = random.pick(plan.alternativeRetrySchedules)
         let warning = random.chance(0.5) ? Duration.minutes(Int64(random.number(2...120))) : nil
         let upstreams = randomUpstreamSubset()
@@ -175,13 +176,13 @@ extension Simulation {
                 ? plan.configuration.routes : [Route(upstreams: upstreams.map(\.name))]
             machine.configuration.retry = retry
             if let warning { machine.configuration.delayWarning = warning }
-            changeFailover(of: machine)
+            randomizeFailoverSettings(of: machine)
             reconfigure(machine)
         }
     }
 
     /// Changes the lease duration and `fastFailover` while journals are still owned under the old settings.
-    private func changeFailover(of machine: Machine) {
+    private func randomizeFailoverSettings(of machine: Machine) {
         guard machines.count > 1 else { return }
         var aside = SeededRandom(seed: plan.seed ^ UInt64(bitPattern: scheduler.now.nanoseconds) ^ 0x1ea5e)
         machine.configuration.lease = aside.pick([.seconds(1), .seconds(2), .seconds(3), .seconds(6)])
@@ -206,21 +207,21 @@ extension Simulation {
 
     private func reconfigure(_ machine: Machine) {
         let process = machine.processNumber
-        machine.whenLive { [unowned self] in
+        machine.runWhenUnpaused { [unowned self] in
             guard machine.processNumber == process, machine.isUp else { return }
-            feed(machine, .reconfigured(machine.configuration))
+            enqueueEvent(machine, .reconfigured(machine.configuration))
         }
     }
 
     /// Ends all faults, so that everything in the queue can be delivered.
-    func heal() {
-        isHealed = true
+    func healAllFaults() {
+        areFaultsHealed = true
         logTrace("everything is healed")
         completeUpgrade()
         network.heal()
         for index in upstreams.indices {
             setFaultProfile(index, .healthy)
-            upstreams[index].offer(upstreams[index].fullCapabilities)
+            upstreams[index].setCapabilities(upstreams[index].fullCapabilities)
         }
         for machine in machines {
             machine.maximumSyncTime = .milliseconds(10)
@@ -236,9 +237,9 @@ extension Simulation {
                 reconfigure(machine)
             }
             if machine.node == nil { boot(machine) }
-            step(machine)
+            processInbox(machine)
         }
-        scheduler.after(.seconds(1)) { [unowned self] in clearRecords() }
+        scheduler.after(.seconds(1)) { [unowned self] in clearOperatorRecords() }
     }
 }
 

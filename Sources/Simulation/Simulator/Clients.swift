@@ -5,7 +5,7 @@ import SMTP
 
 /// A client with one message. It tries random nodes, as if behind a load balancer, until one replies 250.
 final class ClientMessage {
-    let token: Int
+    let serialNumber: Int
     let sender: [UInt8]?
     let recipients: [[UInt8]]
     let size: Int
@@ -17,14 +17,14 @@ final class ClientMessage {
     /// Whether the message has a Message-ID and a Date, by which nodes recognise a repeat.
     var hasMessageIDAndDate = false
     /// Whether the message has an idempotency key, by which nodes always recognise a repeat.
-    var hasKey = false
+    var hasIdempotencyKey = false
     /// Whether the message may be streamed in pieces, like a large message, even if it is small.
     var mayStream = true
     /// The message id that each submission was given.
-    var ids: [MessageID] = []
+    var assignedIDs: [MessageID] = []
 
-    init(token: Int, sender: [UInt8]?, recipients: [[UInt8]], size: Int, isEightBit: Bool, tries: Int) {
-        self.token = token
+    init(serialNumber: Int, sender: [UInt8]?, recipients: [[UInt8]], size: Int, isEightBit: Bool, tries: Int) {
+        self.serialNumber = serialNumber
         self.sender = sender
         self.recipients = recipients
         self.size = size
@@ -35,7 +35,7 @@ final class ClientMessage {
 
 enum Client {
     /// A submission that waits for a node's reply.
-    struct Attempt {
+    struct PendingSubmission {
         var id: MessageID
         var clientMessage: ClientMessage
     }
@@ -50,8 +50,8 @@ extension Simulation {
     }
 
     func submitRandomMessage() {
-        nextToken += 1
-        let token = nextToken
+        nextMessageSerialNumber += 1
+        let token = nextMessageSerialNumber
         let sender = random.chance(0.12) ? nil : Array("s\(token)@example.com".utf8)
         var recipients: [[UInt8]] = []
         for number in 0..<random.number(1...max(1, random.pick([1, 1, plan.maximumRecipients]))) {
@@ -60,12 +60,13 @@ extension Simulation {
             recipients.append(Array("\(kind)\(number).\(suffix)@d\(number % 3).example.net".utf8))
         }
         let letter = ClientMessage(
-            token: token, sender: sender, recipients: recipients, size: random.number(0...plan.maximumContentBytes),
+            serialNumber: token, sender: sender, recipients: recipients,
+            size: random.number(0...plan.maximumContentBytes),
             isEightBit: random.chance(0.2), tries: machines.count == 1 ? 1 : 6)
         letter.resendsAfterDisconnect = plan.clientsResendAfterDisconnect
         if plan.usesEnvelopeOptions { letter.options = randomEnvelopeOptions(token, recipients.count) }
         letter.hasMessageIDAndDate = random.chance(0.7)
-        letter.hasKey = letter.hasMessageIDAndDate && plan.usesIdempotencyKeys
+        letter.hasIdempotencyKey = letter.hasMessageIDAndDate && plan.usesIdempotencyKeys
         totals.clientMessages += 1
         submit(letter)
     }
@@ -75,7 +76,7 @@ extension Simulation {
         var random = SeededRandom(seed: plan.seed &* 7919 &+ UInt64(token))
         var options = EnvelopeOptions()
         guard random.chance(0.7) else { return options }
-        if random.chance(0.3) { options.returned = random.chance(0.5) ? .whole : .header }
+        if random.chance(0.3) { options.returnedContent = random.chance(0.5) ? .whole : .header }
         if random.chance(0.3) { options.envelopeID = Array("E\(token)".utf8) }
         if random.chance(0.2) { options.priority = Int8(random.number(-9...9)) }
         if random.chance(0.1) { options.tls = .required }
@@ -92,7 +93,7 @@ extension Simulation {
     /// Submits the message to a randomly chosen live node.
     func submit(_ letter: ClientMessage) {
         letter.triesLeft -= 1
-        let candidates = machines.filter(\.isLive)
+        let candidates = machines.filter(\.isRunningUnpaused)
         guard !candidates.isEmpty else { return retryAfterRefusal(letter) }
         submit(letter, to: random.pick(candidates))
     }
@@ -107,7 +108,7 @@ extension Simulation {
 
     /// Handles a connection that broke before the client got its reply.
     func connectionBroke(_ letter: ClientMessage) {
-        totals.unanswered += 1
+        totals.unansweredSubmissions += 1
         if letter.resendsAfterDisconnect { retryAfterRefusal(letter) }
     }
 
@@ -116,12 +117,12 @@ extension Simulation {
     func submit(_ letter: ClientMessage, to machine: Machine) -> MessageID? {
         totals.submitted += 1
         let now = machine.now(scheduler.now)
-        guard machine.isLive else {
+        guard machine.isRunningUnpaused else {
             retryAfterRefusal(letter)
             return nil
         }
         if let refusal = machine.node?.admissionRefusal(at: now) {
-            logTrace("client \(letter.token) is refused by \(machine.name): \(refusal)")
+            logTrace("client \(letter.serialNumber) is refused by \(machine.name): \(refusal)")
             if refusal.code < 400 || refusal.code >= 500 { fail("admission says \(refusal)") }
             machine.node?.recordDeferredSubmission(
                 user: "", sender: letter.sender.map { Address(parsed: $0) }, client: "192.0.2.7",
@@ -131,7 +132,7 @@ extension Simulation {
         }
         guard let id = machine.node?.allotMessageID(at: now) else { return nil }
         if oracle.messages[id] != nil { fail("message id \(id) is given twice") }
-        let content = Simulation.content(token: letter.token, size: letter.size, isEightBit: letter.isEightBit)
+        let content = Simulation.content(token: letter.serialNumber, size: letter.size, isEightBit: letter.isEightBit)
         let prefix = Array("Received: by relay.example.com id \(id)\r\n".utf8)
         var envelope = Envelope(
             reversePath: letter.sender.map { Address(parsed: $0) }, body: letter.isEightBit ? .eightBit : .sevenBit)
@@ -139,27 +140,27 @@ extension Simulation {
         envelope.smtputf8 = envelope.recipients.contains { $0.isInternationalized }
         envelope.options = letter.options
         let size = UInt64(content.count)
-        var fingerprint: Fingerprint?
-        if letter.hasKey {
-            fingerprint = Fingerprint(envelope, key: Array("\(letter.token)".utf8), user: "")
+        var fingerprint: MessageFingerprint?
+        if letter.hasIdempotencyKey {
+            fingerprint = MessageFingerprint(envelope, key: Array("\(letter.serialNumber)".utf8), user: "")
         } else if letter.hasMessageIDAndDate {
-            fingerprint = Fingerprint(
-                envelope, messageID: Array("<\(letter.token)@example.com>".utf8), size: size, checksum: 0)
+            fingerprint = MessageFingerprint(
+                envelope, messageID: Array("<\(letter.serialNumber)@example.com>".utf8), size: size, checksum: 0)
         }
         let submission = Submission(
             id: id, envelope: envelope, addedHeaders: prefix, content: .inline(content), size: size,
             hasEightBit: letter.isEightBit,
             headerFields: plan.collectsEvents ? [StoredField.events.encodedField("")] : [],
             fingerprint: fingerprint, clientAddress: "192.0.2.7", helo: Array("client.example".utf8))
-        if letter.ids.isEmpty { submittedMessages.append(letter) }
-        letter.ids.append(id)
+        if letter.assignedIDs.isEmpty { submittedMessages.append(letter) }
+        letter.assignedIDs.append(id)
         oracle.add(
             TrackedMessage(
                 id: id, reversePath: letter.sender, recipients: letter.recipients, content: prefix + content,
                 isEightBit: letter.isEightBit, isInternationalized: envelope.smtputf8, options: letter.options,
-                submitted: scheduler.now))
+                submittedAt: scheduler.now))
         oracle.messages[id]?.canBeMarkedUncertain = machine.advertisedVersions.lowerBound >= 4
-        if content.count > Node.inlineLimit || random.chance(0.2) && letter.mayStream {
+        if content.count > Node.maximumInlineContentBytes || random.chance(0.2) && letter.mayStream {
             stream(StreamingMessage(submission: submission, content: content, clientMessage: letter, machine: machine))
         } else {
             completeSubmission(submission, letter, machine)
@@ -183,12 +184,12 @@ extension Simulation {
 
     private func completeSubmission(_ submission: Submission, _ letter: ClientMessage, _ machine: Machine) {
         let ticket = makeTicket()
-        machine.submissions[ticket] = Client.Attempt(id: submission.id, clientMessage: letter)
-        feed(machine, .submitted(ticket, submission))
+        machine.pendingSubmissions[ticket] = Client.PendingSubmission(id: submission.id, clientMessage: letter)
+        enqueueEvent(machine, .submitted(ticket, submission))
         guard rollFault(.vanish, 0.1) else { return }
         scheduleAfter(random.duration(.zero...(.milliseconds(20))), machine) { [unowned self] in
-            guard machine.submissions.removeValue(forKey: ticket) != nil else { return }
-            feed(machine, .submitterGone(submission.id))
+            guard machine.pendingSubmissions.removeValue(forKey: ticket) != nil else { return }
+            enqueueEvent(machine, .submitterGone(submission.id))
             connectionBroke(letter)
         }
     }
@@ -213,7 +214,7 @@ extension Simulation {
         }
         var message = message
         message.stream = stream
-        message.pieceSize = min(Node.inlineLimit, max(100, message.content.count / random.number(1...5)))
+        message.pieceSize = min(Node.maximumInlineContentBytes, max(100, message.content.count / random.number(1...5)))
         machine.durableBytesByStream[stream] = 0
         streamNextPiece(of: message, from: 0)
     }
@@ -233,7 +234,7 @@ extension Simulation {
         if rollFault(.abortStream, 0.05) {
             machine.durableBytesByStream[message.stream] = nil
             oracle.messages[message.submission.id]?.answer = .refused
-            return feed(machine, .streamAborted(message.stream))
+            return enqueueEvent(machine, .streamAborted(message.stream))
         }
         if start >= message.content.count {
             machine.durableBytesByStream[message.stream] = nil
@@ -241,19 +242,19 @@ extension Simulation {
             return completeSubmission(whole, message.clientMessage, machine)
         }
         let end = min(start + message.pieceSize, message.content.count)
-        feed(machine, .streamed(message.stream, Array(message.content[start..<end])))
+        enqueueEvent(machine, .streamed(message.stream, Array(message.content[start..<end])))
         scheduleAfter(randomUpstreamLatency(), machine) { [unowned self] in streamNextPiece(of: message, from: end) }
     }
 
     func submissionAnswered(_ ticket: Ticket, _ answer: SubmissionAnswer, _ machine: Machine) {
         // A client that is gone gets no answer.
-        guard let sent = machine.submissions.removeValue(forKey: ticket) else { return }
+        guard let sent = machine.pendingSubmissions.removeValue(forKey: ticket) else { return }
         let id = sent.id
         switch answer {
         case .queued(let given):
             totals.accepted += 1
             if given != id {
-                guard sent.clientMessage.hasMessageIDAndDate, sent.clientMessage.ids.contains(given) else {
+                guard sent.clientMessage.hasMessageIDAndDate, sent.clientMessage.assignedIDs.contains(given) else {
                     return fail("\(id) is answered as \(given)")
                 }
                 totals.recognisedResubmissions += 1
@@ -272,9 +273,9 @@ extension Simulation {
     }
 
     /// Invariant 16: of the copies that a recipient got of one client's message, at most one is not marked in a journal.
-    func checkDuplicatesAreListed() {
+    func checkDuplicatesAreMarked() {
         for letter in submittedMessages where !plan.mayBreakLeases {
-            let copies = letter.ids.compactMap { oracle.messages[$0] }
+            let copies = letter.assignedIDs.compactMap { oracle.messages[$0] }
             // Nothing identifies the retry of a message without a fingerprint, after its reply was lost.
             guard
                 copies.allSatisfy({
@@ -285,7 +286,8 @@ extension Simulation {
                 let unmarked = copies.map { $0.recipients[index] }.filter { !$0.isMarkedUncertain }
                 guard unmarked.reduce(0, { $0 + $1.deliveries.count }) > 1 else { continue }
                 fail(
-                    "I16: \(text(letter.recipients[index])) got \(letter.ids.map(\.short)) twice, and it is not listed")
+                    "I16: \(text(letter.recipients[index])) got \(letter.assignedIDs.map(\.abbreviation)) twice, and it is not listed"
+                )
             }
         }
     }

@@ -5,17 +5,17 @@ import Primitives
 /// Injects faults of the network, and of the processes and disks of a cluster (`protocol.md`, 'Faults to inject').
 extension Simulation {
     func scheduleClusterFaults() {
-        let every = plan.clusterFaultEvery
+        let every = plan.meanClusterFaultInterval
         let kinds: [(Fault, (Simulation) -> Void)] = [
             (.pause, { $0.pauseRandomMachine() }), (.isolation, { $0.isolateRandomMachine() }),
-            (.oneWayCut, { $0.cutOneWay() }),
+            (.oneWayCut, { $0.injectOneWayPartition() }),
             (.partialCut, { $0.cutRandomLinks() }), (.slowNetwork, { $0.toggleNetworkFault(.slowNetwork) }),
             (.lossyNetwork, { $0.toggleNetworkFault(.lossyNetwork) }),
             (.repeatingNetwork, { $0.toggleNetworkFault(.repeatingNetwork) }),
             (.disorder, { $0.toggleNetworkFault(.disorder) }), (.resetConnections, { $0.resetRandomConnections() }),
             (.slowDisk, { $0.slowRandomDisk() }), (.wipedDisk, { $0.wipeRandomDisk() }),
             (.formerDisk, { $0.restoreFormerDisk() }),
-            (.drainByRecord, { $0.drainByRecord() }), (.rollingRestart, { $0.startRollingRestart() }),
+            (.drainByRecord, { $0.drainViaClusterRecord() }), (.rollingRestart, { $0.startRollingRestart() }),
             (.wholeOutage, { $0.killAll() }),
             (.forgedDeath, { simulation in simulation.forgeDeath(of: simulation.random.pick(simulation.machines)) }),
         ]
@@ -34,14 +34,14 @@ extension Simulation {
     // MARK: Processes
 
     private func pauseRandomMachine() {
-        guard let machine = live.isEmpty ? nil : random.pick(live) else { return }
+        guard let machine = liveMachines.isEmpty ? nil : random.pick(liveMachines) else { return }
         pause(machine, for: random.duration(acrossOrdersOf: .milliseconds(20)...(.seconds(10))))
     }
 
     /// Pauses a process as SIGSTOP does: its connections stay open, and its events wait.
     func pause(_ machine: Machine, for time: Duration) {
-        guard machine.isLive else { return }
-        count(.pause)
+        guard machine.isRunningUnpaused else { return }
+        countFault(.pause)
         logTrace("\(machine.name) is stopped for \(time)")
         machine.pause()
         for other in machines where other !== machine { timeOut(other, machine) }
@@ -54,19 +54,19 @@ extension Simulation {
         logTrace("\(machine.name) goes on")
         machine.nextTick = nil
         machine.resume()
-        feed(machine, .tick)
+        enqueueEvent(machine, .tick)
     }
 
     private func startRollingRestart() {
-        count(.rollingRestart)
+        countFault(.rollingRestart)
         let first = random.number(0...machines.count - 1)
         continueRollingRestart(Array(machines[first...]) + Array(machines[..<first]))
     }
 
     /// Drains and restarts the machines one at a time, each only after all machines are up again.
     private func continueRollingRestart(_ rest: [Machine]) {
-        guard let machine = rest.first, !isHealed else { return }
-        guard machines.allSatisfy(\.isLive) else {
+        guard let machine = rest.first, !areFaultsHealed else { return }
+        guard machines.allSatisfy(\.isRunningUnpaused) else {
             scheduler.after(.milliseconds(500)) { [unowned self] in continueRollingRestart(rest) }
             return
         }
@@ -75,20 +75,20 @@ extension Simulation {
     }
 
     private func killAll() {
-        count(.wholeOutage)
+        countFault(.wholeOutage)
         logTrace("all at once")
         let kind = random.pick([Fault.kill, .powerLoss])
         for machine in machines { crash(kind, machine) }
     }
 
-    private func drainByRecord() {
-        let candidates = live
+    private func drainViaClusterRecord() {
+        let candidates = liveMachines
         guard !candidates.isEmpty else { return }
-        count(.drainByRecord)
+        countFault(.drainByRecord)
         let machine = random.pick(machines)
         write(record: "drain/\(machine.name)", Array("somebody".utf8), at: random.pick(candidates))
         scheduler.after(random.duration(.seconds(2)...(.seconds(15)))) { [unowned self] in
-            guard !isHealed, let writer = live.first else { return }
+            guard !areFaultsHealed, let writer = liveMachines.first else { return }
             write(record: "drain/\(machine.name)", nil, at: writer)
         }
     }
@@ -96,7 +96,7 @@ extension Simulation {
     // MARK: The network
 
     private func isolateRandomMachine() {
-        count(.isolation)
+        countFault(.isolation)
         network.removePartitions()
         let alone = random.number(0...machines.count - 1)
         logTrace("\(machines[alone].name) is cut off")
@@ -107,8 +107,8 @@ extension Simulation {
         timeOutPartitionedConnections()
     }
 
-    private func cutOneWay() {
-        count(.oneWayCut)
+    private func injectOneWayPartition() {
+        countFault(.oneWayCut)
         network.removePartitions()
         let one = random.number(0...machines.count - 1)
         logTrace("one-way cuts around \(machines[one].name)")
@@ -119,7 +119,7 @@ extension Simulation {
     }
 
     private func cutRandomLinks() {
-        count(.partialCut)
+        countFault(.partialCut)
         logTrace("partial cuts")
         for a in machines.indices {
             for b in machines.indices where a != b { network.isCut[a][b] = random.chance(0.25) }
@@ -133,7 +133,7 @@ extension Simulation {
     }
 
     private func toggleNetworkFault(_ fault: Fault) {
-        count(fault)
+        countFault(fault)
         let isOn = random.chance(0.7)
         switch fault {
         case .slowNetwork:
@@ -147,13 +147,13 @@ extension Simulation {
     }
 
     private func resetRandomConnections() {
-        count(.resetConnections)
+        countFault(.resetConnections)
         resetConnections(of: random.pick(machines))
     }
 
     private func slowRandomDisk() {
         let machine = random.pick(machines)
-        count(.slowDisk)
+        countFault(.slowDisk)
         machine.maximumSyncTime = random.chance(0.5) ? .milliseconds(150) : .milliseconds(10)
         logTrace("a sync of \(machine.name) takes up to \(machine.maximumSyncTime)")
     }
@@ -171,10 +171,10 @@ extension Simulation {
         if chronicle.isRetired, !chronicle.replicas.contains(where: { disks[$0]?.files[chronicle.id] != nil }) {
             return true
         }
-        return chronicle.survives { other in
+        return chronicle.retainsMajority { other in
             if other == replica { return true }
             guard let machine = machines.first(where: { $0.replica == other }) else { return true }
-            return !machine.disk.isWhole(chronicle.id)
+            return !machine.disk.isIntact(chronicle.id)
         }
     }
 
@@ -192,7 +192,7 @@ extension Simulation {
             guard let chronicle = journalOracles[id], mayDamageReplica(machine.replica, chronicle),
                 let offset = machine.disk.flipBits(id, &random)
             else { continue }
-            logTrace("bits flip in \(machine.name)'s \(id.short) at \(offset)")
+            logTrace("bits flip in \(machine.name)'s \(id.abbreviation) at \(offset)")
         }
     }
 
@@ -206,18 +206,18 @@ extension Simulation {
         scheduler.after(random.duration(.milliseconds(500)...(.seconds(20)))) { [unowned self] in
             // Run the command on a node that already knows the new disk. Another node might forget the new disk instead, which
             // would exclude the wiped node permanently.
-            let tellers = live.filter { teller in
+            let tellers = liveMachines.filter { teller in
                 teller !== machine
                     && teller.withNode { $0.live(at: teller.now(scheduler.now)) }?.contains(machine.replica) == true
             }
-            guard !isHealed, let teller = tellers.first else { return }
+            guard !areFaultsHealed, let teller = tellers.first else { return }
             forget(machine.name, at: teller.index)
         }
     }
 
     /// Restarts the machine with an empty disk. With `keepsFormer`, the old disk is kept and may return later.
     func wipe(_ machine: Machine, keepsFormer: Bool) {
-        count(.wipedDisk)
+        countFault(.wipedDisk)
         logTrace("\(machine.name) gets an empty disk")
         killProcess(machine, losing: .nothing)
         if let shelved = machine.formerDisk { discard(shelved, of: machine) }
@@ -235,13 +235,13 @@ extension Simulation {
     private func discard(_ disk: SimulatedDisk, of machine: Machine) {
         let replica = ReplicaID(node: machine.name, disk: disk.id)
         disks[replica] = nil
-        lostDisks[replica] = disk.number
+        lostDiskNumbers[replica] = disk.number
     }
 
     private func restoreFormerDisk() {
         let candidates = machines.filter { $0.isUp && $0.formerDisk != nil && mayDamageReplica($0.replica) }
         guard !candidates.isEmpty else { return wipeRandomDisk() }
-        count(.formerDisk)
+        countFault(.formerDisk)
         let machine = random.pick(candidates)
         guard let former = machine.formerDisk else { return }
         logTrace("\(machine.name) gets its former disk back")

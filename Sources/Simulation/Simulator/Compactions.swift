@@ -9,7 +9,7 @@ extension SimulatedDisk {
     /// Compacts atomically. The real disk renames a synced new file over the old one, so a crash leaves one or the other.
     func compact(_ journal: JournalID, checkpoint: Range<UInt64>) -> NodeEvent {
         guard let file = files[journal] else { return .compacted(journal, upTo: 0, failure: nil) }
-        guard !isFull || hasReserve else { return .compacted(journal, upTo: 0, failure: "the disk is full") }
+        guard !isFull || hasReservedSpace else { return .compacted(journal, upTo: 0, failure: "the disk is full") }
         do {
             let plan = try CompactionPlan(journal, checkpoint: checkpoint, read: { read(journal, at: $0, count: $1) })
             for frame in file.frames where frame.end <= checkpoint.upperBound {
@@ -22,7 +22,7 @@ extension SimulatedDisk {
             }
             files[journal]?.syncedByteCount = file.bytes.count
         } catch {
-            recordInvalidRequest("\(journal.short) cannot be compacted: \(error)")
+            recordInvalidRequest("\(journal.abbreviation) cannot be compacted: \(error)")
         }
         return .compacted(journal, upTo: checkpoint.upperBound, failure: nil)
     }
@@ -55,14 +55,14 @@ extension SimulatedDisk {
 
 /// Invariant 12: only committed frames of finished messages are dropped.
 extension Simulation {
-    func schedulePromptCompactions() {
-        guard let interval = plan.promptCompactionEvery else { return }
+    func scheduleCompactionRequests() {
+        guard let interval = plan.compactionRequestInterval else { return }
         // A separate generator keeps recorded seeds reproducible.
         var random = SeededRandom(seed: plan.seed ^ 0xc0_3bac8)
         var time = random.duration(interval / 10...interval * 2)
         while time < plan.duration {
             scheduler.after(time) { [unowned self] in
-                for machine in live { feed(machine, .compactJournals) }
+                for machine in liveMachines { enqueueEvent(machine, .compactJournals) }
             }
             time += random.duration(interval / 10...interval * 2)
         }
@@ -81,35 +81,36 @@ extension Simulation {
     }
 
     /// Checks that a gap (a placeholder for compacted frames) from another node replaces whole committed frames of its epoch.
-    func checkGap(_ header: FrameHeader, at offset: UInt64, of journal: JournalID, _ machine: Machine) {
-        totals.gaps += 1
+    func checkCompactionGap(_ header: FrameHeader, at offset: UInt64, of journal: JournalID, _ machine: Machine) {
+        totals.compactionGapsReceived += 1
         let end = offset + UInt64(header.frameLength)
-        let frames = journalOracles[journal]?.committed.filter { $0.offset >= offset && $0.end <= end } ?? []
+        let frames = journalOracles[journal]?.committedFrames.filter { $0.offset >= offset && $0.end <= end } ?? []
         guard frames.first?.offset == offset, frames.last?.end == end, frames.allSatisfy({ $0.epoch == header.epoch })
-        else { return fail("I12: the gap at \(offset) of \(journal.short) does not replace committed frames") }
+        else { return fail("I12: the gap at \(offset) of \(journal.abbreviation) does not replace committed frames") }
         for frame in frames { machine.disk.framesBeforeCompaction[journal, default: [:]][frame.offset] = frame }
     }
 
     func checkCompaction(of journal: JournalID, checkpoint: Range<UInt64>, _ machine: Machine) {
         totals.compactions += 1
-        logTrace("      \(machine.name) compacts \(journal.short) up to \(checkpoint.upperBound)")
-        if machine.disk.version < 2 {
-            fail("I12: \(machine.name) compacts \(journal.short) on a disk that older builds may still use")
+        logTrace("      \(machine.name) compacts \(journal.abbreviation) up to \(checkpoint.upperBound)")
+        if machine.disk.clusterVersion < 2 {
+            fail("I12: \(machine.name) compacts \(journal.abbreviation) on a disk that older builds may still use")
         }
-        guard let chronicle = journalOracles[journal], !chronicle.isDamaged, chronicle.end < checkpoint.upperBound
+        guard let chronicle = journalOracles[journal], !chronicle.isDamaged,
+            chronicle.committedEndOffset < checkpoint.upperBound
         else { return }
-        fail("I12: \(machine.name) compacts \(journal.short) by a checkpoint that is not committed")
+        fail("I12: \(machine.name) compacts \(journal.abbreviation) by a checkpoint that is not committed")
     }
 
     /// Checks a newly committed frame against invariant 12. The oracle must already have applied the frames before it.
     func checkAgainstCheckpoints(_ record: Record, at offset: UInt64, of chronicle: JournalOracle) {
         if case .checkpoint(let retained) = record {
-            chronicle.checkpoint = offset
+            chronicle.checkpointOffset = offset
             checkCheckpoint(retained, of: chronicle.id)
         } else if case .accept(let accept) = record, case .pieces(_, let pieces) = accept.content, !chronicle.isDamaged,
-            pieces.contains(where: { $0.offset < chronicle.checkpoint })
+            pieces.contains(where: { $0.offset < chronicle.checkpointOffset })
         {
-            fail("I12: a checkpoint of \(chronicle.id.short) omits content of \(accept.id.short)")
+            fail("I12: a checkpoint of \(chronicle.id.abbreviation) omits content of \(accept.id.abbreviation)")
         }
     }
 
@@ -118,7 +119,7 @@ extension Simulation {
             guard let message = oracle.messages[id], message.journals.last == journal, !message.isFinished,
                 !message.isDamaged
             else { continue }
-            fail("I12: a checkpoint of \(journal.short) omits \(id.short), which is not finished")
+            fail("I12: a checkpoint of \(journal.abbreviation) omits \(id.abbreviation), which is not finished")
         }
     }
 
@@ -152,36 +153,36 @@ extension Simulation {
         }.map(\.index)
     }
 
-    package func compactPromptly() {
-        for machine in live {
-            feed(machine, .compactJournals)
-            step(machine)
+    package func requestCompaction() {
+        for machine in liveMachines {
+            enqueueEvent(machine, .compactJournals)
+            processInbox(machine)
         }
     }
 
     /// Three nodes that write the newest version.
     static func threeFinalizedNodes(_ mutations: Set<Mutation>, seed: UInt64 = 5) -> Simulation {
-        let simulation = threeNodes(mutations, seed: seed)
+        let simulation = makeThreeNodeCluster(mutations, seed: seed)
         _ = simulation.finalize(at: 0)
         simulation.run(for: .seconds(5))
         return simulation
     }
 
     /// Compaction is requested again and again while messages finish and others arrive in pieces.
-    package static func compactionDuringStreams(_ mutations: Set<Mutation> = []) -> Simulation {
+    package static func streamCompactionScenario(_ mutations: Set<Mutation> = []) -> Simulation {
         let simulation = threeFinalizedNodes(mutations)
         for _ in 0..<30 {
             simulation.send(to: ["r@example.net"], mayStream: false)
             simulation.run(for: .milliseconds(200))
             simulation.send(to: ["r@example.net"])
-            simulation.compactPromptly()
+            simulation.requestCompaction()
         }
-        simulation.settle()
+        simulation.healAndRunToCompletion()
         return simulation
     }
 
     /// A replica has a message's accept frame, receives a gap in place of its outcome frame, and later owns the journal.
-    package static func gapInPlaceOfOutcome(_ mutations: Set<Mutation> = []) -> Simulation {
+    package static func compactedOutcomeScenario(_ mutations: Set<Mutation> = []) -> Simulation {
         let simulation = threeFinalizedNodes(mutations)
         simulation.setFaults("up1", [.refuseConnect: 1])
         let ids = (0..<2).compactMap { _ in simulation.send(to: ["r@example.net"]) }
@@ -191,7 +192,7 @@ extension Simulation {
         simulation.kill(2)
         simulation.setFaults("up1", [:])
         simulation.run(for: .minutes(2))
-        simulation.compactPromptly()
+        simulation.requestCompaction()
         simulation.run(for: .seconds(5))
         simulation.start(2)
         simulation.run(for: .seconds(5))
@@ -201,7 +202,7 @@ extension Simulation {
         }
         simulation.start(0)
         simulation.run(for: .seconds(10))
-        simulation.settle()
+        simulation.healAndRunToCompletion()
         return simulation
     }
 }

@@ -5,13 +5,13 @@ import SMTP
 
 /// Checks every transaction, final dot and delivery (`protocol.md`, 'Invariants' 5 to 7).
 extension Simulation {
-    func checkTransaction(_ transaction: Transaction, _ link: Link) {
-        let settings = upstreams[link.upstream].settings
+    func checkTransaction(_ transaction: Transaction, _ link: UpstreamLink) {
+        let settings = upstreams[link.upstreamIndex].settings
         let name = "a transaction of \(transaction.message) to \(settings.name)"
         let count = transaction.request.recipients.count
         onTransaction?(
             StartedTransaction(
-                message: transaction.message, upstream: settings.name, recipients: count, at: scheduler.now,
+                messageStatus: transaction.message, upstream: settings.name, recipientCount: count, at: scheduler.now,
                 attempt: transaction.attempt))
         if count == 0 || count > settings.maximumRecipients { fail("\(name) with \(count) recipients") }
         if link.transactions.count >= 2 { fail("\(name) behind two others") }
@@ -19,11 +19,13 @@ extension Simulation {
             fail("\(name), which takes no null reverse-path")
         }
         guard let message = oracle.messages[transaction.message] else { return fail("\(name), which nobody sent") }
-        if !isSender(transaction.request.reversePath?.bytes ?? [], of: message) {
+        if !isValidEnvelopeSender(transaction.request.reversePath?.bytes ?? [], of: message) {
             fail("\(name) with another reverse-path")
         }
         for recipient in transaction.request.recipients {
-            if let host = link.host, !internet.hosts(of: recipient.domainKey).tiers.joined().contains(host) {
+            if let host = link.mxHost,
+                !internet.hosts(of: recipient.domainKey).hostsByPreference.joined().contains(host)
+            {
                 return fail("\(name) for \(recipient) on a connection to \(host)")
             }
             guard let index = message.index(of: recipient.bytes) else {
@@ -38,7 +40,7 @@ extension Simulation {
         for other in links.values where other.machine === link.machine {
             for running in other.transactions.values where running.message == transaction.message {
                 let both = running.request.recipients.contains { transaction.request.recipients.contains($0) }
-                if both, !isOrphaned(running, other), !other.abortedTransactions.contains(running.request.id) {
+                if both, !isFromEndedEpoch(running, other), !other.abortedTransactions.contains(running.request.id) {
                     fail("\(name) while another is under way for the same recipient")
                 }
             }
@@ -50,26 +52,27 @@ extension Simulation {
 
     /// Whether `path` is a valid envelope sender for the message. A delivery report is sent from postmaster if the upstream refuses
     /// the null sender.
-    private func isSender(_ path: [UInt8], of message: TrackedMessage) -> Bool {
+    private func isValidEnvelopeSender(_ path: [UInt8], of message: TrackedMessage) -> Bool {
         path == message.reversePath ?? []
             || message.reversePath == nil && path == Array("postmaster@\(plan.configuration.hostname)".utf8)
     }
 
     /// Checks that a scheduled message is not sent early, unless the operator asked for it (RFC 4865 §4.2).
     private func checkNotSentEarly(_ message: TrackedMessage, _ machine: Machine) {
-        guard case .interval(let seconds) = message.options.hold, let accepted = message.accepted,
+        guard case .interval(let seconds) = message.options.hold, let accepted = message.acceptedAt,
             !message.retryAsked, !message.wasReleased, !message.isDamaged
         else { return }
         let wait = Duration.seconds(Int64(seconds))
         // Accept a message that is due by the wall clock or by true time. A node compares the release time with its wall clock,
         // which may have jumped, and waits out the remaining time on its monotonic clock, which may run fast.
         let isDue =
-            machine.now(scheduler.now).wall >= accepted + wait * 0.9 || scheduler.now - message.submitted >= wait * 0.9
+            machine.now(scheduler.now).wall >= accepted + wait * 0.9
+            || scheduler.now - message.submittedAt >= wait * 0.9
         if !isDue, !machine.hasClockStepped { fail("\(message.id) is sent before its time") }
     }
 
     /// Whether the transaction began in an epoch that has ended. Its result then goes to the new owner as a *late outcome*.
-    private func isOrphaned(_ transaction: Transaction, _ link: Link) -> Bool {
+    private func isFromEndedEpoch(_ transaction: Transaction, _ link: UpstreamLink) -> Bool {
         let journal = transaction.content.journal
         return link.machine.node?.owner(of: journal)?.epoch != link.epochsByTransaction[transaction.request.id]
     }
@@ -84,14 +87,15 @@ extension Simulation {
             let name = "\(message.id) to \(text(address))"
             let number = oracle.recipients(of: message.id, in: journal).firstIndex(of: address) ?? 0
             let place = LateOutcomeKey(journal: journal, message: message.id, recipient: UInt32(number))
-            let isResent = message.recipients.contains { $0.address == address && !$0.resentFrom.isEmpty }
+            let isResent = message.recipients.contains { $0.address == address && !$0.resentFromUpstreams.isEmpty }
             if let late = machine.lateOutcomes[place], late.epoch < epoch,
                 machine.lastTransactionEpochs[message.id] != epoch, !isResent
             {
                 fail("I7: \(name) is sent again, and its outcome came too late, but it came")
             }
             for key in message.attempts where key.journal == journal && oracle.openAttempts.contains(key) {
-                guard let attempt = oracle.attempts[key], attempt.pending.contains(address), attempt.epoch < epoch
+                guard let attempt = oracle.attempts[key], attempt.pendingRecipients.contains(address),
+                    attempt.epoch < epoch
                 else {
                     continue
                 }
@@ -109,8 +113,9 @@ extension Simulation {
         // An operator's `retry` overrides the wait.
         if oracle.messages[key.message]?.retryAsked == true { return }
         let item = JournalEpoch(key.journal, attempt.epoch)
-        guard machine.receivedReleases.contains(item), let release = releases[item],
-            journalOracles[key.journal]?.owners.keys.contains(where: { $0 > attempt.epoch && $0 < epoch }) == false,
+        guard machine.receivedReleases.contains(item), let release = journalReleases[item],
+            journalOracles[key.journal]?.ownersByEpoch.keys.contains(where: { $0 > attempt.epoch && $0 < epoch })
+                == false,
             machines[release.machine].processNumber == release.process, machines[release.machine].isUp,
             scheduler.now - release.at < .minutes(9), !plan.faults.contains(.forgedDeath)
         else { return }
@@ -118,7 +123,7 @@ extension Simulation {
     }
 
     /// Checks a final dot: its attempt must be committed, the lease valid, and no recipient held or cancelled.
-    func checkDot(_ transaction: Transaction, _ link: Link) {
+    func checkFinalDot(_ transaction: Transaction, _ link: UpstreamLink) {
         let machine = link.machine
         let now = machine.now(scheduler.now)
         let key = AttemptKey(
@@ -129,7 +134,8 @@ extension Simulation {
         if !plan.mayBreakLeases {
             guard let owner = machine.node?.owner(of: key.journal), owner.epoch == attempt.epoch else {
                 return fail(
-                    "I6: the dot of \(transaction.message) by \(machine.name), who does not own \(key.journal.short)")
+                    "I6: the dot of \(transaction.message) by \(machine.name), who does not own \(key.journal.abbreviation)"
+                )
             }
             if !owner.holdsLease(for: .zero, at: now.instant) {
                 fail("I6: the dot of \(transaction.message) by \(machine.name), whose lease is over")
@@ -144,20 +150,20 @@ extension Simulation {
             fail("\(message.id) was refused and is delivered by the same owner")
         }
         let isListed = machine.node?.message(message.id, at: now)?.isUncertain == true
-        if isListed { oracle.messages[message.id]?.wasListed = true }
+        if isListed { oracle.messages[message.id]?.wasListedAsUncertain = true }
         for recipient in message.recipients
         where transaction.request.recipients.contains(where: { $0.bytes == recipient.address }) && !message.isDamaged {
-            checkDot(key, message, recipient, isListed: isListed)
+            checkFinalDot(key, message, recipient, isListed: isListed)
         }
     }
 
-    private func checkDot(
+    private func checkFinalDot(
         _ key: AttemptKey, _ message: TrackedMessage, _ recipient: TrackedMessage.Recipient, isListed: Bool
     ) {
         let name = "\(message.id) to \(text(recipient.address))"
         // If the plan can break leases, a newer owner may have held or cancelled the recipient without this owner's knowledge.
         if !plan.mayBreakLeases {
-            if recipient.final == .cancelled { fail("the dot of \(name) after it was cancelled") }
+            if recipient.finalState == .cancelled { fail("the dot of \(name) after it was cancelled") }
             if recipient.isHeld { fail("the dot of \(name), which is held") }
         }
         if !recipient.deliveries.isEmpty, !isListed {
@@ -165,22 +171,22 @@ extension Simulation {
         }
         let isUncertain = message.attempts.contains { other in
             other != key && oracle.isUncertain(other)
-                && (oracle.openAttempts.contains(other) || oracle.unanswered.contains(other))
+                && (oracle.openAttempts.contains(other) || oracle.unansweredAttempts.contains(other))
                 && oracle.attempts[other]?.recipients.contains(recipient.address) == true
         }
         if isUncertain, !isListed { fail("I7: \(name) has an attempt of unknown fate and is not listed as uncertain") }
     }
 
     /// Records and checks a message that an upstream has accepted.
-    func recordDelivery(_ transaction: Transaction, _ dialogue: ServerDialogue, upstream: Int) {
+    func recordDelivery(_ transaction: Transaction, _ dialogue: ServerSessionState, upstream: Int) {
         let path = dialogue.reversePath ?? []
         let recipients = dialogue.recipients
         let content = dialogue.content
         let id = transaction.message
         let name = upstreams[upstream].name
         guard let message = oracle.messages[id] else { return fail("\(name) gets a message that nobody sent: \(id)") }
-        logTrace("\(name) takes \(id.short) for \(recipients.map { String(decoding: $0, as: UTF8.self) })")
-        if !isSender(path, of: message) { fail("\(name) gets \(id) from somebody else") }
+        logTrace("\(name) takes \(id.abbreviation) for \(recipients.map { String(decoding: $0, as: UTF8.self) })")
+        if !isValidEnvelopeSender(path, of: message) { fail("\(name) gets \(id) from somebody else") }
         if content != message.content {
             fail("\(name) gets other bytes of \(id): \(content.count) in place of \(message.content.count)")
         }
@@ -194,9 +200,9 @@ extension Simulation {
         for address in recipients {
             guard let index = message.index(of: address) else { return fail("\(name) gets \(id) for a stranger") }
             var delivery = TrackedMessage.Delivery(attempt: key, upstream: name, at: scheduler.now)
-            delivery.upstreamSupportsDSN = dialogue.offers.dsn
+            delivery.upstreamSupportsDSN = dialogue.offeredCapabilities.dsn
             let notify = message.options.recipient(index).notify
-            if dialogue.offers.dsn,
+            if dialogue.offeredCapabilities.dsn,
                 (notify != nil) != (dialogue.recipientParameters[address]?.contains("NOTIFY=") ?? false)
             {
                 fail("\(name) is not told whom to tell of \(id): \(dialogue.recipientParameters[address] ?? "")")
@@ -220,7 +226,7 @@ extension Simulation {
         let name = "\(id) to \(text(recipient.address))"
         let certain = recipient.deliveries.filter { !oracle.isUncertain($0.attempt) }
         if certain.count > 1 { fail("I7: \(name) is delivered twice, and no attempt was uncertain") }
-        if !message.wasListed { fail("I7: \(name) is delivered twice and was never listed as uncertain") }
+        if !message.wasListedAsUncertain { fail("I7: \(name) is delivered twice and was never listed as uncertain") }
         if plan.configuration.uncertain == .hold, !message.wasReleased {
             fail("I7: \(name) is delivered twice in spite of 'hold'")
         }
@@ -237,13 +243,13 @@ extension Simulation {
         else { return }
         for id in oracle.messageIDsInOrder {
             guard let message = oracle.messages[id], message.journals.last == journal, !message.isFinished,
-                !message.isDamaged, message.isNewestCommitted
+                !message.isDamaged, message.isNewestFrameCommitted
             else { continue }
             totals.reclaimedMessages += 1
             guard let status = machine.node?.message(id, at: machine.now(scheduler.now)) else {
-                return fail("I5: \(machine.name) takes \(journal.short) over and does not know \(id)")
+                return fail("I5: \(machine.name) takes \(journal.abbreviation) over and does not know \(id)")
             }
-            if status.accepted != message.accepted { fail("\(id) is reclaimed with another age") }
+            if status.accepted != message.acceptedAt { fail("\(id) is reclaimed with another age") }
             // A message salvaged from a damaged journal has a new accept, with only the remaining recipients.
             guard message.journals.count == 1 else { continue }
             if Int(status.attempts) < message.attempts.filter({ $0.journal == journal }).count {
@@ -258,7 +264,7 @@ extension Simulation {
     private func checkReclaimed(
         _ recipient: TrackedMessage.Recipient, _ known: MessageStatus.RecipientStatus, _ name: String
     ) {
-        if let final = recipient.final {
+        if let final = recipient.finalState {
             if known.state != final.rawValue { fail("\(name) was \(final) and is reclaimed as \(known.state)") }
         } else if known.tries < Int(recipient.tries) || known.tries > Int(recipient.tries) + 1 {
             fail("\(name) is reclaimed with \(known.tries) tries in place of \(recipient.tries)")

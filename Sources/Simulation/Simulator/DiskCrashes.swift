@@ -3,23 +3,23 @@ import Journal
 import Primitives
 
 extension SimulatedDisk {
-    enum Loss { case nothing, unsynced }
+    enum CrashDataLoss { case nothing, unsynced }
 
     /// Simulates a crash: a prefix of the current round reaches the files, and queued operations are lost.
     ///
     /// - Parameter mayTear: Whether a journal's copy may be left with a torn end, which start-up cannot tell from
     ///   damage.
     func simulateCrash(
-        losing loss: Loss, mayTear: (JournalID) -> Bool, isSyncedAtStart: Bool, _ random: inout SeededRandom
+        losing loss: CrashDataLoss, mayTear: (JournalID) -> Bool, isSyncedAtStart: Bool, _ random: inout SeededRandom
     ) {
         let operations = dropPendingOperations().filter(\.modifiesDisk)
         if random.chance(0.5) {
-            performPart(of: operations, mayTear, &random)
+            performPartially(of: operations, mayTear, &random)
         } else {
             // Writes to different journals may reach the disk in any order.
             var order: [JournalID?] = []
             for operation in operations where !order.contains(operation.journal) { order.append(operation.journal) }
-            for journal in order { performPart(of: operations.filter { $0.journal == journal }, mayTear, &random) }
+            for journal in order { performPartially(of: operations.filter { $0.journal == journal }, mayTear, &random) }
         }
         if loss == .unsynced {
             for journal in files.keys.sorted() {
@@ -30,7 +30,7 @@ extension SimulatedDisk {
         if isSyncedAtStart { syncAll() }
     }
 
-    private func performPart(
+    private func performPartially(
         of operations: [Operation], _ mayTear: (JournalID) -> Bool, _ random: inout SeededRandom
     ) {
         let done = random.number(0...operations.count)

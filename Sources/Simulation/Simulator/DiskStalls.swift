@@ -24,7 +24,7 @@ extension Simulation {
 
     /// Keeps the node's new syncs from completing until `time` has passed.
     package func stallDisk(_ node: Int, for time: Duration) {
-        count(.diskStall)
+        countFault(.diskStall)
         logTrace("the disk of \(machines[node].name) stalls for \(time)")
         machines[node].stalledUntil = max(machines[node].stalledUntil ?? scheduler.now, scheduler.now + time)
     }
@@ -44,7 +44,7 @@ extension Simulation {
     package func diskBacklog(_ node: Int) -> Int { machines[node].disk.queue.count }
 
     /// Checks a node's report of a stalled disk. A working disk must never be reported, however busy or paused the process is.
-    func checkStalled(_ machine: Machine) {
+    func checkDiskStallReport(_ machine: Machine) {
         // Allow a report soon after a stall has ended: only a completed write shows that the disk works, and reads may come first.
         let wasHanging = machine.stalledUntil.map { scheduler.now - $0 < .seconds(8) } ?? false
         // Exempt plans with full disks. Unlike the real disk thread, the simulated one goes silent while writes wait for space.

@@ -9,26 +9,26 @@ extension Simulation {
         switch effect {
         case .cluster(let request): carryOut(request, machine)
         case .readContent(let ticket, let content, let limit):
-            machine.disk.enqueue(.content(ticket, content, limit: limit))
+            machine.disk.enqueue(.readContent(ticket, content, limit: limit))
         case .versionActive(let versions, let peers): activateVersions(versions, with: peers, machine)
         case .answer(let ticket, let answer): submissionAnswered(ticket, answer, machine)
         case .streamDurable(let stream, let bytes): machine.durableBytesByStream[stream]? += bytes
         case .streamLost(let stream): machine.durableBytesByStream[stream] = nil
         case .findHosts(let upstream, let domain): findHosts(of: domain, by: upstream, machine)
         case .connect(let connection, let upstream, let target, _): connect(connection, upstream, target, machine)
-        case .transact(_, let transaction) where poisoned.contains(transaction.message):
+        case .transact(_, let transaction) where poisonMessageIDs.contains(transaction.message):
             crash(machine, on: transaction.message)
-        case .transact(let connection, let transaction): transact(connection, transaction, machine)
+        case .transact(let connection, let transaction): beginTransaction(connection, transaction, machine)
         case .attemptCommitted(let connection, let transaction): attemptCommitted(connection, transaction, machine)
         case .interrupt(let connection, let transaction): interrupt(connection, transaction, machine)
         case .close(let connection): close(connection, machine)
         case .commandAnswer(let ticket, let answer): commandAnswered(ticket, answer, machine)
-        case .recorded(let ticket, let refused): handleRecordResult(ticket, refused, machine)
-        case .forgotten, .asked, .answered, .suppressions, .quarantineChanged: break
+        case .writeAnswer(let ticket, let refused): handleRecordResult(ticket, refused, machine)
+        case .diskForgotten, .asked, .answered, .suppressions, .quarantineChanged: break
         case .log(let logEvent): observe(logEvent, machine)
         case .drainRequested: drainRequested(machine)
         case .drainSessions: drainSessions(machine)
-        case .admitSessions: admitSessions(machine)
+        case .admitSessions: cancelWaitForClients(machine)
         case .drained: handleDrained(machine)
         }
     }
@@ -44,7 +44,7 @@ extension Simulation {
             machine.disk.enqueue(.request(request))
         case .rememberPeerDisk(let peer): machine.disk.enqueue(.recordKnownPeer(peer))
         case .probePort(let peer): probePort(peer, by: machine)
-        case .stop(let reason): fail("\(machine.name) stops: \(reason)")
+        case .exitProcess(let reason): fail("\(machine.name) stops: \(reason)")
         }
     }
 
@@ -54,42 +54,43 @@ extension Simulation {
             // Compare with the disk's queued or stored promise: a promise that a power loss erased before its sync does not count.
             let before = machine.disk.latestPromise(journal)?.epoch ?? 0
             if promise.epoch < before {
-                fail("I2: \(machine.name) promises epoch \(promise.epoch) of \(journal.short) after \(before)")
+                fail("I2: \(machine.name) promises epoch \(promise.epoch) of \(journal.abbreviation) after \(before)")
             }
-        case .write(let journal, let offset, let bytes, _): readFrames(bytes, of: journal, at: offset, machine)
+        case .write(let journal, let offset, let bytes, _): checkWrittenFrames(bytes, of: journal, at: offset, machine)
         case .truncate(let journal, let end, _):
             checkTruncation(journal, to: end, machine)
             forgetHolders(journal, from: end, machine.disk)
         case .writeTombstone(let tombstone, _):
             checkRetirementCommitted(tombstone.journal, machine)
             // A journal whose opening never committed is buried without being retired.
-            if journalOracles[tombstone.journal]?.committed.isEmpty == true {
+            if journalOracles[tombstone.journal]?.committedFrames.isEmpty == true {
                 machine.disk.acknowledgedEpochs[tombstone.journal] = nil
             }
-        case .setAside(let journal):
+        case .setAsideAsDamaged(let journal):
             checkJournalRemovable(journal, "set aside")
             journalOracles[journal]?.isSalvaged = true
         case .compact(let journal, let checkpoint, _): checkCompaction(of: journal, checkpoint: checkpoint, machine)
-        case .rescue(let journal):
+        case .setAsideForRequeue(let journal):
             // A node may set a needed copy aside only if its disk's revert was detected late. Skip this journal's checks then.
             if didRestartBeforeRevertDetection {
                 journalOracles[journal]?.isDamaged = true
                 return
             }
-            guard let chronicle = journalOracles[journal], !chronicle.isRetired, !chronicle.committed.isEmpty else {
+            guard let chronicle = journalOracles[journal], !chronicle.isRetired, !chronicle.committedFrames.isEmpty
+            else {
                 return
             }
-            fail("\(machine.name) sets its copy of \(journal.short) aside")
+            fail("\(machine.name) sets its copy of \(journal.abbreviation) aside")
         case .writeWithGaps, .forgetTombstone, .markDamaged, .clearDamagedMark, .read, .scan, .storeRecords,
-            .storeProgress, .markDisk:
+            .storeProgress, .storeDiskVersion:
             break
         }
     }
 
     private func recordReleases(_ epochs: [JournalEpoch], _ machine: Machine) {
-        for item in epochs where journalOracles[item.journal]?.owners[item.epoch]?.node == machine.name {
-            guard releases[item] == nil else { continue }
-            releases[item] = (scheduler.now, machine.index, machine.processNumber)
+        for item in epochs where journalOracles[item.journal]?.ownersByEpoch[item.epoch]?.node == machine.name {
+            guard journalReleases[item] == nil else { continue }
+            journalReleases[item] = (scheduler.now, machine.index, machine.processNumber)
         }
     }
 
@@ -105,8 +106,8 @@ extension Simulation {
         case .handedOver(let journal, let epoch): checkHandover(journal, epoch, machine)
         case .lateOutcome: totals.lateOutcomes += 1
         case .upstreamEjected(let name, _, _, _): ejectedUpstreams.insert(name)
-        case .retired: totals.retiredCopies += 1
-        case .diskStalled: checkStalled(machine)
+        case .journalRetired: totals.retiredCopies += 1
+        case .diskStalled: checkDiskStallReport(machine)
         case .diskReverted where machine.disk.revertCount == 0: fail("\(machine.name) takes its disk for reverted")
         default: break
         }
@@ -116,20 +117,20 @@ extension Simulation {
 
     /// Parses the frames of a write independently of the node, and checks them. The first node to write a frame must
     /// own its epoch, and all others must write the same frame.
-    private func readFrames(_ bytes: [UInt8], of journal: JournalID, at offset: UInt64, _ machine: Machine) {
+    private func checkWrittenFrames(_ bytes: [UInt8], of journal: JournalID, at offset: UInt64, _ machine: Machine) {
         var index = 0
         while index < bytes.count {
             let place = offset + UInt64(index)
             guard bytes.count - index >= FrameHeader.size,
                 case .header(let header) = FrameHeader.parse(bytes, at: index, journal: journal, offset: place),
                 index + header.frameLength <= bytes.count
-            else { return fail("what is written to \(journal.short) at \(place) is no whole frame") }
+            else { return fail("what is written to \(journal.abbreviation) at \(place) is no whole frame") }
             let key = JournalOracle.FramePosition(epoch: header.epoch, offset: place)
             if header.isGap {
-                checkGap(header, at: place, of: journal, machine)
+                checkCompactionGap(header, at: place, of: journal, machine)
             } else if let known = journalOracles[journal]?.writtenFrames[key] {
                 if known.checksum != header.bodyChecksum || known.end != place + UInt64(header.frameLength) {
-                    fail("I3: two frames of \(journal.short) at \(place) in epoch \(header.epoch)")
+                    fail("I3: two frames of \(journal.abbreviation) at \(place) in epoch \(header.epoch)")
                 }
                 checkReadable(key, of: journal, machine)
                 if case .outcome(let outcome) = known.record { dropSupersededLateOutcomes(outcome, journal, machine) }
@@ -148,14 +149,14 @@ extension Simulation {
         guard
             let record = try? Frame.decodeRecord(
                 kind: header.kind, body: bytes, in: body, at: place + UInt64(FrameHeader.size), content: .kept)
-        else { return fail("a frame that \(journal.short) gets can't be read") }
-        logTrace("      \(machine.name) \(journal.short)@\(place) epoch \(header.epoch): \(record.summary)")
-        guard let owner = journalOracles[journal]?.owners[header.epoch] else {
+        else { return fail("a frame that \(journal.abbreviation) gets can't be read") }
+        logTrace("      \(machine.name) \(journal.abbreviation)@\(place) epoch \(header.epoch): \(record.summary)")
+        guard let owner = journalOracles[journal]?.ownersByEpoch[header.epoch] else {
             return fail(
-                "\(machine.name) writes a frame of \(journal.short) in epoch \(header.epoch), which nobody owns")
+                "\(machine.name) writes a frame of \(journal.abbreviation) in epoch \(header.epoch), which nobody owns")
         }
-        if owner != machine.asOwner {
-            fail("\(machine.name) writes a new frame of \(journal.short) in epoch \(header.epoch) of \(owner)")
+        if owner != machine.ownerIdentity {
+            fail("\(machine.name) writes a new frame of \(journal.abbreviation) in epoch \(header.epoch) of \(owner)")
         }
         let key = JournalOracle.FramePosition(epoch: header.epoch, offset: place)
         let frame = JournalOracle.Frame(
@@ -172,7 +173,7 @@ extension Simulation {
     private func dropSupersededLateOutcomes(_ outcome: OutcomeRecord, _ journal: JournalID, _ machine: Machine) {
         guard !machine.lateOutcomes.isEmpty else { return }
         for result in outcome.results {
-            let place = LateOutcomeKey(journal: journal, message: outcome.message, recipient: result.recipient)
+            let place = LateOutcomeKey(journal: journal, message: outcome.message, recipient: result.recipientIndex)
             machine.lateOutcomes[place] = nil
         }
     }
@@ -187,7 +188,7 @@ extension Simulation {
                 other != journal && journalOracles[other]?.isRetired == false
                     && journalOracles[other]?.isSalvaged == false
             }
-            if !elsewhere { fail("I5: \(journal.short) is \(how) with \(id) unfinished in it") }
+            if !elsewhere { fail("I5: \(journal.abbreviation) is \(how) with \(id) unfinished in it") }
         }
     }
 }

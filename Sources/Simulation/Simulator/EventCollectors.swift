@@ -10,14 +10,14 @@ extension Simulation {
         guard plan.collectsEvents else { return }
         let interval = plan.isMultiNode ? Duration.seconds(1) : .minutes(2)
         scheduler.after(random.duration(interval / 10...interval)) { [unowned self] in
-            for machine in live {
+            for machine in liveMachines {
                 let process = machine.processNumber
                 for journal in machine.node?.journalsToCollect() ?? [] where !journal.range.isEmpty {
                     let end = journal.range.upperBound
                     scheduler.after(random.duration(interval / 100...interval * 2)) { [unowned self] in
                         guard machine.processNumber == process, machine.node != nil else { return }
                         journalOracles[journal.id]?.recordCollected(upTo: end)
-                        feed(machine, .eventsCollected(journal.id, upTo: end))
+                        enqueueEvent(machine, .eventsCollected(journal.id, upTo: end))
                     }
                 }
             }
@@ -50,11 +50,11 @@ extension Simulation {
                 $0.end > chronicle.eventsCollectedOffset && !retained.contains($0.id)
             })
         else { return }
-        fail("I13: \(chronicle.id.short) drops an event of \(lost.id.short) that was not collected")
+        fail("I13: \(chronicle.id.abbreviation) drops an event of \(lost.id.abbreviation) that was not collected")
     }
 
     /// A run in which journals could be compacted and retired faster than their events are collected.
-    package static func collectingEvents(seed: UInt64, nodes: Int, mutant: String? = nil) -> Simulation {
+    package static func eventCollectionScenario(seed: UInt64, nodes: Int, mutant: String? = nil) -> Simulation {
         var plan = Plan(seed: seed, nodes: nodes, mutant: mutant)
         plan.collectsEvents = true
         let simulation = Simulation(plan)

@@ -80,11 +80,11 @@ package enum Fault: String, Hashable, Sendable, CaseIterable {
 }
 
 /// Statistics of one run, or the sum of several.
-package struct Totals: Sendable {
+package struct RunStatistics: Sendable {
     package var seeds = 0
-    /// `turns` counts the scheduler's actions, and `steps` the events that nodes handled.
-    package var turns = 0
-    package var steps = 0
+    /// `schedulerActions` counts the scheduler's actions, and `nodeEventsHandled` the events that nodes handled.
+    package var schedulerActions = 0
+    package var nodeEventsHandled = 0
     package var simulatedTime = Duration.zero
     /// The shortest simulated time among several runs; nil for a single run.
     package var shortestSimulatedTime: Duration?
@@ -92,21 +92,21 @@ package struct Totals: Sendable {
     /// `letters` counts the clients' messages, and `submitted` their submissions, including retries.
     package var clientMessages = 0
     package var submitted = 0
-    package var unanswered = 0
+    package var unansweredSubmissions = 0
     /// Resent messages that were recognised and answered with their original id.
     package var recognisedResubmissions = 0
     /// Resent messages that were not recognised, and so were delivered twice.
-    package var sentTwice = 0
+    package var duplicatedResubmissions = 0
     package var accepted = 0
     package var refused = 0
     package var deliveries = 0
     package var duplicates = 0
     package var resent = 0
     package var bounces = 0
-    package var warnings = 0
+    package var delayWarnings = 0
     package var expired = 0
     package var held = 0
-    package var commands = 0
+    package var operatorCommands = 0
     package var nodeStarts = 0
     package var takeovers = 0
     package var reclaimedMessages = 0
@@ -117,11 +117,11 @@ package struct Totals: Sendable {
     package var retiredCopies = 0
     /// Copies that were compacted, and gaps that nodes received in place of dropped frames.
     package var compactions = 0
-    package var gaps = 0
+    package var compactionGapsReceived = 0
     /// How often a machine was upgraded or downgraded to another build.
-    package var upgrades = 0
+    package var buildSwitches = 0
     /// How often two nodes held the same lease. This must be zero, except in negative tests.
-    package var doubleLeases = 0
+    package var overlappingLeases = 0
     /// How often `status` was read while mail suffered, and how often the nodes that it said may fail were killed.
     package var statusReadsDuringDelays = 0
     package var faultToleranceChecks = 0
@@ -130,19 +130,19 @@ package struct Totals: Sendable {
 
     package init() {}
 
-    package mutating func add(_ other: Totals) {
+    package mutating func add(_ other: RunStatistics) {
         seeds += other.seeds
-        turns += other.turns
-        steps += other.steps
+        schedulerActions += other.schedulerActions
+        nodeEventsHandled += other.nodeEventsHandled
         clientMessages += other.clientMessages
-        unanswered += other.unanswered
+        unansweredSubmissions += other.unansweredSubmissions
         recognisedResubmissions += other.recognisedResubmissions
-        sentTwice += other.sentTwice
+        duplicatedResubmissions += other.duplicatedResubmissions
         reclaimedMessages += other.reclaimedMessages
         strandedJournalTransfers += other.strandedJournalTransfers
         lateOutcomes += other.lateOutcomes
         recordsWritten += other.recordsWritten
-        doubleLeases += other.doubleLeases
+        overlappingLeases += other.overlappingLeases
         simulatedTime += other.simulatedTime
         shortestSimulatedTime = [shortestSimulatedTime, other.shortestSimulatedTime ?? other.simulatedTime].compactMap {
             $0
@@ -155,16 +155,16 @@ package struct Totals: Sendable {
         duplicates += other.duplicates
         resent += other.resent
         bounces += other.bounces
-        warnings += other.warnings
+        delayWarnings += other.delayWarnings
         expired += other.expired
         held += other.held
-        commands += other.commands
+        operatorCommands += other.operatorCommands
         nodeStarts += other.nodeStarts
         takeovers += other.takeovers
         retiredCopies += other.retiredCopies
         compactions += other.compactions
-        gaps += other.gaps
-        upgrades += other.upgrades
+        compactionGapsReceived += other.compactionGapsReceived
+        buildSwitches += other.buildSwitches
         statusReadsDuringDelays += other.statusReadsDuringDelays
         faultToleranceChecks += other.faultToleranceChecks
         forgottenNodes += other.forgottenNodes
@@ -174,18 +174,18 @@ package struct Totals: Sendable {
     package var report: String {
         let hours = simulatedTime.inSeconds / 3600
         var lines = [
-            "\(seeds) seeds, \(steps) events, \((hours * 10).rounded() / 10) hours simulated, "
+            "\(seeds) seeds, \(nodeEventsHandled) events, \((hours * 10).rounded() / 10) hours simulated, "
                 + "the shortest \(Int((shortestSimulatedTime ?? simulatedTime).inSeconds)) s",
             "clients: \(clientMessages) messages handed in \(submitted) times, \(accepted) answered 250, \(refused) refused, "
-                + "\(unanswered) connections broke, \(recognisedResubmissions) recognised when sent again, "
-                + "\(sentTwice) delivered twice for that",
+                + "\(unansweredSubmissions) connections broke, \(recognisedResubmissions) recognised when sent again, "
+                + "\(duplicatedResubmissions) delivered twice for that",
             "outcomes: \(deliveries) deliveries (\(duplicates) of them repeated), \(resent) resent, \(bounces) bounces, "
-                + "\(warnings) delay warnings, \(expired) expired, \(lateOutcomes) came late and were used",
+                + "\(delayWarnings) delay warnings, \(expired) expired, \(lateOutcomes) came late and were used",
             "nodes: \(nodeStarts) starts, \(takeovers) takeovers with \(reclaimedMessages) messages, \(retiredCopies) copies retired, "
-                + "\(commands) commands answered, \(recordsWritten) records written, \(upgrades) changes of the build",
+                + "\(operatorCommands) commands answered, \(recordsWritten) records written, \(buildSwitches) changes of the build",
             "membership: \(forgottenNodes) nodes removed or forgotten",
             "egress: \(strandedJournalTransfers) journals with stranded mail handed over",
-            "compaction: \(compactions) copies compacted, \(gaps) gaps sent to other nodes",
+            "compaction: \(compactions) copies compacted, \(compactionGapsReceived) gaps sent to other nodes",
             "status: read \(statusReadsDuringDelays) times while mail suffered, \(faultToleranceChecks) claims that nodes may fail tested",
             "faults:",
         ]

@@ -37,8 +37,10 @@ extension Simulation {
         let all = oracle.recipients(of: outcome.message, in: journal)
         var expected = ExpectedReport()
         for result in outcome.results {
-            guard Int(result.recipient) < all.count, let index = message.index(of: all[Int(result.recipient)]) else {
-                return fail("an outcome of \(outcome.message) for recipient \(result.recipient), who does not exist")
+            guard Int(result.recipientIndex) < all.count, let index = message.index(of: all[Int(result.recipientIndex)])
+            else {
+                return fail(
+                    "an outcome of \(outcome.message) for recipient \(result.recipientIndex), who does not exist")
             }
             let recipient = message.recipients[index]
             let name = "\(outcome.message) to \(String(decoding: recipient.address, as: UTF8.self))"
@@ -50,34 +52,35 @@ extension Simulation {
                 if recipient.deliveries.isEmpty { fail("I5: \(name): delivered, and no upstream has it") }
                 let attempt = AttemptKey(journal: journal, message: outcome.message, number: outcome.attempt)
                 let delivery = recipient.deliveries.last { $0.attempt == attempt } ?? recipient.deliveries.last
-                if message.options.recipient(index).wants(.success), delivery?.upstreamSupportsDSN == false {
+                if message.options.recipient(index).wantsNotification(.success), delivery?.upstreamSupportsDSN == false
+                {
                     expected.relayedRecipients.append(recipient.address)
                 }
             case .failed:
-                if message.options.recipient(index).wants(.failure) {
+                if message.options.recipient(index).wantsNotification(.failure) {
                     expected.failedRecipients.append(recipient.address)
                 }
                 let isSuppressed =
                     result.isSuppressed && upstreams.contains { $0.rejectedAddresses.contains(recipient.address) }
-                if !isSuppressed, !mayFail(message, recipient, machine) {
+                if !isSuppressed, !isFailureJustified(message, recipient, machine) {
                     fail("\(name) failed, and no upstream refused it: \(text(result.reply))")
                 }
             case .expired:
-                if message.options.recipient(index).wants(.failure) {
+                if message.options.recipient(index).wantsNotification(.failure) {
                     expected.failedRecipients.append(recipient.address)
                 }
                 checkExpiry(message, outcome.time, name, machine)
             case .deferred, .notSent, .unanswered:
-                if message.options.recipient(index).wants(.delay) {
+                if message.options.recipient(index).wantsNotification(.delay) {
                     expected.delayedRecipients.append(recipient.address)
                 }
             }
         }
-        checkNotice(outcome, of: message, expected, machine)
-        if let notice = outcome.notice { track(notice, of: message) }
+        checkDeliveryReport(outcome, of: message, expected, machine)
+        if let notice = outcome.notice { trackDeliveryReport(notice, of: message) }
     }
 
-    private func mayFail(
+    private func isFailureJustified(
         _ message: TrackedMessage, _ recipient: TrackedMessage.Recipient, _ machine: Machine
     ) -> Bool {
         if recipient.bounceAsked || message.isDamaged { return true }
@@ -90,7 +93,7 @@ extension Simulation {
     private func checkExpiry(_ message: TrackedMessage, _ time: WallTime, _ name: String, _ machine: Machine) {
         let settings = machine.configuration
         let lifetime = message.reversePath == nil ? settings.nullSenderLifetime : settings.lifetime
-        guard let accepted = message.accepted else { return }
+        guard let accepted = message.acceptedAt else { return }
         // Expiry is suspended for ten minutes after a wall clock step, as measured by the node's own clock, which may run fast.
         if let lastStep = machine.lastClockStep,
             machine.now(scheduler.now).instant - machine.now(lastStep).instant < .minutes(10)
@@ -105,7 +108,7 @@ extension Simulation {
         if time - accepted < lifetime { fail("\(name) expired at an age of \(time - accepted)") }
     }
 
-    private func checkNotice(
+    private func checkDeliveryReport(
         _ outcome: OutcomeRecord, of message: TrackedMessage, _ expected: ExpectedReport, _ machine: Machine
     ) {
         let lost = expected.failedRecipients
@@ -120,7 +123,11 @@ extension Simulation {
             }
             return
         }
-        if !lost.isEmpty { totals.bounces += 1 } else if expected.relayedRecipients.isEmpty { totals.warnings += 1 }
+        if !lost.isEmpty {
+            totals.bounces += 1
+        } else if expected.relayedRecipients.isEmpty {
+            totals.delayWarnings += 1
+        }
         if message.reversePath == nil { fail("\(message.id) has the null reverse-path and causes a notice") }
         if notice.reversePath != nil { fail("the notice about \(message.id) has a reverse-path") }
         if notice.recipients != [message.reversePath] { fail("the notice about \(message.id) goes to somebody else") }
@@ -157,12 +164,12 @@ extension Simulation {
         }
     }
 
-    private func track(_ notice: AcceptRecord, of message: TrackedMessage) {
+    private func trackDeliveryReport(_ notice: AcceptRecord, of message: TrackedMessage) {
         guard case .inline(let content) = notice.content else { return fail("a notice without its content") }
         var booked = TrackedMessage(
             id: notice.id, reversePath: notice.reversePath, recipients: notice.recipients, content: content,
             isEightBit: notice.isEightBit, isInternationalized: notice.isInternationalized,
-            options: notice.options, submitted: scheduler.now)
+            options: notice.options, submittedAt: scheduler.now)
         booked.answer = .notice(of: message.id)
         oracle.add(booked)
     }

@@ -6,13 +6,13 @@ import SMTP
 /// A run in which one upstream fails while another works. Checks the goal of `ops/docs/reference/failover.md` for any kind of failure: 99 %
 /// of the mail leaves within 15 s, `status` names the failing upstream, and no healthy one is ejected.
 package struct IncidentRun {
-    private static let deadline = Duration.seconds(15)
-    private static let reportDeadline = Duration.seconds(30)
+    private static let maximumDeliveryDelay = Duration.seconds(15)
+    private static let maximumStatusDelay = Duration.seconds(30)
     private static let domains = ["gmail.com", "outlook.com", "yahoo.com"] + (0..<30).map { "firm\($0).example" }
 
     private let simulation: Simulation
     private var random: SeededRandom
-    private let interval: Duration
+    private let submissionInterval: Duration
     private let senders: [String]
     private let domains: [String]
     private let deadRecipientFraction: Double
@@ -24,7 +24,7 @@ package struct IncidentRun {
         run.simulation.trace = trace
         let wordings = refusals.filter { !$0.concernsRecipient }.map(\.reply)
         // One run in eight has no incident.
-        run.play(seed % 8 == 0 ? nil : Incident(wordings: wordings, &run.random))
+        run.play(seed % 8 == 0 ? nil : UpstreamIncident(wordings: wordings, &run.random))
         return run.simulation
     }
 
@@ -32,7 +32,7 @@ package struct IncidentRun {
         random = SeededRandom(seed: seed ^ 0x1c1_de47)
         // High volumes cost the most to simulate, so fewer runs have them.
         let volume = random.fraction()
-        interval =
+        submissionInterval =
             volume < 0.01
             ? .milliseconds(1)
             : volume < 0.1 ? .milliseconds(20) : random.pick([.minutes(1), .seconds(1), .milliseconds(200)])
@@ -50,65 +50,69 @@ package struct IncidentRun {
         }
         for index in names.indices {
             configuration.upstreams[index].pipelining = random.chance(0.8)
-            if interval < .milliseconds(10) { configuration.upstreams[index].maximumConnections = 100 }
+            if submissionInterval < .milliseconds(10) { configuration.upstreams[index].maximumConnections = 100 }
         }
         configuration.bounces.send = false
         let nodes = random.pick([1, 3])
-        if nodes > 1 { (configuration.replicas, configuration.lease) = (3, .seconds(interval > .seconds(1) ? 30 : 2)) }
+        if nodes > 1 {
+            (configuration.replicas, configuration.lease) = (3, .seconds(submissionInterval > .seconds(1) ? 30 : 2))
+        }
         simulation = Simulation(scenario: configuration, nodes: nodes, turns: 30_000_000)
     }
 
-    private mutating func play(_ incident: Incident?) {
+    private mutating func play(_ incident: UpstreamIncident?) {
         var delivered: [MessageID: Instant] = [:]
         simulation.onDelivery = { [unowned simulation] id, _, _ in delivered[id] = delivered[id] ?? simulation.clock }
-        let length = min(max(interval * 150, .seconds(interval < .milliseconds(10) ? 20 : 45)), .minutes(30))
+        let length = min(
+            max(submissionInterval * 150, .seconds(submissionInterval < .milliseconds(10) ? 20 : 45)), .minutes(30))
         // Most runs send mail before the incident, so that the nodes learn the normal latency. With fallback tiers, a short delay
         // can be detected only that way, because the idle fallbacks give no latency to compare with.
         let isShortDelay = if case .delay(let delay) = incident?.symptom { delay < .seconds(3) } else { false }
         let hasTiers = simulation.plan.configuration.routes.contains { !$0.fallback.isEmpty }
-        if incident == nil || random.chance(0.9) || isShortDelay && hasTiers { send(for: length / 5) }
+        if incident == nil || random.chance(0.9) || isShortDelay && hasTiers { submitTraffic(for: length / 5) }
         submitted = []
         simulation.upstreams[0].incident = incident
         simulation.upstreams[0].incident?.began = simulation.clock
         if let incident { simulation.logTrace("incident: \(incident)") }
-        send(for: min(length, Self.reportDeadline))
-        if let incident, length >= Self.reportDeadline { checkReported(incident) }
-        send(for: length - Self.reportDeadline)
-        simulation.run(for: Self.deadline)
+        submitTraffic(for: min(length, Self.maximumStatusDelay))
+        if let incident, length >= Self.maximumStatusDelay { checkStatusReportsIncident(incident) }
+        submitTraffic(for: length - Self.maximumStatusDelay)
+        simulation.run(for: Self.maximumDeliveryDelay)
         checkDeliveredInTime(incident, delivered)
         if let wrong = simulation.ejectedUpstreams.sorted().first(where: { incident == nil || $0 != "up1" }) {
             simulation.fail("\(wrong) is ejected without an incident")
         }
         simulation.upstreams[0].incident = nil
-        simulation.settle()
+        simulation.healAndRunToCompletion()
     }
 
-    private mutating func send(for time: Duration) {
+    private mutating func submitTraffic(for time: Duration) {
         let end = simulation.clock + time
         while simulation.clock < end, simulation.violation == nil {
             let isDead = random.chance(deadRecipientFraction)
-            let recipient = "\(isDead ? "dead" : "r")\(simulation.nextToken)@\(random.pick(domains))"
+            let recipient = "\(isDead ? "dead" : "r")\(simulation.nextMessageSerialNumber)@\(random.pick(domains))"
             let node = random.number(0...simulation.nodeCount - 1)
             if let id = simulation.send(from: random.pick(senders), to: [recipient], at: node), !isDead {
                 submitted.append((id, simulation.clock))
             }
-            simulation.run(for: interval)
+            simulation.run(for: submissionInterval)
         }
     }
 
-    private func checkDeliveredInTime(_ incident: Incident?, _ delivered: [MessageID: Instant]) {
+    private func checkDeliveredInTime(_ incident: UpstreamIncident?, _ delivered: [MessageID: Instant]) {
         let late = submitted.filter { id, at in
-            delivered[id].map { $0 - at > Self.deadline } ?? true && !simulation.unansweredByIncident.contains(id)
+            delivered[id].map { $0 - at > Self.maximumDeliveryDelay } ?? true
+                && !simulation.unansweredByIncident.contains(id)
         }
         guard late.count * 100 > submitted.count, incident.map({ !isContentRejection($0) }) ?? true else { return }
         simulation.fail(
-            "\(late.count) of \(submitted.count) messages, one every \(interval.short), are late; the first is "
-                + "\(late[0].id.short). Incident: \(incident?.description ?? "none")")
+            "\(late.count) of \(submitted.count) messages, one every \(submissionInterval.shortDescription), are late; the first is "
+                + "\(late[0].id.abbreviation). Incident: \(incident?.description ?? "none")")
     }
 
     /// Whether the incident's mail must not all fail over: it is called forbidden, or spam while other mail is accepted.
-    /// `RestraintRun` checks those.
-    private func isContentRejection(_ incident: Incident) -> Bool {
+    /// `FailoverSafetyRun` checks those.
+    private func isContentRejection(_ incident: UpstreamIncident) -> Bool {
         guard case .reply(let reply) = incident.symptom, reply.isPermanent else { return false }
         let stage: Stage? = [.mail: .mail, .rcpt: .rcpt, .data: .data, .eod: .finalDot][incident.stage]
         let meaning = ReplyClassifier.standard.classify(reply, at: stage, provider: nil)
@@ -117,8 +121,8 @@ package struct IncidentRun {
     }
 
     /// Checks that `status` reports an incident that fails or stalls at least half of a steady flow of mail.
-    private func checkReported(_ incident: Incident) {
-        guard interval <= .milliseconds(200), incident.affectedFraction >= 0.5, incident.flapInterval == nil,
+    private func checkStatusReportsIncident(_ incident: UpstreamIncident) {
+        guard submissionInterval <= .milliseconds(200), incident.affectedFraction >= 0.5, incident.flapInterval == nil,
             incident.stage != nil
         else {
             return

@@ -36,8 +36,8 @@ final class JournalOracle {
     /// The replica set in each `open` or `replicas` frame, by the frame's position.
     private(set) var replicaSetsByPosition: [FramePosition: [ReplicaID]] = [:]
     var writtenFrames: [FramePosition: Frame] = [:]
-    var committed: [SimulatedDisk.FrameExtent] = []
-    private(set) var owners: [UInt64: Owner] = [:]
+    var committedFrames: [SimulatedDisk.FrameExtent] = []
+    private(set) var ownersByEpoch: [UInt64: Owner] = [:]
     private(set) var newestEpoch: UInt64?
     var committedEpoch: UInt64 = 0
     var isRetired = false
@@ -49,7 +49,7 @@ final class JournalOracle {
     /// The number of committed messages from the journal's producer; nil if it has no producer.
     var producedMessageCount: UInt8?
     var isProducing = false
-    var checkpoint: UInt64 = 0
+    var checkpointOffset: UInt64 = 0
     /// Whether the journal's only copy was damaged, which voids the guarantees for its frames.
     var isDamaged = false
     /// Whether the journal's messages were salvaged into another journal.
@@ -61,12 +61,14 @@ final class JournalOracle {
         ownerReplicaSet = replicas
     }
 
-    var end: UInt64 { committed.last?.end ?? 0 }
+    var committedEndOffset: UInt64 { committedFrames.last?.end ?? 0 }
     /// Every disk that was ever in the journal's replica set.
-    var everyReplica: Set<ReplicaID> { Set(replicas + ownerReplicaSet + replicaSetsByPosition.values.joined()) }
+    var pastAndPresentReplicas: Set<ReplicaID> {
+        Set(replicas + ownerReplicaSet + replicaSetsByPosition.values.joined())
+    }
 
     func recordOwnership(_ epoch: UInt64, by owner: Owner) {
-        owners[epoch] = owner
+        ownersByEpoch[epoch] = owner
         newestEpoch = max(newestEpoch ?? 0, epoch)
     }
 
@@ -81,8 +83,8 @@ final class JournalOracle {
 
     /// Forgets the committed frames from `index` on, because the journal's only copy has lost them. This can undo a `retire` frame.
     func dropCommittedFrames(from index: Int) {
-        committed.removeSubrange(index...)
-        isRetired = committed.contains { frame in
+        committedFrames.removeSubrange(index...)
+        isRetired = committedFrames.contains { frame in
             if case .retire? = writtenFrames[FramePosition(epoch: frame.epoch, offset: frame.offset)]?.record {
                 true
             } else {
@@ -108,7 +110,7 @@ final class JournalOracle {
     }
 
     /// Whether a majority remains, in both the committed and the owner's replica set, without the broken disks.
-    func survives(losing isBroken: (ReplicaID) -> Bool) -> Bool {
+    func retainsMajority(losing isBroken: (ReplicaID) -> Bool) -> Bool {
         [replicas, ownerReplicaSet].allSatisfy { set in set.count { !isBroken($0) } > set.count / 2 }
     }
 }
@@ -118,46 +120,47 @@ extension Simulation {
     // MARK: Owners and commits
 
     /// Inspects a node after it has handled an event: which journals it owns, and what it considers committed.
-    func observe(_ machine: Machine) {
+    func checkOwnershipAndCommits(_ machine: Machine) {
         guard machine.node != nil else { return }
         var owned: [(id: JournalID, replicas: [ReplicaID], epoch: UInt64)] = []
-        machine.withNode { $0.eachOwned { owned.append(($0, $1, $2)) } }
+        machine.withNode { $0.forEachOwnedJournal { owned.append(($0, $1, $2)) } }
         for (id, replicas, epoch) in owned {
             checkOwner(id, replicas, epoch, machine)
             checkLeases(id, machine)
         }
         var committed: [(id: JournalID, epoch: UInt64, end: UInt64)] = []
         machine.withNode { node in
-            node.eachCommitted { id, epoch, end in
-                let isNews = end > journalOracles[id]?.end ?? 0 || epoch > journalOracles[id]?.committedEpoch ?? 0
+            node.forEachCommitOffset { id, epoch, end in
+                let isNews =
+                    end > journalOracles[id]?.committedEndOffset ?? 0 || epoch > journalOracles[id]?.committedEpoch ?? 0
                 if isNews { committed.append((id, epoch, end)) }
             }
         }
         if committed.count > 1 { committed.sort { $0.id < $1.id } }
         for (id, epoch, end) in committed where journalOracles[id]?.isSalvaged == false {
-            commit(id, epoch: epoch, upTo: end, machine)
+            recordCommit(id, epoch: epoch, upTo: end, machine)
         }
     }
 
     private func checkOwner(_ id: JournalID, _ replicas: [ReplicaID], _ epoch: UInt64, _ machine: Machine) {
         let chronicle = journalOracles[id] ?? JournalOracle(id: id, replicas: replicas)
         if chronicle.newestEpoch.map({ epoch >= $0 }) ?? true { chronicle.replaceOwnerReplicaSet(by: replicas) }
-        guard let known = chronicle.owners[epoch] else {
-            logTrace("      \(machine.name) owns \(id.short) at epoch \(epoch)")
+        guard let known = chronicle.ownersByEpoch[epoch] else {
+            logTrace("      \(machine.name) owns \(id.abbreviation) at epoch \(epoch)")
             journalOracles[id] = chronicle
-            chronicle.recordOwnership(epoch, by: machine.asOwner)
+            chronicle.recordOwnership(epoch, by: machine.ownerIdentity)
             return checkStaysRetired(chronicle, epoch, machine)
         }
-        if known != machine.asOwner {
-            fail("I2: epoch \(epoch) of \(id.short) is owned by \(known) and by \(machine.asOwner)")
+        if known != machine.ownerIdentity {
+            fail("I2: epoch \(epoch) of \(id.abbreviation) is owned by \(known) and by \(machine.ownerIdentity)")
         }
     }
 
     private func checkStaysRetired(_ chronicle: JournalOracle, _ epoch: UInt64, _ machine: Machine) {
         guard chronicle.isRetired, epoch > chronicle.committedEpoch, !chronicle.isDamaged,
-            machine.node?.holdsRetired(chronicle.id) != true
+            machine.node?.holdsRetiredCopy(chronicle.id) != true
         else { return }
-        fail("I8: \(machine.name) owns \(chronicle.id.short) at epoch \(epoch) without its retire frame")
+        fail("I8: \(machine.name) owns \(chronicle.id.abbreviation) at epoch \(epoch) without its retire frame")
     }
 
     /// Whether the machine is not the journal's newest owner. A replaced owner may still append frames, but they never commit.
@@ -170,8 +173,10 @@ extension Simulation {
     private func checkLeases(_ id: JournalID, _ machine: Machine) {
         guard machines.count > 1, holdsLease(machine, id) else { return }
         for other in machines where other !== machine && holdsLease(other, id) {
-            totals.doubleLeases += 1
-            if !plan.mayBreakLeases { fail("I1: \(machine.name) and \(other.name) hold the lease of \(id.short)") }
+            totals.overlappingLeases += 1
+            if !plan.mayBreakLeases {
+                fail("I1: \(machine.name) and \(other.name) hold the lease of \(id.abbreviation)")
+            }
         }
     }
 
@@ -181,35 +186,38 @@ extension Simulation {
     }
 
     /// Checks that a journal has a committed `retire` frame when it is buried (replaced by a tombstone). The owner buries the
-    /// journal in the same step that commits the frame, so `observe` has not seen that commit yet.
+    /// journal in the same step that commits the frame, so `checkOwnershipAndCommits` has not seen that commit yet.
     func checkRetirementCommitted(_ id: JournalID, _ machine: Machine) {
-        guard let chronicle = journalOracles[id], !chronicle.isRetired, !chronicle.committed.isEmpty else { return }
-        guard let epoch = chronicle.newestEpoch, chronicle.owners[epoch] == machine.asOwner else {
-            return fail("I4: \(machine.name) buries \(id.short), which is not retired")
+        guard let chronicle = journalOracles[id], !chronicle.isRetired, !chronicle.committedFrames.isEmpty else {
+            return
+        }
+        guard let epoch = chronicle.newestEpoch, chronicle.ownersByEpoch[epoch] == machine.ownerIdentity else {
+            return fail("I4: \(machine.name) buries \(id.abbreviation), which is not retired")
         }
         let own = chronicle.writtenFrames.filter { $0.key.epoch == epoch && isDurableOnMajority($0.value, chronicle) }
-        if let end = own.values.map(\.end).max() { commit(id, epoch: epoch, upTo: end, machine) }
+        if let end = own.values.map(\.end).max() { recordCommit(id, epoch: epoch, upTo: end, machine) }
         if journalOracles[id]?.isRetired == false {
-            fail("I4: \(machine.name) buries \(id.short), whose retire frame is not committed")
+            fail("I4: \(machine.name) buries \(id.abbreviation), whose retire frame is not committed")
         }
     }
 
-    private func commit(_ id: JournalID, epoch ownEpoch: UInt64, upTo target: UInt64, _ machine: Machine) {
+    private func recordCommit(_ id: JournalID, epoch ownEpoch: UInt64, upTo target: UInt64, _ machine: Machine) {
         guard let chronicle = journalOracles[id] else { return }
         let file = updateMatchingFrameCount(machine.disk, id)
         let agreed = file?.matchingFrameCount ?? 0
         if chronicle.isDamaged {
             chronicle.dropCommittedFrames(from: agreed)
-        } else if agreed < min(file?.frames.count ?? 0, chronicle.committed.count) {
-            return fail("I3: \(machine.name) commits other frames of \(id.short), epoch \(ownEpoch)")
+        } else if agreed < min(file?.frames.count ?? 0, chronicle.committedFrames.count) {
+            return fail("I3: \(machine.name) commits other frames of \(id.abbreviation), epoch \(ownEpoch)")
         }
-        var end = chronicle.end
+        var end = chronicle.committedEndOffset
         var fresh: [(SimulatedDisk.FrameExtent, JournalOracle.Frame)] = []
         while end < target {
-            let index = chronicle.committed.count + fresh.count
+            let index = chronicle.committedFrames.count + fresh.count
             let epoch = epochOf(end, index, file, ownEpoch)
             guard let frame = chronicle.writtenFrames[JournalOracle.FramePosition(epoch: epoch, offset: end)] else {
-                return fail("\(machine.name) commits a frame of \(id.short) at \(end), epoch \(epoch), never written")
+                return fail(
+                    "\(machine.name) commits a frame of \(id.abbreviation) at \(end), epoch \(epoch), never written")
             }
             fresh.append((SimulatedDisk.FrameExtent(offset: end, end: frame.end, epoch: epoch), frame))
             end = frame.end
@@ -217,7 +225,7 @@ extension Simulation {
         if target > 0 { chronicle.committedEpoch = max(chronicle.committedEpoch, ownEpoch) }
         for (placed, frame) in fresh {
             checkCommitted(placed, frame, chronicle, machine)
-            chronicle.committed.append(placed)
+            chronicle.committedFrames.append(placed)
         }
         for (placed, frame) in fresh {
             let key = FrameKey(journal: id, epoch: placed.epoch, offset: placed.offset)
@@ -240,11 +248,11 @@ extension Simulation {
     ) {
         if !isDurableOnMajority(frame, chronicle) {
             fail(
-                "commit: \(machine.name) holds \(chronicle.id.short)@\(placed.offset) for committed, "
+                "commit: \(machine.name) holds \(chronicle.id.abbreviation)@\(placed.offset) for committed, "
                     + "no majority of the \(chronicle.ownerReplicaSet.count) disks has it")
         }
         if chronicle.isRetired, frame.record.kind != FrameKind.takeover.rawValue {
-            fail("I8: a frame of kind \(frame.record.kind) after retire in \(chronicle.id.short)")
+            fail("I8: a frame of kind \(frame.record.kind) after retire in \(chronicle.id.abbreviation)")
         }
         if case .replicas(let set) = frame.record { chronicle.recordCommittedReplicas(set) }
         if case .retire = frame.record {
@@ -256,7 +264,7 @@ extension Simulation {
     /// Whether a majority of the journal's disks held this frame durably.
     private func isDurableOnMajority(_ frame: JournalOracle.Frame, _ chronicle: JournalOracle) -> Bool {
         let holders = chronicle.ownerReplicaSet.count { replica in
-            guard let number = disks[replica]?.number ?? lostDisks[replica] else { return false }
+            guard let number = disks[replica]?.number ?? lostDiskNumbers[replica] else { return false }
             return frame.holderDiskMask >> UInt64(number) & 1 == 1
         }
         return holders > chronicle.ownerReplicaSet.count / 2
@@ -269,11 +277,11 @@ extension Simulation {
     func updateMatchingFrameCount(_ disk: SimulatedDisk, _ id: JournalID) -> SimulatedDisk.File? {
         guard let file = disk.files[id], let chronicle = journalOracles[id] else { return disk.files[id] }
         var agreed = file.matchingFrameCount
-        let count = min(file.frames.count, chronicle.committed.count)
-        while agreed < count, file.frames[agreed] == chronicle.committed[agreed] { agreed += 1 }
+        let count = min(file.frames.count, chronicle.committedFrames.count)
+        while agreed < count, file.frames[agreed] == chronicle.committedFrames[agreed] { agreed += 1 }
         if agreed != file.matchingFrameCount { disk.files[id]?.matchingFrameCount = agreed }
         // A reverted copy cannot catch up before the revert is detected: its old acknowledgements may still commit frames it lacks.
-        if disk.revertCount > 0, !isAwaitingRevertDetection, agreed == chronicle.committed.count {
+        if disk.revertCount > 0, !isAwaitingRevertDetection, agreed == chronicle.committedFrames.count {
             disk.revertedJournals.remove(id)
         }
         return disk.files[id]
@@ -292,7 +300,7 @@ extension Simulation {
             return
         }
         let held = file.frames[file.matchingFrameCount - 1].end
-        if end < held { fail("I3: \(machine.name) cuts \(id.short) to \(end), \(held) bytes are committed") }
+        if end < held { fail("I3: \(machine.name) cuts \(id.abbreviation) to \(end), \(held) bytes are committed") }
     }
 
     /// Records which frames the disk now holds durably.
@@ -333,22 +341,22 @@ extension Simulation {
     /// frames. To win, a group needs a majority of the replica set that is recorded in that copy.
     private func checkQuorums(_ id: JournalID) {
         guard let chronicle = journalOracles[id], !chronicle.isRetired, !chronicle.isDamaged, !chronicle.isSalvaged,
-            !chronicle.committed.isEmpty
+            !chronicle.committedFrames.isEmpty
         else { return }
-        let present = chronicle.everyReplica.filter { disks[$0] != nil }.sorted()
+        let present = chronicle.pastAndPresentReplicas.filter { disks[$0] != nil }.sorted()
         let files = present.map { replica in
             disks[replica].flatMap { updateMatchingFrameCount($0, id) } ?? SimulatedDisk.File()
         }
-        guard files.contains(where: { $0.matchingFrameCount < chronicle.committed.count }) else { return }
+        guard files.contains(where: { $0.matchingFrameCount < chronicle.committedFrames.count }) else { return }
         let others = Set(present.indices.filter { index in machines.contains { $0.replica == present[index] } })
         for set in 1..<(1 << files.count) {
             let members = files.indices.filter { set >> $0 & 1 == 1 }
             guard let best = members.max(by: { lastEpochAndOffset(files[$0]) < lastEpochAndOffset(files[$1]) }),
-                files[best].matchingFrameCount < chronicle.committed.count,
+                files[best].matchingFrameCount < chronicle.committedFrames.count,
                 let named = chronicle.latestReplicaSet(in: files[best])
             else { continue }
             let voters = members.filter { named.contains(present[$0]) }
-            let whole = voters.count { disks[present[$0]]?.isWhole(id) == true }
+            let whole = voters.count { disks[present[$0]]?.isIntact(id) == true }
             // Without a majority of undamaged copies, a claim needs grants from all nodes whose disks are still installed
             // (`others`), because any of them may have been added to the replica set.
             let isAll = voters.count == named.count && (named.count == 1 || others.isSubset(of: members))
@@ -359,8 +367,8 @@ extension Simulation {
             let isHalf = whole == lost && whole * 2 == named.count && others.isSubset(of: members)
             if whole > named.count / 2 || isAll || isHalf {
                 return fail(
-                    "I4: \(members.map { "\(present[$0].node)\(disks[present[$0]]?.number ?? 0)" }) could win \(id.short) with "
-                        + "\(files[best].matchingFrameCount) of \(chronicle.committed.count) committed frames")
+                    "I4: \(members.map { "\(present[$0].node)\(disks[present[$0]]?.number ?? 0)" }) could win \(id.abbreviation) with "
+                        + "\(files[best].matchingFrameCount) of \(chronicle.committedFrames.count) committed frames")
             }
         }
     }
@@ -370,14 +378,14 @@ extension Simulation {
     }
 
     /// Invariant 3, checked at the end of a run: the committed parts of all copies are equal byte for byte.
-    func checkCopies() {
+    func checkCopiesAreIdentical() {
         for (id, chronicle) in journalOracles.sorted(by: { $0.key < $1.key })
         where !chronicle.isDamaged && !chronicle.isRetired {
             let copies = chronicle.replicas.compactMap { disks[$0]?.files[id] }
-                .map { $0.bytes.prefix(Int(min(chronicle.end, $0.frames.last?.end ?? 0))) }
+                .map { $0.bytes.prefix(Int(min(chronicle.committedEndOffset, $0.frames.last?.end ?? 0))) }
             guard let longest = copies.max(by: { $0.count < $1.count }) else { continue }
             for copy in copies where !isEqualOutsideGaps(copy, longest, of: id) {
-                return fail("I3: two copies of \(id.short) differ below what is committed")
+                return fail("I3: two copies of \(id.abbreviation) differ below what is committed")
             }
         }
     }

@@ -6,9 +6,9 @@ import Primitives
 
 /// One simulated machine: its clocks, disk and connections, and the node's process while one runs.
 final class Machine {
-    /// A connection to another machine. Both ends store the same `connection` number.
+    /// A connection to another machine. Both ends store the same `connectionNumber` number.
     struct Peer {
-        var connection: UInt64
+        var connectionNumber: UInt64
         var replica: ReplicaID
         /// The incarnation in the peer's `Hello`.
         var incarnation: UInt64
@@ -34,8 +34,8 @@ final class Machine {
     /// A disk that was removed from the machine with its contents intact, and may be put back.
     var formerDisk: SimulatedDisk?
 
-    /// `crashFile` holds the crashes that no majority has recorded yet; `crashCount` counts all crashes.
-    var crashFile: [Crash] = []
+    /// `unrecordedCrashes` holds the crashes that no majority has recorded yet; `crashCount` counts all crashes.
+    var unrecordedCrashes: [Crash] = []
     var crashCount = 0
 
     var node: Node?
@@ -43,14 +43,14 @@ final class Machine {
     /// The number of the current process. Actions that were scheduled for an earlier one are dropped.
     var processNumber = 0
     var incarnation: UInt64 = 0
-    /// The tickets of the upstream reports (`LateReport`) that the node is processing.
+    /// The tickets of the upstream reports (`UpstreamFeedbackReport`) that the node is processing.
     var reportTickets: Set<Ticket> = []
     /// The cluster versions that the installed build can read. A change takes effect at the next start.
-    var installedBuildVersions = VersionGate.readable
+    var installedBuildVersions = VersionGate.readableVersions
     /// The cluster versions that the running build can read.
-    var readableVersions: ClosedRange<UInt32> { configuration.versions.readable }
+    var readableVersions: ClosedRange<UInt32> { configuration.versions.readableVersions }
     /// The range of cluster versions in the process's `Hello`.
-    var advertisedVersions = VersionGate.readable
+    var advertisedVersions = VersionGate.readableVersions
     var isDraining = false
     /// An operator has asked for a drain, which begins when the clients have left.
     var isWaitingForClients = false
@@ -65,7 +65,7 @@ final class Machine {
     /// When a content read last completed. The node decided to write any frame of that moment before the read began, and so
     /// possibly before a clock step (`checkExpiry`).
     var lastContentRead: Instant?
-    var isDiskScheduled = false
+    var isDiskRoundScheduled = false
     var nextTick: Instant?
     /// The start of the period in which `ticksInWindow` counts ticks, to detect a busy loop.
     var tickWindowStart = Instant(nanoseconds: 0)
@@ -76,8 +76,8 @@ final class Machine {
     var syncDelay = Duration.zero
     /// No sync ends before this time.
     var stalledUntil: Instant?
-    var submissions: [Ticket: Client.Attempt] = [:]
-    var commands: [Ticket: Command] = [:]
+    var pendingSubmissions: [Ticket: Client.PendingSubmission] = [:]
+    var pendingCommands: [Ticket: Command] = [:]
     var recordTickets: [Ticket: String] = [:]
     var producerTickets: Set<Ticket> = []
     var durableBytesByStream: [StreamID: UInt64] = [:]
@@ -98,10 +98,10 @@ final class Machine {
 
     var replica: ReplicaID { ReplicaID(node: name, disk: disk.id) }
     /// Identifies the current process as a journal's owner.
-    var asOwner: JournalOracle.Owner { JournalOracle.Owner(node: name, process: processNumber) }
+    var ownerIdentity: JournalOracle.Owner { JournalOracle.Owner(node: name, process: processNumber) }
     var isUp: Bool { node != nil }
     /// Whether the process runs and is not paused.
-    var isLive: Bool { node != nil && !isPaused }
+    var isRunningUnpaused: Bool { node != nil && !isPaused }
 
     /// Queries the node in place, if one runs. Use it in every step instead of `node?.…`, which would copy the whole
     /// node.
@@ -125,7 +125,7 @@ final class Machine {
     }
 
     /// Runs `body` now, or when the paused process resumes.
-    func whenLive(_ body: @escaping () -> Void) {
+    func runWhenUnpaused(_ body: @escaping () -> Void) {
         if isPaused { deferredActions.append(body) } else { body() }
     }
 
@@ -147,15 +147,15 @@ final class Machine {
         isPaused = false
         deferredActions.removeAll()
         inbox.removeAll()
-        submissions.removeAll()
-        commands.removeAll()
+        pendingSubmissions.removeAll()
+        pendingCommands.removeAll()
         recordTickets.removeAll()
         producerTickets.removeAll()
         durableBytesByStream.removeAll()
         lateOutcomes.removeAll()
         lastTransactionEpochs.removeAll()
         receivedReleases.removeAll()
-        isDiskScheduled = false
+        isDiskRoundScheduled = false
         isDraining = false
         nextTick = nil
         hasClockStepped = false

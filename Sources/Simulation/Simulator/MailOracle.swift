@@ -11,7 +11,7 @@ struct AttemptKey: Hashable {
 
 /// The true state of one message, gathered from its client, its committed frames and the upstreams.
 struct TrackedMessage {
-    enum Answer: Equatable {
+    enum SubmissionResult: Equatable {
         /// The client has had no reply, so the message may or may not have been accepted.
         case unknown
         case queued
@@ -38,7 +38,7 @@ struct TrackedMessage {
         /// Whether an upstream rejected this recipient, or the whole message, with a 5xx reply.
         var isRefused = false
         /// The recipient's final state according to committed frames; nil while it is unfinished.
-        var final: FinalState?
+        var finalState: FinalState?
         /// When the outcome of its delivery was committed, which can be long after the upstream accepted it.
         var deliveryCommittedAt: Instant?
         var isHeld = false
@@ -50,14 +50,16 @@ struct TrackedMessage {
         /// The last deferral by an upstream or a domain.
         var deferral: (upstream: String, reply: Reply, isGreylisting: Bool, isFailover: Bool)?
         /// The actual delivery result at each upstream that sends feedback, by upstream name.
-        var resultsByUpstream: [String: LateReport.DeliveryResult] = [:]
+        var resultsByUpstream: [String: UpstreamFeedbackReport.DeliveryResult] = [:]
         var keptForResend: (attempt: AttemptKey, upstream: String, since: WallTime)?
-        var resentFrom: Set<String> = []
+        var resentFromUpstreams: Set<String> = []
         /// The attempts that were reported as blocked, and that a node treated as bounced instead of resending.
         var bouncedAttempts: [AttemptKey] = []
 
         /// Whether the recipient is finished for certain. A kept recipient that was blocked may have an uncommitted `resend` frame.
-        var isSettled: Bool { final != nil && keptForResend.map { resultsByUpstream[$0.upstream] != .blocked } ?? true }
+        var isSettled: Bool {
+            finalState != nil && keptForResend.map { resultsByUpstream[$0.upstream] != .blocked } ?? true
+        }
     }
 
     let id: MessageID
@@ -67,20 +69,20 @@ struct TrackedMessage {
     let isEightBit: Bool
     let isInternationalized: Bool
     let options: EnvelopeOptions
-    var submitted: Instant
-    var answer = Answer.unknown
+    var submittedAt: Instant
+    var answer = SubmissionResult.unknown
     var recipients: [Recipient]
     /// The journals with a committed accept of the message, and the time and epoch of the first accept.
     var journals: [JournalID] = []
-    var accepted: WallTime?
+    var acceptedAt: WallTime?
     var acceptEpoch: UInt64 = 0
     /// The newest frame about the message, and whether that frame is committed.
     var newestFrame: FrameKey?
-    var isNewestCommitted = true
+    var isNewestFrameCommitted = true
     var attempts: [AttemptKey] = []
     /// Whether any try has ended, even one that failed because the domain was unreachable.
     var wasTried = false
-    var wasListed = false
+    var wasListedAsUncertain = false
     /// Whether it was submitted under a cluster version that has `uncertain` frames.
     var canBeMarkedUncertain = false
     /// Whether bits in one of the message's frames were flipped, so that it may be lost or delivered twice.
@@ -93,7 +95,7 @@ struct TrackedMessage {
 
     init(
         id: MessageID, reversePath: [UInt8]?, recipients: [[UInt8]], content: [UInt8], isEightBit: Bool = false,
-        isInternationalized: Bool = false, options: EnvelopeOptions = EnvelopeOptions(), submitted: Instant
+        isInternationalized: Bool = false, options: EnvelopeOptions = EnvelopeOptions(), submittedAt: Instant
     ) {
         self.id = id
         self.reversePath = reversePath
@@ -101,17 +103,17 @@ struct TrackedMessage {
         self.isEightBit = isEightBit
         self.isInternationalized = isInternationalized
         self.options = options
-        self.submitted = submitted
+        self.submittedAt = submittedAt
         self.recipients = recipients.map { Recipient(address: $0) }
         recipientIndexByAddress = Dictionary(zip(recipients, recipients.indices)) { first, _ in first }
     }
 
-    var isNotice: Bool { if case .notice = answer { true } else { false } }
+    var isDeliveryReport: Bool { if case .notice = answer { true } else { false } }
     /// Whether Baton is responsible for the message: its client got a 250, or it is a report in a committed frame.
-    var isDeliveryOwed: Bool { answer == .queued || (isNotice && !journals.isEmpty) }
-    var isFinished: Bool { recipients.allSatisfy { $0.final != nil } }
-    var isPending: Bool { recipients.contains { $0.final == nil && !$0.isHeld } }
-    var isHeld: Bool { recipients.contains { $0.final == nil && $0.isHeld } }
+    var isDeliveryOwed: Bool { answer == .queued || (isDeliveryReport && !journals.isEmpty) }
+    var isFinished: Bool { recipients.allSatisfy { $0.finalState != nil } }
+    var isPending: Bool { recipients.contains { $0.finalState == nil && !$0.isHeld } }
+    var isHeld: Bool { recipients.contains { $0.finalState == nil && $0.isHeld } }
 
     func index(of address: [UInt8]) -> Int? { recipientIndexByAddress[address] }
 }
@@ -128,7 +130,7 @@ struct MailOracle {
     struct Attempt {
         var recipients: [[UInt8]]
         /// The recipients for which this attempt has no committed outcome.
-        var pending: [[UInt8]]
+        var pendingRecipients: [[UInt8]]
         var epoch: UInt64
     }
 
@@ -139,9 +141,9 @@ struct MailOracle {
     var attempts: [AttemptKey: Attempt] = [:]
     /// The attempts without a committed outcome.
     var openAttempts: Set<AttemptKey> = []
-    var unanswered: Set<AttemptKey> = []
+    var unansweredAttempts: Set<AttemptKey> = []
     /// The attempts that were open when their journal changed owner.
-    var orphaned: Set<AttemptKey> = []
+    var attemptsOpenAtTakeover: Set<AttemptKey> = []
     /// Operator commands, identified by their unique reasons. `committedCommands` holds those committed, and `refused` those refused.
     var committedCommands: Set<String> = []
     var refusedCommands: Set<String> = []
@@ -163,13 +165,15 @@ struct MailOracle {
     }
 
     /// Translates a frame's recipient numbers to positions in the tracked message.
-    func positions(_ numbers: [UInt32], of message: MessageID, in journal: JournalID) -> [Int] {
+    func recipientIndices(_ numbers: [UInt32], of message: MessageID, in journal: JournalID) -> [Int] {
         let all = recipients(of: message, in: journal)
         return numbers.compactMap { Int($0) < all.count ? messages[message]?.index(of: all[Int($0)]) : nil }
     }
 
     /// Whether an upstream may have accepted this attempt without any node knowing it.
-    func isUncertain(_ attempt: AttemptKey) -> Bool { orphaned.contains(attempt) || unanswered.contains(attempt) }
+    func isUncertain(_ attempt: AttemptKey) -> Bool {
+        attemptsOpenAtTakeover.contains(attempt) || unansweredAttempts.contains(attempt)
+    }
 
     /// Marks the messages of the frame at this offset as damaged, and returns them.
     mutating func markDamaged(_ journal: JournalID, at offset: Int) -> [MessageID] {
@@ -184,7 +188,7 @@ struct MailOracle {
     mutating func recordUncommittedFrame(_ key: FrameKey, about ids: [MessageID]) {
         for id in ids {
             messages[id]?.newestFrame = key
-            messages[id]?.isNewestCommitted = false
+            messages[id]?.isNewestFrameCommitted = false
         }
     }
 }
@@ -193,39 +197,41 @@ struct MailOracle {
 extension MailOracle {
     mutating func apply(_ record: Record, _ frame: FrameKey, end: UInt64, at time: Instant) {
         let journal = frame.journal
-        for id in record.messages where messages[id]?.newestFrame == frame { messages[id]?.isNewestCommitted = true }
+        for id in record.messages where messages[id]?.newestFrame == frame {
+            messages[id]?.isNewestFrameCommitted = true
+        }
         committedFrameRanges[journal, default: []].append((frame.offset, end, record.messages))
-        if let reason = record.reason { committedCommands.insert(reason) }
+        if let reason = record.commandReason { committedCommands.insert(reason) }
         switch record {
         case .accept(let accept): applyAccept(accept, frame)
         case .attempt(let attempt):
             let key = AttemptKey(journal: journal, message: attempt.message, number: attempt.number)
             let all = recipients(of: attempt.message, in: journal)
-            let named = attempt.recipients.compactMap { Int($0) < all.count ? all[Int($0)] : nil }
-            attempts[key] = Attempt(recipients: named, pending: named, epoch: frame.epoch)
+            let named = attempt.recipientIndices.compactMap { Int($0) < all.count ? all[Int($0)] : nil }
+            attempts[key] = Attempt(recipients: named, pendingRecipients: named, epoch: frame.epoch)
             messages[attempt.message]?.attempts.append(key)
             openAttempts.insert(key)
         case .outcome(let outcome): applyOutcome(outcome, frame, at: time)
         case .uncertain(let command):
             let all = Array(messages[command.message]?.recipients.indices ?? 0..<0)
-            let named = positions(command.recipients, of: command.message, in: journal)
+            let named = recipientIndices(command.recipientIndices, of: command.message, in: journal)
             for index in named.isEmpty ? all : named {
                 messages[command.message]?.recipients[index].isMarkedUncertain = true
             }
-        case .takeover: orphaned.formUnion(openAttempts.filter { $0.journal == journal })
+        case .takeover: attemptsOpenAtTakeover.formUnion(openAttempts.filter { $0.journal == journal })
         case .cancel(let command):
-            updateRecipients(command, in: journal) { if $0.final == nil { $0.final = .cancelled } }
+            updateRecipients(command, in: journal) { if $0.finalState == nil { $0.finalState = .cancelled } }
         case .hold(let command): updateRecipients(command, in: journal) { $0.isHeld = true }
         case .release(let command): updateRecipients(command, in: journal) { $0.isHeld = false }
         case .discard(let command):
-            for index in positions(command.recipients, of: command.message, in: journal) {
+            for index in recipientIndices(command.recipientIndices, of: command.message, in: journal) {
                 messages[command.message]?.recipients[index].keptForResend = nil
             }
         case .resend(let command, let upstream):
-            for index in positions(command.recipients, of: command.message, in: journal) {
+            for index in recipientIndices(command.recipientIndices, of: command.message, in: journal) {
                 guard var recipient = messages[command.message]?.recipients[index] else { continue }
-                (recipient.keptForResend, recipient.final) = (nil, nil)
-                recipient.resentFrom.insert(upstream)
+                (recipient.keptForResend, recipient.finalState) = (nil, nil)
+                recipient.resentFromUpstreams.insert(upstream)
                 recipient.deliveries.removeAll { $0.upstream == upstream }
                 messages[command.message]?.recipients[index] = recipient
             }
@@ -241,12 +247,12 @@ extension MailOracle {
                 // Include the frame's header and the stream number, which precede the piece.
                 let start = piece.offset - min(piece.offset, UInt64(FrameHeader.size) + 10)
                 committedFrameRanges[journal, default: []].append(
-                    (start, piece.offset + UInt64(piece.count), [accept.id]))
+                    (start, piece.offset + UInt64(piece.byteCount), [accept.id]))
             }
         }
         if messages[accept.id]?.journals.contains(journal) == false { messages[accept.id]?.journals.append(journal) }
-        if messages[accept.id]?.accepted == nil {
-            messages[accept.id]?.accepted = accept.time
+        if messages[accept.id]?.acceptedAt == nil {
+            messages[accept.id]?.acceptedAt = accept.time
             messages[accept.id]?.acceptEpoch = frame.epoch
         }
     }
@@ -257,21 +263,22 @@ extension MailOracle {
         messages[outcome.message]?.wasTried = true
         let all = recipients(of: outcome.message, in: journal)
         // A late outcome may cover only one of the attempt's recipients.
-        let named = Set(outcome.results.compactMap { Int($0.recipient) < all.count ? all[Int($0.recipient)] : nil })
-        attempts[key]?.pending.removeAll { named.contains($0) }
-        if attempts[key]?.pending.isEmpty ?? true { openAttempts.remove(key) }
-        for result in outcome.results where Int(result.recipient) < all.count {
-            guard let index = messages[outcome.message]?.index(of: all[Int(result.recipient)]) else { continue }
+        let named = Set(
+            outcome.results.compactMap { Int($0.recipientIndex) < all.count ? all[Int($0.recipientIndex)] : nil })
+        attempts[key]?.pendingRecipients.removeAll { named.contains($0) }
+        if attempts[key]?.pendingRecipients.isEmpty ?? true { openAttempts.remove(key) }
+        for result in outcome.results where Int(result.recipientIndex) < all.count {
+            guard let index = messages[outcome.message]?.index(of: all[Int(result.recipientIndex)]) else { continue }
             var final: TrackedMessage.FinalState?
             switch result.status {
             case .delivered: final = .delivered
             case .failed: final = .failed
             case .expired: final = .expired
-            case .unanswered: unanswered.insert(key)
+            case .unanswered: unansweredAttempts.insert(key)
             case .deferred, .notSent: break
             }
             messages[outcome.message]?.recipients[index].isHeld = result.isHeld
-            messages[outcome.message]?.recipients[index].tries = result.tries
+            messages[outcome.message]?.recipients[index].tries = result.attemptCount
             if result.code >= 400, final == nil {
                 let enhanced = EnhancedCode(leading: Array(result.enhanced.utf8))
                 let reply = Reply(Int(result.code), enhanced, text: result.reply)
@@ -282,7 +289,7 @@ extension MailOracle {
                 messages[outcome.message]?.recipients[index].keptForResend = (key, outcome.upstream, outcome.time)
             }
             if final == .delivered { messages[outcome.message]?.recipients[index].deliveryCommittedAt = time }
-            if let final { messages[outcome.message]?.recipients[index].final = final }
+            if let final { messages[outcome.message]?.recipients[index].finalState = final }
         }
         if let notice = outcome.notice { applyAccept(notice, frame) }
     }
@@ -292,10 +299,10 @@ extension MailOracle {
     ) {
         guard var message = messages[command.message] else { return }
         let all = recipients(of: command.message, in: journal)
-        let named = command.recipients.compactMap { Int($0) < all.count ? all[Int($0)] : nil }
+        let named = command.recipientIndices.compactMap { Int($0) < all.count ? all[Int($0)] : nil }
         for index in message.recipients.indices
-        where message.recipients[index].final == nil
-            && (command.recipients.isEmpty || named.contains(message.recipients[index].address))
+        where message.recipients[index].finalState == nil
+            && (command.recipientIndices.isEmpty || named.contains(message.recipients[index].address))
         {
             change(&message.recipients[index])
         }
@@ -305,7 +312,7 @@ extension MailOracle {
 
 extension Record {
     /// The reason of the operator's command that wrote this record, if any.
-    fileprivate var reason: String? {
+    fileprivate var commandReason: String? {
         switch self {
         case .hold(let command), .release(let command), .cancel(let command), .redirect(let command, _): command.reason
         case .outcome(let outcome) where outcome.attempt == 0:
@@ -321,28 +328,32 @@ extension Record {
         case .replicas: "replicas"
         case .seal: "seal"
         case .retire: "retire"
-        case .checkpoint(let retained): "checkpoint, retaining \(retained.map(\.short))"
+        case .checkpoint(let retained): "checkpoint, retaining \(retained.map(\.abbreviation))"
         case .answered(let offset): "answered up to \(offset)"
-        case .uncertain(let command): "uncertain \(command.message.short) \(command.recipients)"
+        case .uncertain(let command): "uncertain \(command.message.abbreviation) \(command.recipientIndices)"
         case .gap: "gap"
         case .position: "position"
         case .cursor(let cursor): "cursor \(cursor.value)" + (cursor.isPaused ? ", paused" : "")
         case .body(let stream, _): "body of stream \(stream.number)"
         case .abort(let stream): "abort stream \(stream.number)"
         case .accept(let accept):
-            "accept \(accept.id.short), \(accept.recipients.count) recipients"
-                + (accept.isUncertain ? ", uncertain" : "")
+            "accept \(accept.id.abbreviation), \(accept.recipients.count) recipients"
+                + (accept.mayHaveBeenDelivered ? ", uncertain" : "")
         case .attempt(let attempt):
-            "attempt \(attempt.number) of \(attempt.message.short) by \(attempt.upstream), recipients \(attempt.recipients)"
+            "attempt \(attempt.number) of \(attempt.message.abbreviation) by \(attempt.upstream), recipients \(attempt.recipientIndices)"
         case .outcome(let outcome): outcome.summary
-        case .hold(let command): "hold \(command.message.short) \(command.recipients) by \(command.by)"
-        case .release(let command): "release \(command.message.short) \(command.recipients) by \(command.by)"
-        case .cancel(let command): "cancel \(command.message.short) \(command.recipients) by \(command.by)"
-        case .redirect(let command, let upstream): "redirect \(command.message.short) to \(upstream)"
-        case .discard(let command): "discard \(command.message.short) \(command.recipients): \(command.reason)"
-        case .deferral(let command): "deferral of \(command.message.short) \(command.recipients)"
+        case .hold(let command):
+            "hold \(command.message.abbreviation) \(command.recipientIndices) by \(command.issuedBy)"
+        case .release(let command):
+            "release \(command.message.abbreviation) \(command.recipientIndices) by \(command.issuedBy)"
+        case .cancel(let command):
+            "cancel \(command.message.abbreviation) \(command.recipientIndices) by \(command.issuedBy)"
+        case .redirect(let command, let upstream): "redirect \(command.message.abbreviation) to \(upstream)"
+        case .discard(let command):
+            "discard \(command.message.abbreviation) \(command.recipientIndices): \(command.reason)"
+        case .deferral(let command): "deferral of \(command.message.abbreviation) \(command.recipientIndices)"
         case .resend(let command, let upstream):
-            "resend \(command.message.short) \(command.recipients) from \(upstream)"
+            "resend \(command.message.abbreviation) \(command.recipientIndices) from \(upstream)"
         case .unknown(let kind): "kind \(kind)"
         }
     }
@@ -351,15 +362,15 @@ extension Record {
 extension OutcomeRecord {
     fileprivate var summary: String {
         let words = results.map { result in
-            "\(result.recipient) \(result.status)\(result.code > 0 ? " \(result.code)" : "")"
-                + (result.due.map { " due \($0.timeOfDayText)" } ?? "") + (result.isHeld ? " held" : "")
+            "\(result.recipientIndex) \(result.status)\(result.code > 0 ? " \(result.code)" : "")"
+                + (result.retryAt.map { " due \($0.timeOfDayText)" } ?? "") + (result.isHeld ? " held" : "")
         }
-        return "outcome \(attempt) of \(message.short): \(words.joined(separator: ", "))"
-            + (notice.map { "; notice \($0.id.short)" } ?? "")
+        return "outcome \(attempt) of \(message.abbreviation): \(words.joined(separator: ", "))"
+            + (notice.map { "; notice \($0.id.abbreviation)" } ?? "")
     }
 }
 
 extension MessageID {
     /// The id's last five characters, which are enough to tell messages apart within a run.
-    var short: String { String(ulid.description.suffix(5)) }
+    var abbreviation: String { String(ulid.description.suffix(5)) }
 }

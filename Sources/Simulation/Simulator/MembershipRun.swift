@@ -40,7 +40,7 @@ package struct MembershipRun {
         simulation = Simulation(plan)
         let zones = random.pick([["", "", "", "", ""], ["x", "x", "y", "y", "z"], ["x", "y", "z", "x", "y"]])
         for machine in simulation.machines {
-            machine.disk.version = VersionGate.readable.upperBound
+            machine.disk.clusterVersion = VersionGate.readableVersions.upperBound
             machine.configuration.zone = zones[machine.index]
         }
     }
@@ -48,7 +48,7 @@ package struct MembershipRun {
     /// Three hosts queue mail before the others join.
     private mutating func growCluster() {
         for node in 0..<3 { simulation.start(node) }
-        wait { simulation.live.allSatisfy(isAcceptingMail) }
+        wait { simulation.liveMachines.allSatisfy(isAcceptingMail) }
         if random.chance(0.7) { simulation.write(record: "upstream/up1/off", [1], at: simulation.machines[0]) }
         submit()
         startAllMembers()
@@ -58,8 +58,8 @@ package struct MembershipRun {
 
     private mutating func play(_ step: Step) {
         submit()
-        guard !simulation.live.isEmpty else { return startAllMembers() }
-        let asked = random.pick(simulation.live)
+        guard !simulation.liveMachines.isEmpty else { return startAllMembers() }
+        let asked = random.pick(simulation.liveMachines)
         let target = random.pick(members.filter { $0 !== asked })
         guard let status = simulation.clusterStatus(at: asked.index) else { return }
         simulation.logTrace("\(step) of \(target.name), at \(asked.name)")
@@ -69,12 +69,12 @@ package struct MembershipRun {
             simulation.write(record: "drain/\(target.name)", [1], at: asked)
             simulation.run(for: .seconds(1))
         case .stopIfSafe:
-            guard MembershipGuard(status).outlook(draining: target.name).disruptionReasons.isEmpty else { return }
+            guard NodeRemovalGuard(status).forecast(draining: target.name).disruptionReasons.isEmpty else { return }
             killAndCheckSurvival(members.filter { $0 === target || status.drainedNodes.contains($0.name) })
         case .loseZone:
             guard status.zones?.mayFail == true else { return }
             killAndCheckSurvival(members.filter { $0.configuration.zone == target.configuration.zone })
-        case .remove: remove(target, at: asked, MembershipGuard(status))
+        case .remove: remove(target, at: asked, NodeRemovalGuard(status))
         case .forget: forget(members.first { !$0.isUp } ?? target, at: asked)
         case .partitionMinority: partitionMinority()
         case .startAllMembers: startAllMembers()
@@ -94,23 +94,23 @@ package struct MembershipRun {
         let owned = simulation.oracle.unfinished.filter { simulation.owner(of: $0) != nil }
         killMachines(victims)
         require("mail goes on without \(victims.map(\.name))") {
-            (!mustAccept || simulation.live.contains(where: isAcceptingMail))
+            (!mustAccept || simulation.liveMachines.contains(where: isAcceptingMail))
                 && owned.allSatisfy { simulation.isFinished($0) || simulation.owner(of: $0) != nil }
         }
     }
 
-    private mutating func remove(_ target: Machine, at asked: Machine, _ check: MembershipGuard) {
+    private mutating func remove(_ target: Machine, at asked: Machine, _ check: NodeRemovalGuard) {
         guard check.objection(toRemoving: [target.name]) == nil else { return }
         simulation.write(record: Node.removalKey(target.name), Array(target.disk.id.description.utf8), at: asked)
         simulation.write(record: "drain/\(target.name)", [1], at: asked)
         if random.chance(0.3) {
             simulation.run(for: random.duration(.zero...(.seconds(2))))
-            let victim = random.pick(simulation.live.filter { $0 !== asked })
+            let victim = random.pick(simulation.liveMachines.filter { $0 !== asked })
             killMachines([victim])
             simulation.start(victim.index)
         }
         require("\(target.name) can be forgotten") {
-            guard let check = simulation.clusterStatus(at: asked.index).map(MembershipGuard.init) else { return false }
+            guard let check = simulation.clusterStatus(at: asked.index).map(NodeRemovalGuard.init) else { return false }
             return check.objection(toRemoving: [target.name]) ?? check.remainingWork(on: target.name) == nil
         }
         forget(target, at: asked)
@@ -118,7 +118,7 @@ package struct MembershipRun {
 
     private mutating func forget(_ target: Machine, at asked: Machine) {
         guard let status = simulation.clusterStatus(at: asked.index),
-            MembershipGuard(status).objection(toForgetting: target.name, acceptsLoss: false) == nil,
+            NodeRemovalGuard(status).objection(toForgetting: target.name, acceptsLoss: false) == nil,
             runForget(target, at: asked)
         else { return }
         simulation.totals.forgottenNodes += 1
@@ -139,7 +139,7 @@ package struct MembershipRun {
         simulation.cutOff(Set(minority.map(\.index)))
         submit()
         simulation.run(for: .seconds(3))
-        for machine in minority where machine.isLive {
+        for machine in minority where machine.isRunningUnpaused {
             if isAcceptingMail(machine) { simulation.fail("I18: \(machine.name) accepts mail in a minority") }
             if runForget(shuffled[minority.count], at: machine) {
                 simulation.fail("I18: \(machine.name) forgets a node in a minority")
@@ -159,13 +159,13 @@ package struct MembershipRun {
         // A restart makes the node open a new journal.
         if !forgottenNodes.isEmpty { killMachines([random.pick(members)]) }
         startAllMembers()
-        for key in simulation.recordKeys.sorted() { simulation.write(record: key, nil, at: members[0]) }
+        for key in simulation.operatorRecordKeys.sorted() { simulation.write(record: key, nil, at: members[0]) }
         require("all mail is delivered, and every member accepts more") {
             members.allSatisfy(isAcceptingMail)
                 && simulation.oracle.messages.values.allSatisfy { $0.journals.isEmpty || $0.isFinished }
         }
-        simulation.checkDuplicatesAreListed()
-        simulation.totals.sentTwice = simulation.sentTwice
+        simulation.checkDuplicatesAreMarked()
+        simulation.totals.duplicatedResubmissions = simulation.duplicatedResubmissionCount
     }
 
     // MARK: Helpers

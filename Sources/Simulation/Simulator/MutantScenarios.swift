@@ -12,33 +12,35 @@ extension Simulation {
                 $0.violation != nil
             }
         case .changeInTakeover: overlappingReplicaSetChanges([.changeInTakeover])
-        case .joiningVotes: interruptedCopy([.joiningVotes])
-        case .halfWithoutRemoved: halfLostDuringRemoval([.halfWithoutRemoved])
-        case .lateOutcomeIgnored: lateOutcome([.lateOutcomeIgnored])
-        case .lateOutcomeWrongEpoch: lateRefusal([.lateOutcomeWrongEpoch])
+        case .joiningVotes: interruptedCopyScenario([.joiningVotes])
+        case .halfWithoutRemoved: diskLossDuringRemovalScenario([.halfWithoutRemoved])
+        case .lateOutcomeIgnored: lateOutcomeScenario([.lateOutcomeIgnored])
+        case .lateOutcomeWrongEpoch: lateRefusalScenario([.lateOutcomeWrongEpoch])
         case .releasedResent: journalReleasedBeforeDotReply([.releasedResent])
-        case .noWitnessWait: revertedBesideStaleNode([.noWitnessWait])
-        case .revertedVotes: revertedWithoutIntactCopy(forgetsJournal: false, [.revertedVotes])
-        case .revertedJournalUnknown: revertedWithoutIntactCopy(forgetsJournal: true, [.revertedJournalUnknown])
-        case .revertedJournalRevived: revertedBeforeRetirement([.revertedJournalRevived])
-        case .noEgressHandover: strandedMessage([.noEgressHandover])
-        case .checkpointInStream: compactionDuringStreams([.checkpointInStream])
-        case .checkpointIgnored: gapInPlaceOfOutcome([.checkpointIgnored])
+        case .noWitnessWait: revertWithStalePeerScenario([.noWitnessWait])
+        case .revertedVotes: revertWithoutCopyScenario(forgetsJournal: false, [.revertedVotes])
+        case .revertedJournalUnknown: revertWithoutCopyScenario(forgetsJournal: true, [.revertedJournalUnknown])
+        case .revertedJournalRevived: revertPastRetirementScenario([.revertedJournalRevived])
+        case .noEgressHandover: strandedMessageScenario([.noEgressHandover])
+        case .checkpointInStream: streamCompactionScenario([.checkpointInStream])
+        case .checkpointIgnored: compactedOutcomeScenario([.checkpointIgnored])
         case .eventsUncollected:
-            (1...20).lazy.map { collectingEvents(seed: $0, nodes: 3, mutant: mutant) }.first { $0.violation != nil }
+            (1...20).lazy.map { eventCollectionScenario(seed: $0, nodes: 3, mutant: mutant) }.first {
+                $0.violation != nil
+            }
         case .cursorForgotten, .cursorUnchecked:
-            (1...40).lazy.map { producing(seed: $0, nodes: 3, mutant: mutant) }.first { $0.violation != nil }
+            (1...40).lazy.map { producerScenario(seed: $0, nodes: 3, mutant: mutant) }.first { $0.violation != nil }
         case .minorityAccepts, .minorityForgets, .forgottenAwaited, .zonesUnbalanced, .unansweredUnlisted:
             (1...200).lazy.map { MembershipRun.run(seed: $0, nodes: $0 % 2 == 0 ? 3 : 5, mutant: mutant) }
                 .first { $0.violation != nil }
-        case .twinUnlisted: replyLostInNetwork(retryAt: 1, [.twinUnlisted])
+        case .twinUnlisted: lostReplyScenario(retryAt: 1, [.twinUnlisted])
         case .versionUnready:
-            (1...40).lazy.map { finalizing([.versionUnready], seed: $0) }.first { $0.violation != nil }
+            (1...40).lazy.map { slowDiskFinalizeScenario([.versionUnready], seed: $0) }.first { $0.violation != nil }
         default: nil
         }
     }
 
-    static func threeNodes(
+    static func makeThreeNodeCluster(
         _ mutations: Set<Mutation> = [], seed: UInt64 = 5, _ change: (inout Plan) -> Void = { _ in }
     ) -> Simulation {
         var configuration = Plan.configuration(upstreams: 1, seed: seed)
@@ -56,13 +58,13 @@ extension Simulation {
     }
 
     /// A `250` is lost on its way, which no node can notice, and the client sends its message again.
-    package static func replyLostInNetwork(retryAt node: Int, _ mutations: Set<Mutation> = []) -> Simulation {
-        let simulation = threeNodes(mutations) { ($0.nodes, $0.createsNewDisks) = (5, true) }
+    package static func lostReplyScenario(retryAt node: Int, _ mutations: Set<Mutation> = []) -> Simulation {
+        let simulation = makeThreeNodeCluster(mutations) { ($0.nodes, $0.marksDisksAsNewCluster) = (5, true) }
         guard let id = simulation.send(to: ["r@example.net"]) else { return simulation }
         simulation.run(for: .seconds(1))
         simulation.sendAgain(id, at: node)
         simulation.run(for: .seconds(4))
-        simulation.checkDuplicatesAreListed()
+        simulation.checkDuplicatesAreMarked()
         return simulation
     }
 
@@ -70,11 +72,11 @@ extension Simulation {
     /// owner adds a different replica. If it were allowed to do so before a frame of its own epoch is committed, the two replica
     /// sets would have disjoint majorities (Ongaro 2015).
     package static func overlappingReplicaSetChanges(_ mutations: Set<Mutation> = []) -> Simulation? {
-        let simulation = threeNodes(mutations) { plan in
+        let simulation = makeThreeNodeCluster(mutations) { plan in
             plan.nodes = 6
             plan.configuration.replicas = 5
         }
-        guard let (journal, chronicle) = simulation.queueOneMessage(),
+        guard let (journal, chronicle) = simulation.queueUndeliverableMessage(),
             let lost = simulation.machines.last(where: { chronicle.replicas.contains($0.replica) })
         else { return nil }
         simulation.wipe(lost.index)
@@ -101,12 +103,12 @@ extension Simulation {
 
     /// One of three replicas is removed, in a frame that only the owner has. The remaining peer gets a new disk, although its old
     /// one could still come back. Then the removed replica restarts with its copy.
-    package static func halfLostDuringRemoval(_ mutations: Set<Mutation> = []) -> Simulation? {
-        let simulation = threeNodes(mutations) { plan in
+    package static func diskLossDuringRemovalScenario(_ mutations: Set<Mutation> = []) -> Simulation? {
+        let simulation = makeThreeNodeCluster(mutations) { plan in
             plan.nodes = 4
             plan.configuration.healAfter = .seconds(5)
         }
-        guard let (_, chronicle) = simulation.queueOneMessage() else { return nil }
+        guard let (_, chronicle) = simulation.queueUndeliverableMessage() else { return nil }
         let members = simulation.machines.dropFirst().filter { chronicle.replicas.contains($0.replica) }
         simulation.kill(members[0].index)
         guard simulation.run(until: { chronicle.ownerReplicaSet.count == 2 }) else { return nil }
@@ -119,16 +121,16 @@ extension Simulation {
 
     /// The owner loses its connection to a replaced node just as it starts to copy a journal there. That node must not
     /// become a member yet, or `baton status` would count a copy that does not exist.
-    package static func interruptedCopy(_ mutations: Set<Mutation> = []) -> Simulation? {
-        let simulation = threeNodes(mutations)
-        guard let (journal, chronicle) = simulation.queueOneMessage() else { return nil }
+    package static func interruptedCopyScenario(_ mutations: Set<Mutation> = []) -> Simulation? {
+        let simulation = makeThreeNodeCluster(mutations)
+        guard let (journal, chronicle) = simulation.queueUndeliverableMessage() else { return nil }
         let (owner, replaced) = (simulation.machines[0], simulation.machines[2])
         simulation.wipe(replaced.index)
         guard simulation.run(until: { owner.node?.owner(of: journal)?.joining != nil }) else { return nil }
         simulation.network.isCut[owner.index][replaced.index] = true
         simulation.run(for: .seconds(1))
         if chronicle.ownerReplicaSet.contains(replaced.replica), replaced.disk.files[journal]?.frames.isEmpty != false {
-            simulation.fail("\(replaced.name) is a member of \(journal.short) without a copy")
+            simulation.fail("\(replaced.name) is a member of \(journal.abbreviation) without a copy")
         }
         simulation.cutOff([])
         simulation.run(for: .seconds(20))
@@ -137,7 +139,7 @@ extension Simulation {
 
     /// Queues a message that cannot be delivered, and slows the network so that a scenario can act between two protocol
     /// steps.
-    private func queueOneMessage() -> (JournalID, JournalOracle)? {
+    private func queueUndeliverableMessage() -> (JournalID, JournalOracle)? {
         network.delay = .milliseconds(5)...(.milliseconds(6))
         setFaults("up1", [.refuseConnect: 1])
         guard let id = send(to: ["r@example.net"]) else { return nil }
@@ -165,7 +167,9 @@ extension Simulation {
     package static func ownerResumesAfterLeaseExpiry(_ mutations: Set<Mutation> = [], stoppedAfter stop: Duration)
         -> Simulation
     {
-        let simulation = threeNodes(mutations) { $0.upstreamLatency = .milliseconds(200)...(.milliseconds(300)) }
+        let simulation = makeThreeNodeCluster(mutations) {
+            $0.upstreamLatency = .milliseconds(200)...(.milliseconds(300))
+        }
         simulation.send(to: ["r@example.net"])
         simulation.run(for: stop)
         simulation.pause(0, for: .seconds(5))
@@ -175,10 +179,10 @@ extension Simulation {
 
     /// An owner is partitioned after its final dot, and gets the upstream's reply after it has rejoined. Its late
     /// outcome must resolve the message that its successor holds as uncertain.
-    package static func lateOutcome(_ mutations: Set<Mutation> = []) -> Simulation {
-        let simulation = threeNodes(mutations) { $0.configuration.uncertain = .hold }
+    package static func lateOutcomeScenario(_ mutations: Set<Mutation> = []) -> Simulation {
+        let simulation = makeThreeNodeCluster(mutations) { $0.configuration.uncertain = .hold }
         simulation.setFaults("up1", [.dotSlow: 1])
-        simulation.dotDelay = .seconds(8)
+        simulation.finalDotReplyDelay = .seconds(8)
         simulation.send(to: ["r@example.net"])
         simulation.run(for: .milliseconds(500))
         simulation.cutOff([0])
@@ -191,29 +195,29 @@ extension Simulation {
 
     /// A drain times out before the upstream has answered a final dot. The next owner must wait for that answer.
     package static func journalReleasedBeforeDotReply(_ mutations: Set<Mutation> = []) -> Simulation {
-        let simulation = threeNodes(mutations)
+        let simulation = makeThreeNodeCluster(mutations)
         simulation.setFaults("up1", [.dotSlow: 1])
-        simulation.dotDelay = .seconds(8)
+        simulation.finalDotReplyDelay = .seconds(8)
         simulation.send(to: ["r@example.net"])
         simulation.run(for: .milliseconds(500))
         // Drain without a signal, so that the process keeps running.
-        for event in [NodeEvent.drain, .drainTimedOut] { simulation.feed(simulation.machines[0], event) }
-        simulation.step(simulation.machines[0])
+        for event in [NodeEvent.drain, .drainTimedOut] { simulation.enqueueEvent(simulation.machines[0], event) }
+        simulation.processInbox(simulation.machines[0])
         simulation.run(for: .seconds(20))
         return simulation
     }
 
     /// The operator releases a message that was held as uncertain after a takeover, and the new owner's attempt goes unanswered.
     /// The upstream's late reply to the former owner must not count as the result of the new attempt, so the message stays held.
-    package static func lateRefusal(_ mutations: Set<Mutation> = []) -> Simulation? {
+    package static func lateRefusalScenario(_ mutations: Set<Mutation> = []) -> Simulation? {
         // With `dotUnanswered`, the upstream randomly closes the connection or stays silent. Find a seed in which it closes.
-        (1...20).lazy.map { lateRefusal(mutations, seed: $0) }.first { $0 != nil } ?? nil
+        (1...20).lazy.map { lateRefusalScenario(mutations, seed: $0) }.first { $0 != nil } ?? nil
     }
 
-    private static func lateRefusal(_ mutations: Set<Mutation>, seed: UInt64) -> Simulation? {
-        let simulation = threeNodes(mutations, seed: seed) { $0.configuration.uncertain = .hold }
+    private static func lateRefusalScenario(_ mutations: Set<Mutation>, seed: UInt64) -> Simulation? {
+        let simulation = makeThreeNodeCluster(mutations, seed: seed) { $0.configuration.uncertain = .hold }
         simulation.setFaults("up1", [.dotPermanent: 1])
-        simulation.dotDelay = .seconds(15)
+        simulation.finalDotReplyDelay = .seconds(15)
         guard let id = simulation.send(to: ["r@example.net"]) else { return nil }
         simulation.run(for: .milliseconds(500))
         simulation.cutOff([0])
@@ -224,7 +228,8 @@ extension Simulation {
         simulation.cutOff([])
         simulation.run(for: .seconds(3))
         guard let owner = simulation.owner(of: id), owner != 0, let message = simulation.oracle.messages[id],
-            message.isHeld, message.attempts.count == 2, simulation.oracle.unanswered.contains(message.attempts[1])
+            message.isHeld, message.attempts.count == 2,
+            simulation.oracle.unansweredAttempts.contains(message.attempts[1])
         else { return nil }
         simulation.run(for: .seconds(10))
         guard !simulation.machines[owner].lateOutcomes.isEmpty || simulation.totals.lateOutcomes > 0 else { return nil }
@@ -245,7 +250,9 @@ extension Simulation {
                 let place = LateOutcomeKey(journal: journal, message: id, recipient: UInt32(number))
                 guard let late = machine.lateOutcomes[place], late.epoch < epoch,
                     let index = message.index(of: address), message.recipients[index].isHeld,
-                    message.attempts.contains(where: { oracle.attempts[$0]?.pending.contains(address) == true })
+                    message.attempts.contains(where: {
+                        oracle.attempts[$0]?.pendingRecipients.contains(address) == true
+                    })
                 else { continue }
                 fail("I7: \(id) to \(text(address)) is held, and its outcome came late, but it came")
             }

@@ -9,18 +9,18 @@ extension Simulation {
     func issue(_ command: Command, mayStray: Bool = true) {
         let journals = oracle.messages[command.message]?.journals ?? []
         let owner = journals.reversed().compactMap { self.owner(of: $0) }.first
-        let candidates = machines.filter(\.isLive)
+        let candidates = machines.filter(\.isRunningUnpaused)
         guard !candidates.isEmpty else { return }
-        let isAside = machines.count > 1 && !isHealed && random.chance(0.1) && mayStray
+        let isAside = machines.count > 1 && !areFaultsHealed && random.chance(0.1) && mayStray
         issue(command, to: isAside ? random.pick(candidates) : owner ?? random.pick(candidates))
     }
 
     private func issue(_ command: Command, to machine: Machine) {
-        count(.command)
+        countFault(.command)
         let ticket = makeTicket()
         var command = command
         command.reason = "command \(ticket.number)"
-        machine.commands[ticket] = command
+        machine.pendingCommands[ticket] = command
         switch command.verb {
         case .cancel:
             for index in recipientIndices(of: command) {
@@ -34,7 +34,7 @@ extension Simulation {
         case .retry: oracle.messages[command.message]?.retryAsked = true
         case .hold, .redirect, .resend: break
         }
-        feed(machine, .command(ticket, command))
+        enqueueEvent(machine, .command(ticket, command))
     }
 
     private func recipientIndices(of command: Command) -> [Int] {
@@ -44,20 +44,20 @@ extension Simulation {
     func commandAnswered(_ ticket: Ticket, _ answer: CommandAnswer, _ machine: Machine) {
         if ticket.isIssuedByNode { return }
         if machine.reportTickets.remove(ticket) != nil { return reportAnswered(ticket, KeptVerdict(answer)) }
-        guard let command = machine.commands.removeValue(forKey: ticket) else {
+        guard let command = machine.pendingCommands.removeValue(forKey: ticket) else {
             return fail("a command is answered twice")
         }
-        totals.commands += 1
+        totals.operatorCommands += 1
         // Only these answers guarantee that the command had no effect.
         if [.tryAgain, .nothingToDo, .scheduled, .quarantined, .notFound].contains(answer) {
             oracle.refusedCommands.insert(command.reason)
         }
         guard let message = oracle.messages[command.message] else { return }
         let isFinished = recipientIndices(of: command).allSatisfy {
-            message.recipients[$0].final != nil || !message.recipients[$0].resentFrom.isEmpty
+            message.recipients[$0].finalState != nil || !message.recipients[$0].resentFromUpstreams.isEmpty
         }
         switch (command.verb, answer) {
-        case (.cancel, .done) where command.keptFor == nil:
+        case (.cancel, .done) where command.restorableFor == nil:
             if !isFinished { fail("'cancel' of \(message.id) is done, and it is not finished on the disks") }
         case (.hold, .done):
             if !message.isHeld, !isFinished, !message.wasReleased {
@@ -68,7 +68,7 @@ extension Simulation {
         case (_, .notFound):
             // Check "not found" only on a single node, and only if the message has no uncommitted frame, which might have finished
             // it.
-            if message.answer == .queued, !message.isFinished, !message.isDamaged, message.isNewestCommitted,
+            if message.answer == .queued, !message.isFinished, !message.isDamaged, message.isNewestFrameCommitted,
                 machines.count == 1
             {
                 fail("\(message.id) is 'not found'")
@@ -80,10 +80,10 @@ extension Simulation {
     // MARK: Records
 
     func write(record key: String, _ value: [UInt8]?, at machine: Machine) {
-        recordKeys.insert(key)
+        operatorRecordKeys.insert(key)
         let ticket = makeTicket()
         machine.recordTickets[ticket] = key
-        feed(machine, .record(ticket, key: key, value: value, expiry: nil))
+        enqueueEvent(machine, .record(ticket, key: key, value: value, expiry: nil))
     }
 
     func handleRecordResult(_ ticket: Ticket, _ refused: String?, _ machine: Machine) {
@@ -92,7 +92,7 @@ extension Simulation {
         guard let key = machine.recordTickets.removeValue(forKey: ticket) else {
             return fail("\(machine.name): a record is answered that nobody wrote")
         }
-        if key == Simulation.crashRecordTicketLabel { machine.crashFile = [] }
+        if key == Simulation.crashRecordTicketLabel { machine.unrecordedCrashes = [] }
         if key == Simulation.finalizeTicketLabel {
             finalizeRefusal = refused
         } else if let refused, !key.hasPrefix("forgotten") {
@@ -103,16 +103,16 @@ extension Simulation {
 
     /// Removes all records that operators have set, and repeats that until every node agrees, because an unacknowledged
     /// write may be lost in a crash.
-    func clearRecords() {
-        guard violation == nil, !recordKeys.isEmpty else { return }
-        if let machine = machines.first(where: \.isLive) {
-            for key in recordKeys.sorted() where isRecordSet(key) { write(record: key, nil, at: machine) }
+    func clearOperatorRecords() {
+        guard violation == nil, !operatorRecordKeys.isEmpty else { return }
+        if let machine = machines.first(where: \.isRunningUnpaused) {
+            for key in operatorRecordKeys.sorted() where isRecordSet(key) { write(record: key, nil, at: machine) }
         }
         scheduler.after(.seconds(2)) { [unowned self] in
-            if recordKeys.contains(where: { isRecordSet($0) })
+            if operatorRecordKeys.contains(where: { isRecordSet($0) })
                 || machines.contains(where: { !$0.recordTickets.isEmpty })
             {
-                clearRecords()
+                clearOperatorRecords()
             }
         }
     }
@@ -128,10 +128,10 @@ extension Simulation {
     // MARK: Draining
 
     func drain(_ machine: Machine) {
-        guard machine.isLive, !machine.isDraining else { return }
-        count(.drain)
+        guard machine.isRunningUnpaused, !machine.isDraining else { return }
+        countFault(.drain)
         machine.isDraining = true
-        feed(machine, .drain)
+        enqueueEvent(machine, .drain)
         // The timeout allows for the longest wait for an upstream and for a slow disk. After it, the process is killed.
         scheduleAfter(plan.maximumDrainTime, machine) { [unowned self] in
             guard machine.isDraining else { return }
@@ -144,23 +144,23 @@ extension Simulation {
     func drainRequested(_ machine: Machine) {
         machine.isWaitingForClients = true
         scheduleAfter(min(plan.drainTimeout / 2, .seconds(1)), machine) { [unowned self] in
-            if machine.isWaitingForClients { feed(machine, .drain) }
+            if machine.isWaitingForClients { enqueueEvent(machine, .drain) }
         }
     }
 
-    func admitSessions(_ machine: Machine) { machine.isWaitingForClients = false }
+    func cancelWaitForClients(_ machine: Machine) { machine.isWaitingForClients = false }
 
     func drainSessions(_ machine: Machine) {
-        scheduleAfter(plan.drainTimeout, machine) { [unowned self] in feed(machine, .drainTimedOut) }
-        endSessions(machine)
+        scheduleAfter(plan.drainTimeout, machine) { [unowned self] in enqueueEvent(machine, .drainTimedOut) }
+        reportSessionsEndedIfIdle(machine)
     }
 
     /// Reports the end of the client sessions once all their messages are answered.
-    private func endSessions(_ machine: Machine) {
-        guard !machine.submissions.isEmpty || !machine.durableBytesByStream.isEmpty else {
-            return feed(machine, .sessionsEnded)
+    private func reportSessionsEndedIfIdle(_ machine: Machine) {
+        guard !machine.pendingSubmissions.isEmpty || !machine.durableBytesByStream.isEmpty else {
+            return enqueueEvent(machine, .sessionsEnded)
         }
-        scheduleAfter(.milliseconds(20), machine) { [unowned self] in endSessions(machine) }
+        scheduleAfter(.milliseconds(20), machine) { [unowned self] in reportSessionsEndedIfIdle(machine) }
     }
 
     func handleDrained(_ machine: Machine) {

@@ -14,13 +14,13 @@ package struct Plan: Sendable {
     package var configuration: NodeConfiguration
     package var faults: Set<Fault>
     /// The mean time between two crashes, if a kind of crash is enabled.
-    package var crashEvery = Duration.minutes(10)
+    package var meanCrashInterval = Duration.minutes(10)
     /// The chance of a crash between any two effects.
     package var crashProbabilityPerEffect = 0.0
     /// The mean time between two of the faults in `ClusterChaos.swift`.
-    package var clusterFaultEvery = Duration.seconds(3)
+    package var meanClusterFaultInterval = Duration.seconds(3)
     /// The mean time between two changes of an upstream's fault probabilities.
-    package var faultProfileEvery = Duration.minutes(10)
+    package var faultProfileChangeInterval = Duration.minutes(10)
     /// The one-way network delay to an upstream.
     package var upstreamLatency: ClosedRange<Duration> = .microseconds(50)...(.milliseconds(5))
     package var maximumContentBytes = 2000
@@ -29,7 +29,7 @@ package struct Plan: Sendable {
     package var deadRecipientFraction = 0.0
     /// All messages draw from the same few addresses, so that many recipients are suppressed.
     package var reusesAddresses = false
-    package var diskTotal = ByteCount.gibibytes(100)
+    package var diskCapacity = ByteCount.gibibytes(100)
     /// How long a drain waits for transactions in flight.
     package var drainTimeout = Duration.minutes(30)
     /// Clients use DSN, scheduled delivery, priorities and REQUIRETLS, and the upstreams differ in which they support.
@@ -48,9 +48,9 @@ package struct Plan: Sendable {
     /// With `hasMixedVersions`, whether operators finalize one version at a time, instead of going straight to the newest.
     package var finalizesEachVersion = false
     /// Empty disks are marked as belonging to a new cluster (`VersionGate.isNewCluster`), as in the product.
-    package var createsNewDisks = false
+    package var marksDisksAsNewCluster = false
     /// The mean time between two requests to compact all journals; nil for none.
-    package var promptCompactionEvery: Duration?
+    package var compactionRequestInterval: Duration?
     /// Every message has events, which a collector on each node stores.
     package var collectsEvents = false
     /// Whether simulated producers add messages to journals of their own, as broadcasts do (`Producers.swift`).
@@ -72,7 +72,7 @@ package struct Plan: Sendable {
     }
 
     /// Gives most mail an idempotency key, and makes the nodes look keys up on their peers, as large clusters do.
-    package mutating func useKeyLookups() {
+    package mutating func useIdempotencyKeyLookups() {
         (usesIdempotencyKeys, clientsResendAfterDisconnect) = (true, true)
         configuration.largestClusterWithoutKeyLookups = 1
     }

@@ -28,9 +28,9 @@ extension Plan {
         for fault in Fault.allCases where !separate.contains(fault) && random.chance(share) {
             faults.insert(fault)
         }
-        crashEvery = duration / random.number(1...8)
+        meanCrashInterval = duration / random.number(1...8)
         crashProbabilityPerEffect = random.pick([0, 0, 0.002, 0.01])
-        faultProfileEvery = duration / random.number(1...10)
+        faultProfileChangeInterval = duration / random.number(1...10)
         maximumRecipients = random.pick([1, 3, 20])
         deadRecipientFraction = random.pick([0, 0, 0.1, 0.5])
         if random.chance(0.3) { upstreamLatency = .milliseconds(5)...(.milliseconds(random.number(10...2000))) }
@@ -47,7 +47,7 @@ extension Plan {
             [Simulation.previousBuildVersions, Simulation.oldestBuildVersions],
         ])
         finalizesEachVersion = olderBuilds != [Simulation.oldestBuildVersions] || mixed.chance(0.5)
-        createsNewDisks = !hasMixedVersions
+        marksDisksAsNewCluster = !hasMixedVersions
         var direct = SeededRandom(seed: seed ^ 0xd1ec7)
         if direct.chance(0.3) {
             let last = self.configuration.upstreams.count - 1
@@ -61,7 +61,7 @@ extension Plan {
             self.configuration.compaction.delay = .milliseconds(compaction.pick([0, 1000]))
             self.configuration.compaction.laggingReplicaTimeout = .seconds(compaction.pick([0, 0, 2]))
             self.configuration.compaction.minimumFinishedSize = 0
-            if compaction.chance(0.5) { promptCompactionEvery = duration / compaction.number(3...30) }
+            if compaction.chance(0.5) { compactionRequestInterval = duration / compaction.number(3...30) }
         }
     }
 
@@ -71,10 +71,10 @@ extension Plan {
     private mutating func shortenIntervals(_ random: inout SeededRandom) {
         clientsResendAfterDisconnect = random.chance(0.3)
         drainTimeout = .milliseconds(random.pick([500, 2000, 8000]))
-        clusterFaultEvery = .milliseconds(random.number(800...8000))
-        crashEvery = .seconds(random.number(3...20))
+        meanClusterFaultInterval = .milliseconds(random.number(800...8000))
+        meanCrashInterval = .seconds(random.number(3...20))
         crashProbabilityPerEffect = random.pick([0, 0, 0.0005, 0.002])
-        faultProfileEvery = .seconds(random.number(3...20))
+        faultProfileChangeInterval = .seconds(random.number(3...20))
         if random.chance(0.3) { messages *= 3 }
         if upstreamLatency.upperBound > .milliseconds(500) { upstreamLatency = .milliseconds(5)...(.milliseconds(500)) }
     }

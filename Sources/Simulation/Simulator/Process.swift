@@ -17,48 +17,50 @@ extension Simulation {
         machine.configuration.replica = machine.replica
         machine.configuration.incarnation = machine.incarnation
         machine.configuration.versions = VersionGate(
-            readable: machine.installedBuildVersions, diskVersion: machine.disk.version,
+            readableVersions: machine.installedBuildVersions, diskVersion: machine.disk.clusterVersion,
             isNewCluster: machine.disk.isNewCluster,
             mayFinalizeItself: machine.disk.mayFinalizeItself
                 && machine.installedBuildVersions == Simulation.currentBuildVersions)
         machine.advertisedVersions = machine.configuration.versions.helloVersionRange
         let now = machine.now(scheduler.now)
         logTrace(
-            "\(machine.name) starts (process \(machine.processNumber)), journals: \(machine.disk.journals.map(\.short))"
+            "\(machine.name) starts (process \(machine.processNumber)), journals: \(machine.disk.journals.map(\.abbreviation))"
         )
         machine.node = Node(configuration: machine.configuration, at: now)
         do {
-            try machine.node?.recover(records: machine.disk.records)
+            try machine.node?.recover(records: machine.disk.encodedClusterRecords)
         } catch {
             return fail("\(machine.name): the records can't be read: \(error)")
         }
         // After a single node restarts, all its open attempts are orphaned, even without a takeover frame.
-        if machines.count == 1 { oracle.orphaned.formUnion(oracle.openAttempts) }
+        if machines.count == 1 { oracle.attemptsOpenAtTakeover.formUnion(oracle.openAttempts) }
         machine.node?.recover(acquainted: machine.disk.knownPeers.sorted())
         machine.node?.recover(progress: machine.disk.progress, previousIncarnation: 0, at: now)
         for (_, tombstone) in machine.disk.tombstones.sorted(by: { $0.key < $1.key }) {
             machine.node?.recover(tombstone: tombstone)
         }
-        checkPromises(machine)
+        checkAcknowledgedEpochsKept(machine)
         for journal in machine.disk.journals { recover(journal, machine, now) }
         recoverCrashes(of: machine, at: now)
         recordDurableFrames(machine)
         var effects: [NodeEffect] = []
         machine.node?.start(at: now, into: &effects)
-        feed(machine, .describe("address", Array("\(machine.name).example:2526".utf8)))
-        feed(machine, .diskSpace(free: diskFree(machine), total: plan.diskTotal))
-        observe(machine)
+        enqueueEvent(machine, .publishGossip("address", Array("\(machine.name).example:2526".utf8)))
+        enqueueEvent(machine, .diskSpace(free: diskFree(machine), total: plan.diskCapacity))
+        checkOwnershipAndCommits(machine)
         perform(effects, machine)
         for other in machines where other !== machine { connectSoon(machine, other) }
-        step(machine)
+        processInbox(machine)
     }
 
     /// Invariant 2: the disk must still have every epoch that the node has acknowledged to a peer.
-    private func checkPromises(_ machine: Machine) {
+    private func checkAcknowledgedEpochsKept(_ machine: Machine) {
         for (journal, epoch) in machine.disk.acknowledgedEpochs where journalOracles[journal]?.isRetired == false {
             let promised = machine.disk.promises[journal]?.epoch ?? 0
             if promised < epoch {
-                fail("I2: \(machine.name) starts at \(promised) of \(journal.short), having answered for \(epoch)")
+                fail(
+                    "I2: \(machine.name) starts at \(promised) of \(journal.abbreviation), having answered for \(epoch)"
+                )
             }
         }
     }
@@ -86,11 +88,13 @@ extension Simulation {
                     machine.node?.recover(frame: $0, of: journal)
                 })
             if let damage = result.damage {
-                logTrace("  \(journal.short): \(damage)\(result.hasFramesAfterDamage ? ", frames follow" : "")")
+                logTrace("  \(journal.abbreviation): \(damage)\(result.hasFramesAfterDamage ? ", frames follow" : "")")
             }
-            let committed = journalOracles[journal]?.end ?? 0
-            if machines.count == 1, result.end < committed, journalOracles[journal]?.isDamaged == false {
-                fail("journal \(journal.short) was committed up to \(committed), and the scan ends at \(result.end)")
+            let committed = journalOracles[journal]?.committedEndOffset ?? 0
+            if machines.count == 1, result.intactPrefixEnd < committed, journalOracles[journal]?.isDamaged == false {
+                fail(
+                    "journal \(journal.abbreviation) was committed up to \(committed), and the scan ends at \(result.intactPrefixEnd)"
+                )
             }
             let repair = try machine.node?.finishRecovery(journal: journal, scan: result) { frame in
                 _ = try scanJournal(
@@ -99,9 +103,9 @@ extension Simulation {
             }
             guard let repair else { return }
             carryOut(repair, journal, disk)
-            if repair == .leave { applySalvaged(found, journal, from: committed) }
+            if repair == .leaveForSalvage { applySalvaged(found, journal, from: committed) }
         } catch {
-            fail("the scan of \(journal.short) threw \(error)")
+            fail("the scan of \(journal.abbreviation) threw \(error)")
         }
     }
 
@@ -117,13 +121,13 @@ extension Simulation {
         }
     }
 
-    private func carryOut(_ repair: Repair, _ journal: JournalID, _ disk: SimulatedDisk) {
+    private func carryOut(_ repair: JournalFileRepair, _ journal: JournalID, _ disk: SimulatedDisk) {
         disk.files[journal]?.hasUndetectedDamage = false
         switch repair {
         case .none: break
-        case .leave: break
-        case .cut(let end, let isMarked):
-            logTrace("  \(journal.short) is cut to \(end)\(isMarked ? " and marked" : "")")
+        case .leaveForSalvage: break
+        case .truncate(let end, let isMarked):
+            logTrace("  \(journal.abbreviation) is cut to \(end)\(isMarked ? " and marked" : "")")
             if isMarked { disk.files[journal]?.isMarkedDamaged = true }
             disk.truncate(journal, to: end)
         }
@@ -131,9 +135,9 @@ extension Simulation {
     }
 
     /// Kills the process at once, discarding everything in its memory.
-    func killProcess(_ machine: Machine, losing loss: SimulatedDisk.Loss, restarts: Bool = true) {
+    func killProcess(_ machine: Machine, losing loss: SimulatedDisk.CrashDataLoss, restarts: Bool = true) {
         guard machine.node != nil else { return }
-        let waiting = machine.submissions.sorted { $0.key.number < $1.key.number }.map(\.value.clientMessage)
+        let waiting = machine.pendingSubmissions.sorted { $0.key.number < $1.key.number }.map(\.value.clientMessage)
         machine.discardProcessState()
         machine.hasPower = loss == .nothing
         var chance = random
@@ -152,7 +156,7 @@ extension Simulation {
         if machines.count > 1, rollFault(.flippedBits, 0.3) { corruptRandomCopies(machine) }
         recordDurableFrames(machine)
         for letter in waiting { connectionBroke(letter) }
-        if restarts { bootSoon(machine, within: isHealed ? .milliseconds(500) : plan.maximumDowntime) }
+        if restarts { bootSoon(machine, within: areFaultsHealed ? .milliseconds(500) : plan.maximumDowntime) }
     }
 
     /// Flips bits in a journal of a single node, and exempts the affected messages from the guarantees.
@@ -162,12 +166,14 @@ extension Simulation {
         guard let offset = machine.disk.flipBits(journal, &random) else { return }
         let hit = oracle.markDamaged(journal, at: offset)
         journalOracles[journal]?.isDamaged = true
-        logTrace("bits flip in \(journal.short) at \(offset): frame of \(hit.map(\.short).joined(separator: ", "))")
+        logTrace(
+            "bits flip in \(journal.abbreviation) at \(offset): frame of \(hit.map(\.abbreviation).joined(separator: ", "))"
+        )
     }
 
     /// Crashes the machine by a power loss or a kill, chosen at random among those that the plan enables.
     func injectRandomCrash(_ machine: Machine) {
-        guard machine.node != nil, !isHealed, !isAwaitingRevertDetection else { return }
+        guard machine.node != nil, !areFaultsHealed, !isAwaitingRevertDetection else { return }
         let kinds = [Fault.powerLoss, .kill].filter { plan.faults.contains($0) }
         guard !kinds.isEmpty else { return }
         crash(random.pick(kinds), machine)
@@ -175,13 +181,13 @@ extension Simulation {
 
     func crash(_ kind: Fault, _ machine: Machine) {
         guard machine.node != nil else { return }
-        count(kind)
+        countFault(kind)
         logTrace("\(machine.name): \(kind.rawValue)")
         killProcess(machine, losing: kind == .powerLoss ? .unsynced : .nothing)
     }
 
     func diskFree(_ machine: Machine) -> ByteCount {
         let used = machine.disk.usedBytes
-        return machine.disk.isFull ? 0 : ByteCount(bytes: plan.diskTotal.bytes - min(plan.diskTotal.bytes, used))
+        return machine.disk.isFull ? 0 : ByteCount(bytes: plan.diskCapacity.bytes - min(plan.diskCapacity.bytes, used))
     }
 }

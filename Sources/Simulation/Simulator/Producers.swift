@@ -14,7 +14,7 @@ extension Simulation {
         guard plan.hasProducers else { return }
         let interval = plan.isMultiNode ? Duration.seconds(2) : min(plan.duration / 20, .minutes(2))
         scheduler.after(random.duration(interval / 10...interval)) { [unowned self] in
-            for machine in live {
+            for machine in liveMachines {
                 openProducer(at: machine)
                 for status in machine.node?.producers(at: machine.now(scheduler.now)) ?? [] {
                     // During this delay the journal may change owner, or another batch may be appended, which makes `status` stale.
@@ -28,20 +28,20 @@ extension Simulation {
     }
 
     private func openProducer(at machine: Machine) {
-        guard !isHealed,
+        guard !areFaultsHealed,
             journalOracles.values.count(where: { $0.producedMessageCount != nil }) < Simulation.producerCount,
             let id = machine.node?.allotJournalID(at: machine.now(scheduler.now))
         else { return }
-        request(.open(id, CursorRecord([0])), machine)
+        request(.open(id, ProducerCursorRecord([0])), machine)
     }
 
     private func produce(_ status: ProducerStatus, _ machine: Machine) {
         let last = status.cursor.value[0]
-        var (messages, cursor) = ([ProducedMessage](), CursorRecord([last]))
-        if !isHealed, random.chance(0.15) {
+        var (messages, cursor) = ([ProducedMessage](), ProducerCursorRecord([last]))
+        if !areFaultsHealed, random.chance(0.15) {
             cursor.isPaused = true
         } else if last == Simulation.messagesPerProducer {
-            cursor = CursorRecord()
+            cursor = ProducerCursorRecord()
         } else if !status.cursor.isPaused {
             let count = min(random.number(1...4), Int(Simulation.messagesPerProducer - last), status.remainingCapacity)
             for number in (0..<UInt8(count)).map({ last + $0 + 1 }) {
@@ -55,13 +55,15 @@ extension Simulation {
 
     private func makeProducedSubmission(_ number: UInt8, _ machine: Machine) -> Submission? {
         guard let id = machine.node?.allotMessageID(at: machine.now(scheduler.now)) else { return nil }
-        nextToken += 1
-        let size = random.chance(0.01) ? Node.inlineLimit + 1000 : 200
-        let content = Simulation.content(token: nextToken, size: size, isEightBit: false)
-        let (sender, recipient) = (Array("news@example.com".utf8), Array("r\(number).\(nextToken)@d0.example.net".utf8))
+        nextMessageSerialNumber += 1
+        let size = random.chance(0.01) ? Node.maximumInlineContentBytes + 1000 : 200
+        let content = Simulation.content(token: nextMessageSerialNumber, size: size, isEightBit: false)
+        let (sender, recipient) = (
+            Array("news@example.com".utf8), Array("r\(number).\(nextMessageSerialNumber)@d0.example.net".utf8)
+        )
         oracle.add(
             TrackedMessage(
-                id: id, reversePath: sender, recipients: [recipient], content: content, submitted: scheduler.now))
+                id: id, reversePath: sender, recipients: [recipient], content: content, submittedAt: scheduler.now))
         return Submission(
             id: id, envelope: Envelope(reversePath: Address(parsed: sender), recipients: [Address(parsed: recipient)]),
             addedHeaders: [], content: .inline(content), size: UInt64(content.count), hasEightBit: false,
@@ -71,16 +73,18 @@ extension Simulation {
     private func request(_ request: ProducerRequest, _ machine: Machine) {
         let ticket = makeTicket()
         machine.producerTickets.insert(ticket)
-        feed(machine, .producer(ticket, request))
+        enqueueEvent(machine, .producer(ticket, request))
     }
 
     /// Checks a newly committed frame against invariant 14.
     func checkProducer(_ record: Record, of chronicle: JournalOracle) {
         guard plan.hasProducers, !chronicle.isDamaged else { return }
-        let (name, last) = (chronicle.id.short, chronicle.producedMessageCount ?? 0)
+        let (name, last) = (chronicle.id.abbreviation, chronicle.producedMessageCount ?? 0)
         switch record {
-        case .accept(let accept) where !accept.cursor.isEmpty:
-            if accept.cursor != [last + 1] { fail("I14: \(name) has message \(accept.cursor) after \(last)") }
+        case .accept(let accept) where !accept.producerCursor.isEmpty:
+            if accept.producerCursor != [last + 1] {
+                fail("I14: \(name) has message \(accept.producerCursor) after \(last)")
+            }
             chronicle.producedMessageCount = last + 1
             if oracle.messages[accept.id]?.answer == .unknown { oracle.messages[accept.id]?.answer = .queued }
         case .cursor(let cursor):
@@ -104,10 +108,10 @@ extension Simulation {
         }
     }
 
-    package var producedMessages: Int { journalOracles.values.reduce(0) { $0 + Int($1.producedMessageCount ?? 0) } }
+    package var producedMessageCount: Int { journalOracles.values.reduce(0) { $0 + Int($1.producedMessageCount ?? 0) } }
 
     /// Runs a simulation in which both producers and clients send mail. The seed determines the faults.
-    package static func producing(seed: UInt64, nodes: Int, mutant: String? = nil) -> Simulation {
+    package static func producerScenario(seed: UInt64, nodes: Int, mutant: String? = nil) -> Simulation {
         var plan = Plan(seed: seed, nodes: nodes, mutant: mutant)
         (plan.hasProducers, plan.collectsEvents) = (true, seed.isMultiple(of: 2))
         let simulation = Simulation(plan)

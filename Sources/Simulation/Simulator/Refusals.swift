@@ -36,7 +36,9 @@ extension Simulation {
     private static let domains = ["gmail.com", "outlook.com", "example.net", "example.org"]
 
     /// Runs a cluster whose upstreams refuse some senders, with replies drawn from `refusals`.
-    package static func refusals(seed: UInt64, _ refusals: [Refusal], trace: ((String) -> Void)? = nil) -> Simulation {
+    package static func senderRefusalScenario(seed: UInt64, _ refusals: [Refusal], trace: ((String) -> Void)? = nil)
+        -> Simulation
+    {
         var random = SeededRandom(seed: seed)
         let nodes = random.chance(0.5) ? 1 : 3
         var configuration = Plan.configuration(upstreams: random.chance(0.7) ? 1 : 2, seed: seed)
@@ -51,7 +53,7 @@ extension Simulation {
         simulation.onDelivery = { id, _, _ in isWaiting[id] = nil }
         for _ in 0..<2 where simulation.violation == nil {
             for index in simulation.upstreams.indices {
-                simulation.upstreams[index].refusal = random.pick(refusals)
+                simulation.upstreams[index].senderRefusal = random.pick(refusals)
                 simulation.upstreams[index].refusedSenders = Set(Simulation.refusedSenders.map { Array($0.utf8) })
             }
             // Send more messages than an upstream has connections, and enough to exceed every threshold on consecutive refusals.
@@ -67,8 +69,8 @@ extension Simulation {
                 simulation.checkNoCollateralDelay(isWaiting)
             }
         }
-        for index in simulation.upstreams.indices { simulation.upstreams[index].refusal = nil }
-        simulation.settle()
+        for index in simulation.upstreams.indices { simulation.upstreams[index].senderRefusal = nil }
+        simulation.healAndRunToCompletion()
         return simulation
     }
 
@@ -77,24 +79,25 @@ extension Simulation {
     private func sendToRandomDomain(from senders: [String], _ random: inout SeededRandom) -> MessageID? {
         let domain = random.pick(Simulation.domains)
         let node = Int.random(in: machines.indices, using: &random)
-        return send(from: random.pick(senders), to: ["r\(nextToken)@\(domain)"], at: node)
+        return send(from: random.pick(senders), to: ["r\(nextMessageSerialNumber)@\(domain)"], at: node)
     }
 
     private func checkNoCollateralDelay(_ messages: [MessageID: Instant]) {
         for (id, since) in messages.sorted(by: { $0.key < $1.key })
         where clock - since > Simulation.maximumCollateralDelay {
-            let replies = upstreams.compactMap { $0.refusal.map { "'\($0.reply)' to \($0.stage)" } }
+            let replies = upstreams.compactMap { $0.senderRefusal.map { "'\($0.reply)' to \($0.stage)" } }
             return fail(
-                "\(id) waits for \((clock - since).short) because others were refused: \(replies.joined(separator: ", "))"
+                "\(id) waits for \((clock - since).shortDescription) because others were refused: \(replies.joined(separator: ", "))"
             )
         }
     }
 
     /// Sends the refusal and returns true if the upstream refuses this sender at this stage, or has an incident there.
-    func refusesSender(_ path: [UInt8]?, at stage: Refusal.Stage, _ link: Link) -> Bool {
-        if applyIncident(at: stage, link) || hostRefuses(at: stage, link) { return true }
-        let upstream = upstreams[link.upstream]
-        guard let refusal = upstream.refusal, refusal.stage == stage, let path, upstream.refusedSenders.contains(path)
+    func applySenderRefusal(_ path: [UInt8]?, at stage: Refusal.Stage, _ link: UpstreamLink) -> Bool {
+        if applyIncident(at: stage, link) || applyHostBehaviour(at: stage, link) { return true }
+        let upstream = upstreams[link.upstreamIndex]
+        guard let refusal = upstream.senderRefusal, refusal.stage == stage, let path,
+            upstream.refusedSenders.contains(path)
         else { return false }
         if refusal.reply.isPermanent { markRefused(from: path, link) }
         reply(refusal.reply, link)

@@ -6,9 +6,9 @@ package import SMTP
 /// apply.
 extension Simulation {
     package struct StartedTransaction: Sendable {
-        package var message: MessageID
+        package var messageStatus: MessageID
         package var upstream: String
-        package var recipients: Int
+        package var recipientCount: Int
         package var at: Instant
         package var attempt: UInt32
     }
@@ -42,16 +42,17 @@ extension Simulation {
         from sender: String? = "s@example.com", to recipients: [String], at node: Int = 0, hasKey: Bool = false,
         mayStream: Bool = true
     ) -> MessageID? {
-        nextToken += 1
+        nextMessageSerialNumber += 1
         let letter = ClientMessage(
-            token: nextToken, sender: sender.map { Array($0.utf8) }, recipients: recipients.map { Array($0.utf8) },
+            serialNumber: nextMessageSerialNumber, sender: sender.map { Array($0.utf8) },
+            recipients: recipients.map { Array($0.utf8) },
             size: 200, isEightBit: random.chance(0.2), tries: 0)
         letter.hasMessageIDAndDate = true
-        letter.hasKey = hasKey
+        letter.hasIdempotencyKey = hasKey
         letter.mayStream = mayStream
         let id = submit(letter, to: machines[node])
         if let id { clientMessages[id] = letter }
-        step(machines[node])
+        processInbox(machines[node])
         return id
     }
 
@@ -59,23 +60,23 @@ extension Simulation {
     package func sendAgain(_ id: MessageID, at node: Int) {
         guard let letter = clientMessages[id] else { return }
         submit(letter, to: machines[node])
-        step(machines[node])
+        processInbox(machines[node])
     }
 
     /// Makes the message's client disconnect before it gets a reply.
-    package func hangUp(_ id: MessageID, at node: Int) {
-        feed(machines[node], .submitterGone(id))
-        step(machines[node])
+    package func disconnectClient(_ id: MessageID, at node: Int) {
+        enqueueEvent(machines[node], .submitterGone(id))
+        processInbox(machines[node])
     }
 
     package func issueCommand(
         _ verb: Command.Verb, _ id: MessageID, recipients: Set<Int>? = nil, keptFor: Duration? = nil
     ) {
         var command = Command(verb, id, by: "test")
-        command.keptFor = keptFor
+        command.restorableFor = keptFor
         command.recipients = recipients
         issue(command, mayStray: false)
-        for machine in machines { step(machine) }
+        for machine in machines { processInbox(machine) }
     }
 
     /// Sets the upstream's faults, each with its probability per opportunity.
@@ -85,7 +86,7 @@ extension Simulation {
     }
 
     /// Sets how long every upstream takes to answer a final dot.
-    package func delayDots(by time: Duration) { dotDelay = time }
+    package func delayFinalDotReplies(by time: Duration) { finalDotReplyDelay = time }
 
     /// Makes the upstream reject a recipient domain with `reply`, at RCPT or at the final dot. Nil lifts the block.
     package func block(_ upstream: String, at domain: String, with reply: Reply?, isAtDot: Bool = false) {
@@ -114,24 +115,24 @@ extension Simulation {
     package var nodeCount: Int { machines.count }
     package func name(of node: Int) -> String { machines[node].name }
 
-    package func message(_ id: MessageID) -> MessageStatus? { status(of: id) }
+    package func messageStatus(_ id: MessageID) -> MessageStatus? { status(of: id) }
 
     /// How often upstreams accepted the message, summed over its recipients.
-    package func deliveries(of id: MessageID) -> Int {
+    package func deliveryCount(of id: MessageID) -> Int {
         oracle.messages[id]?.recipients.reduce(0) { $0 + $1.deliveries.count } ?? 0
     }
 
     /// The number of messages that a client resent and that were delivered under more than one id.
-    package var sentTwice: Int {
+    package var duplicatedResubmissionCount: Int {
         submittedMessages.count { letter in
-            letter.hasMessageIDAndDate && letter.ids.count { deliveries(of: $0) > 0 } > 1
+            letter.hasMessageIDAndDate && letter.assignedIDs.count { deliveryCount(of: $0) > 0 } > 1
         }
     }
 
     package func isFinished(_ id: MessageID) -> Bool { oracle.messages[id]?.isFinished ?? false }
 
     /// The number of accepted messages that are not finished.
-    package var backlog: Int { oracle.unfinished.count }
+    package var unfinishedMessageCount: Int { oracle.unfinished.count }
 
     // MARK: Nodes
 
@@ -147,7 +148,7 @@ extension Simulation {
 
     package func drain(_ node: Int) {
         drain(machines[node])
-        step(machines[node])
+        processInbox(machines[node])
     }
 
     package func wipe(_ node: Int) { wipe(machines[node], keepsFormer: false) }
@@ -156,8 +157,8 @@ extension Simulation {
     package func declareDisksLost(_ disks: [ReplicaID], at node: Int) {
         let ticket = makeTicket()
         machines[node].recordTickets[ticket] = "given up"
-        feed(machines[node], .giveUp(ticket, disks))
-        step(machines[node])
+        enqueueEvent(machines[node], .declareDisksLost(ticket, disks))
+        processInbox(machines[node])
     }
 
     /// Partitions these nodes from the others. An empty set ends the partition.

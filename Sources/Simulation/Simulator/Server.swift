@@ -4,9 +4,9 @@ import SMTP
 
 /// The simulated upstream's SMTP server. It outlives the node's process, so data in flight can still arrive.
 extension Simulation {
-    func greet(_ link: Link) {
-        let upstream = link.upstream
-        if applyIncident(at: nil, link) || hostRefuses(at: nil, link) { return }
+    func greet(_ link: UpstreamLink) {
+        let upstream = link.upstreamIndex
+        if applyIncident(at: nil, link) || applyHostBehaviour(at: nil, link) { return }
         if rollUpstreamFault(.hang, upstream) { return link.server.phase = .silent }
         if rollUpstreamFault(.drop, upstream) { return hangUp(link) }
         if rollUpstreamFault(.greetPermanent, upstream) {
@@ -22,17 +22,17 @@ extension Simulation {
     }
 
     /// Injects the fault of an upstream that closes an idle connection at a random time.
-    private func scheduleIdleClose(_ link: Link) {
-        guard rollUpstreamFault(.staleConnection, link.upstream) else { return }
+    private func scheduleIdleClose(_ link: UpstreamLink) {
+        guard rollUpstreamFault(.staleConnection, link.upstreamIndex) else { return }
         let wait = random.duration(acrossOrdersOf: .milliseconds(10)...(.seconds(10)))
         scheduler.after(wait) { [unowned self] in
-            guard link.server.phase == .commands, !link.server.hasMail else { return }
+            guard link.server.phase == .commands, !link.server.hasMailCommand else { return }
             if random.chance(0.5) { reply(Reply(421, text: Array("idle for too long".utf8)), link) }
             hangUp(link)
         }
     }
 
-    func receiveAtServer(_ item: ToServer, _ link: Link) {
+    func receiveAtServer(_ item: ClientTransmission, _ link: UpstreamLink) {
         if barrier(link) == .blackHole { dropPacket(link) }
         guard link.server.phase != .closed, violation == nil else { return }
         switch item {
@@ -40,7 +40,7 @@ extension Simulation {
             link.server.phase = .closed
             return
         case .handshake:
-            if rollUpstreamFault(.failTLS, link.upstream) { return hangUp(link) }
+            if rollUpstreamFault(.failTLS, link.upstreamIndex) { return hangUp(link) }
             link.server.reset()
             link.server.buffer = []
             scheduleAfter(randomUpstreamLatency(), link) { [unowned self] in
@@ -52,7 +52,7 @@ extension Simulation {
             guard link.server.phase == .content else { return }
             link.server.content += bytes
             link.server.transaction = transaction
-            if rollUpstreamFault(.contentRefused, link.upstream) {
+            if rollUpstreamFault(.contentRefused, link.upstreamIndex) {
                 refuse(link, makeReply(552, 5, 3, 4, "that is too much"))
                 return hangUp(link)
             }
@@ -67,7 +67,7 @@ extension Simulation {
         serve(link)
     }
 
-    private func serve(_ link: Link) {
+    private func serve(_ link: UpstreamLink) {
         while link.server.phase == .commands || link.server.phase == .content, let line = link.server.popLine() {
             if link.server.phase == .content {
                 // A dot arrives as plain bytes only after a DATA without recipients; otherwise it is a `.dot` item.
@@ -78,10 +78,10 @@ extension Simulation {
         }
     }
 
-    private func handleSMTPCommand(_ line: [UInt8], _ link: Link) {
+    private func handleSMTPCommand(_ line: [UInt8], _ link: UpstreamLink) {
         let text = String(decoding: line, as: UTF8.self)
         logTrace("\(link.name) ⇒ \(text)")
-        let upstream = link.upstream
+        let upstream = link.upstreamIndex
         if text == "QUIT" {
             reply(makeReply(221, 2, 0, 0, "bye"), link)
             return hangUp(link)
@@ -114,44 +114,44 @@ extension Simulation {
         }
     }
 
-    private func handleEHLO(_ link: Link, isExtended: Bool) {
-        if isExtended, rollUpstreamFault(.refuseEHLO, link.upstream) {
+    private func handleEHLO(_ link: UpstreamLink, isExtended: Bool) {
+        if isExtended, rollUpstreamFault(.refuseEHLO, link.upstreamIndex) {
             return reply(random.pick([makeReply(502, 5, 5, 1, "what?"), makeReply(451, 4, 3, 0, "not now")]), link)
         }
-        var offers = upstreams[link.upstream].capabilities
-        if case .limitsRecipients(let limit) = internet.behaviour(of: link.host) { offers.recipientLimit = limit }
-        if !isExtended { upstreams[link.upstream].recordHELOFallback() }
-        link.server.offers = isExtended ? offers : Capabilities()
-        var lines = [upstreams[link.upstream].name]
+        var offers = upstreams[link.upstreamIndex].capabilities
+        if case .limitsRecipients(let limit) = internet.behaviour(of: link.mxHost) { offers.recipientLimit = limit }
+        if !isExtended { upstreams[link.upstreamIndex].recordHELOFallback() }
+        link.server.offeredCapabilities = isExtended ? offers : Capabilities()
+        var lines = [upstreams[link.upstreamIndex].name]
         if isExtended {
             if offers.pipelining { lines.append("PIPELINING") }
             if offers.eightBitMIME { lines.append("8BITMIME") }
             if offers.smtputf8 { lines.append("SMTPUTF8") }
             if offers.startTLS { lines.append("STARTTLS") }
             if offers.chunking { lines.append("CHUNKING") }
-            if offers.size { lines.append("SIZE " + (offers.sizeLimit.map { "\($0)" } ?? "0")) }
+            if offers.supportsSize { lines.append("SIZE " + (offers.sizeLimit.map { "\($0)" } ?? "0")) }
             if offers.dsn { lines.append("DSN") }
             if offers.requireTLS { lines.append("REQUIRETLS") }
-            if offers.priority { lines.append("MT-PRIORITY") }
+            if offers.supportsPriority { lines.append("MT-PRIORITY") }
             let limits = [
-                offers.recipientLimit.map { "RCPTMAX=\($0)" }, offers.messageLimit.map { "MAILMAX=\($0)" },
-                offers.domainLimit.map { "RCPTDOMAINMAX=\($0)" },
+                offers.recipientLimit.map { "RCPTMAX=\($0)" }, offers.transactionsPerConnection.map { "MAILMAX=\($0)" },
+                offers.recipientDomainLimit.map { "RCPTDOMAINMAX=\($0)" },
             ].compactMap { $0 }
             if !limits.isEmpty { lines.append("LIMITS " + limits.joined(separator: " ")) }
         }
         reply(Reply(250, text: Array(lines.joined(separator: "\n").utf8)), link)
     }
 
-    func markRefused(from path: [UInt8], _ link: Link) {
+    func markRefused(from path: [UInt8], _ link: UpstreamLink) {
         for transaction in link.transactions.values where (transaction.request.reversePath?.bytes ?? []) == path {
             for recipient in transaction.request.recipients { markRefused(transaction.message, recipient.bytes) }
         }
     }
 
-    private func handleMAIL(_ line: [UInt8], _ link: Link) {
+    private func handleMAIL(_ line: [UInt8], _ link: UpstreamLink) {
         let path = addressInAngleBrackets(line)
-        let upstream = link.upstream
-        if refusesSender(path, at: .mail, link) { return }
+        let upstream = link.upstreamIndex
+        if applySenderRefusal(path, at: .mail, link) { return }
         if rollUpstreamFault(.mailTransient, upstream) { return reply(makeReply(451, 4, 3, 0, "not now"), link) }
         if rollUpstreamFault(.mailRights, upstream) {
             // With direct delivery, this reply is final for the transaction's recipients.
@@ -163,36 +163,36 @@ extension Simulation {
             return reply(makeReply(550, 5, 1, 8, "not this sender"), link)
         }
         link.server.reset()
-        link.server.hasMail = true
+        link.server.hasMailCommand = true
         link.server.reversePath = path
         let words = String(decoding: line, as: UTF8.self).split(separator: " ")
         link.server.isEightBit = words.contains("BODY=8BITMIME")
         link.server.isInternationalized = words.contains("SMTPUTF8")
         link.server.requiresTLS = words.contains("REQUIRETLS")
-        let offers = link.server.offers
+        let offers = link.server.offeredCapabilities
         for word in words.dropFirst(2) {
             let isKnown =
                 switch word.prefix(while: { $0 != "=" }) {
                 case "RET", "ENVID": offers.dsn
                 case "REQUIRETLS": offers.requireTLS
-                case "MT-PRIORITY": offers.priority
+                case "MT-PRIORITY": offers.supportsPriority
                 case "SIZE", "BODY", "SMTPUTF8": true
                 default: false
                 }
             if !isKnown { fail("MAIL has \(word), which \(upstreams[upstream].name) does not offer") }
         }
-        if let limit = offers.messageLimit, link.server.completedTransactionCount >= limit {
+        if let limit = offers.transactionsPerConnection, link.server.completedTransactionCount >= limit {
             fail("more transactions than LIMITS says")
         }
         reply(makeReply(250, 2, 1, 0, "ok"), link)
     }
 
-    private func handleRCPT(_ line: [UInt8], _ link: Link) {
+    private func handleRCPT(_ line: [UInt8], _ link: UpstreamLink) {
         let address = addressInAngleBrackets(line)
-        let upstream = link.upstream
-        guard link.server.hasMail else { return reply(makeReply(503, 5, 5, 1, "MAIL first"), link) }
-        if refusesSender(link.server.reversePath, at: .rcpt, link) { return }
-        if hostRefuses(address, link) { return }
+        let upstream = link.upstreamIndex
+        guard link.server.hasMailCommand else { return reply(makeReply(503, 5, 5, 1, "MAIL first"), link) }
+        if applySenderRefusal(link.server.reversePath, at: .rcpt, link) { return }
+        if applyHostBehaviour(address, link) { return }
         if barrier(link) == .blockedAtRecipient {
             return reply(makeReply(554, 5, 7, 1, "<relay[192.0.2.7]>: Client host rejected: Access denied"), link)
         }
@@ -226,46 +226,52 @@ extension Simulation {
         link.server.recipients.append(address)
         let parameters = text(line).drop { $0 != ">" }.dropFirst(2)
         link.server.recipientParameters[address] = String(parameters)
-        if !parameters.isEmpty, !link.server.offers.dsn { fail("RCPT has \(parameters), which nobody offers") }
-        if let limit = link.server.offers.recipientLimit, link.server.recipients.count > limit {
+        if !parameters.isEmpty, !link.server.offeredCapabilities.dsn {
+            fail("RCPT has \(parameters), which nobody offers")
+        }
+        if let limit = link.server.offeredCapabilities.recipientLimit, link.server.recipients.count > limit {
             fail("more recipients than LIMITS says")
         }
         let domains = Set(link.server.recipients.map { text($0).split(separator: "@").last })
-        if let limit = link.server.offers.domainLimit, domains.count > limit { fail("more domains than LIMITS says") }
+        if let limit = link.server.offeredCapabilities.recipientDomainLimit, domains.count > limit {
+            fail("more domains than LIMITS says")
+        }
         reply(makeReply(250, 2, 1, 5, "ok"), link)
     }
 
-    private func handleDATA(_ link: Link) {
-        let upstream = link.upstream
-        guard link.server.hasMail else { return reply(makeReply(503, 5, 5, 1, "MAIL first"), link) }
+    private func handleDATA(_ link: UpstreamLink) {
+        let upstream = link.upstreamIndex
+        guard link.server.hasMailCommand else { return reply(makeReply(503, 5, 5, 1, "MAIL first"), link) }
         guard !link.server.recipients.isEmpty else {
             // Real servers reply to DATA without valid recipients with either 554 or 354 (RFC 2920 §3.1).
             if random.chance(0.8) { return reply(makeReply(554, 5, 5, 1, "no valid recipients"), link) }
             link.server.phase = .content
             return reply(Reply(354, text: Array("go ahead".utf8)), link)
         }
-        if refusesSender(link.server.reversePath, at: .data, link) { return }
+        if applySenderRefusal(link.server.reversePath, at: .data, link) { return }
         if rollUpstreamFault(.dataTransient, upstream) { return reply(makeReply(451, 4, 3, 0, "not now"), link) }
         if rollUpstreamFault(.dataPermanent, upstream) { return refuse(link, makeReply(554, 5, 7, 1, "no")) }
         link.server.phase = .content
         reply(Reply(354, text: Array("go ahead".utf8)), link)
     }
 
-    private func handleBDAT(_ bytes: [UInt8], _ transaction: Transaction, _ link: Link) {
-        guard link.server.hasMail, !link.server.recipients.isEmpty else {
+    private func handleBDAT(_ bytes: [UInt8], _ transaction: Transaction, _ link: UpstreamLink) {
+        guard link.server.hasMailCommand, !link.server.recipients.isEmpty else {
             return reply(makeReply(503, 5, 5, 1, "recipients first"), link)
         }
-        if refusesSender(link.server.reversePath, at: .data, link) { return }
-        if rollUpstreamFault(.dataTransient, link.upstream) { return reply(makeReply(451, 4, 3, 0, "not now"), link) }
-        if rollUpstreamFault(.dataPermanent, link.upstream) { return refuse(link, makeReply(554, 5, 7, 1, "no")) }
+        if applySenderRefusal(link.server.reversePath, at: .data, link) { return }
+        if rollUpstreamFault(.dataTransient, link.upstreamIndex) {
+            return reply(makeReply(451, 4, 3, 0, "not now"), link)
+        }
+        if rollUpstreamFault(.dataPermanent, link.upstreamIndex) { return refuse(link, makeReply(554, 5, 7, 1, "no")) }
         link.server.phase = .content
         link.server.content = bytes
         link.server.transaction = transaction
         reply(makeReply(250, 2, 0, 0, "go on"), link)
     }
 
-    private func handleFinalDot(_ link: Link) {
-        let upstream = link.upstream
+    private func handleFinalDot(_ link: UpstreamLink) {
+        let upstream = link.upstreamIndex
         defer {
             if link.server.phase == .content { link.server.phase = .commands }
             link.server.completedTransactionCount += 1
@@ -274,23 +280,23 @@ extension Simulation {
         guard !link.server.recipients.isEmpty else {
             return reply(makeReply(554, 5, 5, 1, "no valid recipients"), link)
         }
-        if refusesSender(link.server.reversePath, at: .eod, link) { return }
+        if applySenderRefusal(link.server.reversePath, at: .eod, link) { return }
         let domains = link.server.recipients.compactMap { text($0).split(separator: "@").last.map(String.init) }
         if let block = domains.lazy.compactMap({ self.upstreams[upstream].blockedDomainRepliesAtDot[$0] }).first {
             return refuse(link, block)
         }
         let now = scheduler.now
-        upstreams[upstream].busyUntil.removeAll { $0 <= now }
-        if upstreams[upstream].busyUntil.count >= upstreams[upstream].concurrencyLimit {
+        upstreams[upstream].processingEndTimes.removeAll { $0 <= now }
+        if upstreams[upstream].processingEndTimes.count >= upstreams[upstream].concurrencyLimit {
             return reply(Reply(432, 4, 3, 2, "Concurrent connections limit exceeded"), link)
         }
         if rollUpstreamFault(.drop, upstream) {
-            if random.chance(0.5) { accept(link) }
+            if random.chance(0.5) { acceptMessage(link) }
             return hangUp(link)
         }
         if rollUpstreamFault(.dotLost, upstream) { return link.server.phase = .silent }
         if rollUpstreamFault(.dotUnanswered, upstream) {
-            accept(link)
+            acceptMessage(link)
             if random.chance(0.5) { return hangUp(link) }
             return link.server.phase = .silent
         }
@@ -299,28 +305,29 @@ extension Simulation {
                 random.pick([makeReply(451, 4, 3, 0, "not now"), makeReply(421, 4, 3, 2, "shutting down")]), link)
         }
         if rollUpstreamFault(.dotPermanent, upstream) {
-            return refuse(link, makeReply(554, 5, 7, 1, "we do not want it"), after: dotDelay ?? .zero)
+            return refuse(link, makeReply(554, 5, 7, 1, "we do not want it"), after: finalDotReplyDelay ?? .zero)
         }
-        accept(link)
+        acceptMessage(link)
         let longest = rollUpstreamFault(.dotSlow, upstream) ? plan.maximumReplyDelay : .milliseconds(50)
-        let work = dotDelay ?? random.duration(acrossOrdersOf: max(.microseconds(100), longest / 50)...longest)
-        upstreams[upstream].busyUntil.append(now + work)
+        let work =
+            finalDotReplyDelay ?? random.duration(acrossOrdersOf: max(.microseconds(100), longest / 50)...longest)
+        upstreams[upstream].processingEndTimes.append(now + work)
         reply(makeReply(250, 2, 0, 0, "taken"), link, after: work)
     }
 
     /// Counts the message as delivered, whether or not the reply reaches the node.
-    private func accept(_ link: Link) {
+    private func acceptMessage(_ link: UpstreamLink) {
         guard let transaction = link.server.transaction else { return fail("a dot that nobody wrote") }
-        recordDelivery(transaction, link.server, upstream: link.upstream)
+        recordDelivery(transaction, link.server, upstream: link.upstreamIndex)
     }
 
-    private func refuse(_ link: Link, _ reply: Reply, after work: Duration = .zero) {
+    private func refuse(_ link: UpstreamLink, _ reply: Reply, after work: Duration = .zero) {
         for address in link.server.recipients { markRefused(address, link) }
         self.reply(reply, link, after: work)
     }
 
-    private func markRefused(_ address: [UInt8], _ link: Link) {
-        upstreams[link.upstream].rejectedAddresses.insert(address)
+    private func markRefused(_ address: [UInt8], _ link: UpstreamLink) {
+        upstreams[link.upstreamIndex].rejectedAddresses.insert(address)
         for transaction in link.transactions.values
         where transaction.request.recipients.contains(where: { $0.bytes == address }) {
             markRefused(transaction.message, address)

@@ -11,7 +11,7 @@ import Primitives
 final class SimulatedDisk {
     enum Operation {
         case request(DiskRequest)
-        case content(Ticket, ContentReference, limit: Int)
+        case readContent(Ticket, ContentReference, limit: Int)
         case recordKnownPeer(ReplicaID)
     }
 
@@ -39,7 +39,7 @@ final class SimulatedDisk {
         var recordedFrameCount = 0
         var matchingFrameCount = 0
 
-        var isWhole: Bool { !isMarkedDamaged && !hasUndetectedDamage }
+        var isIntact: Bool { !isMarkedDamaged && !hasUndetectedDamage }
 
         func holds(_ place: JournalOracle.FramePosition) -> Bool {
             let index = frames.partitioningIndex { $0.offset >= place.offset }
@@ -59,7 +59,7 @@ final class SimulatedDisk {
     var promises: [JournalID: Promise] = [:]
     var tombstones: [JournalID: Tombstone] = [:]
     var knownPeers: Set<ReplicaID> = []
-    var records: [UInt8]?
+    var encodedClusterRecords: [UInt8]?
     var progress = DiskProgress()
     /// `revertCount` counts reverts to a snapshot; `revertedJournals` holds the journals that have not caught up since.
     var revertCount = 0
@@ -67,17 +67,17 @@ final class SimulatedDisk {
     /// The journals that are marked as damaged before they have a file.
     var damagedJournalsWithoutFile: Set<JournalID> = []
     /// The cluster version that the disk is marked with. Builds that cannot read it do not start.
-    var version = VersionGate.readable.lowerBound
+    var clusterVersion = VersionGate.readableVersions.lowerBound
     var isNewCluster = false
     var mayFinalizeItself = false
-    private(set) var setAside: Set<JournalID> = []
+    private(set) var setAsideJournals: Set<JournalID> = []
     private(set) var queue: [Operation] = []
     private(set) var operationsInProgress: [Operation]?
     /// The operations that wait for free space on a full disk.
     private(set) var operationsAwaitingSpace: [Operation] = []
     var isFull = false
     /// Whether reserved space still allows writes while the disk is full.
-    var hasReserve = true
+    var hasReservedSpace = true
     /// Describes the first invalid request, which fails the run.
     private(set) var firstInvalidRequest: String?
     /// The journals whose copies have changed since the checks last cleared this set.
@@ -96,8 +96,8 @@ final class SimulatedDisk {
     var journals: [JournalID] { Set(files.keys).union(promises.keys).sorted() }
     var usedBytes: UInt64 { files.values.reduce(0) { $0 + UInt64($1.allocatedByteCount) } }
     /// Whether the copy really has all the frames that it acknowledged. The node may not know that it has lost some.
-    func isWhole(_ journal: JournalID) -> Bool {
-        !revertedJournals.contains(journal) && files[journal]?.isWhole ?? !damagedJournalsWithoutFile.contains(journal)
+    func isIntact(_ journal: JournalID) -> Bool {
+        !revertedJournals.contains(journal) && files[journal]?.isIntact ?? !damagedJournalsWithoutFile.contains(journal)
     }
 
     var isIdle: Bool { queue.isEmpty && operationsInProgress == nil && operationsAwaitingSpace.isEmpty }
@@ -117,12 +117,12 @@ final class SimulatedDisk {
         var bytes: [UInt8] = []
         for run in reference.byteRanges {
             let start = Int(run.offset)
-            let end = start + Int(run.count)
-            if let frame = reference.frame, run.offset >= reference.frameOffset,
-                end <= Int(reference.frameOffset) + frame.count
+            let end = start + Int(run.byteCount)
+            if let frame = reference.cachedSegment, run.offset >= reference.cachedSegmentOffset,
+                end <= Int(reference.cachedSegmentOffset) + frame.count
             {
-                let base = start - Int(reference.frameOffset)
-                bytes += frame[base..<base + Int(run.count)]
+                let base = start - Int(reference.cachedSegmentOffset)
+                bytes += frame[base..<base + Int(run.byteCount)]
             } else if let file = files[reference.journal], end <= file.bytes.count {
                 bytes += file.bytes[start..<end]
             } else if let queued = bytesAfterQueuedWrites(reference.journal, start..<end) {
@@ -137,7 +137,7 @@ final class SimulatedDisk {
 
     func hasWritten(_ reference: ContentReference) -> Bool {
         let length = files[reference.journal]?.bytes.count ?? 0
-        return reference.byteRanges.allSatisfy { $0.offset + UInt64($0.count) <= UInt64(length) }
+        return reference.byteRanges.allSatisfy { $0.offset + UInt64($0.byteCount) <= UInt64(length) }
     }
 
     /// The bytes that a range will hold after the queued writes. A real read would wait for those writes.
@@ -169,7 +169,7 @@ final class SimulatedDisk {
 extension SimulatedDisk {
     /// Starts a round with all queued operations. Returns false if a round is in progress or nothing can run.
     func beginRound() -> Bool {
-        if !isFull || hasReserve, !operationsAwaitingSpace.isEmpty {
+        if !isFull || hasReservedSpace, !operationsAwaitingSpace.isEmpty {
             queue = operationsAwaitingSpace + queue
             operationsAwaitingSpace = []
         }
@@ -201,7 +201,7 @@ extension SimulatedDisk {
     }
 
     private func lacksRoom(_ operation: Operation) -> Bool {
-        guard isFull, !hasReserve, case .request(.write(let journal, let offset, let bytes, _)) = operation else {
+        guard isFull, !hasReservedSpace, case .request(.write(let journal, let offset, let bytes, _)) = operation else {
             return false
         }
         return Int(offset) + bytes.count > files[journal]?.allocatedByteCount ?? 0
@@ -211,7 +211,7 @@ extension SimulatedDisk {
         if let journal = operation.journal { changedJournals.insert(journal) }
         switch operation {
         case .request(let request): perform(request, &answers)
-        case .content(let ticket, let reference, let limit):
+        case .readContent(let ticket, let reference, let limit):
             answers.append(.contentRead(ticket, content(reference, limit: limit)))
         case .recordKnownPeer(let peer): knownPeers.insert(peer)
         }
@@ -243,10 +243,10 @@ extension SimulatedDisk {
         case .storeProgress(let progress):
             self.progress = progress
             answers.append(.cluster(.progressStored))
-        case .rescue(let journal): files[journal] = nil
-        case .setAside(let journal):
-            if files[journal] == nil { recordInvalidRequest("\(journal.short) set aside, which does not exist") }
-            setAside.insert(journal)
+        case .setAsideForRequeue(let journal): files[journal] = nil
+        case .setAsideAsDamaged(let journal):
+            if files[journal] == nil { recordInvalidRequest("\(journal.abbreviation) set aside, which does not exist") }
+            setAsideJournals.insert(journal)
             files[journal] = nil
             promises[journal] = nil
         case .read(let request):
@@ -257,15 +257,16 @@ extension SimulatedDisk {
         case .compact(let journal, let checkpoint, _): answers.append(compact(journal, checkpoint: checkpoint))
         case .scan(let journal, let number, let end): scan(journal, number, upTo: end, &answers)
         case .storeRecords(let bytes, let offset, let version):
-            if offset > 0, offset != UInt64(records?.count ?? 0) {
-                recordInvalidRequest("the records are written at \(offset), and end at \(records?.count ?? 0)")
+            if offset > 0, offset != UInt64(encodedClusterRecords?.count ?? 0) {
+                recordInvalidRequest(
+                    "the records are written at \(offset), and end at \(encodedClusterRecords?.count ?? 0)")
             }
-            records = offset == 0 ? bytes : (records ?? []) + bytes
+            encodedClusterRecords = offset == 0 ? bytes : (encodedClusterRecords ?? []) + bytes
             answers.append(.recordsStored(version: version))
-        case .markDisk(let version):
-            self.version = version
+        case .storeDiskVersion(let version):
+            self.clusterVersion = version
             isNewCluster = false
-            answers.append(.diskMarked(version: version))
+            answers.append(.diskVersionStored(version: version))
         }
     }
 
@@ -278,11 +279,11 @@ extension SimulatedDisk {
     private func write(_ journal: JournalID, _ offset: Int, _ bytes: [UInt8]) {
         if offset == 0 { create(journal) }
         guard let count = files[journal]?.bytes.count else {
-            return recordInvalidRequest("\(journal.short) is written at \(offset), and has no beginning")
+            return recordInvalidRequest("\(journal.abbreviation) is written at \(offset), and has no beginning")
         }
         // Allow a write beyond the end of `bytes`: the previous frame may end with zeros, which look like unwritten space.
         guard offset >= count, offset - count < 1 << 20 else {
-            return recordInvalidRequest("\(journal.short) is written at \(offset), and ends at \(count)")
+            return recordInvalidRequest("\(journal.abbreviation) is written at \(offset), and ends at \(count)")
         }
         files[journal]?.bytes.append(contentsOf: repeatElement(0, count: offset - count))
         files[journal]?.bytes.append(contentsOf: bytes)
@@ -368,14 +369,14 @@ extension SimulatedDisk.Operation {
     var journal: JournalID? {
         switch self {
         case .request(let request): request.journal
-        case .content(_, let reference, _): reference.journal
+        case .readContent(_, let reference, _): reference.journal
         case .recordKnownPeer: nil
         }
     }
 
     var modifiesDisk: Bool {
         switch self {
-        case .request(.read), .request(.scan), .content: false
+        case .request(.read), .request(.scan), .readContent: false
         default: true
         }
     }

@@ -16,41 +16,46 @@ struct SimulatedInternet {
         case defers(domain: String, Reply)
     }
 
-    var domains: [String: MailHosts] = [:]
-    var behaviours: [String: Behaviour] = [:]
+    var mailHostsByDomain: [String: MailHosts] = [:]
+    var behavioursByHost: [String: Behaviour] = [:]
     /// When and from where a greylisting host first saw each recipient.
     var greylist: [[UInt8]: (source: String?, at: Instant)] = [:]
 
     /// Unless a scenario says otherwise, each domain has two hosts of its own.
-    func hosts(of domain: String) -> MailHosts { domains[domain] ?? MailHosts([["mx1.\(domain)"], ["mx2.\(domain)"]]) }
+    func hosts(of domain: String) -> MailHosts {
+        mailHostsByDomain[domain] ?? MailHosts([["mx1.\(domain)"], ["mx2.\(domain)"]])
+    }
 
-    func behaviour(of host: String?) -> Behaviour { host.flatMap { behaviours[$0] } ?? .ordinary }
+    func behaviour(of host: String?) -> Behaviour { host.flatMap { behavioursByHost[$0] } ?? .ordinary }
 }
 
 extension Simulation {
     func findHosts(of domain: String, by upstream: String, _ machine: Machine) {
         let process = machine.processNumber
         scheduler.after(randomUpstreamLatency() + randomUpstreamLatency()) { [unowned self] in
-            machine.whenLive { [unowned self] in
+            machine.runWhenUnpaused { [unowned self] in
                 guard machine.processNumber == process, machine.node != nil else { return }
-                feed(machine, .hostsFound(upstream: upstream, domain: domain, .success(internet.hosts(of: domain))))
+                enqueueEvent(
+                    machine, .hostsFound(upstream: upstream, domain: domain, .success(internet.hosts(of: domain))))
             }
         }
     }
 
     /// Picks a direct connection's host. Returns the number of dead hosts before it.
-    func chooseHost(for link: Link) -> Int {
+    func chooseHost(for link: UpstreamLink) -> Int {
         guard let target = link.target else { return 0 }
-        let hosts = (target.hosts ?? internet.hosts(of: target.domain)).tiers.flatMap { $0.shuffled(using: &random) }
+        let hosts = (target.hosts ?? internet.hosts(of: target.domain)).hostsByPreference.flatMap {
+            $0.shuffled(using: &random)
+        }
         let dead = hosts.prefix { if case .dead = internet.behaviour(of: $0) { true } else { false } }.count
-        link.host = hosts.dropFirst(dead).first
+        link.mxHost = hosts.dropFirst(dead).first
         return dead
     }
 
     /// Returns true if the host's behaviour has dealt with this stage.
-    func hostRefuses(at stage: Refusal.Stage?, _ link: Link) -> Bool {
+    func applyHostBehaviour(at stage: Refusal.Stage?, _ link: UpstreamLink) -> Bool {
         let refusal: Reply
-        switch internet.behaviour(of: link.host) {
+        switch internet.behaviour(of: link.mxHost) {
         case .neverGreets:
             link.server.phase = .silent
             return true
@@ -61,10 +66,10 @@ extension Simulation {
             hangUp(link)
             return true
         case .replies(let reply, at: stage): refusal = reply
-        case .blocks(let source, at: stage) where source == link.source:
+        case .blocks(let source, at: stage) where source == link.sourceAddress:
             refusal = Reply(554, 5, 7, 1, "Client host [\(source)] blocked using zen.spamhaus.org")
         case .limitsConnections(let limit)
-        where stage == nil && links.values.count(where: { $0.hasEndpoints(of: link) }) >= limit:
+        where stage == nil && links.values.count(where: { $0.sharesEndpoints(of: link) }) >= limit:
             refusal = Reply(421, 4, 7, 0, "Too many connections from your address")
         default: return false
         }
@@ -73,14 +78,16 @@ extension Simulation {
         return true
     }
 
-    func hostRefuses(_ recipient: [UInt8], _ link: Link) -> Bool {
-        switch internet.behaviour(of: link.host) {
+    func applyHostBehaviour(_ recipient: [UInt8], _ link: UpstreamLink) -> Bool {
+        switch internet.behaviour(of: link.mxHost) {
         case .defers(let domain, let refusal) where text(recipient).hasSuffix("@" + domain):
             reply(refusal, link)
         case .greylists:
-            let first = internet.greylist[recipient] ?? (link.source, clock)
+            let first = internet.greylist[recipient] ?? (link.sourceAddress, clock)
             internet.greylist[recipient] = first
-            if first.source != link.source { fail("greylisted mail to \(text(recipient)) has changed its address") }
+            if first.source != link.sourceAddress {
+                fail("greylisted mail to \(text(recipient)) has changed its address")
+            }
             guard clock - first.at < .seconds(20) else { return false }
             reply(Reply(450, 4, 2, 0, "Greylisted, please come back later"), link)
         default: return false
@@ -89,9 +96,9 @@ extension Simulation {
     }
 }
 
-extension Link {
+extension UpstreamLink {
     /// Whether this is another session between the same two addresses.
-    fileprivate func hasEndpoints(of other: Link) -> Bool {
-        isReady && host == other.host && source == other.source && machine === other.machine
+    fileprivate func sharesEndpoints(of other: UpstreamLink) -> Bool {
+        isReady && mxHost == other.mxHost && sourceAddress == other.sourceAddress && machine === other.machine
     }
 }

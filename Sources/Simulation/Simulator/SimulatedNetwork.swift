@@ -16,7 +16,7 @@ struct SimulatedNetwork {
     var reordersMessages = false
 
     /// A connection times out after it has been partitioned for this long. A timeout does not prove a process dead.
-    static let timeout = Duration.seconds(3)
+    static let partitionTimeout = Duration.seconds(3)
 
     init(nodes: Int) { isCut = Array(repeating: Array(repeating: false, count: nodes), count: nodes) }
 
@@ -45,8 +45,8 @@ extension Simulation {
             !network.isCut[machine.index][other.index],
             network.lossProbability == 0 || !random.chance(network.lossProbability)
         else { return }
-        if case .claimAnswers(let answers) = message { checkGrants(answers, machine) }
-        traffic?.count(message)
+        if case .claimAnswers(let answers) = message { checkClaimGrants(answers, machine) }
+        traffic?.record(message)
         if case .append(let append) = message, append.bytes.count > Append.maximumBytes {
             fail("an append of \(append.bytes.count) bytes does not fit a message")
         }
@@ -60,10 +60,10 @@ extension Simulation {
                 machine.peers[other.index]?.lastArrival = arrival
             }
             scheduler.at(arrival) { [unowned self] in
-                other.whenLive { [unowned self] in
-                    guard other.peers[machine.index]?.connection == connection.connection else { return }
+                other.runWhenUnpaused { [unowned self] in
+                    guard other.peers[machine.index]?.connectionNumber == connection.connectionNumber else { return }
                     receiveHelloVersion(version, of: machine, other)
-                    feed(other, .cluster(.received(message, from: sender, incarnation: incarnation)))
+                    enqueueEvent(other, .cluster(.received(message, from: sender, incarnation: incarnation)))
                 }
             }
         } while network.duplicationProbability > 0 && random.chance(network.duplicationProbability)
@@ -80,7 +80,9 @@ extension Simulation {
         let process = a.processNumber
         scheduler.after(wait) { [unowned self] in
             guard a.processNumber == process, a.isUp, a.peers[b.index] == nil else { return }
-            guard a.isLive, b.isLive, isReachable(a, b), negotiateVersion(a, b) else { return connectSoon(a, b) }
+            guard a.isRunningUnpaused, b.isRunningUnpaused, isReachable(a, b), negotiateVersion(a, b) else {
+                return connectSoon(a, b)
+            }
             connect(a, b)
         }
     }
@@ -89,26 +91,29 @@ extension Simulation {
         let connection = random.next()
         for (near, far) in [(a, b), (b, a)] {
             near.peers[far.index] = Machine.Peer(
-                connection: connection, replica: far.replica, incarnation: far.incarnation,
+                connectionNumber: connection, replica: far.replica, incarnation: far.incarnation,
                 version: far.advertisedVersions.lowerBound)
-            feed(near, .cluster(.greeted(far.replica, incarnation: far.incarnation)))
+            enqueueEvent(near, .cluster(.peerConnected(far.replica, incarnation: far.incarnation)))
         }
     }
 
     /// Tells `machine` that its connection to `peer` has ended, and schedules a reconnect.
-    func reportDisconnect(_ machine: Machine, _ peer: Machine, _ connection: UInt64, _ end: ProcessWatch.End) {
-        guard let known = machine.peers[peer.index], known.connection == connection else { return }
+    func reportDisconnect(
+        _ machine: Machine, _ peer: Machine, _ connection: UInt64, _ end: PeerDeathDetector.DisconnectReason
+    ) {
+        guard let known = machine.peers[peer.index], known.connectionNumber == connection else { return }
         machine.peers[peer.index] = nil
         guard machine.isUp else { return }
-        feed(machine, .cluster(.disconnected(known.replica, end)))
+        enqueueEvent(machine, .cluster(.disconnected(known.replica, end)))
         connectSoon(machine, peer)
     }
 
     func scheduleDisconnect(
-        _ machine: Machine, _ peer: Machine, _ connection: UInt64, _ end: ProcessWatch.End, after wait: Duration
+        _ machine: Machine, _ peer: Machine, _ connection: UInt64, _ end: PeerDeathDetector.DisconnectReason,
+        after wait: Duration
     ) {
         scheduler.after(wait) { [unowned self] in
-            machine.whenLive { [unowned self] in reportDisconnect(machine, peer, connection, end) }
+            machine.runWhenUnpaused { [unowned self] in reportDisconnect(machine, peer, connection, end) }
         }
     }
 
@@ -117,12 +122,14 @@ extension Simulation {
         for (index, peer) in machine.peers.sorted(by: { $0.key < $1.key }) {
             let other = machines[index]
             if !machine.hasPower || network.isCut[machine.index][index] {
-                scheduleDisconnect(other, machine, peer.connection, .timedOut, after: SimulatedNetwork.timeout)
+                scheduleDisconnect(
+                    other, machine, peer.connectionNumber, .timedOut, after: SimulatedNetwork.partitionTimeout)
             } else {
-                let end = random.pick([ProcessWatch.End.endOfFile, .reset])
+                let end = random.pick([PeerDeathDetector.DisconnectReason.endOfFile, .reset])
                 let arrival = network.reordersMessages ? Instant(nanoseconds: 0) : peer.lastArrival
                 let wait = random.duration(.zero...(.milliseconds(20)))
-                scheduleDisconnect(other, machine, peer.connection, end, after: max(wait, arrival - scheduler.now))
+                scheduleDisconnect(
+                    other, machine, peer.connectionNumber, end, after: max(wait, arrival - scheduler.now))
             }
         }
         machine.peers = [:]
@@ -130,12 +137,12 @@ extension Simulation {
 
     /// Times out the connection at `machine` if the peer stays silent. The peer sees EOF if it is reachable.
     func timeOut(_ machine: Machine, _ peer: Machine) {
-        guard let connection = machine.peers[peer.index]?.connection else { return }
-        scheduler.after(SimulatedNetwork.timeout) { [unowned self] in
-            guard machine.peers[peer.index]?.connection == connection,
+        guard let connection = machine.peers[peer.index]?.connectionNumber else { return }
+        scheduler.after(SimulatedNetwork.partitionTimeout) { [unowned self] in
+            guard machine.peers[peer.index]?.connectionNumber == connection,
                 network.isCut[peer.index][machine.index] || peer.isPaused
             else { return }
-            machine.whenLive { [unowned self] in reportDisconnect(machine, peer, connection, .timedOut) }
+            machine.runWhenUnpaused { [unowned self] in reportDisconnect(machine, peer, connection, .timedOut) }
             guard !network.isCut[machine.index][peer.index] else { return }
             scheduleDisconnect(peer, machine, connection, .endOfFile, after: networkDelay())
         }
@@ -144,43 +151,43 @@ extension Simulation {
     /// Resets some of the machine's connections, as a network device might. Both processes stay alive.
     func resetConnections(of machine: Machine) {
         for (index, peer) in machine.peers.sorted(by: { $0.key < $1.key }) where random.chance(0.5) {
-            scheduleDisconnect(machine, machines[index], peer.connection, .reset, after: networkDelay())
-            scheduleDisconnect(machines[index], machine, peer.connection, .reset, after: networkDelay())
+            scheduleDisconnect(machine, machines[index], peer.connectionNumber, .reset, after: networkDelay())
+            scheduleDisconnect(machines[index], machine, peer.connectionNumber, .reset, after: networkDelay())
         }
     }
 
     /// Simulates a test connection to the peer. It is refused only if the machine has power and the process is dead.
     func probePort(_ peer: ReplicaID, by machine: Machine) {
-        var result = ProcessWatch.PortProbeResult.hung
+        var result = PeerDeathDetector.PortProbeResult.inconclusive
         var wait = networkDelay()
         if let other = machines.first(where: { $0.name == peer.node }) {
             if !isReachable(machine, other) || !other.hasPower || other.isPaused {
-                wait += ProcessWatch.connectTimeout
+                wait += PeerDeathDetector.connectTimeout
             } else if other.isUp {
-                result = random.chance(0.2) ? .endedEarly : .greeted
+                result = random.chance(0.2) ? .closedBeforeHello : .helloReceived
             } else {
-                result = random.chance(0.2) ? .endedEarly : .refused
+                result = random.chance(0.2) ? .closedBeforeHello : .refused
             }
         }
         logTrace("    \(machine.name) knocks at \(peer.node): \(result)")
-        scheduleAfter(wait, machine) { [unowned self] in feed(machine, .cluster(.portProbed(peer, result))) }
+        scheduleAfter(wait, machine) { [unowned self] in enqueueEvent(machine, .cluster(.portProbed(peer, result))) }
     }
 
     /// For a negative test: forges resets, and then refused connections, on behalf of a live process.
     ///
     /// - Parameter share: The share of the peers that are deceived.
     func forgeDeath(of victim: Machine, share: Double = 0.8) {
-        count(.forgedDeath)
+        countFault(.forgedDeath)
         logTrace("someone forges the death of \(victim.name)")
         for index in victim.peers.keys.sorted() where share >= 1 || random.chance(share) {
             let other = machines[index]
             guard let peer = other.peers[victim.index] else { continue }
             other.peers[victim.index] = nil
             let process = other.processNumber
-            other.whenLive { [unowned self] in
+            other.runWhenUnpaused { [unowned self] in
                 guard other.processNumber == process, other.isUp else { return }
-                feed(other, .cluster(.disconnected(peer.replica, .reset)))
-                feed(other, .cluster(.portProbed(peer.replica, .refused)))
+                enqueueEvent(other, .cluster(.disconnected(peer.replica, .reset)))
+                enqueueEvent(other, .cluster(.portProbed(peer.replica, .refused)))
             }
             connectSoon(other, victim)
         }
@@ -197,7 +204,7 @@ extension Simulation {
             let place = LateOutcomeKey(journal: late.journal, message: late.message, recipient: late.recipient)
             if late.epoch >= machine.lateOutcomes[place]?.epoch ?? 0 { machine.lateOutcomes[place] = late }
         case .release(let epochs):
-            for item in epochs where journalOracles[item.journal]?.owners[item.epoch]?.node == sender.node {
+            for item in epochs where journalOracles[item.journal]?.ownersByEpoch[item.epoch]?.node == sender.node {
                 machine.receivedReleases.insert(item)
             }
         default: break
@@ -205,12 +212,14 @@ extension Simulation {
     }
 
     /// Invariant 9: a disk that never had a copy of a journal grants no claim for it.
-    private func checkGrants(_ answers: ClaimAnswers, _ machine: Machine) {
+    private func checkClaimGrants(_ answers: ClaimAnswers, _ machine: Machine) {
         for case .granted(let offer) in answers.items {
-            if let chronicle = journalOracles[offer.journal], !chronicle.everyReplica.contains(machine.replica) {
+            if let chronicle = journalOracles[offer.journal],
+                !chronicle.pastAndPresentReplicas.contains(machine.replica)
+            {
                 // Exempt a joining node: it can have the longest copy, and the claimant then needs its grant (`betterWitness`).
                 if offer.end > 0 { continue }
-                fail("I9: \(machine.name) grants \(offer.journal.short), whose replica it is not")
+                fail("I9: \(machine.name) grants \(offer.journal.abbreviation), whose replica it is not")
             }
         }
     }
@@ -221,7 +230,7 @@ extension Message {
     fileprivate var acknowledgedEpochs: [(journal: JournalID, epoch: UInt64)] {
         switch self {
         case .durable(let durable): [(durable.journal, durable.epoch)]
-        case .pulseReply(let reply): reply.renewed.map { ($0.journal, $0.epoch) }
+        case .pulseReply(let reply): reply.renewedLeases.map { ($0.journal, $0.epoch) }
         case .claimAnswers(let answers):
             answers.items.compactMap { if case .granted(let offer) = $0 { (offer.journal, offer.epoch) } else { nil } }
         default: []

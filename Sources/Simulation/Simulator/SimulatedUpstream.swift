@@ -31,9 +31,9 @@ struct SimulatedUpstream {
     private(set) var hasLackedUTF8 = false
     private(set) var hasLackedTLS = false
     private(set) var smallestSizeLimit = UInt64.max
-    var connections: Set<LinkID> = []
+    var connections: Set<UpstreamLinkID> = []
     /// The faults that keep single nodes from using this upstream, by node index.
-    var barriers: [Int: Barrier] = [:]
+    var barriers: [Int: ReachabilityFault] = [:]
     /// The nodes that have ever failed to connect to this upstream.
     var unreachableFrom: Set<Int> = []
     /// The reply to RCPT for each blocked domain, as if that domain's provider blocked this upstream.
@@ -43,14 +43,14 @@ struct SimulatedUpstream {
     /// For scenarios: the recipient domains that the upstream cannot reach, and how long it takes to report that.
     var unreachableDomainDelays: [String: Duration] = [:]
     /// For scenarios: the reply to `refusedSenders`.
-    var refusal: Refusal?
+    var senderRefusal: Refusal?
     var refusedSenders: Set<[UInt8]> = []
-    var incident: Incident?
+    var incident: UpstreamIncident?
     /// The addresses that the upstream has rejected permanently, which nodes may therefore suppress.
     var rejectedAddresses: Set<[UInt8]> = []
     /// For scenarios: how many messages the upstream processes at once, and when those in progress finish.
     var concurrencyLimit = Int.max
-    var busyUntil: [Instant] = []
+    var processingEndTimes: [Instant] = []
     /// With direct delivery, the domains that were ever reported as nonexistent.
     var domainsReportedNonexistent: Set<String> = []
 
@@ -72,13 +72,13 @@ struct SimulatedUpstream {
         all.eightBitMIME = true
         all.smtputf8 = true
         all.enhancedStatusCodes = true
-        all.size = true
+        all.supportsSize = true
         all.chunking = true
         guard let number else { return all }
         all.dsn = number % 2 == 0
         all.requireTLS = number != 1
-        all.priority = number == 1
-        if number != 0 { (all.recipientLimit, all.messageLimit, all.domainLimit) = (4, 3, 2) }
+        all.supportsPriority = number == 1
+        if number != 0 { (all.recipientLimit, all.transactionsPerConnection, all.recipientDomainLimit) = (4, 3, 2) }
         return all
     }
 
@@ -89,7 +89,7 @@ struct SimulatedUpstream {
             || UInt64(message.content.count) + 100 > smallestSizeLimit
     }
 
-    mutating func offer(_ new: Capabilities) {
+    mutating func setCapabilities(_ new: Capabilities) {
         capabilities = new
         if !new.eightBitMIME { hasLackedEightBit = true }
         if !new.smtputf8 { hasLackedUTF8 = true }
@@ -110,12 +110,12 @@ struct SimulatedUpstream {
         if random.chance(0.5) { fewer.smtputf8 = false }
         if random.chance(0.3) { fewer.sizeLimit = 1000 }
         if random.chance(0.3) { fewer.startTLS = true }
-        offer(fewer)
+        setCapabilities(fewer)
     }
 }
 
 /// One unit of data that a client sends to an upstream.
-enum ToServer {
+enum ClientTransmission {
     case bytes([UInt8])
     case content([UInt8], Transaction)
     /// Content that is sent with BDAT.
@@ -126,16 +126,16 @@ enum ToServer {
 }
 
 /// The state of the upstream's end of one SMTP connection. `Server.swift` generates the replies and injects the faults.
-struct ServerDialogue {
+struct ServerSessionState {
     enum Phase { case commands, content, closed, silent }
 
     var phase = Phase.commands
     var buffer: [UInt8] = []
     var reversePath: [UInt8]?
-    var hasMail = false
+    var hasMailCommand = false
     var isEightBit = false
     var isInternationalized = false
-    var offers = Capabilities()
+    var offeredCapabilities = Capabilities()
     /// MAIL had REQUIRETLS.
     var requiresTLS = false
     var recipients: [[UInt8]] = []
@@ -147,7 +147,7 @@ struct ServerDialogue {
     var completedTransactionCount = 0
 
     mutating func reset() {
-        hasMail = false
+        hasMailCommand = false
         reversePath = nil
         recipients = []
         content = []

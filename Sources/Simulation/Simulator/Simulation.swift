@@ -12,52 +12,52 @@ package import Primitives
 /// A run has three phases. *Chaos* injects faults. Then all faults are *healed* and the queue must empty, except for
 /// held messages. Finally those are released and must finish too.
 package final class Simulation {
-    static let beginning = Instant(nanoseconds: 3_600_000_000_000)
+    static let startInstant = Instant(nanoseconds: 3_600_000_000_000)
 
     package let plan: Plan
-    package internal(set) var totals = Totals()
+    package internal(set) var totals = RunStatistics()
     /// The first violated invariant. The run stops there.
     package internal(set) var violation: String?
     /// A hash of all steps and effects. Two runs of the same plan must have the same hash.
-    package internal(set) var fingerprint: UInt64 = 14_695_981_039_346_656_037
+    package internal(set) var determinismHash: UInt64 = 14_695_981_039_346_656_037
     /// What the nodes have sent to each other. Nil unless it is being measured, because encoding is slow.
     var traffic: PeerTraffic?
     package var trace: ((String) -> Void)?
 
-    package internal(set) var isHealed = false
+    package internal(set) var areFaultsHealed = false
     var random: SeededRandom
-    var scheduler = Scheduler(now: Simulation.beginning)
+    var scheduler = Scheduler(now: Simulation.startInstant)
     var machines: [Machine] = []
     var network: SimulatedNetwork
     /// All disks that are in a machine, or may be put back into one.
     var disks: [ReplicaID: SimulatedDisk] = [:]
-    var lostDisks: [ReplicaID: Int] = [:]
+    var lostDiskNumbers: [ReplicaID: Int] = [:]
     var lastDiskNumber = 0
     var oracle = MailOracle()
-    var reports = LateReports()
+    var feedbackReports = PendingFeedbackReports()
     var journalOracles: [JournalID: JournalOracle] = [:]
     /// Journals whose copies have changed in this step.
     var changedJournals: Set<JournalID> = []
-    var releases: [JournalEpoch: (at: Instant, machine: Int, process: Int)] = [:]
+    var journalReleases: [JournalEpoch: (at: Instant, machine: Int, process: Int)] = [:]
     /// Epochs whose owner has begun to hand over stranded mail.
     var strandedJournals: Set<JournalEpoch> = []
     var upstreams: [SimulatedUpstream]
     var internet = SimulatedInternet()
-    var links: [LinkID: Link] = [:]
+    var links: [UpstreamLinkID: UpstreamLink] = [:]
     /// Whether any machine's wall clock has stepped.
     var hasAnyClockStepped = false
     /// The latest revert of a disk to a snapshot. `lost` is the highest progress mark that a peer has seen and the snapshot lacks.
     var lastRevert: (machine: Machine, process: Int, disk: SimulatedDisk, lost: ProgressMark)?
     /// For scenarios: how long an upstream takes to answer a dot.
-    var dotDelay: Duration?
+    var finalDotReplyDelay: Duration?
     var nextTicket: UInt64 = 0
-    var nextToken = 0
+    var nextMessageSerialNumber = 0
     var submittedMessages: [ClientMessage] = []
     /// For scenarios: the clients' messages by id, so that they can be resent.
     var clientMessages: [MessageID: ClientMessage] = [:]
     /// The keys of the cluster records that operators have written.
-    var recordKeys: Set<String> = []
-    var poisoned: Set<MessageID> = []
+    var operatorRecordKeys: Set<String> = []
+    var poisonMessageIDs: Set<MessageID> = []
     /// `ejectedUpstreams` holds the upstreams that a node has ejected; `unansweredByIncident` the messages whose final dot got no reply
     /// because of an incident.
     var ejectedUpstreams: Set<String> = []
@@ -102,7 +102,7 @@ package final class Simulation {
         lastDiskNumber += 1
         let id = DiskID(ULID(high: UInt64(lastDiskNumber), low: random.next()))
         let disk = SimulatedDisk(id: id, number: lastDiskNumber)
-        disk.isNewCluster = plan.createsNewDisks
+        disk.isNewCluster = plan.marksDisksAsNewCluster
         disks[ReplicaID(node: name, disk: id)] = disk
         return disk
     }
@@ -113,13 +113,13 @@ package final class Simulation {
     package func run() {
         start()
         runChaosPhase()
-        settle()
+        healAndRunToCompletion()
     }
 
     /// Starts the nodes, and schedules the plan's clients and faults.
     package func start() {
         scheduleUpgrades()
-        schedulePromptCompactions()
+        scheduleCompactionRequests()
         scheduleEventCollection()
         scheduleProducers()
         for machine in machines {
@@ -133,32 +133,33 @@ package final class Simulation {
 
     package func run(until end: Instant) {
         while violation == nil, let action = scheduler.next(before: end) { runTurn(action) }
-        totals.simulatedTime = scheduler.now - Simulation.beginning
+        totals.simulatedTime = scheduler.now - Simulation.startInstant
     }
 
     func runTurn(_ action: () -> Void) {
-        totals.turns += 1
+        totals.schedulerActions += 1
         action()
-        for machine in machines { step(machine) }
+        for machine in machines { processInbox(machine) }
         checkJournals()
         for machine in machines {
             if let misuse = machine.disk.firstInvalidRequest { fail("\(machine.name): \(misuse)") }
         }
-        if totals.turns > plan.turnLimit { fail("\(totals.turns) turns and no end") }
+        if totals.schedulerActions > plan.turnLimit { fail("\(totals.schedulerActions) turns and no end") }
     }
 
     // MARK: Faults and tracing
 
     /// Decides at random whether this fault occurs now, if the plan enables it. Counts it if so.
     func rollFault(_ fault: Fault, _ probability: Double) -> Bool {
-        guard !isHealed, !isAwaitingRevertDetection, plan.faults.contains(fault), random.chance(probability) else {
+        guard !areFaultsHealed, !isAwaitingRevertDetection, plan.faults.contains(fault), random.chance(probability)
+        else {
             return false
         }
-        count(fault)
+        countFault(fault)
         return true
     }
 
-    func count(_ fault: Fault) { totals.faults[fault, default: 0] += 1 }
+    func countFault(_ fault: Fault) { totals.faults[fault, default: 0] += 1 }
 
     package func fail(_ text: String) {
         guard violation == nil else { return }
@@ -171,7 +172,7 @@ package final class Simulation {
         trace("\(Simulation.elapsedTimeText(scheduler.now)) \(text())")
     }
 
-    func mixIntoFingerprint(_ value: UInt64) { fingerprint = (fingerprint ^ value) &* 1_099_511_628_211 }
+    func mixIntoDeterminismHash(_ value: UInt64) { determinismHash = (determinismHash ^ value) &* 1_099_511_628_211 }
 
     /// Formats the time since the start of the run, as in `1:02:03.000004`.
     private static func elapsedTimeText(_ instant: Instant) -> String {
@@ -193,11 +194,11 @@ package final class Simulation {
     // MARK: Machines
 
     /// The machines whose process runs and is not paused.
-    var live: [Machine] { machines.filter(\.isLive) }
+    var liveMachines: [Machine] { machines.filter(\.isRunningUnpaused) }
 
     /// The live machine that is the journal's active owner.
     func owner(of journal: JournalID) -> Machine? {
-        machines.first { $0.isLive && $0.node?.owner(of: journal)?.phase == .active }
+        machines.first { $0.isRunningUnpaused && $0.node?.owner(of: journal)?.phase == .active }
     }
 
     /// A message's status according to its owner, or else to any node that knows it.

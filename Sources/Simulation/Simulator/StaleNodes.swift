@@ -4,7 +4,7 @@ import Primitives
 
 /// Nodes that return with outdated state, because their disk was reverted to a snapshot or they were down for a long time.
 extension Simulation {
-    func scheduleReverts() {
+    func scheduleDiskReverts() {
         scheduleAtRandomIntervals(plan.duration / 4) { simulation in
             let machine = simulation.random.pick(simulation.machines)
             let snapshot = machine.disk.snapshot()
@@ -25,11 +25,11 @@ extension Simulation {
     }
 
     private func revertIfDetectable(_ machine: Machine, to snapshot: SimulatedDisk) {
-        let witnesses = live.filter { $0 !== machine && !$0.isDraining && !$0.isWaitingForClients }
-        guard !isHealed, !isAwaitingRevertDetection, mayDamageReplica(machine.replica),
+        let witnesses = liveMachines.filter { $0 !== machine && !$0.isDraining && !$0.isWaitingForClients }
+        guard !areFaultsHealed, !isAwaitingRevertDetection, mayDamageReplica(machine.replica),
             snapshot.revertCount == machine.disk.revertCount,
-            snapshot.version == machine.disk.version, let saved = snapshot.progress.runs.last,
-            let seen = witnesses.compactMap({ $0.disk.progress.peers[machine.replica] }).max(), seen > saved,
+            snapshot.clusterVersion == machine.disk.clusterVersion, let saved = snapshot.progress.lastMarksOfRuns.last,
+            let seen = witnesses.compactMap({ $0.disk.progress.lastMarksByPeer[machine.replica] }).max(), seen > saved,
             seen > machine.disk.progress.highestLostMark
         else { return }
         network.heal()
@@ -41,7 +41,7 @@ extension Simulation {
 
     /// Kills the node and replaces its disk by the snapshot. The node stays down.
     func revert(_ machine: Machine, to snapshot: SimulatedDisk) {
-        count(.revertedDisk)
+        countFault(.revertedDisk)
         logTrace("\(machine.name) is reverted to a snapshot")
         killProcess(machine, losing: .nothing, restarts: false)
         snapshot.revertCount += 1
@@ -52,8 +52,8 @@ extension Simulation {
     }
 
     func injectLongAbsence() {
-        guard machines.allSatisfy(\.isLive) else { return }
-        count(.longAbsence)
+        guard machines.allSatisfy(\.isRunningUnpaused) else { return }
+        countFault(.longAbsence)
         let machine = random.pick(machines)
         logTrace("\(machine.name) goes away")
         killProcess(machine, losing: .nothing, restarts: false)
@@ -63,22 +63,22 @@ extension Simulation {
     // MARK: Scenarios
 
     /// Node a accepts a message while b is down, and is then reverted. The only intact copy is on c, which responds late.
-    package static func revertedBesideStaleNode(_ mutations: Set<Mutation> = []) -> Simulation {
-        let simulation = threeNodes(mutations)
+    package static func revertWithStalePeerScenario(_ mutations: Set<Mutation> = []) -> Simulation {
+        let simulation = makeThreeNodeCluster(mutations)
         let snapshot = simulation.machines[0].disk.snapshot()
         simulation.kill(1)
         simulation.queueMessages(at: 0)
         simulation.revert(simulation.machines[0], to: snapshot)
         simulation.pause(2, for: .milliseconds(1500))
         for node in [0, 1] { simulation.start(node) }
-        return simulation.settled(after: .seconds(5))
+        return simulation.runAndSettle(after: .seconds(5))
     }
 
     /// Node a accepts a message while b is down, and is then reverted. Node c tells a of the revert and dies, leaving only b.
     ///
     /// - Parameter forgetsJournal: Whether the snapshot is older than the message's journal, and so has no copy of it.
-    package static func revertedWithoutIntactCopy(forgetsJournal: Bool, _ mutations: Set<Mutation> = []) -> Simulation {
-        let simulation = threeNodes(mutations)
+    package static func revertWithoutCopyScenario(forgetsJournal: Bool, _ mutations: Set<Mutation> = []) -> Simulation {
+        let simulation = makeThreeNodeCluster(mutations)
         let (machine, snapshot) = (simulation.machines[0], simulation.machines[0].disk.snapshot())
         if forgetsJournal {
             simulation.kill(0)
@@ -92,12 +92,12 @@ extension Simulation {
         _ = simulation.run(until: { simulation.status(of: 0)?.problems.contains { $0.kind == .diskReverted } == true })
         simulation.kill(2)
         simulation.start(1)
-        return simulation.settled(after: .seconds(10))
+        return simulation.runAndSettle(after: .seconds(10))
     }
 
     /// Node a is reverted to a snapshot with a queued message, whose journal the other nodes have since retired and forgotten.
-    package static func revertedBeforeRetirement(_ mutations: Set<Mutation> = []) -> Simulation {
-        let simulation = threeNodes(mutations)
+    package static func revertPastRetirementScenario(_ mutations: Set<Mutation> = []) -> Simulation {
+        let simulation = makeThreeNodeCluster(mutations)
         simulation.queueMessages(at: 0)
         let snapshot = simulation.machines[0].disk.snapshot()
         simulation.setFaults("up1", [:])
@@ -108,7 +108,7 @@ extension Simulation {
         }
         simulation.revert(simulation.machines[0], to: snapshot)
         simulation.start(0)
-        return simulation.settled(after: .seconds(10))
+        return simulation.runAndSettle(after: .seconds(10))
     }
 
     private func queueMessages(at node: Int) {
@@ -117,9 +117,9 @@ extension Simulation {
         run(for: .seconds(3))
     }
 
-    private func settled(after time: Duration) -> Simulation {
+    private func runAndSettle(after time: Duration) -> Simulation {
         run(for: time)
-        settle()
+        healAndRunToCompletion()
         return self
     }
 }
@@ -131,7 +131,9 @@ extension SimulatedDisk {
         (copy.files, copy.framesBeforeCompaction, copy.promises, copy.tombstones) = (
             files, framesBeforeCompaction, promises, tombstones
         )
-        (copy.knownPeers, copy.records, copy.version, copy.isNewCluster) = (knownPeers, records, version, isNewCluster)
+        (copy.knownPeers, copy.encodedClusterRecords, copy.clusterVersion, copy.isNewCluster) = (
+            knownPeers, encodedClusterRecords, clusterVersion, isNewCluster
+        )
         (copy.progress, copy.revertCount, copy.damagedJournalsWithoutFile) = (
             progress, revertCount, damagedJournalsWithoutFile
         )

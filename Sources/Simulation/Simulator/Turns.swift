@@ -4,10 +4,10 @@ import Primitives
 
 /// Passes a machine's events to its node, and carries out the resulting effects.
 extension Simulation {
-    func feed(_ machine: Machine, _ event: NodeEvent) { machine.inbox.append(event) }
+    func enqueueEvent(_ machine: Machine, _ event: NodeEvent) { machine.inbox.append(event) }
 
     /// Handles the machine's pending events and their effects, until its inbox is empty.
-    func step(_ machine: Machine) {
+    func processInbox(_ machine: Machine) {
         guard !machine.inbox.isEmpty, !machine.isPaused else { return }
         var effects: [NodeEffect] = []
         let owner = machine.processNumber
@@ -18,23 +18,23 @@ extension Simulation {
             if case .cluster(let event) = event { recordReceivedMessage(event, machine) }
             effects.removeAll(keepingCapacity: true)
             machine.node?.handle(event, at: machine.now(scheduler.now), into: &effects)
-            totals.steps += 1
-            mixIntoFingerprint(UInt64(bitPattern: scheduler.now.nanoseconds) ^ UInt64(machine.index))
-            observe(machine)
+            totals.nodeEventsHandled += 1
+            mixIntoDeterminismHash(UInt64(bitPattern: scheduler.now.nanoseconds) ^ UInt64(machine.index))
+            checkOwnershipAndCommits(machine)
             perform(effects, machine)
             // End the node's turn at random, so that some turns have one event and others have several.
             if machine.inbox.isEmpty || random.chance(0.5) { endTurn(machine) }
         }
         if machine.node == nil { machine.inbox.removeAll() }
         scheduleTick(machine)
-        scheduleDisk(machine)
+        scheduleDiskRound(machine)
     }
 
     private func endTurn(_ machine: Machine) {
         var effects: [NodeEffect] = []
         machine.node?.endTurn(at: machine.now(scheduler.now), into: &effects)
         guard !effects.isEmpty else { return }
-        observe(machine)
+        checkOwnershipAndCommits(machine)
         perform(effects, machine)
     }
 
@@ -43,9 +43,9 @@ extension Simulation {
         for effect in effects {
             guard violation == nil, machine.processNumber == owner, machine.node != nil else { return }
             if trace != nil, !effect.isHeartbeat { logTrace("  \(machine.name) ← \(effect.summary)") }
-            mixIntoFingerprint(effect.fingerprint)
+            mixIntoDeterminismHash(effect.fingerprint)
             carryOut(effect, machine)
-            if !isHealed, plan.crashProbabilityPerEffect > 0, effect.allowsCrashInjection,
+            if !areFaultsHealed, plan.crashProbabilityPerEffect > 0, effect.allowsCrashInjection,
                 random.chance(plan.crashProbabilityPerEffect)
             {
                 injectRandomCrash(machine)
@@ -63,7 +63,7 @@ extension Simulation {
         let owner = machine.processNumber
         scheduler.at(when) { [unowned self] in
             guard machine.processNumber == owner, machine.nextTick == when else { return }
-            machine.whenLive { [unowned self] in tick(machine) }
+            machine.runWhenUnpaused { [unowned self] in tick(machine) }
         }
     }
 
@@ -75,7 +75,7 @@ extension Simulation {
         }
         machine.ticksInWindow += 1
         if machine.ticksInWindow > 1000 { fail("\(machine.name) asks for one tick after another") }
-        feed(machine, .tick)
+        enqueueEvent(machine, .tick)
     }
 
     /// Runs `body` after `wait`, unless the machine's process has ended by then. A paused process runs it when it
@@ -84,7 +84,7 @@ extension Simulation {
         let owner = machine.processNumber
         scheduler.after(wait) {
             guard machine.processNumber == owner, machine.node != nil else { return }
-            machine.whenLive {
+            machine.runWhenUnpaused {
                 if machine.processNumber == owner, machine.node != nil { body() }
             }
         }
@@ -93,20 +93,20 @@ extension Simulation {
     // MARK: The disk
 
     /// Schedules the disk's next round. The disk keeps working while the process is paused, and its events wait.
-    func scheduleDisk(_ machine: Machine) {
+    func scheduleDiskRound(_ machine: Machine) {
         let disk = machine.disk
-        guard machine.node != nil, disk.operationsInProgress == nil, !machine.isDiskScheduled,
+        guard machine.node != nil, disk.operationsInProgress == nil, !machine.isDiskRoundScheduled,
             !disk.queue.isEmpty || !disk.operationsAwaitingSpace.isEmpty
         else { return }
-        machine.isDiskScheduled = true
+        machine.isDiskRoundScheduled = true
         let owner = machine.processNumber
         let wake = random.duration(.zero...(.microseconds(100)))
         scheduler.after(wake) { [unowned self] in
             guard machine.processNumber == owner else { return }
-            machine.isDiskScheduled = false
+            machine.isDiskRoundScheduled = false
             guard disk.beginRound() else { return }
             let start = max(scheduler.now, machine.stalledUntil ?? scheduler.now)
-            scheduler.at(start + syncTime(machine) + machine.syncDelay) { [unowned self] in
+            scheduler.at(start + randomSyncDuration(machine) + machine.syncDelay) { [unowned self] in
                 guard machine.processNumber == owner else { return }
                 completeDiskRound(machine)
             }
@@ -121,14 +121,14 @@ extension Simulation {
         let answers = machine.disk.endRound()
         recordDurableFrames(machine)
         let owner = machine.processNumber
-        machine.whenLive { [unowned self] in
+        machine.runWhenUnpaused { [unowned self] in
             guard machine.processNumber == owner else { return }
-            for event in answers { feed(machine, event) }
+            for event in answers { enqueueEvent(machine, event) }
         }
-        scheduleDisk(machine)
+        scheduleDiskRound(machine)
     }
 
-    private func syncTime(_ machine: Machine) -> Duration {
+    private func randomSyncDuration(_ machine: Machine) -> Duration {
         if rollFault(.slowDisk, 0.02) {
             return random.duration(acrossOrdersOf: .milliseconds(100)...plan.maximumSyncTime)
         }

@@ -9,7 +9,7 @@ extension Simulation {
     /// Real nodes refuse a peer this old. Here it connects, so that the gate of every version is tested.
     package static let oldestBuildVersions: ClosedRange<UInt32> = 1...1
     package static let previousBuildVersions: ClosedRange<UInt32> = 1...3
-    package static let currentBuildVersions = VersionGate.readable
+    package static let currentBuildVersions = VersionGate.readableVersions
 
     /// Upgrades the nodes at random times and downgrades some again, while operators try to finalize a version.
     func scheduleUpgrades() {
@@ -21,13 +21,13 @@ extension Simulation {
             scheduler.after(when) { [unowned self] in switchBuild(machine, to: Simulation.currentBuildVersions) }
             guard random.chance(0.3) else { continue }
             scheduler.after(random.duration(.zero...plan.duration)) { [unowned self] in
-                if !isHealed { switchBuild(machine, to: older) }
+                if !areFaultsHealed { switchBuild(machine, to: older) }
             }
         }
         scheduleAtRandomIntervals(plan.duration / 4) { simulation in
-            if let machine = simulation.live.isEmpty ? nil : simulation.random.pick(simulation.live) {
+            if let machine = simulation.liveMachines.isEmpty ? nil : simulation.random.pick(simulation.liveMachines) {
                 let newest = Simulation.currentBuildVersions.upperBound
-                let next = min(machine.disk.version + 1, newest)
+                let next = min(machine.disk.clusterVersion + 1, newest)
                 simulation.finalize(simulation.plan.finalizesEachVersion ? next : newest, at: machine)
             }
         }
@@ -37,15 +37,19 @@ extension Simulation {
     func switchBuild(_ machine: Machine, to build: ClosedRange<UInt32>) {
         guard machine.installedBuildVersions != build else { return }
         logTrace("\(machine.name) gets the build that reads \(build)")
-        totals.upgrades += 1
+        totals.buildSwitches += 1
         machine.installedBuildVersions = build
-        if random.chance(0.5), machine.isLive { drain(machine) } else { killProcess(machine, losing: .nothing) }
+        if random.chance(0.5), machine.isRunningUnpaused {
+            drain(machine)
+        } else {
+            killProcess(machine, losing: .nothing)
+        }
     }
 
     private func finalize(_ version: UInt32, at machine: Machine) {
         let ticket = makeTicket()
         machine.recordTickets[ticket] = Simulation.finalizeTicketLabel
-        feed(machine, .finalize(ticket, version: version, reason: Array("somebody".utf8)))
+        enqueueEvent(machine, .finalizeVersion(ticket, version: version, reason: Array("somebody".utf8)))
     }
 
     static let finalizeTicketLabel = "finalize"
@@ -59,7 +63,7 @@ extension Simulation {
 
     private func finishFinalizing() {
         guard violation == nil, !isFinalized else { return }
-        if let machine = machines.first(where: \.isLive) {
+        if let machine = machines.first(where: \.isRunningUnpaused) {
             finalize(Simulation.currentBuildVersions.upperBound, at: machine)
         }
         scheduler.after(.seconds(2)) { [unowned self] in finishFinalizing() }
@@ -73,8 +77,8 @@ extension Simulation {
 
     /// Whether the installed build can start on this disk. If it is too old, the operator upgrades it and starts again.
     func mayBoot(_ machine: Machine) -> Bool {
-        guard machine.installedBuildVersions.upperBound < machine.disk.version else { return true }
-        logTrace("\(machine.name) does not start: its disk is marked with version \(machine.disk.version)")
+        guard machine.installedBuildVersions.upperBound < machine.disk.clusterVersion else { return true }
+        logTrace("\(machine.name) does not start: its disk is marked with version \(machine.disk.clusterVersion)")
         machine.installedBuildVersions = Simulation.currentBuildVersions
         bootSoon(machine, within: plan.maximumDowntime)
         return false
@@ -88,7 +92,7 @@ extension Simulation {
             return
         }
         fail(
-            "\(machine.name), which reads \(machine.readableVersions), has a frame of version \(version) in \(journal.short)"
+            "\(machine.name), which reads \(machine.readableVersions), has a frame of version \(version) in \(journal.abbreviation)"
         )
     }
 
@@ -98,7 +102,7 @@ extension Simulation {
     func negotiateVersion(_ a: Machine, _ b: Machine) -> Bool {
         for (one, other) in [(a, b), (b, a)]
         where one.advertisedVersions.lowerBound > other.advertisedVersions.lowerBound {
-            feed(other, .cluster(.versionActive(one.advertisedVersions.lowerBound)))
+            enqueueEvent(other, .cluster(.versionActive(one.advertisedVersions.lowerBound)))
         }
         return a.advertisedVersions.lowerBound == b.advertisedVersions.lowerBound
     }
@@ -108,8 +112,8 @@ extension Simulation {
     func activateVersions(_ versions: ClosedRange<UInt32>, with ready: Set<ReplicaID>, _ machine: Machine) {
         machine.advertisedVersions = versions
         for (index, peer) in machine.peers.sorted(by: { $0.key < $1.key }) where !ready.contains(peer.replica) {
-            scheduleDisconnect(machines[index], machine, peer.connection, .endOfFile, after: networkDelay())
-            reportDisconnect(machine, machines[index], peer.connection, .closedByUs)
+            scheduleDisconnect(machines[index], machine, peer.connectionNumber, .endOfFile, after: networkDelay())
+            reportDisconnect(machine, machines[index], peer.connectionNumber, .closedByUs)
         }
     }
 
@@ -117,7 +121,7 @@ extension Simulation {
     func receiveHelloVersion(_ version: UInt32, of sender: Machine, _ machine: Machine) {
         guard version > machine.peers[sender.index]?.version ?? 0 else { return }
         machine.peers[sender.index]?.version = version
-        feed(machine, .cluster(.versionActive(version)))
+        enqueueEvent(machine, .cluster(.versionActive(version)))
     }
 
     /// Checks that a node receives a message only if the sender's version is active on the receiver too. The receiver can then read
@@ -142,7 +146,7 @@ extension Simulation {
     package func install(_ build: ClosedRange<UInt32>, on node: Int, mayFinalizeItself: Bool = false) {
         machines[node].disk.mayFinalizeItself = mayFinalizeItself
         machines[node].installedBuildVersions = build
-        totals.upgrades += 1
+        totals.buildSwitches += 1
         killProcess(machines[node], losing: .nothing)
     }
 
@@ -168,15 +172,15 @@ extension Simulation {
     package func forget(_ name: String, at node: Int) {
         let ticket = makeTicket()
         machines[node].recordTickets[ticket] = "forgotten"
-        feed(machines[node], .forget(ticket, name))
+        enqueueEvent(machines[node], .forgetNode(ticket, name))
     }
 
     /// The active cluster version of each node; nil for a node that is down.
     package var activeVersions: [UInt32?] { machines.map { $0.withNode { $0.activeVersion } } }
 
     /// All nodes are upgraded, and a version is finalized while one node's disk is slow.
-    static func finalizing(_ mutations: Set<Mutation>, seed: UInt64) -> Simulation {
-        let simulation = threeNodes(mutations, seed: seed)
+    static func slowDiskFinalizeScenario(_ mutations: Set<Mutation>, seed: UInt64) -> Simulation {
+        let simulation = makeThreeNodeCluster(mutations, seed: seed)
         for node in 0..<3 { simulation.install(currentBuildVersions, on: node) }
         simulation.run(for: .seconds(10))
         simulation.machines[2].maximumSyncTime = .seconds(2)

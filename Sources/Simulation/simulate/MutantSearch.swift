@@ -21,13 +21,13 @@ enum MutantSearch {
     /// detected.
     static func run(_ name: String, _ options: Options) async -> Int32 {
         guard ClusterSettings.allowsMutations else {
-            Options.usage("this build has no mutants; use ops/mutants, which builds with them")
+            Options.exitWithUsage("this build has no mutants; use ops/mutants, which builds with them")
         }
-        guard names.contains(name) else { Options.usage("unknown mutant \(name); --mutants lists them") }
+        guard names.contains(name) else { Options.exitWithUsage("unknown mutant \(name); --mutants lists them") }
         RunningSeeds.installCrashHandler()
         if let seed = options.seed {
             let nodes = options.nodes(of: seed)
-            let simulation = Runs.run(seed, nodes: nodes, options, mutant: name)
+            let simulation = SeedRunner.run(seed, nodes: nodes, options, mutant: name)
             printAndFlush("seed \(seed): \(simulation.violation ?? "no invariant was violated")")
             return simulation.violation == nil ? 1 : 0
         }
@@ -38,7 +38,9 @@ enum MutantSearch {
         let last = options.firstSeed &+ UInt64(options.seedCount) - 1
         let shared = SharedProgress(Progress(nextSeed: options.firstSeed))
         await withTaskGroup(of: Void.self) { group in
-            for job in 0..<options.jobs { group.addTask { searchForFailure(name, job, options, last, shared) } }
+            for job in 0..<options.parallelJobCount {
+                group.addTask { searchForFailure(name, job, options, last, shared) }
+            }
         }
         guard let caught = shared.progress.withLock({ $0.detection }) else {
             printAndFlush("| \(name) | not caught | \(options.seedCount) |")
@@ -61,7 +63,7 @@ enum MutantSearch {
             guard let seed else { return }
             // Most safety checks matter only with several nodes.
             let nodes = options.variesNodeCount ? [3, 5, 3, 3][Int(seed % 4)] : options.nodes(of: seed)
-            let simulation = Runs.run(seed, nodes: nodes, options, mutant: mutant, job: job)
+            let simulation = SeedRunner.run(seed, nodes: nodes, options, mutant: mutant, job: job)
             guard let violation = simulation.violation else { continue }
             shared.progress.withLock { progress in
                 if progress.detection.map({ seed < $0.seed }) ?? true { progress.detection = (seed, nodes, violation) }

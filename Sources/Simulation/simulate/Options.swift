@@ -2,14 +2,14 @@ import Foundation
 import Simulator
 
 struct Options: Sendable {
-    enum Nodes: Sendable {
+    enum NodeCountChoice: Sendable {
         case fixed(Int)
         /// The seed determines the number of nodes.
         case variedBySeed
     }
 
     /// The runs that need a table of replies, by their options.
-    enum ReplyRun: String, Sendable {
+    enum ReplyTableMode: String, Sendable {
         case refusals = "--refusals"
         case incidents = "--incidents"
         case status = "--status"
@@ -17,23 +17,23 @@ struct Options: Sendable {
 
     var seed: UInt64?
     var seedCount = 1000
-    var minutes: Double?
+    var timeLimitMinutes: Double?
     var firstSeed: UInt64 = 1
-    var nodes = Nodes.variedBySeed
-    var jobs = 2
+    var nodes = NodeCountChoice.variedBySeed
+    var parallelJobCount = 2
     var minimumSimulatedTime = Duration.zero
     var mutant: String?
-    /// If not empty, each seed runs `replyRun` with these replies instead of a random plan.
+    /// If not empty, each seed runs `replyTableMode` with these replies instead of a random plan.
     var refusals: [Refusal] = []
-    var replyRun = ReplyRun.refusals
-    var checksRestraint = false
+    var replyTableMode = ReplyTableMode.refusals
+    var checksFailoverSafety = false
     var deliversDirectly = false
     var changesMembership = false
     var collectsEvents = false
     var hasProducers = false
     var usesIdempotencyKeys = false
     var hasStaleNodes = false
-    var hasLateReports = false
+    var hasUpstreamFeedback = false
     var printsTrace = false
     var continuesAfterFailure = false
     var listsMutants = false
@@ -49,7 +49,7 @@ struct Options: Sendable {
         }
     }
 
-    static func usage(_ problem: String? = nil) -> Never {
+    static func exitWithUsage(_ problem: String? = nil) -> Never {
         if let problem { print("simulate: \(problem)") }
         print(
             """
@@ -90,7 +90,7 @@ struct Options: Sendable {
         var options = Options()
         var words = arguments
         func value<Value>(_ name: String, _ read: (String) -> Value?) -> Value {
-            guard let word = words.popFirst(), let value = read(word) else { usage("\(name) needs a value") }
+            guard let word = words.popFirst(), let value = read(word) else { exitWithUsage("\(name) needs a value") }
             return value
         }
         while let word = words.popFirst() {
@@ -98,15 +98,15 @@ struct Options: Sendable {
             case "--seed": options.seed = value(word) { UInt64($0) }
             case "--seeds": options.seedCount = value(word) { Int($0) }
             case "--from": options.firstSeed = value(word) { UInt64($0) }
-            case "--minutes": options.minutes = value(word) { Double($0) }
-            case "--jobs": options.jobs = value(word) { Int($0).flatMap { $0 > 0 ? $0 : nil } }
+            case "--minutes": options.timeLimitMinutes = value(word) { Double($0) }
+            case "--jobs": options.parallelJobCount = value(word) { Int($0).flatMap { $0 > 0 ? $0 : nil } }
             case "--shortest": options.minimumSimulatedTime = .seconds(value(word) { Int64($0) })
             case "--nodes":
                 options.nodes = value(word) {
                     $0 == "mix" ? .variedBySeed : Int($0).flatMap { [1, 3, 5].contains($0) ? .fixed($0) : nil }
                 }
             case "--refusals", "--incidents", "--status":
-                options.replyRun = ReplyRun(rawValue: word) ?? .refusals
+                options.replyTableMode = ReplyTableMode(rawValue: word) ?? .refusals
                 options.refusals = value(word) { file in
                     let refusals = (try? String(contentsOfFile: file, encoding: .utf8)).map { Refusal.parseTable($0) }
                     return refusals?.isEmpty == false ? refusals : nil
@@ -116,16 +116,16 @@ struct Options: Sendable {
             case "--scaling": options.reportsScaling = true
             case "--trace": options.printsTrace = true
             case "--events": options.collectsEvents = true
-            case "--reports": options.hasLateReports = true
-            case "--restraint": options.checksRestraint = true
+            case "--reports": options.hasUpstreamFeedback = true
+            case "--restraint": options.checksFailoverSafety = true
             case "--direct": options.deliversDirectly = true
             case "--membership": options.changesMembership = true
             case "--stale": options.hasStaleNodes = true
             case "--keys": options.usesIdempotencyKeys = true
             case "--producers": options.hasProducers = true
             case "--go-on": options.continuesAfterFailure = true
-            case "--help", "-h": usage()
-            default: usage("unknown option \(word)")
+            case "--help", "-h": exitWithUsage()
+            default: exitWithUsage("unknown option \(word)")
             }
         }
         return options

@@ -6,7 +6,7 @@ func reportScaling() -> Int32 {
         "\((traffic.messages * 10).rounded() / 10) protocol messages, \(Int(traffic.bytes)) bytes"
     }
     for nodes in [3, 9, 27] {
-        let scaling = Scaling(nodes: nodes)
+        let scaling = ScalingMeasurement(nodes: nodes)
         if let violation = scaling.violation {
             printAndFlush("\(nodes) nodes: \(violation)")
             return 1

@@ -14,9 +14,9 @@ if options.reportsScaling {
     exit(reportScaling())
 }
 if let seed = options.seed, options.mutant == nil {
-    exit(Runs.runSingleSeed(seed, options))
+    exit(SeedRunner.runSingleSeed(seed, options))
 }
 if let name = options.mutant {
     exit(await MutantSearch.run(name, options))
 }
-exit(await Runs.runSeedRange(options))
+exit(await SeedRunner.runSeedRange(options))

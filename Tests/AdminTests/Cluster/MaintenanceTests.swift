@@ -49,7 +49,7 @@ struct MaintenanceTests {
         #expect(!check.safe)
         #expect(check.reasons.first == "1 of 3 nodes would be left, but 2 are needed")
         #expect(check.reasons.last == "3 messages would wait: 3 journals have no majority of copies without b")
-        let alone = AdminAPI(FixedSource().features, scope: .local)
+        let alone = AdminAPI(FixedSource().features, requestOrigin: .unixSocket)
         check = try await get("/api/v1/nodes/a/drain", alone).decoded()
         #expect(check.reasons == ["no other node is serving, so no node would accept mail"])
         #expect(await get("/api/v1/nodes/moon/drain", alone).status == 404)
@@ -154,16 +154,18 @@ struct MaintenanceTests {
             return status.version
         }
         #expect(try await version() == VersionAnswer(active: 1, newest: 1, keptBackBy: []))
-        for name in ["a", "b"] { cluster[name].state.withLock { $0.status.versions = VersionGate(readable: 1...2) } }
+        for name in ["a", "b"] {
+            cluster[name].state.withLock { $0.status.versions = VersionGate(readableVersions: 1...2) }
+        }
         #expect(try await version() == VersionAnswer(active: 1, newest: 2, keptBackBy: ["c (1-1)"]))
-        cluster["c"].state.withLock { $0.status.versions = VersionGate(readable: 1...2) }
+        cluster["c"].state.withLock { $0.status.versions = VersionGate(readableVersions: 1...2) }
         #expect(try await version() == VersionAnswer(active: 1, newest: 2, keptBackBy: []))
         // Finalized: b has yet to change to it.
         for name in ["a", "c"] {
-            cluster[name].state.withLock { $0.status.versions = VersionGate(readable: 1...2, diskVersion: 2) }
+            cluster[name].state.withLock { $0.status.versions = VersionGate(readableVersions: 1...2, diskVersion: 2) }
         }
         #expect(try await version() == VersionAnswer(active: 1, newest: 2, keptBackBy: ["b (1-2)"]))
-        cluster["b"].state.withLock { $0.status.versions = VersionGate(readable: 1...2, diskVersion: 2) }
+        cluster["b"].state.withLock { $0.status.versions = VersionGate(readableVersions: 1...2, diskVersion: 2) }
         #expect(try await version() == VersionAnswer(active: 2, newest: 2, keptBackBy: []))
     }
 
@@ -172,7 +174,7 @@ struct MaintenanceTests {
         let cluster = FixedCluster()
         for name in ["a", "b", "c"] {
             cluster[name].state.withLock {
-                $0.status.versions = VersionGate(readable: 1...2, isNewCluster: true)
+                $0.status.versions = VersionGate(readableVersions: 1...2, isNewCluster: true)
                 $0.facts.uptime = .seconds(seconds)
             }
         }
@@ -192,10 +194,10 @@ struct MaintenanceTests {
                 }
             }
         }
-        let all: EventsAnswer = try await get("/api/v1/events", cluster.api("c")).decoded()
+        let all: ClusterEventsAnswer = try await get("/api/v1/events", cluster.api("c")).decoded()
         #expect(all.events.map(\.text) == ["b1", "a1", "b2", "a2"])
         #expect(all.cursor == "a=2,b=2")
-        let rest: EventsAnswer = try await get("/api/v1/events", cluster.api("c"), query: [("after", "a=1,b=2")])
+        let rest: ClusterEventsAnswer = try await get("/api/v1/events", cluster.api("c"), query: [("after", "a=1,b=2")])
             .decoded()
         #expect(rest.events.map(\.text) == ["a2"] && rest.cursor == "a=2,b=2")
         #expect(await get("/api/v1/events", cluster.api("c"), query: [("after", "rubbish")]).status == 400)

@@ -16,13 +16,13 @@ struct RouteQuestionTests {
     }
 
     private func ask(_ method: String, _ path: String, _ query: [(String, String)] = []) async -> HTTPResponse {
-        await AdminAPI(source.features, scope: .local).answer(request(method, path, query))
+        await AdminAPI(source.features, requestOrigin: .unixSocket).answer(request(method, path, query))
     }
 
     @Test("explain tells the route, each factor and the share")
     func explain() async throws {
         let answer = await ask("GET", "/api/v1/upstreams/explain", [("to", "x@gmail.com")])
-        let found = try answer.decoded(ExplainAnswer.self)
+        let found = try answer.decoded(RouteExplanationAnswer.self)
         #expect(found.route == "routes[1]")
         #expect(found.to == "x@gmail.com")
         #expect(found.next == "ses")
@@ -37,7 +37,7 @@ struct RouteQuestionTests {
     func facts() async throws {
         let answer = await ask(
             "GET", "/api/v1/upstreams/explain", [("to", "x@gmail.com"), ("size", "6MiB"), ("header", "X-A: b")])
-        let found = try answer.decoded(ExplainAnswer.self)
+        let found = try answer.decoded(RouteExplanationAnswer.self)
         #expect(found.route == "routes[0]")
         #expect(found.upstreams.map(\.name) == ["own"])
     }

@@ -113,7 +113,7 @@ struct FeedbackServerTests {
         let world = World(Array(FeedbackSamples.certificate.utf8))
         do {
             let server = try FeedbackServer(
-                configuration, services: Features(runner.handle).services, fetch: world.fetch)
+                configuration, services: NodeSubsystems(runner.handle).services, fetch: world.fetch)
             try await body(
                 Running(
                     url: "\(tls ? "https" : "http")://127.0.0.1:\(server.port)", world: world, runner: runner,

@@ -14,7 +14,7 @@ struct AdminAPITests {
     let source = FixedSource(messages: [
         FixedSource.message(1), FixedSource.message(2, to: "bob@gmail.com"), FixedSource.message(3, state: .held),
     ])
-    var api: AdminAPI { AdminAPI(source.features, scope: .local) }
+    var api: AdminAPI { AdminAPI(source.features, requestOrigin: .unixSocket) }
 
     @Test("the status has stable keys, and the same state gives the same bytes")
     func status() async throws {
@@ -37,7 +37,8 @@ struct AdminAPITests {
         func summary(_ change: (inout NodeStatus) -> Void) -> String {
             var status = FixedSource.healthy
             change(&status)
-            return StatusMerge(StatusAnswer(status, NodeFacts(name: "a", cluster: "mail", uptime: .zero))).answer
+            return StatusMerge(StatusAnswer(status, NodeProcessFacts(name: "a", cluster: "mail", uptime: .zero)))
+                .mergedStatus
                 .summary
         }
         func problem(_ severity: Problem.Severity) -> Problem {
@@ -81,12 +82,12 @@ struct AdminAPITests {
 
     @Test("TCP wants the token for data, not for the page")
     func token() async {
-        let remote = AdminAPI(source.features, scope: .remote(users: AdminUsers(token: Array("sesame".utf8))))
+        let remote = AdminAPI(source.features, requestOrigin: .tcp(users: AdminUsers(token: Array("sesame".utf8))))
         #expect(await get("/", remote).status == 200)
         #expect(await get("/api/v1/status", remote).status == 401)
         var request = HTTPRequest(method: "GET", path: "/api/v1/status")
         for (given, status) in [("sesame", 200), ("sesamE", 401), ("sesamesesame", 401), ("", 401), ("ses", 401)] {
-            request.bearer = Array(given.utf8)
+            request.bearerToken = Array(given.utf8)
             #expect(await remote.answer(request).status == status)
         }
     }
@@ -98,7 +99,7 @@ struct AdminAPITests {
             .init(name: "bob", role: .operate, token: Array("2".utf8)),
             .init(name: "eve", role: .administer, token: Array("3".utf8)),
         ])
-        let remote = AdminAPI(source.features, scope: .remote(users: users))
+        let remote = AdminAPI(source.features, requestOrigin: .tcp(users: users))
         let cases = [
             ("GET", "status", 1), ("GET", "queue/01J/raw", 2), ("POST", "queue/actions", 2),
             ("POST", "nodes/b/drain", 2),
@@ -107,7 +108,7 @@ struct AdminAPITests {
         for (method, path, needed) in cases {
             for role in 1...3 {
                 var request = HTTPRequest(method: method, path: "/api/v1/\(path)")
-                request.bearer = Array("\(role)".utf8)
+                request.bearerToken = Array("\(role)".utf8)
                 #expect((remote.refusal(of: request)?.status == 403) == (role < needed), "\(path) by \(role)")
             }
         }
@@ -175,13 +176,13 @@ struct AdminAPITests {
 
     @Test("a dry run counts and shows samples; the real one commands each message with who and why")
     func actions() async throws {
-        let dry: ActionAnswer = try await post(
+        let dry: QueueActionAnswer = try await post(
             "/api/v1/queue/actions", #"{"verb":"hold","filter":{"to":"example.net"},"dryRun":true}"#, api
         ).decoded()
         #expect(dry.matched == 2)
         #expect(dry.samples.count == 2)
         #expect(source.state.withLock { $0.commands.isEmpty })
-        let real: ActionAnswer = try await post(
+        let real: QueueActionAnswer = try await post(
             "/api/v1/queue/actions", #"{"verb":"hold","all":true,"reason":"because","by":"ann"}"#, api
         ).decoded()
         #expect(real.outcomes == ["done": 3])

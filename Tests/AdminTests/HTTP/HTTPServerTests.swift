@@ -78,7 +78,7 @@ struct HTTPServerTests {
     func tcp() async throws {
         let listener = try HTTPListener.tcp(HostPort(host: "127.0.0.1", port: 0), name: "admin.listen")
         let users = AdminUsers(token: Array("sesame".utf8))
-        let server = try HTTPServer(listener, AdminAPI(source.features, scope: .remote(users: users)))
+        let server = try HTTPServer(listener, AdminAPI(source.features, requestOrigin: .tcp(users: users)))
         #expect(try await exchange(getRequest("/healthz"), port: server.port).hasSuffix("\r\n\r\nok\n"))
         #expect(try await exchange(getRequest("/"), port: server.port).contains("<!doctype html>"))
         #expect(try await exchange(getRequest("/api/v1/status"), port: server.port).hasPrefix("HTTP/1.1 401"))
@@ -97,7 +97,7 @@ struct HTTPServerTests {
     func refusedAtTheHead() async throws {
         let listener = try HTTPListener.tcp(HostPort(host: "127.0.0.1", port: 0), name: "admin.listen")
         let users = AdminUsers(token: Array("sesame".utf8))
-        let server = try HTTPServer(listener, AdminAPI(source.features, scope: .remote(users: users)))
+        let server = try HTTPServer(listener, AdminAPI(source.features, requestOrigin: .tcp(users: users)))
         // The body never comes.
         let head = "POST /api/v1/queue/actions HTTP/1.1\r\nHost: x\r\nContent-Length: 4000000\r\n\r\n"
         #expect(try await exchange(head, port: server.port).hasPrefix("HTTP/1.1 401"))
@@ -116,18 +116,18 @@ struct HTTPServerTests {
         let (local, options) = (HostPort(host: "127.0.0.1", port: 0), HTTPServer.Options())
         let server = try ReloadableServer("health.listen", on: local, options, HealthAPI(source.features))
         let port = server.port
-        try await server.prepare(HostPort(host: "0.0.0.0", port: port), options).cancel()
+        try await server.prepareReload(HostPort(host: "0.0.0.0", port: port), options).cancel()
         #expect(try await health(port))
-        try await server.prepare(HostPort(host: "0.0.0.0", port: port), options).commit()
+        try await server.prepareReload(HostPort(host: "0.0.0.0", port: port), options).commit()
         #expect(server.port == port)
         #expect(try await health(port))
         #expect(throws: HTTPServerError.self) {
             try HTTPListener.tcp(HostPort(host: "127.0.0.1", port: port), name: "")
         }
-        try await server.prepare(local, options).commit()
+        try await server.prepareReload(local, options).commit()
         #expect(server.port != port)
         #expect(try await health(server.port))
-        try await server.prepare(nil, options).commit()
+        try await server.prepareReload(nil, options).commit()
         #expect(server.port == 0)
         await server.stop()
     }
@@ -153,7 +153,7 @@ struct HTTPServerTests {
     @Test("the Unix socket is its owner's alone, takes bodies and queries, and is gone at the end")
     func unix() async throws {
         let path = "/tmp/baton-admin-\(getpid())-\(UInt32.random(in: 0 ... .max)).sock"
-        let server = try HTTPServer(HTTPListener.unix(path), AdminAPI(source.features, scope: .local))
+        let server = try HTTPServer(HTTPListener.unix(path), AdminAPI(source.features, requestOrigin: .unixSocket))
         var status = stat()
         #expect(stat(path, &status) == 0)
         #expect(status.st_mode & 0o777 == 0o600)
@@ -171,7 +171,7 @@ struct HTTPServerTests {
     @Test("many requests at once are all answered, also those under way at the stop")
     func concurrency() async throws {
         let listener = try HTTPListener.tcp(HostPort(host: "127.0.0.1", port: 0), name: "admin.listen")
-        let server = try HTTPServer(listener, AdminAPI(source.features, scope: .local))
+        let server = try HTTPServer(listener, AdminAPI(source.features, requestOrigin: .unixSocket))
         let port = server.port
         let good = await withTaskGroup(of: Bool.self) { group in
             for _ in 0..<64 {

@@ -26,7 +26,7 @@ struct HealthTests {
         #expect(HealthAPI(source.features).immediateAnswer(to: request)?.status == (path == "/healthz" ? 200 : nil))
         source.state.withLock { $0.loopDelay = .seconds(6) }
         #expect(HealthAPI(source.features).immediateAnswer(to: request)?.status == 503)
-        #expect(AdminAPI(source.features, scope: .local).immediateAnswer(to: request)?.status == 503)
+        #expect(AdminAPI(source.features, requestOrigin: .unixSocket).immediateAnswer(to: request)?.status == 503)
     }
 
     @Test("readiness is 404 while the node drains, and 503 with the problem's name while it cannot take mail")

@@ -15,7 +15,7 @@ struct RouteTableTests {
         }
     }
 
-    struct Item: SharedRequest, Codable {
+    struct Item: MultiEndpointRequest, Codable {
         struct Part: Codable { var name = "" }
         enum CodingKeys: CodingKey { case name, tags, parts, colour }
 
@@ -45,11 +45,11 @@ struct RouteTableTests {
         .bind(Endpoint<Item, [String]>.post("items", .operate, audit: "item add", dryRun: .supported)) {
             $0.add("add", $1)
         },
-        .bind(Endpoint<NoBody, [String]>.peer("POST", "sync")) { $0.add("sync", $1) },
+        .bind(Endpoint<NoBody, [String]>.peerOnly("POST", "sync")) { $0.add("sync", $1) },
         .bind(echo) { _, _, item in item },
     ])
 
-    private func status(_ method: String, _ path: String, as role: Role?, body: String = "") async -> Int {
+    private func status(_ method: String, _ path: String, as role: AdminRole?, body: String = "") async -> Int {
         let request = HTTPRequest(method: method, path: path, body: Array(body.utf8))
         return await table.respond(to: request, from: role.map { .user(name: "ann", role: $0) } ?? .peer, in: calls)
             .status

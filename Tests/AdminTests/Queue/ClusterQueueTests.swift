@@ -70,7 +70,7 @@ struct ClusterQueueTests {
     @Test("a command goes to the node that owns the message")
     func commands() async throws {
         let body = "{\"verb\":\"hold\",\"ids\":[\"\(id(3))\",\"\(id(1))\"],\"by\":\"ann\",\"reason\":\"why\"}"
-        let answer: ActionAnswer = try await post("/api/v1/queue/actions", body, cluster.api("a")).decoded()
+        let answer: QueueActionAnswer = try await post("/api/v1/queue/actions", body, cluster.api("a")).decoded()
         #expect(answer.matched == 2 && answer.outcomes == ["done": 2])
         for (name, number) in [("a", 1), ("c", 3)] {
             let commands = cluster[name].state.withLock { $0.commands }
@@ -82,11 +82,11 @@ struct ClusterQueueTests {
 
     @Test("a bulk command is done by each owner; a dry run does nothing anywhere")
     func bulk() async throws {
-        let dry: ActionAnswer = try await post(
+        let dry: QueueActionAnswer = try await post(
             "/api/v1/queue/actions", #"{"verb":"cancel","all":true,"dryRun":true}"#, cluster.api("b")
         ).decoded()
         #expect(dry.matched == 3 && dry.samples.map(\.id) == [id(1), id(2), id(3)] && dry.outcomes == [:])
-        let real: ActionAnswer = try await post(
+        let real: QueueActionAnswer = try await post(
             "/api/v1/queue/actions", #"{"verb":"cancel","all":true}"#, cluster.api("b")
         ).decoded()
         #expect(real.outcomes == ["done": 3] && Set(real.messages.map(\.id)) == [id(1), id(2), id(3)])
@@ -105,9 +105,9 @@ struct ClusterQueueTests {
             }
         }
         let body = "{\"verb\":\"hold\",\"ids\":[\"\(id(3))\"]}"
-        let single: ActionAnswer = try await post("/api/v1/queue/actions", body, cluster.api("a")).decoded()
+        let single: QueueActionAnswer = try await post("/api/v1/queue/actions", body, cluster.api("a")).decoded()
         #expect(single.outcomes == ["tryAgain": 1])
-        let all: ActionAnswer = try await post(
+        let all: QueueActionAnswer = try await post(
             "/api/v1/queue/actions", #"{"verb":"hold","all":true}"#, cluster.api("b")
         ).decoded()
         #expect(all.matched == 3 && all.outcomes == ["tryAgain": 1, "done": 2] && all.silent == ["c"])

@@ -100,7 +100,7 @@ struct RuleAPITests {
             {"by":"ann","reason":"unsubscribed","suppressions":[{"address":"Ann@Example.net"},{"address":"@example.org"},
             {"address":"no address"},{"address":"bob@example.net","reason":"asked","until":"90d","cause":"complaint"}]}
             """
-        let change: SuppressionsChange = try await post("/api/v1/suppressions", body, api).decoded()
+        let change: SuppressionsChangeAnswer = try await post("/api/v1/suppressions", body, api).decoded()
         #expect(change.added == 3 && change.changed == 0)
         #expect(change.refused.map(\.index) == [2])
         let found: SuppressionAnswer = try await get("/api/v1/suppressions/ann@EXAMPLE.net", api).decoded()
@@ -120,7 +120,7 @@ struct RuleAPITests {
         ).decoded()
         #expect(complaints.matched == 1)
         let removal = #"{"suppressions":[{"address":"ann@example.NET"},{"address":"nobody@example.net"}]}"#
-        let removed: SuppressionsChange = try await post("/api/v1/suppressions/remove", removal, api).decoded()
+        let removed: SuppressionsChangeAnswer = try await post("/api/v1/suppressions/remove", removal, api).decoded()
         #expect(removed.removed == 1 && removed.refused.map(\.address) == ["nobody@example.net"])
         #expect(await get("/api/v1/suppressions/ann@example.net", api).status == 404)
     }
@@ -128,7 +128,7 @@ struct RuleAPITests {
     @Test("an entry twice in one list is one; too long a list and a record's refusal are said")
     func lists() async throws {
         let twice = #"{"suppressions":[{"address":"a@b"},{"address":"A@b"}]}"#
-        #expect(try await post("/api/v1/suppressions", twice, api).decoded(SuppressionsChange.self).added == 1)
+        #expect(try await post("/api/v1/suppressions", twice, api).decoded(SuppressionsChangeAnswer.self).added == 1)
         let many = (0..<10_001).map { "{\"address\":\"u\($0)@b\"}" }.joined(separator: ",")
         #expect(await post("/api/v1/suppressions", "{\"suppressions\":[\(many)]}", api).status == 413)
         cluster["a"].state.withLock { $0.recorded = .refused("the cluster's records are full") }

@@ -75,7 +75,7 @@ struct ClusterStatusTests {
                 .init(
                     journal: JournalID(ULID(high: 0, low: 2)), epoch: 13, from: "c", at: FixedSource.time,
                     messages: 1388,
-                    uncertain: 3, firstDelivery: .milliseconds(210))
+                    uncertain: 3, timeToFirstDelivery: .milliseconds(210))
             ]
         }
         let status = try await status(cluster, "b")
@@ -123,7 +123,9 @@ struct ClusterStatusTests {
             $0.facts.replicaCount = 3
             $0.status.isReady = false
         }
-        let status: StatusAnswer = try await get("/api/v1/status", AdminAPI(source.features, scope: .local)).decoded()
+        let status: StatusAnswer = try await get(
+            "/api/v1/status", AdminAPI(source.features, requestOrigin: .unixSocket)
+        ).decoded()
         #expect(status.summary.hasSuffix("1 of 3 nodes known"))
         #expect(status.problems.map(\.name) == ["too-few-nodes"])
         #expect(
@@ -326,7 +328,7 @@ struct ClusterStatusTests {
                 state.status.problems = [
                     Problem(
                         .upstreamDown, severity: .warning, subject: "ses", summary: "ses \(name)",
-                        messages: name == "b" ? 20 : 5, effect: "messages wait for it",
+                        affectedMessageCount: name == "b" ? 20 : 5, effect: "messages wait for it",
                         automaticAction: "b",
                         remedy: "see its last replies: baton upstreams show ses")
                 ]

@@ -71,5 +71,5 @@ struct MetricsTests {
 }
 
 private func rendered(_ source: FixedSource) async -> String {
-    await get("/metrics", AdminAPI(source.features, scope: .local)).text
+    await get("/metrics", AdminAPI(source.features, requestOrigin: .unixSocket)).text
 }

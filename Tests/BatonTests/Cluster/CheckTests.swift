@@ -8,7 +8,7 @@ import Testing
 @Suite("baton check, wait and doctor", .timeLimited)
 struct CheckTests {
     private func results(_ status: StatusAnswer) -> [CheckResult] {
-        Checks.names.map(Checks(status: status, limits: .init()).result)
+        MonitoringChecks.names.map(MonitoringChecks(status: status, limits: .init()).result)
     }
 
     @Test("all well: every check is ok, in all formats")
@@ -182,7 +182,7 @@ struct ClusterTextTests {
 
     @Test("events are lines with the time, the node and what happened")
     func events() {
-        let event = EventsAnswer.Event(
+        let event = ClusterEventsAnswer.Event(
             sequence: 1, time: "2026-11-24T12:06:56.118Z", node: "b", name: "takeover", text: "took over journal 8V3K")
         #expect(
             EventText.text([event])

@@ -30,19 +30,19 @@ struct CommandTests {
     @Test("every command has a help with an example that begins with it, in 100 columns")
     func help() {
         for command in Baton.commands {
-            let name = "baton " + command.path.joined(separator: " ")
+            let name = "baton " + command.nameWords.joined(separator: " ")
             #expect(command.examples.contains { $0.contains(name) }, "\(name) has no example")
             for line in Help.text(of: command).split(separator: "\n") { #expect(line.count <= 100, "\(line)") }
         }
-        for line in Help.overview.split(separator: "\n") { #expect(line.count <= 100, "\(line)") }
+        for line in Help.pipedOverview.split(separator: "\n") { #expect(line.count <= 100, "\(line)") }
     }
 
     @Test("no two commands have one name, and no command has an option twice")
     func table() {
-        let names = Baton.commands.map { $0.path.joined(separator: " ") }
+        let names = Baton.commands.map { $0.nameWords.joined(separator: " ") }
         #expect(Set(names).count == names.count)
         for command in Baton.commands {
-            #expect(Set(command.options.map(\.name)).count == command.options.count, "\(command.path)")
+            #expect(Set(command.options.map(\.name)).count == command.options.count, "\(command.nameWords)")
         }
     }
 

@@ -22,14 +22,14 @@ struct HelpTests {
         for command in Baton.commands { #expect(groups.contains("  baton \(command.name) "), "\(command.name)") }
     }
 
-    @Test("it begins with a dozen commands", arguments: [Help.terminalOverview, Help.overview])
+    @Test("it begins with a dozen commands", arguments: [Help.terminalOverview, Help.pipedOverview])
     func everydayCommands(_ help: String) {
         #expect(help.split(separator: "\n\n")[1].split(separator: "\n").count == 12)
     }
 
     @Test("no alias hides a command")
     func aliases() {
-        for command in Baton.commands { #expect(CommandAliases.resolve(command.path) == command.path) }
+        for command in Baton.commands { #expect(CommandAliases.resolve(command.nameWords) == command.nameWords) }
     }
 
     @Test("a group's name hides no command's help, and only a plural runs a command")
@@ -45,13 +45,13 @@ struct HelpTests {
 
     @Test("the full list has a line for every command")
     func overview() {
-        #expect(Help.overview.split(separator: "\n").count { $0.hasPrefix("  baton ") } == Baton.commands.count)
+        #expect(Help.pipedOverview.split(separator: "\n").count { $0.hasPrefix("  baton ") } == Baton.commands.count)
     }
 
     @Test("descriptions are plain text, with tables as lists and without sample output")
     func descriptions() throws {
         for command in Baton.commands {
-            if case .unparsed = command.action { continue }
+            if case .withRawArguments = command.action { continue }
             let text = Help.text(of: command)
             for markup in ["`", "](", "**", "| ---", "<!--"] { #expect(!text.contains(markup), "\(command.name)") }
         }

@@ -18,13 +18,14 @@ import Testing
 
     @Test func csvFieldsAreReadBackAndStartNoFormula() throws {
         for text in samples {
-            let table = try DelimitedTable(Array("x,\(CSV.field(text)),\(singleLineField(text)),y\n".utf8)) { _ in false
+            let table = try DelimitedTable(Array("x,\(CSV.encodeField(text)),\(singleLineCSVField(text)),y\n".utf8)) {
+                _ in false
             }
-            try #require(table.rows.map(\.fields.count) == [4])
-            #expect(table.rows[0].fields[1] == text)
-            #expect(!singleLineField(text).utf8.contains(0x0a))
+            try #require(table.batchRows.map(\.fields.count) == [4])
+            #expect(table.batchRows[0].fields[1] == text)
+            #expect(!singleLineCSVField(text).utf8.contains(0x0a))
             for sign in ["=", "+", "-", "@", "\t=", "\r\n="] {
-                #expect(CSV.field(sign + text).utf8.first { $0 != 0x22 } == UInt8(ascii: "'"))
+                #expect(CSV.encodeField(sign + text).utf8.first { $0 != 0x22 } == UInt8(ascii: "'"))
             }
         }
     }

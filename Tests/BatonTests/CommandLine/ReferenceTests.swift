@@ -155,7 +155,7 @@ private enum CommandsPage {
         var rows: [[String]] = []
         for command in commands {
             for option in command.options where !command.connects || !AdminClient.options.contains(option) {
-                let users = commands.filter { $0.options.contains(option) }.map { "`\($0.path.last ?? "")`" }
+                let users = commands.filter { $0.options.contains(option) }.map { "`\($0.nameWords.last ?? "")`" }
                 let scope = users.count < commands.count ? " (\(users.joined(separator: ", ")))" : ""
                 let row = ["`\(option.usage)`", escaped(option.help) + scope]
                 if !rows.contains(row) { rows.append(row) }
@@ -170,7 +170,7 @@ private enum CommandsPage {
 extension Setting {
     fileprivate var documentedDefault: String {
         guard members.isEmpty else { return "" }
-        return defaultText ?? defaultValue.map { "`\($0.trimmingCharacters(in: ["\""]))`" } ?? "none"
+        return defaultDescription ?? defaultValue.map { "`\($0.trimmingCharacters(in: ["\""]))`" } ?? "none"
     }
 }
 

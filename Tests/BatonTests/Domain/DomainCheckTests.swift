@@ -31,11 +31,12 @@ struct Zone {
     }
 }
 
-private let key = SendingAnswer.Key(
+private let key = SendingSetupAnswer.Key(
     domain: "example.net", selector: "s1", record: "s1._domainkey.example.net", text: "v=DKIM1; k=rsa; p=AAAA")
 
-private func node(_ name: String, _ address: String, keys: [SendingAnswer.Key] = [key]) -> SendingAnswer.Node {
-    SendingAnswer.Node(
+private func node(_ name: String, _ address: String, keys: [SendingSetupAnswer.Key] = [key]) -> SendingSetupAnswer.Node
+{
+    SendingSetupAnswer.Node(
         name: name, addresses: [address],
         upstreams: [
             .init(name: "direct", addresses: []),
@@ -53,15 +54,15 @@ private let good = [
     "_smtp._tls.example.net TXT v=TLSRPTv1; rua=mailto:t@example.net",
 ]
 
-private let enforced = STSPolicy(mode: .enforce, hosts: ["mx.example.net"], maximumAge: .days(7))
+private let enforced = STSPolicy(mode: .enforce, mxPatterns: ["mx.example.net"], maximumAge: .days(7))
 
 private func check(
-    _ zone: [String], _ nodes: [SendingAnswer.Node],
+    _ zone: [String], _ nodes: [SendingSetupAnswer.Node],
     policy: Result<STSPolicy, STSPolicyFile.Failure> = .success(enforced)
-) async -> [DomainAnswer.Line] {
+) async -> [DomainCheckAnswer.Line] {
     let zone = Zone(lines: zone)
     var check = DomainCheck(
-        "example.net", SendingAnswer(nodes: nodes, silent: []), fetch: { _ in policy },
+        "example.net", SendingSetupAnswer(nodes: nodes, silent: []), fetchSTSPolicy: { _ in policy },
         lookUp: { (name, type) async throws(DNSError) in try await zone.lookUp(name, type) })
     return await check.run().lines
 }
@@ -80,8 +81,14 @@ struct DomainCheckTests {
     @Test(
         "the MTA-STS policy itself is looked at",
         arguments: [
-            (.success(STSPolicy(mode: .testing, hosts: ["mx.example.net"], maximumAge: .days(7))), .warn, "testing"),
-            (.success(STSPolicy(mode: .enforce, hosts: ["*.other.net"], maximumAge: .days(7))), .fail, "not list mx."),
+            (
+                .success(STSPolicy(mode: .testing, mxPatterns: ["mx.example.net"], maximumAge: .days(7))), .warn,
+                "testing"
+            ),
+            (
+                .success(STSPolicy(mode: .enforce, mxPatterns: ["*.other.net"], maximumAge: .days(7))), .fail,
+                "not list mx."
+            ),
             (.failure(STSPolicyFile.Failure(text: "no certificate")), .fail, "cannot fetch the policy: no certificate"),
         ] as [(Result<STSPolicy, STSPolicyFile.Failure>, ExaminationAnswer.Result, String)])
     func policy(

@@ -46,7 +46,7 @@ struct DelimitedTableTests {
     @Test("what is in no known encoding is refused with its line and a remedy")
     func unknownEncoding() {
         let cyrillic = Array("address,reason\na@b,".utf8) + [0xcf, 0xf0, 0xe8, 0xe2, 0xe5, 0xf2, 0x0a]
-        let open = #expect(throws: OpenQuestions.self) { try SuppressionList(cyrillic) }
+        let open = #expect(throws: UnansweredImportQuestions.self) { try SuppressionList(cyrillic) }
         let text = open?.tables.first?.questions.first?.text ?? ""
         #expect(text.hasPrefix("line 2: the text is neither UTF-8 nor Windows-1252; save the file as UTF-8"))
     }
@@ -70,7 +70,7 @@ struct DelimitedTableTests {
     @Test("no exported field begins a formula, and it comes back as it was")
     func formulas() throws {
         for text in ["=1+1", "+49", "-x", "@example.org", "plain", "a,b"] {
-            let field = CSV.field(text)
+            let field = CSV.encodeField(text)
             #expect(!"=+-@".contains(field.first ?? " "))
             let list = try SuppressionList(Array("address,reason\na@b,\(field)\n".utf8))
             #expect(list.entries.first?.reason == text)

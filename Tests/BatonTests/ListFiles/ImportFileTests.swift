@@ -5,7 +5,7 @@ import Testing
 @testable import ListFiles
 
 extension ImportFile {
-    init(_ bytes: [UInt8], of content: Content, _ options: [ImportOption] = []) throws {
+    init(_ bytes: [UInt8], of content: RecordKind, _ options: [ImportOption] = []) throws {
         try self.init(Sheet.all(in: bytes), of: content, ImportOptions(options))
     }
 }
@@ -17,7 +17,7 @@ struct SuppressionList {
 
     init(_ bytes: [UInt8]) throws {
         try ImportFile(bytes, of: .suppressions).forEachRow { row in
-            if let defect = row.defect { return bad.append("\(row.line): \(defect)") }
+            if let defect = row.skipReason { return bad.append("\(row.line): \(defect)") }
             if let entry = SuppressionEntry(row) { entries.append(entry) }
         }
     }
@@ -62,8 +62,8 @@ struct ImportFileTests {
 
     @Test("mixed orders and short years are not guessed")
     func unclearDates() throws {
-        #expect(throws: OpenQuestions.self) { try read(["13/1/2026", "1/13/2026", "1/2/2026"]) }
-        #expect(throws: OpenQuestions.self) { try read(["24/03/19"]) }
+        #expect(throws: UnansweredImportQuestions.self) { try read(["13/1/2026", "1/13/2026", "1/2/2026"]) }
+        #expect(throws: UnansweredImportQuestions.self) { try read(["24/03/19"]) }
         #expect(try read(["24/03/19", "1/2/55"], order: "dmy") == ["2019-03-24", "1955-02-01"])
     }
 
@@ -92,7 +92,7 @@ struct ImportFileTests {
             ("Is it OK to keep your name on our list of people whom we tell about events?", "a|b=c", "no way"),
         ])
     func answers(_ heading: String, _ yes: String, _ no: String) throws {
-        #expect(throws: OpenQuestions.self) { try read([yes, no], heading: heading) }
+        #expect(throws: UnansweredImportQuestions.self) { try read([yes, no], heading: heading) }
         var consents: [Consent?] = []
         let text = "email;\(heading)\na@example.net;\(yes)\nb@example.net;\(no)\n"
         try ImportFile(Array(text.utf8), of: .contacts, [ImportOption("consent", "\(heading)=\(yes)")]).forEachRow {
@@ -120,9 +120,9 @@ struct ImportFileTests {
                 [chosen.map(\.0), chosen.map(\.1), chosen.map(\.2)].map { $0.joined(separator: ";") }.joined(
                     separator: "\n"
                 ).utf8)
-            let open = try #require(throws: OpenQuestions.self) { try ImportFile(bytes, of: .contacts) }
+            let open = try #require(throws: UnansweredImportQuestions.self) { try ImportFile(bytes, of: .contacts) }
             let options = open.tables[0].questions.map { question in
-                switch question.form {
+                switch question.answerKind {
                 case .consent(let column, let values):
                     round % 2 == 0 ? ImportOption("all-agreed") : ImportOption("consent", "\(column)=\(values[0])")
                 case .choice(let choices): choices[0]

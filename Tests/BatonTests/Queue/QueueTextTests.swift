@@ -46,7 +46,7 @@ struct QueueTextTests {
 
     @Test("a bulk action shows the count and samples, then how each ended")
     func actions() throws {
-        var answer: ActionAnswer = try decode(
+        var answer: QueueActionAnswer = try decode(
             "{\"verb\":\"hold\",\"dryRun\":true,\"matched\":1204,\"samples\":[\(message)],\"outcomes\":{},"
                 + "\"messages\":[],\"remaining\":0,\"silent\":[]}")
         #expect(

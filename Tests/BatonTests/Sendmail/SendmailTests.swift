@@ -20,9 +20,9 @@ struct SendmailTests {
             #expect(try SendmailOptions(words) == wanted)
         }
         #expect(try SendmailOptions(["-f", "<>", "--", "-x@example.com"]).recipients == ["-x@example.com"])
-        #expect(try SendmailOptions(["-q30m"]).task == .flush)
-        #expect(try SendmailOptions(["-N", "success,delay"]).notify == [.success, .delay])
-        #expect(try SendmailOptions(["-N", "never"]).notify == [])
+        #expect(try SendmailOptions(["-q30m"]).task == .flushSpool)
+        #expect(try SendmailOptions(["-N", "success,delay"]).dsnNotify == [.success, .delay])
+        #expect(try SendmailOptions(["-N", "never"]).dsnNotify == [])
         for words in [["-f"], ["-z"], ["-bd"], ["-qI"], ["-N", "often"], ["-R", "all"]] {
             #expect(throws: UsageError.self, "\(words)") { try SendmailOptions(words) }
         }

@@ -10,11 +10,11 @@ import Testing
 struct SetupTests {
     private let hosts = ["a.example.com", "10.0.0.2", "c.example.com"]
 
-    private func member(_ words: String...) throws -> SetupOptions {
-        var options = SetupOptions(
+    private func member(_ words: String...) throws -> SetupOptionApplier {
+        var options = SetupOptionApplier(
             arguments: try Arguments(words, setupCommands.flatMap(\.options)), directory: "/nonexistent",
-            file: try SetupTemplate.relay(isMember: true, hostname: "b.example.com"))
-        try ClusterPlan(hosts: hosts, host: "10.0.0.2").write(to: &options.file, directory: options.directory)
+            file: try SetupTemplate.relayConfiguration(isMember: true, hostname: "b.example.com"))
+        try ClusterPlan(hosts: hosts, ownHost: "10.0.0.2").write(to: &options.file, directory: options.directory)
         try options.apply()
         return options
     }
@@ -24,11 +24,11 @@ struct SetupTests {
         var options = try member("--upstream", "smtp.example.com:465", "--relay-from", "10.0.0.20")
         var (full, plain) = (Invitation(hosts: hosts, secret: "s"), Invitation(hosts: hosts, secret: "s"))
         try full.includeSettings(of: options)
-        #expect(try Invitation(text: full.text).configuration(for: member()).bytes == options.file.bytes)
+        #expect(try Invitation(text: full.base64Encoded).configuration(for: member()).bytes == options.file.bytes)
         try options.file.set("upstreams.0.weight", to: 2)
         try plain.includeSettings(of: options)
         #expect(!plain.hasSettings)
-        for text in ["", "rubbish", "e30=", Invitation(hosts: [], secret: "").text] {
+        for text in ["", "rubbish", "e30=", Invitation(hosts: [], secret: "").base64Encoded] {
             #expect(throws: UsageError.self) { try Invitation(text: text) }
         }
     }

@@ -54,7 +54,7 @@ struct AcceptanceTests {
 
     @Test("after a restart, the idempotency key of a message that was answered 451 is free")
     func keyOfTimedOutAccept() throws {
-        let key = Fingerprint(.key, high: 1, low: 2)
+        let key = MessageFingerprint(.key, high: 1, low: 2)
         let probe = NodeProbe("up").started()
         probe.submit()
         probe.diskAnswers = .onDemand
@@ -68,7 +68,7 @@ struct AcceptanceTests {
 
     @Test("after a restart, the idempotency key of a cancelled message is still taken", arguments: ["ann", "baton"])
     func keyOfCancelledMessage(operatorName: String) throws {
-        let key = Fingerprint(.key, high: 1, low: 2)
+        let key = MessageFingerprint(.key, high: 1, low: 2)
         let probe = NodeProbe("up").started()
         probe.submit()
         let first = probe.submit { $0.fingerprint = key }

@@ -44,12 +44,12 @@ struct ClientUsageTests {
     @Test("what is open is counted until it is closed")
     func open() {
         var usage = ClientUsage()
-        #expect(usage.open(by: ann, limit: 2) == true)
-        #expect(usage.open(by: ann, limit: 2) == true)
-        #expect(usage.open(by: ann, limit: 2) == false)
-        #expect(usage.open(by: bob, limit: 2) == true)
-        usage.close(by: ann)
-        #expect(usage.open(by: ann, limit: 2) == true)
+        #expect(usage.admitConnection(by: ann, limit: 2) == true)
+        #expect(usage.admitConnection(by: ann, limit: 2) == true)
+        #expect(usage.admitConnection(by: ann, limit: 2) == false)
+        #expect(usage.admitConnection(by: bob, limit: 2) == true)
+        usage.releaseConnection(by: ann)
+        #expect(usage.admitConnection(by: ann, limit: 2) == true)
         #expect(usage.connectionCount(by: ann) == 2)
     }
 
@@ -65,11 +65,11 @@ struct ClientUsageTests {
             for node in usages.indices {
                 let now = at(0, Double(round) / 10)
                 if usages[node].reserve(.connections, of: ann, within: [limit], at: now) == nil { taken += 1 }
-                if usages[node].open(by: bob, limit: 30) { opened += 1 }
+                if usages[node].admitConnection(by: bob, limit: 30) { opened += 1 }
             }
             for (node, name) in names.enumerated() {
-                let value = usages[node].publish(at: at(0, Double(round) / 10)) ?? []
-                for other in usages.indices where other != node { usages[other].absorb(from: name, value) }
+                let value = usages[node].makeGossipValue(at: at(0, Double(round) / 10)) ?? []
+                for other in usages.indices where other != node { usages[other].replacePeerCounts(from: name, value) }
             }
         }
         #expect((120...123).contains(taken))
@@ -89,7 +89,7 @@ struct ClientUsageTests {
         }
         var other = ClientUsage()
         other.updateNodes(alive: ["a", "b"])
-        other.absorb(from: "a", usage.publish(at: at(0)) ?? [])
+        other.replacePeerCounts(from: "a", usage.makeGossipValue(at: at(0)) ?? [])
         #expect(other.used(.errors, of: .address("10.0.0.900"), per: limit.period, at: at(0)) == 900)
         #expect(other.used(.errors, of: .address("10.0.0.600"), per: limit.period, at: at(0)) == 0)
     }
@@ -111,7 +111,7 @@ struct ClientUsageTests {
     func rubbish(_ value: [UInt8]) {
         var usage = ClientUsage()
         usage.updateNodes(alive: ["a", "b"])
-        usage.absorb(from: "b", value)
+        usage.replacePeerCounts(from: "b", value)
         #expect(usage.connectionCount(by: ann) == 0)
     }
 }

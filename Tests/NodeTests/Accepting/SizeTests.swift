@@ -9,7 +9,7 @@ import Testing
 struct SizeTests {
     private func probe(version: UInt32 = 1, _ change: (inout NodeConfiguration) -> Void = { _ in }) -> NodeProbe {
         let probe = NodeProbe("up", change: change).started()
-        probe.feed(.finalize(Ticket(1000), version: version, reason: [1]))
+        probe.feed(.finalizeVersion(Ticket(1000), version: version, reason: [1]))
         return probe
     }
 
@@ -58,7 +58,7 @@ struct SizeTests {
         let line = String(repeating: "Отчёт", count: 8) + "\r\n"
         probe.submit(content: "Subject: Отчёт\r\n\r\n" + String(repeating: line, count: 3180)) {
             $0.envelope.recipients = recipients
-            $0.envelope.options.returned = .whole
+            $0.envelope.options.returnedContent = .whole
             $0.hasEightBit = true
         }
     }
@@ -121,7 +121,7 @@ struct SizeTests {
         let id = probe.submit { $0.envelope.recipients = addresses(1050) }.id
         try probe.connect("up")
         probe.end(try probe.transaction(), .failed(550))
-        #expect(probe.outcomes.flatMap(\.results).map(\.recipient) == Array(0..<1050))
+        #expect(probe.outcomes.flatMap(\.results).map(\.recipientIndex) == Array(0..<1050))
         #expect(probe.notices.count == 11 && probe.message(id) == nil)
     }
 
@@ -149,7 +149,7 @@ struct SizeTests {
         first.end(try first.transaction(), .unanswered, usable: false)
         let second = try first.restarted(damage: { $0[journal]?[damagedAt] ^= 1 })
         #expect(second.setAside == [journal])
-        #expect(second.outcomes.reduce(0) { $0 + $1.results.count { $0.tries == 1 } } == 50_000)
+        #expect(second.outcomes.reduce(0) { $0 + $1.results.count { $0.attemptCount == 1 } } == 50_000)
         #expect(second.message(id)?.recipients.count == 50_000)
     }
 
@@ -161,7 +161,7 @@ struct SizeTests {
         }
         let id = probe.submit { $0.envelope.recipients = addresses(1205) }.id
         for _ in 0..<121 { try probe.deliver(id) }
-        #expect(probe.attempts.flatMap(\.recipients) == Array(0..<1205))
+        #expect(probe.attempts.flatMap(\.recipientIndices) == Array(0..<1205))
         #expect(probe.message(id) == nil)
     }
 

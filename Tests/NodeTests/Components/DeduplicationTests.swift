@@ -10,7 +10,7 @@ import Testing
 struct DeduplicationTests: ComponentTests {
     @Test("submissions with the same key share a lookup, which waits for both homes")
     func lookup() {
-        let key = Fingerprint(.key, high: 1, low: 2)
+        let key = MessageFingerprint(.key, high: 1, low: 2)
         let submission = Submission(
             id: messageID, envelope: Envelope(reversePath: nil), addedHeaders: [], content: .inline([]), size: 0,
             hasEightBit: false)
@@ -41,7 +41,7 @@ struct DeduplicationTests: ComponentTests {
     func reply() {
         var reports = AcceptReports()
         reports.recordReport(on: disk("b"), from: disk("c"), at: start)
-        #expect(reports.takeRecipients(ofReportOn: disk("b"), among: []) == [disk("c")])
-        #expect(reports.takeRecipients(ofReportOn: disk("b"), among: [disk("c")]) == [])
+        #expect(reports.takePeerRecipients(ofReportOn: disk("b"), among: []) == [disk("c")])
+        #expect(reports.takePeerRecipients(ofReportOn: disk("b"), among: [disk("c")]) == [])
     }
 }

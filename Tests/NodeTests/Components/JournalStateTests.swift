@@ -28,7 +28,7 @@ struct JournalStateTests: ComponentTests {
     @Test("only an uncommitted accept becomes overdue", arguments: [true, false])
     func overdue(isCommitted: Bool) {
         var queue = MessageQueue()
-        var arrivals = Arrivals()
+        var arrivals = PendingAccepts()
         let key = addMessage(to: &queue)
         arrivals.awaitCommit(of: key, until: time(30).instant)
         if isCommitted { queue[key].markCommitted() }
@@ -49,10 +49,10 @@ struct JournalStateTests: ComponentTests {
         let key = addMessage(to: &queue)
         journals.add(key, size: 100, to: journal, of: queue)
         damage.add(journal)
-        journals[journal]?.recordMove(to: .init(journal: target, end: 200))
+        journals[journal]?.recordSalvagedMessage(to: .init(journal: target, end: 200))
         for (offset, stays) in [(UInt64(199), true), (200, false)] {
             journals.recordCommit(target, upTo: offset)
-            damage.setAsideIfMoved(journal, &journals, makeCluster(), &turn)
+            damage.setAsideIfSalvaged(journal, &journals, makeCluster(), &turn)
             #expect(journals.contains(journal) == stays)
         }
     }
@@ -63,7 +63,7 @@ struct JournalStateTests: ComponentTests {
         var turn = Turn(at: time(0))
         recovery.add(JournalID(ULID(high: 2, low: 1)), promise: nil, isWhole: true)
         recovery.add(journal, promise: nil, isWhole: false)
-        let areWhole = recovery.finish(&turn).map(\.value.copy.isWhole)
+        let areWhole = recovery.finish(&turn).map(\.value.copy.isUndamaged)
         #expect(areWhole == [false, true] && recovery.isOver)
     }
 
@@ -84,10 +84,10 @@ struct JournalStateTests: ComponentTests {
     func drainBudget() {
         var draining = Draining()
         draining.countReleased(QueueReview.slotsPerTurn - 1)
-        #expect(!draining.isPaused)
+        #expect(!draining.hasSpentHandoverBudget)
         draining.countReleased(1)
-        #expect(draining.isPaused)
+        #expect(draining.hasSpentHandoverBudget)
         draining.tick()
-        #expect(!draining.isPaused)
+        #expect(!draining.hasSpentHandoverBudget)
     }
 }

@@ -20,7 +20,7 @@ struct JournalUpkeepTests: ComponentTests {
             nodeStartedAt: start,
             at: time(uptime))
         #expect(
-            placement.vacancy(of: [me] + others, successor: nil, maySingleGrow: true)?.lost
+            placement.vacancy(of: [me] + others, successor: nil, maySingleGrow: true)?.replicaToReplace
                 == (isLost ? others[0] : nil))
     }
 

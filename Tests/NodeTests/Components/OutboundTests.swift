@@ -19,10 +19,10 @@ struct OutboundTests: ComponentTests {
             let id = outbound.open(0, queue, &router, &turn)
             outbound.markReady(id, Capabilities(), remote: "", ConnectionFacts(), turn.now)
         }
-        let failure = UpstreamFailure(stage: .greeting, reply: Reply(421, 4, 3, 2, "Shutting down"), text: "")
+        let failure = ConnectionSetupFailure(stage: .greeting, reply: Reply(421, 4, 3, 2, "Shutting down"), text: "")
         let refused = LaneConnection(lane: 0, isDirect: false, at: start)
         let meaning = outbound.judgeFailure(failure, of: refused, &queue, &router, turn.now)
-        #expect(meaning == (hasOther ? .connectionLimit : .outage(isAccess: false, isConcurrency: false)))
+        #expect(meaning == (hasOther ? .inferredConnectionLimit : .outage(isAccess: false, isConcurrency: false)))
     }
 
     @Test("an idle connection is closed at the deadline, and not before")
@@ -49,7 +49,7 @@ struct OutboundTests: ComponentTests {
         var queue = MessageQueue()
         var router = makeRouter()
         var outbound = Outbound(configuration.upstreams)
-        var waits = Waits(stalled: StalledMessages(upstreams: 1), lifetimes: Lifetimes(configuration))
+        var waits = WaitingMail(stalled: StalledMessages(upstreams: 1), lifetimes: Lifetimes(configuration))
         let key = addMessage(to: &queue)
         let jobs = waits.createJobs(of: [0, 1], key, begun: time(0).wall, &queue, &router, MailRules(), time(0))
         let job = try #require(jobs.first)

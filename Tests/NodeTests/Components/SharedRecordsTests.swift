@@ -11,7 +11,7 @@ import Testing
 struct SharedRecordsTests: ComponentTests {
     @Test("a version is written only after the disk is marked, which is asked for once")
     func adoption() {
-        var versions = ClusterVersion(VersionGate(diskVersion: 3))
+        var versions = ClusterVersionNegotiator(VersionGate(diskVersion: 3))
         var turn = Turn(at: time(0))
         func advance() { versions.advance(makeCluster(), ClusterRecords(me: disk("a")), configuration, &turn) }
         advance()
@@ -20,7 +20,7 @@ struct SharedRecordsTests: ComponentTests {
         advance()
         advance()
         #expect(turn.effects.count == 1 && !versions.mayWrite(4))
-        versions.recordMark(4)
+        versions.recordDiskVersion(4)
         advance()
         #expect(versions.mayWrite(4))
     }
@@ -34,7 +34,7 @@ struct SharedRecordsTests: ComponentTests {
         exchange.awaitMajority(for: version, Ticket(1), ignoringDeadNodes: false)
         exchange.confirmWrites(records, known: [], alive: [], &turn)
         #expect(exchange.hasWaitingWrites)
-        let writing = records.fileToStore()
+        let writing = records.takeNextFileWrite()
         records.markStored(through: try #require(writing).mark)
         exchange.confirmWrites(records, known: [], alive: [], &turn)
         #expect(!exchange.hasWaitingWrites && turn.effects.count == 1)

@@ -50,7 +50,7 @@ struct DeliveryTests {
         #expect(outcome.results.map(\.status) == [.delivered])
         #expect(outcome.results.map(\.code) == [250])
         #expect(outcome.results.map(\.enhanced) == ["2.0.0"])
-        #expect(outcome.remote == "up.example[192.0.2.1]:25")
+        #expect(outcome.remoteEndpoint == "up.example[192.0.2.1]:25")
     }
 
     @Test("an idle connection takes the next message, and is closed when it idles too long")
@@ -228,7 +228,7 @@ struct DeliveryTests {
         #expect(second.attempt == 2)
         #expect(second.request.recipients.map(\.description) == ["2@b", "3@b"])
         #expect(probe.message(id)?.recipients.map(\.tries) == [1, 1, 1])
-        #expect(probe.outcomes[0].results.map(\.tries) == [1, 0, 0])
+        #expect(probe.outcomes[0].results.map(\.attemptCount) == [1, 0, 0])
         probe.end(second, .delivered)
         #expect(probe.message(id) == nil)
     }

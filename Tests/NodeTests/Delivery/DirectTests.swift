@@ -7,7 +7,7 @@ import Testing
 
 @Suite("Direct delivery", .timeLimited)
 struct DirectTests {
-    private static let silence = DomainFailure(Reply(451, 4, 4, 1, "no host answers"), isSilent: true)
+    private static let silence = DomainFailure(Reply(451, 4, 4, 1, "no host answers"), gotNoResponse: true)
 
     private func probe(_ change: (inout NodeConfiguration) -> Void = { _ in }) -> NodeProbe {
         NodeProbe("direct") {

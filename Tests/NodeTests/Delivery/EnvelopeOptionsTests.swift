@@ -96,10 +96,10 @@ struct EnvelopeOptionsTests {
         let probe = NodeProbe("up").started()
         let content = "Subject: x\r\n\r\n" + String(repeating: "secret 8\r\n", count: size / 10)
         let (id, _) = probe.submit(content: content) {
-            $0.envelope.options.returned = returned
+            $0.envelope.options.returnedContent = returned
             $0.envelope.options.tls = isProtected ? .required : nil
         }
-        try probe.connect("up", Self.offers { $0.requireTLS = true }, ConnectionFacts(isVerified: true))
+        try probe.connect("up", Self.offers { $0.requireTLS = true }, ConnectionFacts(hasVerifiedCertificate: true))
         probe.end(try probe.transaction(of: id), Self.taken(550))
         let report = try #require(lastReport(probe))
         #expect(report.contains("secret") == isWhole)
@@ -118,7 +118,7 @@ struct EnvelopeOptionsTests {
         var tried: Set<String> = []
         while let upstream = probe.wanted.first {
             tried.insert(upstream)
-            let verified = ConnectionFacts(isVerified: upstream != "forged")
+            let verified = ConnectionFacts(hasVerifiedCertificate: upstream != "forged")
             try probe.connect(upstream, Self.offers { $0.requireTLS = upstream != "bare" }, verified)
         }
         let transaction = try probe.transaction(of: id)
@@ -146,8 +146,8 @@ struct EnvelopeOptionsTests {
             "up",
             Self.offers {
                 $0.recipientLimit = 2
-                $0.domainLimit = 1
-                $0.messageLimit = 2
+                $0.recipientDomainLimit = 1
+                $0.transactionsPerConnection = 2
             })
         var told: [[String]] = []
         while probe.message(id) != nil {
@@ -156,8 +156,8 @@ struct EnvelopeOptionsTests {
                     wanted,
                     Self.offers {
                         $0.recipientLimit = 2
-                        $0.domainLimit = 1
-                        $0.messageLimit = 2
+                        $0.recipientDomainLimit = 1
+                        $0.transactionsPerConnection = 2
                     })
             }
             let transaction = try probe.transaction(of: id)

@@ -40,7 +40,7 @@ struct FailoverTests {
         probe.end(try probe.transaction(of: id), .delivered)
         #expect(probe.message(id) == nil)
         #expect(probe.attempts.map(\.upstream) == ["two"])
-        #expect(probe.outcomes[0].results.map(\.tries) == [1])
+        #expect(probe.outcomes[0].results.map(\.attemptCount) == [1])
     }
 
     @Test("MAIL refused with 4xx goes to the next upstream within the same try")

@@ -21,7 +21,7 @@ struct FeedbackTests {
     /// 0 to 100.
     private func trust(_ probe: NodeProbe, _ domain: String) -> Int {
         let provider = probe.node.router.providers.provider(of: domain)
-        return probe.node.router.monitor.reputation.trust(upstream: 0, provider: provider, at: probe.now.instant).trust
+        return probe.node.router.monitor.reputation.trust(upstream: 0, provider: provider, at: probe.now.instant).score
     }
 
     private let blocked = "Our system has detected an unusual rate of unsolicited mail originating from your IP address"

@@ -24,7 +24,7 @@ struct GreylistingTests {
 
     @discardableResult
     private func connect(_ probe: NodeProbe, from source: String) throws -> ConnectionID {
-        try probe.connect("up", NodeProbe.everything, ConnectionFacts(source: source))
+        try probe.connect("up", NodeProbe.everything, ConnectionFacts(sourceAddress: source))
     }
 
     /// Submits a message, which is greylisted on a connection from `first` that then ends.
@@ -106,8 +106,8 @@ struct GreylistingTests {
     func greeting() throws {
         let probe = node(.mx)
         probe.submit()
-        var failure = DomainFailure(UpstreamFailure(stage: .greeting, reply: reply, text: ""), remote: "mx")
-        failure.source = second
+        var failure = DomainFailure(ConnectionSetupFailure(stage: .greeting, reply: reply, text: ""), remote: "mx")
+        failure.sourceAddress = second
         try probe.fail("b.example", failure)
         probe.advance(.minutes(1))
         #expect(requestedSource(probe) == second)

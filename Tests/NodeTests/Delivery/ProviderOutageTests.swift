@@ -137,12 +137,12 @@ struct ProviderOutageTests {
         }
         #expect(surges.providers.count == RejectionSurges.maximumProviders)
         for _ in 0...RejectionSurges.maximumRejected {
-            _ = surges.count(address(0), at: .domain(0), isReported: false, now)
+            _ = surges.countTowardsSurge(address(0), at: .domain(0), isReported: false, now)
         }
         #expect(surges.providers[.domain(0)]?.rejected.count == RejectionSurges.maximumRejected)
         surges.expire(.max, at: .domain(0), now.wall + .hours(1))
         #expect(surges.providers[.domain(0)] == nil)
-        _ = surges.count(address(0), at: .domain(1), isReported: false, now)
+        _ = surges.countTowardsSurge(address(0), at: .domain(1), isReported: false, now)
         #expect(surges.providers[.domain(1)]?.rejected.count == 1)
     }
 }

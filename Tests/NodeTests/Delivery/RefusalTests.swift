@@ -58,7 +58,7 @@ struct RefusalTests {
     }
 
     private func refusals(of upstream: String, at provider: String, _ probe: NodeProbe) throws -> Double {
-        try #require(probe.trust(of: upstream, at: provider)).providers[0].trust.refused
+        try #require(probe.trust(of: upstream, at: provider)).providers[0].trust.decayedRefusalCount
     }
 
     // MARK: The upstream stays open
@@ -236,7 +236,7 @@ struct RefusalTests {
         let held = submit("next@gmail.com", client: "192.0.2.7:5000")
         #expect(probe.message(held)?.state == .held)
         let rule = try #require(probe.node.rulesInForce(at: probe.now).first)
-        #expect(rule.subject == .clientAt("192.0.2.7", provider: "google") && rule.action == .hold)
+        #expect(rule.subject == .clientToProvider("192.0.2.7", provider: "google") && rule.action == .hold)
         for id in [submit("r@example.net", client: "192.0.2.7:5001"), submit("r@gmail.com", client: "192.0.2.8:5000")] {
             try answer(id, .delivered, probe)
             #expect(probe.results(id) == ["sent"])

@@ -24,7 +24,7 @@ struct RestraintTests: TwoTiers {
             probe.status.problems.map(\.summary) == [
                 "main keeps rejecting mail from shop@a.example for forbidden content"
             ])
-        #expect(probe.status.problems[0].messages == 60)
+        #expect(probe.status.problems[0].affectedMessageCount == 60)
         probe.advance(.minutes(10))
         #expect(probe.problems.isEmpty)
     }

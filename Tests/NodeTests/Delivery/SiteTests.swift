@@ -8,7 +8,7 @@ import Testing
 @Suite("MX sites and source addresses", .timeLimited)
 struct SiteTests {
     private let hosts = MailHosts([["mx1.hoster.example"], ["mx2.hoster.example"]])
-    private let silence = DomainFailure(Reply(451, 4, 4, 1, "no answer"), remote: "mx", isSilent: true)
+    private let silence = DomainFailure(Reply(451, 4, 4, 1, "no answer"), remote: "mx", gotNoResponse: true)
     private let busy = "451 4.3.0 Temporary failure"
     private let greylisted = "450 4.2.0 Greylisted, please come back later"
     private let listed = "554 5.7.1 Client host [192.0.2.1] blocked using zen.spamhaus.org"
@@ -38,7 +38,7 @@ struct SiteTests {
     private func session(_ probe: NodeProbe, _ result: UpstreamResult) throws -> (host: String?, source: String?) {
         let id = try probe.connect(for: "one.example")
         probe.end(try probe.transaction(), result, usable: false)
-        return (probe.host(of: id), probe.domains[id]?.sources.first)
+        return (probe.host(of: id), probe.domains[id]?.sourceAddresses.first)
     }
 
     // MARK: Sharing connections
@@ -46,16 +46,16 @@ struct SiteTests {
     @Test(
         "a connection carries another domain's mail only if it has met that domain's TLS requirement",
         arguments: [
-            ("plain", HostTLSVerification.nothing, "plain", true), ("plain", .nothing, "sts", false),
-            ("plain", .nothing, "signed", false),
-            ("sts", .authority, "plain", true), ("sts", .authority, "sts", true),
-            ("sts", .authority, "other host", false),
-            ("sts", .authority, "signed", false), ("sts", .authority, "requiretls", false),
+            ("plain", HostTLSVerification.unverified, "plain", true), ("plain", .unverified, "sts", false),
+            ("plain", .unverified, "signed", false),
+            ("sts", .certificateAuthority, "plain", true), ("sts", .certificateAuthority, "sts", true),
+            ("sts", .certificateAuthority, "other host", false),
+            ("sts", .certificateAuthority, "signed", false), ("sts", .certificateAuthority, "requiretls", false),
             ("signed", .dane, "signed", true),
             ("signed", .daneForDomain, "signed", false), ("signed", .dane, "sts", false),
-            ("signed", .nothing, "signed", true),
-            ("optional", .nothing, "sts", false), ("optional", .nothing, "signed", false),
-            ("plain", .nothing, "optional", true),
+            ("signed", .unverified, "signed", true),
+            ("optional", .unverified, "sts", false), ("optional", .unverified, "signed", false),
+            ("plain", .unverified, "optional", true),
         ])
     func reuse(first: String, proof: HostTLSVerification, second: String, isReused: Bool) throws {
         let probe = probe()
@@ -86,8 +86,10 @@ struct SiteTests {
         try probe.connect(for: "big.example")
         probe.end(try probe.transaction(), .delivered)
         try probe.connect(for: "one.example", small)
-        #expect(try probe.transaction(of: ids[0]).recipients.count == 1)
-        #expect(try probe.transaction(of: probe.submit(to: "c@big.example", "d@big.example").id).recipients.count == 2)
+        #expect(try probe.transaction(of: ids[0]).recipientIndices.count == 1)
+        #expect(
+            try probe.transaction(of: probe.submit(to: "c@big.example", "d@big.example").id).recipientIndices.count == 2
+        )
     }
 
     @Test("a connection without a greeting makes way only if another site needs it", arguments: [true, false])
@@ -131,7 +133,7 @@ struct SiteTests {
         probe.end(try probe.transaction(), .delivered, upstreamResult(busy), .failed(550))
         #expect(try session(probe, upstreamResult(busy, at: .finalDot)) == ("mx2.hoster.example", "192.0.2.1"))
         try probe.connect("spare")
-        #expect(try probe.transaction(of: id).recipients == [1])
+        #expect(try probe.transaction(of: id).recipientIndices == [1])
     }
 
     @Test("an unanswered dot goes nowhere else")
@@ -161,7 +163,7 @@ struct SiteTests {
         let probe = probe()
         for _ in 0..<2 { probe.submit(to: "a@one.example") }
         try probe.connect(for: "one.example")
-        #expect(probe.connects.map { probe.domains[$0.id]?.hosts?.tiers.count } == [2, 1])
+        #expect(probe.connects.map { probe.domains[$0.id]?.hosts?.hostsByPreference.count } == [2, 1])
     }
 
     @Test("a backup host that denies relaying bounces nothing, and gets no further mail")
@@ -212,7 +214,7 @@ struct SiteTests {
         probe.submit(to: "a@one.example")
         probe.submit(to: "a@two.example")
         try probe.fail(
-            "one.example", DomainFailure(UpstreamFailure(stage: .startTLS, text: "wrong name"), remote: "mx"))
+            "one.example", DomainFailure(ConnectionSetupFailure(stage: .startTLS, text: "wrong name"), remote: "mx"))
         #expect(probe.wanted == ["direct"] && probe.wantedDomains == ["two.example"])
     }
 

@@ -11,9 +11,9 @@ extension NodeProbe {
     var merged: StatusAnswer {
         var status = status
         // A probe is never finalized, which would add a warning.
-        status.versions = VersionGate(readable: 1...1)
+        status.versions = VersionGate(readableVersions: 1...1)
         return StatusMerge(StatusAnswer(status, of: configuration.replica, cluster: "test", replicas: 1, upFor: .zero))
-            .answer
+            .mergedStatus
     }
 
     var headline: String { String(merged.summary.prefix { $0 != "·" }.dropLast()) }
@@ -153,7 +153,8 @@ struct HeadlineTests: TwoTiers {
         probe.advance(.seconds(1))
         for number in 0..<3 {
             probe.submit(to: "r@typo\(number).example")
-            try probe.fail("typo\(number).example", DomainFailure(Reply(451, 4, 4, 1, "no answer"), isSilent: true))
+            try probe.fail(
+                "typo\(number).example", DomainFailure(Reply(451, 4, 4, 1, "no answer"), gotNoResponse: true))
         }
         probe.advance(.seconds(1))
         if othersLeave { try probe.deliver(probe.submit(to: "r@fine.example").id) }

@@ -7,13 +7,13 @@ import Testing
 
 @Suite("checks of idle relay hosts", .timeLimited)
 struct UpstreamCheckTests: TwoTiers {
-    private typealias Outcome = Result<CheckedSession, UpstreamFailure>
+    private typealias Outcome = Result<CheckedSession, ConnectionSetupFailure>
 
     private let refused = Outcome.failure(.init(stage: .login, reply: Reply(535, 5, 7, 8, "no"), text: "rejected"))
     private let closed = Outcome.failure(.init(stage: .connect, text: "connection refused"))
 
     private func passed(_ replies: Reply...) -> Outcome {
-        .success(CheckedSession(remote: "", tls: "", facts: ConnectionFacts(), replies: replies))
+        .success(CheckedSession(remote: "", tls: "", facts: ConnectionFacts(), mailFromReplies: replies))
     }
 
     /// Answers the checks like a host, and returns how many `spare` got.
@@ -21,7 +21,7 @@ struct UpstreamCheckTests: TwoTiers {
     private func run(_ probe: NodeProbe, for time: Duration, spare: Outcome) -> Int {
         var count = 0
         for _ in 0..<Int(time / .seconds(5)) {
-            for upstream in probe.node.dueChecks(every: .minutes(5), at: probe.now) {
+            for upstream in probe.node.upstreamsDueForCheck(every: .minutes(5), at: probe.now) {
                 let senders = probe.node.sendersToCheck(at: upstream.name, probe.now)
                 probe.node.record(
                     upstream.name == "spare" ? spare : passed(), of: upstream, senders: senders, at: probe.now)

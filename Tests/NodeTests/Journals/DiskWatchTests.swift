@@ -20,13 +20,13 @@ struct DiskWatchTests {
     @Test("a disk that is always busy, but completes writes, is neither slow nor stalled")
     func busy() {
         let watch = watch { watch, tick, _ in if tick % 2 == 0 { watch.recordWrite() } }
-        #expect(!watch.isStalled && watch.slowWait == nil)
+        #expect(!watch.isStalled && watch.medianWaitIfSlow == nil)
     }
 
     @Test("a disk that completes a write each second is slow")
     func slow() {
         let watch = watch { watch, tick, _ in if tick % 4 == 0 { watch.recordWrite() } }
-        #expect(!watch.isStalled && watch.slowWait == .milliseconds(750))
+        #expect(!watch.isStalled && watch.medianWaitIfSlow == .milliseconds(750))
     }
 
     @Test("a batch of many slow syncs is no stall")
@@ -37,6 +37,6 @@ struct DiskWatchTests {
     @Test("a full disk is stalled only once it stops reporting that it is full", arguments: [20, 80])
     func full(untilTick: Int) {
         let watch = watch { watch, tick, now in if tick % 4 == 0, tick < untilTick { watch.recordFullDisk(at: now) } }
-        #expect(watch.isStalled == (untilTick == 20) && watch.slowWait == nil)
+        #expect(watch.isStalled == (untilTick == 20) && watch.medianWaitIfSlow == nil)
     }
 }

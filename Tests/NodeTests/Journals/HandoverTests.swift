@@ -73,7 +73,7 @@ struct HandoverTests {
         while !probe.runningTransactions.contains(where: { $0.message == id }) {
             if !probe.wanted.isEmpty { try probe.connect("up") } else { probe.end(try probe.transaction(), .delivered) }
         }
-        #expect(try probe.transaction(of: id).content.frame != nil, "it is delivered from memory")
+        #expect(try probe.transaction(of: id).content.cachedSegment != nil, "it is delivered from memory")
     }
 
     /// Restarted with one message that may have been delivered, and is held.
@@ -91,10 +91,10 @@ struct HandoverTests {
         _ id: MessageID, in journal: JournalID, _ status: Journal.RecipientResult.Status, epoch: UInt64
     ) -> NodeEvent {
         let record = OutcomeRecord(
-            message: id, attempt: 1, time: NodeProbe.start.wall, upstream: "up", remote: "up",
+            message: id, attempt: 1, time: NodeProbe.start.wall, upstream: "up", remoteEndpoint: "up",
             results: [
                 Journal.RecipientResult(
-                    recipient: 0, status: status, code: status == .failed ? 550 : 250, enhanced: "",
+                    recipientIndex: 0, status: status, code: status == .failed ? 550 : 250, enhanced: "",
                     reply: Array("said late".utf8))
             ])
         var frame: [UInt8] = []

@@ -302,6 +302,6 @@ struct RestartTests {
             journal, length: UInt64(damaged.count), afterDamage: .resynchronize,
             read: { offset, count in Array(damaged[Int(offset)..<min(damaged.count, Int(offset) + count)]) },
             frame: { probe.node.recover(frame: $0, of: journal) })
-        #expect(probe.node.finishRecovery(journal: journal, scan: scan) { _ in } == .cut(to: 0, isMarked: true))
+        #expect(probe.node.finishRecovery(journal: journal, scan: scan) { _ in } == .truncate(to: 0, isMarked: true))
     }
 }

@@ -64,12 +64,12 @@ struct BackOffTests {
     func lookedUpOnRelease() throws {
         let (probe, _, parked) = try closed(messages: 6) { $0.suppressions.check = .routing }
         probe.feed(.suppressions(.storeOpened))
-        probe.feed(.suppressions(.keys([KeyFilter.Hash(Suppression.key("r5@dead.example"))])))
+        probe.feed(.suppressions(.keysStored([KeyFilter.Hash(Suppression.key("r5@dead.example"))])))
         probe.feed(.suppressions(.keysLoaded))
         #expect(try !run(probe, for: .minutes(1), dead).contains(parked[0]))
         try #require(probe.storeRequests.count == 1)
         guard case .find(let ticket, _) = probe.storeRequests[0] else { throw CancellationError() }
-        probe.feed(.suppressions(.found(ticket, StoredSuppressions())))
+        probe.feed(.suppressions(.lookupCompleted(ticket, SuppressionLookupResult())))
         #expect(try run(probe, for: .zero, dead) == parked)
     }
 
@@ -120,7 +120,7 @@ struct BackOffTests {
         #expect(probe.message(id)?.recipients.map(\.state) == ["delivered", "due", "due"])
         try run(probe, for: .minutes(1)) { _ in .delivered }
         #expect(probe.message(id) == nil)
-        #expect(probe.attempts.filter { $0.message == id }.map(\.recipients) == [[0], [1, 2]])
+        #expect(probe.attempts.filter { $0.message == id }.map(\.recipientIndices) == [[0], [1, 2]])
     }
 
     @Test("a success of what began before opens it at once")
@@ -156,7 +156,7 @@ struct BackOffTests {
         #expect(probe.notices.count == gone.count)
         let expired = probe.outcomes.filter { $0.results.contains { $0.status == .expired } }
         #expect(expired.count == gone.count && expired.allSatisfy { $0.time - accepted >= .hours(1) })
-        #expect(expired.allSatisfy { $0.results[0].code == 451 && $0.results[0].tries >= 1 })
+        #expect(expired.allSatisfy { $0.results[0].code == 451 && $0.results[0].attemptCount >= 1 })
         #expect(probe.list(QueueFilter()).count >= 1, "who came later stays")
     }
 
@@ -260,7 +260,7 @@ struct BackOffTests {
     @Test("people see which destinations defer, the one with most waiting first")
     func status() throws {
         let (probe, _, _) = try closed(messages: 150)
-        let worst = try #require(probe.status.destinations.first)
+        let worst = try #require(probe.status.backedOffDestinations.first)
         #expect(worst.domain == "dead.example" && worst.parked == 145 && worst.failures == 5)
         #expect(worst.lastReply == "451 4.4.1 no answer from host")
         #expect(worst.nextProbe.map { $0 > .seconds(4) && $0 < .seconds(6) } == true)
@@ -268,6 +268,6 @@ struct BackOffTests {
         #expect(problem.severity == .warning && problem.summary.contains("dead.example"))
         #expect(problem.effect.contains("145 messages"))
         let few = try closed().probe
-        #expect(few.problems.isEmpty && few.status.destinations.count == 1)
+        #expect(few.problems.isEmpty && few.status.backedOffDestinations.count == 1)
     }
 }

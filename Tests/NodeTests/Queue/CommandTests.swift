@@ -94,7 +94,7 @@ struct CommandTests {
     func signedBounces() throws {
         let key = DomainKey(domain: "relay.example", selector: "s", key: try #require(SigningKey.generate(.ed25519)))
         let probe = NodeProbe("up") { $0.domainKeys = DomainKeys([key]) }.started()
-        let ids = (0...Node.signaturesPerTurn).map { _ in probe.submit().id }
+        let ids = (0...Node.maximumSignedReportsPerTurn).map { _ in probe.submit().id }
         probe.mutate { [now = probe.now] node, effects in
             for id in ids {
                 node.handle(.command(Ticket(2000), Command(.bounce, id, by: "me")), at: now, into: &effects)
@@ -104,8 +104,8 @@ struct CommandTests {
             guard case .inline(let content) = notice.content else { return false }
             return content.starts(with: "DKIM-Signature: ".utf8)
         }
-        #expect(signed.count == Node.signaturesPerTurn + 1)
-        #expect(signed.count { $0 } == Node.signaturesPerTurn)
+        #expect(signed.count == Node.maximumSignedReportsPerTurn + 1)
+        #expect(signed.count { $0 } == Node.maximumSignedReportsPerTurn)
         probe.command(.bounce, probe.submit().id)
         guard case .inline(let content)? = probe.notices.last?.content else {
             Issue.record("no bounce")

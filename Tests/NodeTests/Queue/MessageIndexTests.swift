@@ -13,7 +13,7 @@ struct MessageIndexTests {
         let record = AcceptRecord(
             id: id, time: now.wall, reversePath: nil, recipients: recipients.map { Array($0.utf8) },
             content: .inline([]), size: 1)
-        return Message(record, in: JournalID(.zero), runs: [ContentPiece(offset: 0, count: 7)], at: now)
+        return Message(record, in: JournalID(.zero), runs: [ContentPiece(offset: 0, byteCount: 7)], at: now)
     }
 
     @Test("it finds what a dictionary finds, while messages come and go")

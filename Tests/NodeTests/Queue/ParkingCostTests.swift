@@ -17,8 +17,8 @@ struct ParkingCostTests {
         let small = try #require(found)
         let (sender, now) = (probe.node.queue[small].senderKey, probe.now.instant)
         for address in addresses.prefix(50) {
-            probe.node.router.monitor.recordRefusal(of: sender, at: .domain(address.destinationKey), now)
-            for _ in 0..<Destinations.backOffThreshold {
+            probe.node.router.monitor.recordRefusal(of: sender, at: .domain(address.domainHash), now)
+            for _ in 0..<DestinationBackOffs.backOffThreshold {
                 probe.node.waits.destinations.recordDeferral(
                     address, Reply(451, 4, 4, 1, "later"), isProbe: false, longest: .hours(1), spread: 0, at: now)
             }
@@ -33,7 +33,7 @@ struct ParkingCostTests {
         let key = try parked()
         #expect(probe.status.parked == 50)
         var examined = 0
-        _ = probe.node.queue[key].parkedEntry(at: addresses[49].destinationKey) { _ in
+        _ = probe.node.queue[key].parkedEntry(at: addresses[49].domainHash) { _ in
             examined += 1
             return false
         }
@@ -44,7 +44,7 @@ struct ParkingCostTests {
     func leaving() throws {
         let key = try parked()
         var left = Array(stride(from: 0, to: 1000, by: 50)) + [1]
-        func unpark(in node: inout Node) { node.waits.leaveParked(left, of: key, in: &node.queue, probe.now) }
+        func unpark(in node: inout Node) { node.waits.unparkRecipients(left, of: key, in: &node.queue, probe.now) }
         unpark(in: &probe.node)
         #expect(probe.status.parked == 49)
         probe.call { $0.waits.park(&left, of: key, &$0.queue, $0.router, &$0.egress, probe.now) }
@@ -59,7 +59,7 @@ struct ParkingCostTests {
         for address in addresses.prefix(50) {
             probe.node.waits.destinations.recordSuccess(address, at: probe.now.instant)
         }
-        probe.call { $0.reviewDestinations() }
+        probe.call { $0.processParkedMail() }
         #expect(probe.status.parked == 40)
         probe.advance(.zero)
         #expect(probe.status.parked == 0)

@@ -28,7 +28,7 @@ struct RecipientCommandTests {
         probe.command(.hold, id, only: [1])
         var filter = QueueFilter()
         filter.state = .held
-        #expect(probe.node.list(filter, limit: 1, at: probe.now).messages.map(\.selected) == [[1]])
+        #expect(probe.node.list(filter, limit: 1, at: probe.now).messages.map(\.matchingRecipientIndices) == [[1]])
         filter.to = "@one.example"
         #expect(probe.list(filter).isEmpty)
     }
@@ -42,7 +42,7 @@ struct RecipientCommandTests {
         if restarts { probe = try probe.restarted() }
         probe.advance(.seconds(1))
         try probe.connect("up")
-        #expect(try probe.transaction(of: id).recipients == [1])
+        #expect(try probe.transaction(of: id).recipientIndices == [1])
     }
 
     @Test("retry leaves the other recipients waiting")

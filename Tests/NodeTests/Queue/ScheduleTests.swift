@@ -31,13 +31,13 @@ struct ScheduleTests {
         let probe = NodeProbe("up") { $0.retry = [.minutes(2)] }.started()
         let (id, _) = probe.submit()
         try probe.connect("up")
-        #expect(try probe.transaction(of: id).content.frame != nil)
+        #expect(try probe.transaction(of: id).content.cachedSegment != nil)
         probe.end(try probe.transaction(of: id), .deferred(450))
         probe.advance(.minutes(1))
         try probe.deliver(probe.submit(to: "r@c.example").id)
         probe.advance(.minutes(2))
         try probe.connect("up")
-        #expect(try probe.transaction(of: id).content.frame == nil)
+        #expect(try probe.transaction(of: id).content.cachedSegment == nil)
     }
 
     @Test("the waits are those of the configuration, the last one repeats, each with a tenth of jitter")

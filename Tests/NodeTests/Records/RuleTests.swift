@@ -136,7 +136,7 @@ struct RuleTests {
         let entry = Suppression(
             address: "ann@b.example", cause: .manual, reason: "", by: "me", at: probe.now.wall, until: nil)
         _ = try records.set([rule.write, entry.write], at: probe.now.wall)
-        while let writing = records.fileToStore() { records.markStored(through: writing.mark) }
+        while let writing = records.takeNextFileWrite() { records.markStored(through: writing.mark) }
         let delta = try #require(records.delta(forPeer: probe.configuration.replica))
         probe.feed(.cluster(.received(.recordsDelta(delta), from: other, incarnation: 1)))
         #expect(refusal(of: "a@b", user: "shop", at: probe) == 550)
@@ -196,14 +196,14 @@ struct RuleTests {
     @Test("'upstreams explain' names the upstream of a redirect, and the route again once it is taken back")
     func explained() {
         let probe = NodeProbe("one", "two") { $0.routes[0].upstreams = ["one"] }.started()
-        let subject = RouteSubject(
+        let subject = RouteMatchInput(
             sender: Address(parsed: Array("a@a.example".utf8)), recipient: Address(parsed: Array("b@b.example".utf8)))
         func explain() -> RouteExplanation { probe.node.explain(subject, at: probe.now) }
         set(.toDomain("b.example"), .redirect(upstream: "two"), at: probe)
         #expect(explain().matched == .redirected)
-        #expect(explain().next == "two" && explain().upstreams.map(\.name) == ["two"])
+        #expect(explain().chosenUpstream == "two" && explain().upstreams.map(\.name) == ["two"])
         probe.write([RecordWrite(key: MailRule.key(redirecting: .toDomain("b.example")), value: nil)])
-        #expect(explain().matched == .configured(0) && explain().next == "one")
+        #expect(explain().matched == .configured(0) && explain().chosenUpstream == "one")
     }
 
     @Test("a redirect to an upstream that this node does not have changes nothing")

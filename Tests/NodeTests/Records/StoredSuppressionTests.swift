@@ -19,7 +19,7 @@ struct StoredSuppressionTests {
 
     private func open(_ probe: NodeProbe, with addresses: String...) {
         probe.feed(.suppressions(.storeOpened))
-        probe.feed(.suppressions(.keys(addresses.map { KeyFilter.Hash(Suppression.key($0)) })))
+        probe.feed(.suppressions(.keysStored(addresses.map { KeyFilter.Hash(Suppression.key($0)) })))
         probe.feed(.suppressions(.keysLoaded))
     }
 
@@ -55,7 +55,9 @@ struct StoredSuppressionTests {
         guard case .find(let ticket, let keys)? = probe.storeRequests.first else { throw CancellationError() }
         #expect(keys == ["suppression/ann@b.example"] && probe.wanted.isEmpty)
         probe.feed(
-            .suppressions(.found(ticket, StoredSuppressions([record("ann@b.example", probe, isRemoved: !isListed)]))))
+            .suppressions(
+                .lookupCompleted(
+                    ticket, SuppressionLookupResult([record("ann@b.example", probe, isRemoved: !isListed)]))))
         if !isListed { try probe.deliver(id) }
         #expect(probe.results(id) == [isListed ? "suppressed" : "sent"])
     }
@@ -67,12 +69,12 @@ struct StoredSuppressionTests {
         open(probe)
         let moving = probe.node.suppressionRecords()
         probe.write([RecordWrite(key: Suppression.key("ann@b"), value: nil)])
-        probe.feed(.suppressions(.moved(moving)))
-        let (left, stored) = (probe.node.suppressionRecords(), StoredSuppressions(moving))
+        probe.feed(.suppressions(.recordsMigrated(moving)))
+        let (left, stored) = (probe.node.suppressionRecords(), SuppressionLookupResult(moving))
         #expect(left.map(\.key) == ["suppression/ann@b"])
         #expect(probe.node.suppression(of: address("ann@b"), stored: stored, at: probe.now) == nil)
         #expect(probe.node.suppression(of: address("bob@b"), stored: stored, at: probe.now) != nil)
-        probe.feed(.suppressions(.moved(left)))
+        probe.feed(.suppressions(.recordsMigrated(left)))
         let restarted = try probe.restarted()
         #expect(restarted.node.suppressionRecords().isEmpty)
     }

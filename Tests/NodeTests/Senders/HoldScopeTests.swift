@@ -64,7 +64,7 @@ import Testing
     @Test(arguments: [false, true]) func lateReportsOnAHeldListDoNotHoldItsSender(isReleased: Bool) {
         var watches = Watches(1)
         let mail = SampleMail(list: "news")
-        for node in watches.nodes.indices { watches.nodes[node].learn(mail.names) }
+        for node in watches.nodes.indices { watches.nodes[node].recordCategoryNames(mail.names) }
         let sent = watches.send(600, reported: 1)
         watches.wait(.minutes(1))
         watches.report(sent, on: mail)

@@ -102,7 +102,10 @@ import Testing
             watches.send(1)
             watches.wait(.milliseconds(10))
         }
-        #expect(watches.nodes.allSatisfy { max($0.cohorts.count, $0.volumes.count) <= SenderWatch.maximumSenders })
+        #expect(
+            watches.nodes.allSatisfy {
+                max($0.cohorts.count, $0.recipientsThisHour.count) <= SenderWatch.maximumSenders
+            })
         watches.scope = shop
         watches.report(bounces)
         #expect(watches.isHeld)
@@ -113,16 +116,16 @@ import Testing
         for (batches, hasGap) in [(10, false), (20, true)] {
             for _ in 0..<batches {
                 sender.add(copy: 1)
-                value = sender.publish(incarnation: 1, nodes: 3) ?? []
+                value = sender.takeGossipUpdate(incarnation: 1, nodes: 3) ?? []
             }
             let news = receiver.read(value, from: "a")
-            #expect(news.hasGap == hasGap && news.copies.count == min(batches, 16))
+            #expect(news.hasGap == hasGap && news.copyCountsByHash.count == min(batches, 16))
         }
     }
 
     @Test func volumeIsComparedWithLastMonthsNewsletter() {
         let start = WallTime(milliseconds: 1_800_000_000_000)
-        var usual = UsualVolume(100, at: start)
+        var usual = PeakHourlyVolume(100, at: start)
         #expect(
             !usual.isExceeded(by: 50_000, at: start + .hours(5)) && usual.isExceeded(by: 50_000, at: start + .days(2)))
         for day in Int64(2)..<365 {
@@ -130,7 +133,7 @@ import Testing
             #expect(day == 2 || !usual.isExceeded(by: count, at: start + .days(day)))
             usual.add(hour: count, at: start + .days(day))
         }
-        #expect(UsualVolume(usual.value) == usual)
+        #expect(PeakHourlyVolume(usual.recordValue) == usual)
     }
 
     @Test(arguments: 0..<20) func aSketchDependsOnlyOnWhatAReaderSees(seed: Int) {
@@ -145,8 +148,8 @@ import Testing
             var sketch = ContentSketch(header: header + body[..<cut])
             sketch.add(header + body[..<cut])
             sketch.add(Array(body[cut...]))
-            #expect(sketch.date == 3723)
-            return sketch.key
+            #expect(sketch.dateHeaderSecondOfDay == 3723)
+            return sketch.contentHash
         }
         #expect(Set([key("b", "pay"), key("b", "pay")]).count == 1)
         #expect(Set([key("b", "pay"), key("c", "pay"), key("b", "paid")]).count == 3)

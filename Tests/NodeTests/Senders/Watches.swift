@@ -31,7 +31,7 @@ struct SampleMail {
         return Submission(
             id: MessageID(.zero), envelope: envelope, addedHeaders: [], content: .inline(Array(text.utf8)), size: 0,
             hasEightBit: false,
-            requestPart: request.map(RequestPart.init))
+            requestPart: request.map(LoopDetectionContext.init))
     }
 }
 
@@ -60,8 +60,8 @@ struct Watches {
         guard now.instant >= nextGossip else { return }
         nextGossip = now.instant + .milliseconds(250)
         for from in nodes.indices {
-            guard let value = nodes[from].publish(incarnation: 1, nodes: 3, at: now) else { continue }
-            for to in nodes.indices where to != from { nodes[to].absorb(value, from: "\(from)", at: now) }
+            guard let value = nodes[from].takeGossipUpdate(incarnation: 1, nodes: 3, at: now) else { continue }
+            for to in nodes.indices where to != from { nodes[to].mergeGossip(value, from: "\(from)", at: now) }
         }
         applyHolds()
     }
@@ -93,11 +93,12 @@ struct Watches {
         return share == 0 ? [] : (0..<count).compactMap { _ in random.chance(share) ? now.wall : nil }
     }
 
-    mutating func report(_ times: [WallTime], _ counts: Cohorts.Counts = .init(bounced: 1), on mail: SampleMail? = nil)
-    {
+    mutating func report(
+        _ times: [WallTime], _ counts: SendTimeCohorts.Counts = .init(bounced: 1), on mail: SampleMail? = nil
+    ) {
         for time in times {
             let node = anyNode()
-            nodes[node].report(
+            nodes[node].countBounceOrComplaint(
                 .init(scope: scope, time: time.unixSeconds, counts: counts, categories: mail?.categories),
                 accepted: time, at: now)
             applyHolds()
@@ -112,13 +113,14 @@ struct Watches {
     mutating func submit(_ mail: SampleMail) -> Int {
         guard let sender = scope else { return 0 }
         let (node, count) = (anyNode(), nodes.count)
-        nodes[node].learn(mail.names)
+        nodes[node].recordCategoryNames(mail.names)
         let repetition = nodes[node].findRepetition(in: mail.submission(at: now.wall), streamed: nil) { _ in false }
         if let repetition { nodes[node].count(repetition, origin: 1, sender: { sender }, nodes: count, at: now) }
         applyHolds()
         let tried = mail.recipients.filter { address in
             guard isHeld else { return true }
-            var part = sender.narrowed(to: address, content: repetition?.content, traffic: mail.isBulk ? .bulk : nil)
+            var part = sender.narrowed(
+                to: address, content: repetition?.contentHash, traffic: mail.isBulk ? .bulk : nil)
             (part.list, part.tag) = (mail.list, mail.tags.joined(separator: ","))
             return !holds.contains(part)
         }
@@ -130,8 +132,8 @@ struct Watches {
             guard isDead || isAngry || address.bytes.starts(with: "gone".utf8) else { continue }
             let entry = SenderWatch.Entry(
                 scope: sender, time: now.wall.unixSeconds, counts: isAngry ? .init(complained: 1) : .init(bounced: 1),
-                categories: mail.categories, deadDomain: isDead ? address.destinationKey : nil)
-            nodes[node].report(entry, accepted: now.wall, at: now)
+                categories: mail.categories, nonexistentDomainHash: isDead ? address.domainHash : nil)
+            nodes[node].countBounceOrComplaint(entry, accepted: now.wall, at: now)
             applyHolds()
         }
         return tried.count

@@ -86,7 +86,7 @@ struct ConfigurationLoginTests {
         let users = UsersFile.read(Array(text.utf8), report)
         #expect(report.errors == [])
         let ann = try #require(users["ann"])
-        #expect(ann.limits == HourlyUse.Limits(messages: 5))
+        #expect(ann.limits == HourlyUserQuota.Limits(messages: 5))
         func owns(_ user: User, _ address: String) -> Bool {
             PermittedSenders(user.senders).contains(Address(parsed: Array(address.utf8)))
         }

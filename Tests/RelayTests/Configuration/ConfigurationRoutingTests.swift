@@ -81,7 +81,7 @@ struct ConfigurationRoutingTests {
                     """#))
         let own = configuration.upstreams[0]
         #expect(own.rates.map(\.perSecond) == [50, 100_000 / 86_400, 10])
-        #expect(own.rates.map(\.counted) == [.recipients, .recipients, .messages])
+        #expect(own.rates.map(\.countedUnit) == [.recipients, .recipients, .messages])
         #expect(own.account == "aws-1")
         #expect(own.price == Price(each: 0.0001))
         #expect(own.budgetPerDay == 5)

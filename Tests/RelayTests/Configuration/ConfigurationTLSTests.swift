@@ -37,7 +37,8 @@ struct ConfigurationTLSTests {
         #expect(configuration.smtp.listeners[0].clientCertificate == .optional)
         let digest = [UInt8](repeating: 0x0b, count: 32)
         #expect(
-            configuration.smtp.relayFromCertificates == CertificateList(names: ["app.example.net"], digests: [digest]))
+            configuration.smtp.relayFromCertificates
+                == CertificateAllowlist(names: ["app.example.net"], digests: [digest]))
         #expect(configuration.upstreams[0].publicKeyPins == [digest])
         #expect(configuration.upstreams[0].certificateFile == "e")
     }

@@ -46,7 +46,8 @@ struct SharedSettingsTests {
     func files() throws {
         let text = "{aFile:'a',bFile:'/etc/baton/b',cFile:'/etc/c',dFile:'../d',eFile:'${E}',add:{'X-File':'f'}}"
         #expect(
-            try ConfigurationText(Array(text.utf8)).namedFiles.compactMap { $0.name(in: "/etc/baton") } == ["a", "b"])
+            try ConfigurationText(Array(text.utf8)).referencedFiles.compactMap { $0.relativePath(in: "/etc/baton") }
+                == ["a", "b"])
     }
 
     @Test("in any layout, merging gives the new shared settings and can be repeated", arguments: 0..<4 as Range<UInt64>)

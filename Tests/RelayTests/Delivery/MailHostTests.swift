@@ -51,7 +51,7 @@ struct MailHostTests {
     @Test("a null MX (RFC 7505 §3) and a domain that is not there are told for good")
     func none() {
         #expect(reply(exchanges((0, "."))).hasPrefix("556 5.1.10 "))
-        #expect(reply(DNSAnswer(.noName)).hasPrefix("550 5.1.2 "))
+        #expect(reply(DNSAnswer(.noSuchDomain)).hasPrefix("550 5.1.2 "))
     }
 
     @Test("a name beyond ASCII is asked for in its other form (RFC 5891)")

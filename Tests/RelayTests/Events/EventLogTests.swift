@@ -19,8 +19,8 @@ struct EventLogTests {
     func publicLinks(_ rest: String, _ login: String) {
         let message = MessageFacts(MessageID(ULID(high: 1, low: 2)), user: "shop", flags: .partial)
         var click = MailEvent(.clicked, of: message, to: "ann@example.net", at: .epoch, serial: 1)
-        click.detail = "https://\(login)app.example.com\(rest)"
-        #expect(click.notes.map(\.note.publicText) == ["https://app.example.com"])
+        click.linkOrListName = "https://\(login)app.example.com\(rest)"
+        #expect(click.notes.map(\.note.textWithoutLinkPath) == ["https://app.example.com"])
     }
 
     @Test("trimming a small log to its size limit keeps the newest events")

@@ -28,15 +28,16 @@ struct TraceDraftTests {
             directory = try DataDirectory(path: temporary.path, cluster: "mail", node: "a")
             erasures = MailHistory(directory: directory.historyPath, node: "a").erasures
             let origin = directory.replica
-            try append(.open(OpenRecord(cluster: "mail", origin: origin, replicas: [origin], time: journal.ulid.time)))
+            try append(
+                .open(JournalOpenRecord(cluster: "mail", origin: origin, replicas: [origin], time: journal.ulid.time)))
             for number in UInt64(0)..<3 {
                 let id = MessageID(ULID(high: (1000 + 1000 * number) << 16, low: number))
                 let accept = AcceptRecord(
                     id: id, time: id.ulid.time, reversePath: nil, recipients: [Array("to\(number)@example.net".utf8)],
                     content: .inline(Array("Subject: Hello\r\n\r\nSecret\r\n".utf8)), size: 26)
                 let outcome = OutcomeRecord(
-                    message: id, attempt: 1, time: id.ulid.time, upstream: "ses", remote: "",
-                    results: [RecipientResult(recipient: 0, status: .delivered)])
+                    message: id, attempt: 1, time: id.ulid.time, upstream: "ses", remoteEndpoint: "",
+                    results: [RecipientResult(recipientIndex: 0, status: .delivered)])
                 for record in [.accept(accept), .body(StreamID(1), [1]), .outcome(outcome)] as [Record] {
                     try append(record)
                 }
@@ -134,7 +135,7 @@ struct TraceDraftTests {
         drafts.discardAll(but: [])
         #expect(drafts.take(sample.journal) == nil)
         for frame in sample.frames { drafts.add(frame, subject: nil, of: sample.journal) }
-        #expect(drafts.take(sample.journal)?.end == sample.frames[0].end)
+        #expect(drafts.take(sample.journal)?.endOffset == sample.frames[0].end)
     }
 
     @Test("a checkpoint discards the draft")

@@ -98,7 +98,7 @@ struct ClusterRunTests {
         #expect(await cluster["c"].handle.writeRecord(key: "drain/a", value: nil) == .done)
         _ = try await accept(1, by: try await cluster["a"].untilReady())
         try await sink.until(1)
-        #expect(await cluster["c"].handle.forget("nobody", acceptsLoss: false) != .done)
+        #expect(await cluster["c"].handle.forgetNode("nobody", acceptsLoss: false) != .done)
         cluster["b"].kill()
         cluster["c"].kill()
         try await until("a alone takes nothing") { await cluster["a"].handle.isReady() == false }
@@ -113,7 +113,7 @@ struct ClusterRunTests {
         var addresses: [SocketAddress] = []
         for name in ["a", "b"] {
             addresses.append(try await cluster[name].untilReady())
-            var configuration = cluster[name].handle.configuration
+            var configuration = cluster[name].handle.startupConfiguration
             configuration.smtp.maximumConnectionsPerAddress = 8
             _ = try await cluster[name].handle.reload(configuration)
         }
@@ -163,7 +163,7 @@ struct ClusterRunTests {
             return ledger?.damagedJournals.isEmpty == true && copy(path)?.prefix(end) == copy(reference)?.prefix(end)
         }
         let status = await cluster["c"].handle.status().journals.first { $0.id == journal }
-        #expect(status?.isWhole == true)
+        #expect(status?.isCopyIntact == true)
         await cluster.stop()
         sink.stop()
     }
@@ -201,7 +201,7 @@ struct ClusterRunTests {
             bytes[index] = UInt8(truncatingIfNeeded: index / 4001)
         }
         let long = bytes
-        await cluster["b"].handle.answerPeers { what, peer in
+        await cluster["b"].handle.handlePeerRequests { what, peer in
             asked.withLock { $0 += 1 }
             #expect(peer.node == "a")
             return what == [1] ? long : what

@@ -102,7 +102,7 @@ struct PeerFlowTests {
             let b = try TestPeers("b", on: loop, seeds: [a])
             try await until("both ways are open") { a.meets(b) && b.meets(a) }
             for _ in 0..<60 { a.peers.send(append(256 << 10), to: b.id) }
-            await a.peers.drain(within: .seconds(60))
+            await a.peers.flushOutput(within: .seconds(60))
             a.peers.stop()
             try await until("all has come") { b.received.count == 60 }
             try await until("the end is told") { b.happened.last == "disconnected a endOfFile" }

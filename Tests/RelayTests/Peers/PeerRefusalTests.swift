@@ -25,7 +25,7 @@ struct PeerRefusalTests {
                         + "cluster.secretFiles"
                 ])
             #expect(a.happened.isEmpty && b.happened.isEmpty)
-            #expect(a.peers.refusals.count == 1 && b.peers.status.first?.problem?.contains("secret") == true)
+            #expect(a.peers.refusals.count == 1 && b.peers.status.first?.dialFailure?.contains("secret") == true)
             a.peers.stop()
             b.peers.stop()
         }
@@ -113,8 +113,8 @@ struct PeerRefusalTests {
     func tooOld(theirs: ClosedRange<UInt32>, active: UInt32) async throws {
         try await onLoop { loop in
             let words = "whose release is too old: upgrade it to 0.3.0 or later"
-            let old = try TestPeers("b", on: loop) { $0.protocols = theirs }
-            let a = try TestPeers("a", on: loop, seeds: [old]) { $0.protocols = active...4 }
+            let old = try TestPeers("b", on: loop) { $0.protocolVersions = theirs }
+            let a = try TestPeers("a", on: loop, seeds: [old]) { $0.protocolVersions = active...4 }
             try await until("a has dialed") { !a.complaints.isEmpty }
             #expect(a.complaints.allSatisfy { $0.hasSuffix("node a refuses node b, \(words)") })
             #expect(a.peers.refusals.first?.remedy.contains("install 0.3.0") == true)
@@ -131,8 +131,8 @@ struct PeerRefusalTests {
     @Test("release 0.3.0 is accepted at each of its cluster versions", arguments: [1, 2, 3] as [UInt32])
     func previousRelease(active: UInt32) async throws {
         try await onLoop { loop in
-            let a = try TestPeers("a", on: loop) { $0.protocols = active...4 }
-            let b = try TestPeers("b", on: loop, seeds: [a]) { $0.protocols = active...3 }
+            let a = try TestPeers("a", on: loop) { $0.protocolVersions = active...4 }
+            let b = try TestPeers("b", on: loop, seeds: [a]) { $0.protocolVersions = active...3 }
             try await until("both ways are open") { a.meets(b) && b.meets(a) }
             #expect(a.complaints.isEmpty && b.complaints.isEmpty)
             for node in [a, b] { node.peers.stop() }
@@ -231,7 +231,7 @@ struct PeerRefusalTests {
             try await until("it is said here too") { a.lines.contains { $0.contains(answer.refusal) } }
             a.forgetLines()
             let ahead = try await RawPeer(a, on: loop)
-            #expect(try await ahead.greet(a) { $0.wall = $0.wall + .minutes(10) }.refusal.isEmpty)
+            #expect(try await ahead.greet(a) { $0.systemTime = $0.systemTime + .minutes(10) }.refusal.isEmpty)
             try await until("it is said") { !a.complaints.isEmpty }
             #expect(
                 a.complaints.count == 1
@@ -255,7 +255,7 @@ struct PeerRefusalTests {
             let a = try TestPeers("a", on: loop)
             let b = try TestPeers("b", on: loop, seeds: [a])
             let c = try TestPeers("c", on: loop, seeds: [a])
-            let old = try TestPeers("d", on: loop, seeds: [a]) { $0.protocols = 1...3 }
+            let old = try TestPeers("d", on: loop, seeds: [a]) { $0.protocolVersions = 1...3 }
             try await until("all have met") { [b, c, old].allSatisfy { a.meets($0) && $0.meets(a) } }
             for node in [b, c, old] { node.forgetEvents() }
             a.peers.switchVersions(4...4, with: [b.id])
@@ -296,7 +296,7 @@ struct PeerRefusalTests {
         try await onLoop { loop in
             let member = try TestPeers("a", on: loop)
             member.peers.isNewCluster = { false }
-            let joiner = try TestPeers("b", on: loop, seeds: [member]) { $0.protocols = 4...4 }
+            let joiner = try TestPeers("b", on: loop, seeds: [member]) { $0.protocolVersions = 4...4 }
             try await until("the member reports it") {
                 member.complaints.contains { $0.contains("node b uses cluster version 4, which node a has not") }
             }
@@ -383,7 +383,7 @@ struct PeerRefusalTests {
     @Test("connections that say nothing make room for those that do")
     func halfOpen() async throws {
         try await onLoop { loop in
-            let a = try TestPeers("a", on: loop) { $0.limits.maximumHandshaking = 4 }
+            let a = try TestPeers("a", on: loop) { $0.limits.maximumConcurrentHandshakes = 4 }
             var silent: [Connection] = []
             for _ in 0..<10 { silent.append(try await .connect(to: a.target, on: loop, deadline: soon())) }
             try await until("all are accepted") { a.peers.handshakingCount == 4 }

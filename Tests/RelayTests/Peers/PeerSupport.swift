@@ -27,14 +27,15 @@ final class TestPeers {
     ) throws {
         id = ReplicaID(node: name, disk: DiskID(ULID(high: disk, low: UInt64(name.utf8.first ?? 0))))
         var settings = Peers.Settings(
-            cluster: cluster, me: id, incarnation: incarnation, previousIncarnation: previous, listen: loopback,
+            cluster: cluster, localReplica: id, incarnation: incarnation, previousIncarnation: previous,
+            listen: loopback,
             seeds: seeds.compactMap { HostPort(text: $0.address) }, lease: .seconds(30))
         change(&settings)
         let relay = Forward()
         peers = Peers(
             loop: loop, settings: settings, secrets: try ClusterSecrets(secrets, cluster: cluster),
             resolver: try Resolver(on: loop), seed: 1,
-            report: { event, _, fields in
+            logHandler: { event, _, fields in
                 relay.to?.lines.append("\(event) " + fields.map { "\($0.key)=\($0.value)" }.joined(separator: " "))
             },
             feed: { relay.to?.note($0) }, live: { relay.to?.live ?? [] },
@@ -47,7 +48,7 @@ final class TestPeers {
 
     private func note(_ event: ClusterEvent) {
         switch event {
-        case .greeted(let peer, let incarnation): happened.append("greeted \(peer) \(incarnation)")
+        case .peerConnected(let peer, let incarnation): happened.append("greeted \(peer) \(incarnation)")
         case .disconnected(let peer, let end): happened.append("disconnected \(peer) \(end)")
         case .portProbed(let peer, let result): happened.append("knocked \(peer) \(result)")
         case .received(let message, _, _): received.append(message)
@@ -92,7 +93,7 @@ final class RawPeer {
         var hello = Hello(
             cluster: "c", from: ReplicaID(node: "raw", disk: DiskID(ULID(high: 7, low: 7))), toNode: target.id.node,
             toDisk: target.id.disk, incarnation: 5, previousIncarnation: 0, address: "127.0.0.1:1", protocols: 1...3,
-            formats: 1...1, wall: Clock.wall())
+            formats: 1...1, systemTime: Clock.wall())
         change(&hello)
         return hello
     }
@@ -122,24 +123,24 @@ let everyMessage: [Message] = {
     let journal = JournalID(ULID(high: 5, low: .max))
     let item = JournalEpoch(journal, 7)
     let digest = GossipDigest(node: a, incarnation: 9, version: 10)
-    let offer = ClaimAnswers.Offer(journal: journal, epoch: 3, lastEpoch: 2, end: 1 << 40, isWhole: false)
+    let offer = ClaimAnswers.CopyState(journal: journal, epoch: 3, lastEpoch: 2, end: 1 << 40, isUndamaged: false)
     let request = ClaimRequest(
         sentAt: Instant(nanoseconds: 5), items: [.init(journal: journal, epoch: 4, lease: .seconds(2))])
     return [
         .pulse(Heartbeat(sentAt: Instant(nanoseconds: 1), digest: [digest], renewals: [item])),
         .pulseReply(
             HeartbeatReply(
-                sentAt: Instant(nanoseconds: 2), digest: [digest], deltas: [], renewed: [item],
-                lost: [.init(journal: journal, epoch: 1, promised: 2)])),
+                sentAt: Instant(nanoseconds: 2), digest: [digest], deltas: [], renewedLeases: [item],
+                lostLeases: [.init(journal: journal, epoch: 1, promisedEpoch: 2)])),
         append(200),
         .durable(Durable(journal: journal, epoch: 1 << 62 - 1, end: 1 << 62 - 1)),
-        .mismatch(Mismatch(journal: journal, epoch: 1, end: 2, hint: 3, hintEpoch: 4)),
-        .fenced(Fenced(journal: journal, epoch: 1, promised: 2)),
+        .mismatch(Mismatch(journal: journal, epoch: 1, end: 2, retryOffset: 3, epochAtRetryOffset: 4)),
+        .fenced(Fenced(journal: journal, epoch: 1, promisedEpoch: 2)),
         .buried(journal), .probe(request), .claim(request),
         .claimAnswers(ClaimAnswers(sentAt: Instant(nanoseconds: 3), items: [.wouldGrant(offer), .buried(journal)])),
         .fetch(Fetch(journal: journal, epoch: 1, previousOffset: 2, previousEpoch: 3)),
         .fetched(
-            Fetched(journal: journal, epoch: 1, offset: 2, lastEpoch: 3, end: 4, isWhole: true, bytes: [5, 6, 7])),
+            Fetched(journal: journal, epoch: 1, offset: 2, lastEpoch: 3, end: 4, isUndamaged: true, bytes: [5, 6, 7])),
         .release([item, item]), .bury(journal, [a]),
         .lateOutcome(LateOutcome(journal: journal, epoch: 1, message: MessageID(.zero), recipient: 2, outcome: [3])),
         .ask(Ask(id: ULID(high: 1, low: 1), timeout: .seconds(5), payload: [1])),
@@ -152,7 +153,7 @@ func append(_ count: Int) -> Message {
     .append(
         Append(
             journal: JournalID(ULID(high: 5, low: 5)), epoch: 7, lease: .milliseconds(500), previousOffset: 10,
-            previousEpoch: 6, committed: 9, ownerEnd: 200, bytes: [UInt8](repeating: 0x61, count: count)))
+            previousEpoch: 6, committedOffset: 9, ownerEnd: 200, bytes: [UInt8](repeating: 0x61, count: count)))
 }
 
 let pulse = everyMessage[0]

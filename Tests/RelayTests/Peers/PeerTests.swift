@@ -26,7 +26,7 @@ struct PeerTests {
             #expect(a.received == everyMessage && b.received == everyMessage)
             #expect(a.happened == ["greeted b 20", "greeted b 20"] && b.happened == ["greeted a 10", "greeted a 10"])
             #expect(a.lines == ["peer-connected peer=b address=\(b.address)"] && b.complaints.isEmpty)
-            #expect(a.status(of: b)?.incarnation == 20 && a.status(of: b)?.problem == nil)
+            #expect(a.status(of: b)?.incarnation == 20 && a.status(of: b)?.dialFailure == nil)
             // Both read one clock, so the offset is only the time that the greeting took.
             let offset = try #require(a.status(of: b)?.clockOffset)
             #expect(abs(offset.milliseconds) <= (Clock.instant() - start).milliseconds + 1)
@@ -44,7 +44,7 @@ struct PeerTests {
             // Its own address, by another name, so that only the greeting can tell.
             let own = HostPort(host: "localhost", port: a.target.port ?? 0)
             a.peers.dial(own, of: nil)
-            try await until("it knows itself") { a.peers.links[own]?.isOurselves == true }
+            try await until("it knows itself") { a.peers.dialers[own]?.isOwnAddress == true }
             b.peers.addKnownPeer(c.id, address: c.address)
             try await until("all are joined") {
                 [(a, b), (b, c), (c, a)].allSatisfy { one, other in one.meets(other) && other.meets(one) }
@@ -63,9 +63,9 @@ struct PeerTests {
             let alias = HostPort(host: "localhost", port: a.target.port ?? 0)
             // Both at once, and neither knows yet whom it will meet: which one stays is a matter of chance.
             b.peers.dial(alias, of: nil)
-            try await until("both have answered") { b.peers.links.values.allSatisfy { $0.lastPeer == a.id } }
+            try await until("both have answered") { b.peers.dialers.values.allSatisfy { $0.lastPeer == a.id } }
             try await until("both ways are open") { a.meets(b) && b.meets(a) }
-            #expect(b.peers.links.count == 2 && b.peers.status.count == 1)
+            #expect(b.peers.dialers.count == 2 && b.peers.status.count == 1)
             b.peers.send(pulse, to: a.id)
             try await until("it has come") { a.received == [pulse] }
             a.peers.stop()
@@ -103,7 +103,7 @@ struct PeerTests {
             try await until("the knock is answered") { a.happened.count == 2 }
             #expect(a.happened.last == "knocked b refused")
             try await until("it says why") {
-                a.status(of: b)?.problem == "\(address): connection refused (is its node running?)"
+                a.status(of: b)?.dialFailure == "\(address): connection refused (is its node running?)"
             }
             let again = try TestPeers("b", on: loop, incarnation: 30, previous: 10) { $0.listen = address }
             try await until("both ways are open") { a.meets(again) && again.meets(a) }
@@ -167,7 +167,7 @@ struct PeerTests {
     @Test("a peer that says nothing for too long is hung up on, which is no death")
     func silence() async throws {
         try await onLoop { loop in
-            let a = try TestPeers("a", on: loop) { $0.limits.disconnectAfter = .milliseconds(200) }
+            let a = try TestPeers("a", on: loop) { $0.limits.idleDisconnectTimeout = .milliseconds(200) }
             let raw = try await RawPeer(a, on: loop)
             _ = try await raw.greet(a)
             try await raw.untilEnd()
@@ -180,7 +180,7 @@ struct PeerTests {
     @Test("one that has fallen quiet is dialed anew, beside what there is")
     func quiet() async throws {
         try await onLoop { loop in
-            let a = try TestPeers("a", on: loop) { $0.limits.redialAfter = .milliseconds(50) }
+            let a = try TestPeers("a", on: loop) { $0.limits.idleRedialTimeout = .milliseconds(50) }
             let b = try TestPeers("b", on: loop, seeds: [a])
             try await until("it was dialed again and again") { a.happened.count >= 6 }
             #expect(a.happened.allSatisfy { $0 == "greeted b 10" } && a.complaints.isEmpty)

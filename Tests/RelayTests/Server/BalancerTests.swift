@@ -111,7 +111,7 @@ struct BalancerTests {
     @Test("a reload changes who the balancers are, without a restart")
     func reload() async throws {
         _ = try await run { loop, address, runner, _ in
-            var configuration = runner.handle.configuration
+            var configuration = runner.handle.startupConfiguration
             configuration.smtp.listeners[0].proxyProtocol = []
             _ = try await runner.handle.reload(configuration)
             let client = try await TestClient(address, on: loop)
@@ -123,7 +123,7 @@ struct BalancerTests {
     func widened() async throws {
         _ = try await run { loop, address, runner, _ in
             let port = try #require(address.port)
-            var configuration = runner.handle.configuration
+            var configuration = runner.handle.startupConfiguration
             configuration.smtp.listeners[0].proxyProtocol = []
             configuration.smtp.listeners[0].address = HostPort(host: "0.0.0.0", port: port)
             _ = try await runner.handle.reload(configuration)

@@ -14,7 +14,7 @@ struct RepeatedMessageTests {
     private static let header = "Message-ID: <1@x>\r\nSubject: hello\r\n"
 
     /// What a session makes of a message that comes in these pieces, all but the last of them before its end.
-    private func recognised(_ pieces: [String], key: String = "Idempotency-Key") -> (Fingerprint?, String) {
+    private func recognised(_ pieces: [String], key: String = "Idempotency-Key") -> (MessageFingerprint?, String) {
         let field = Array(key.lowercased().utf8)
         var recognition = MessageFingerprinter(idempotencyHeaderName: field, removing: [field, Array("bcc".utf8)])
         var collector = ContentCollector(maximumSize: 1 << 20, headerFields: [field])

@@ -27,7 +27,7 @@ struct RequestedMailTests {
         key.messagesPerHour = messagesPerHour
         let pieces = PieceSource(text)
         return RequestedMail(
-            envelope, key: key, originators: Originators(ofStuffed: []), client: "127.0.0.1", identity: identity
+            envelope, key: key, originators: Originators(ofStuffed: []), client: "127.0.0.1", retryIdentity: identity
         ) { pieces.next() }
     }
 
@@ -36,10 +36,10 @@ struct RequestedMailTests {
         try await withNode { _, _, runner, sink in
             let first = await runner.handle.pipeline.submit(mail(.idempotencyKey([1], digest: [1])))
             guard case .queued(let id) = first.answer else { throw TestFailure("\(first.answer)") }
-            #expect(first.messageID == "<\(id)@example.com>")
+            #expect(first.messageIDHeader == "<\(id)@example.com>")
             let again = await runner.handle.pipeline.submit(
                 mail(.idempotencyKey([1], digest: [1]), text: "From: a@example.com\r\n\r\nother\r\n"))
-            #expect(again.answer.id == id && again.messageID == first.messageID)
+            #expect(again.answer.id == id && again.messageIDHeader == first.messageIDHeader)
             try await until("it arrives") { sink.count == 1 }
             let message = try #require(sink.messages.first)
             #expect(message.sender == "a@example.com" && !message.text.contains("secret@example.net"))

@@ -43,7 +43,7 @@ struct SessionEndTests {
                 _ = try await busy.ask(command)
             }
             // Set only now, so that the first session cannot expire before its transaction begins.
-            var configuration = runner.handle.configuration
+            var configuration = runner.handle.startupConfiguration
             configuration.smtp.maximumSessionAge = .milliseconds(300)
             _ = try await runner.handle.reload(configuration)
             let idle = try await TestClient(address, on: loop)

@@ -31,7 +31,7 @@ struct SessionTests {
             try await client.begin()
             let reply = try await client.send([])
             #expect(reply.hasPrefix("550 5.7.1 "))
-            let refusals = await runner.handle.refusals()
+            let refusals = await runner.handle.smtpRefusalCounts()
             #expect(refusals.contains { $0.key.code == 550 && $0.key.reason == "5.7.1" })
         }
     }

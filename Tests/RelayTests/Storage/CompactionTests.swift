@@ -22,7 +22,7 @@ struct CompactionTests {
         init() {
             let time = WallTime(milliseconds: 1)
             let origin = ReplicaID(node: "a", disk: DiskID(.zero))
-            append(.open(OpenRecord(cluster: "mail", origin: origin, replicas: [origin], time: time)))
+            append(.open(JournalOpenRecord(cluster: "mail", origin: origin, replicas: [origin], time: time)))
             let ids = (0..<20).map { MessageID(ULID(high: 2 << 20, low: $0)) }
             for (number, id) in ids.enumerated() {
                 let content = AcceptRecord.Content.inline(Array(repeating: UInt8(number + 65), count: 20_000))
@@ -46,11 +46,11 @@ struct CompactionTests {
         /// Appends a frame, and returns the request that writes it.
         mutating func seal(mark: UInt64) -> DiskThread.Job {
             let start = append(.seal).lowerBound
-            return .request(.write(journal, offset: start, Array(bytes[Int(start)...]), DiskMark(mark)))
+            return .request(.write(journal, offset: start, Array(bytes[Int(start)...]), DiskWriteSequence(mark)))
         }
 
         func start(on disk: TestDisk) {
-            disk.thread.enqueue(.request(.write(journal, offset: 0, bytes, DiskMark(1))))
+            disk.thread.enqueue(.request(.write(journal, offset: 0, bytes, DiskWriteSequence(1))))
             disk.thread.enqueue(.request(.compact(journal, checkpoint: checkpoint, end: UInt64(bytes.count))))
         }
 
@@ -62,7 +62,7 @@ struct CompactionTests {
                 journal, length: try file.size, afterDamage: .stop, read: { try file.read(at: $0, count: $1) },
                 frame: { if $0.record != .gap { offsets.append($0.offset) } })
             #expect(scan.damage == nil)
-            return (offsets, scan.end)
+            return (offsets, scan.intactPrefixEnd)
         }
 
         var kept: [UInt64] { offsets.indices.filter { $0 == 0 || $0 % 5 == 1 || $0 > 20 }.map { offsets[$0] } }
@@ -83,7 +83,7 @@ struct CompactionTests {
     /// Keeps the background thread busy until the job is stored.
     private func whileCompacting(_ sample: Sample, on disk: TestDisk, _ job: DiskThread.Job) async throws {
         let gate = Mailbox<Void>()
-        disk.thread.helpers.background.enqueue {
+        disk.thread.helpers.backgroundThread.enqueue {
             var batch: [Void] = []
             while gate.receive(into: &batch, within: 1) {}
         }
@@ -114,7 +114,7 @@ struct CompactionTests {
     func truncatedMeanwhile() async throws {
         let disk = try TestDisk()
         let sample = Sample()
-        try await whileCompacting(sample, on: disk, .request(.truncate(sample.journal, to: 0, DiskMark(2))))
+        try await whileCompacting(sample, on: disk, .request(.truncate(sample.journal, to: 0, DiskWriteSequence(2))))
         #expect(try await compacted(on: disk) == 0)
         #expect(try sample.found(on: disk) == ([], 0))
         disk.thread.stop()
@@ -127,9 +127,9 @@ struct CompactionTests {
         sample.start(on: disk)
         _ = try await compacted(on: disk)
         let end = sample.offsets[frame]
-        disk.thread.enqueue(.request(.truncate(sample.journal, to: end, DiskMark(2))))
+        disk.thread.enqueue(.request(.truncate(sample.journal, to: end, DiskWriteSequence(2))))
         disk.thread.enqueue(
-            .request(.write(sample.journal, offset: end, Array(sample.bytes[Int(end)...]), DiskMark(3))))
+            .request(.write(sample.journal, offset: end, Array(sample.bytes[Int(end)...]), DiskWriteSequence(3))))
         disk.thread.stop()
         let expected = sample.kept.filter { $0 < end } + sample.offsets[frame...]
         #expect(try sample.found(on: disk) == (expected, UInt64(sample.bytes.count)))
@@ -143,15 +143,16 @@ struct CompactionTests {
         _ = try await compacted(on: source)
         let start = sample.offsets[4]
         let request = ReadRequest(
-            journal: sample.journal, epoch: 1, generation: 0, offset: start, count: sample.bytes.count - Int(start),
+            journal: sample.journal, epoch: 1, truncationGeneration: 0, offset: start,
+            count: sample.bytes.count - Int(start),
             purpose: .fetch(by: source.directory.replica))
         source.thread.enqueue(.request(.read(request)))
         try await source.until("it is read") { $0.read(request) != nil }
         let frames = try #require(source.read(request))
         #expect(frames.count < 62_000)
         target.thread.enqueue(
-            .request(.write(sample.journal, offset: 0, Array(sample.bytes[..<Int(start)]), DiskMark(1))))
-        target.thread.enqueue(.request(.writeWithGaps(sample.journal, offset: start, frames, DiskMark(2))))
+            .request(.write(sample.journal, offset: 0, Array(sample.bytes[..<Int(start)]), DiskWriteSequence(1))))
+        target.thread.enqueue(.request(.writeWithGaps(sample.journal, offset: start, frames, DiskWriteSequence(2))))
         for disk in [source, target] { disk.thread.stop() }
         let expected = Array(sample.offsets[..<4]) + sample.kept.filter { $0 > start }
         #expect(try sample.found(on: target) == (expected, UInt64(sample.bytes.count)))

@@ -22,14 +22,14 @@ struct DiskThreadTests {
         var expected: [UInt8] = []
         for index in 0..<100 {
             let bytes = [UInt8](repeating: UInt8(index), count: 100 + index * 37)
-            let mark = DiskMark(UInt64(index + 1))
+            let mark = DiskWriteSequence(UInt64(index + 1))
             jobs.append(.request(.write(journal, offset: UInt64(expected.count), bytes, mark)))
             jobs.append(.request(.write(other, offset: UInt64(index), [UInt8(index)], mark)))
             expected += bytes
         }
         // More than one buffer holds.
         let large = [UInt8](repeating: 0xaa, count: 3 << 20)
-        jobs.append(.request(.write(journal, offset: UInt64(expected.count), large, DiskMark(101))))
+        jobs.append(.request(.write(journal, offset: UInt64(expected.count), large, DiskWriteSequence(101))))
         expected += large
         disk.thread.enqueue(&jobs)
         #expect(jobs.isEmpty)
@@ -48,7 +48,8 @@ struct DiskThreadTests {
         let journals = (1...40).map { JournalID(ULID(high: $0 << 20, low: 3)) }
         var jobs = (0..<3).flatMap { (offset: UInt64) in
             journals.enumerated().map { index, journal in
-                DiskThread.Job.request(.write(journal, offset: offset, [UInt8(index + 1)], DiskMark(offset + 1)))
+                DiskThread.Job.request(
+                    .write(journal, offset: offset, [UInt8(index + 1)], DiskWriteSequence(offset + 1)))
             }
         }
         disk.thread.enqueue(&jobs)
@@ -67,10 +68,10 @@ struct DiskThreadTests {
         for index in 1...50 {
             let journal = JournalID(ULID(high: UInt64(index) << 20, low: 7))
             let promise = Promise(epoch: UInt64(index), owner: disk.directory.replica, lease: .seconds(2))
-            jobs.append(.request(.storePromise(journal, promise, DiskMark(1))))
+            jobs.append(.request(.storePromise(journal, promise, DiskWriteSequence(1))))
             expected[journal] = promise
         }
-        jobs.append(.request(.write(journal, offset: 0, [1], DiskMark(1))))
+        jobs.append(.request(.write(journal, offset: 0, [1], DiskWriteSequence(1))))
         disk.thread.enqueue(&jobs)
         try await disk.until("all are stored") { disk in
             expected.keys.allSatisfy { disk.stored($0) == 1 } && disk.stored(journal) == 1
@@ -92,14 +93,15 @@ struct DiskThreadTests {
         let disk = try TestDisk()
         let promise = Promise(epoch: 3, owner: disk.directory.replica, lease: .seconds(2))
         let request = ReadRequest(
-            journal: journal, epoch: 3, generation: 0, offset: 0, count: 3,
+            journal: journal, epoch: 3, truncationGeneration: 0, offset: 0, count: 3,
             purpose: .append(to: disk.directory.replica))
         var jobs: [DiskThread.Job] = [
-            .request(.write(journal, offset: 0, [1, 2, 3, 4], DiskMark(1))),
-            .request(.write(other, offset: 0, [7], DiskMark(1))),
-            .request(.storePromise(journal, promise, DiskMark(2))), .request(.truncate(journal, to: 2, DiskMark(3))),
-            .request(.write(other, offset: 1, [8], DiskMark(2))),
-            .request(.write(journal, offset: 2, [9], DiskMark(4))), .request(.read(request)),
+            .request(.write(journal, offset: 0, [1, 2, 3, 4], DiskWriteSequence(1))),
+            .request(.write(other, offset: 0, [7], DiskWriteSequence(1))),
+            .request(.storePromise(journal, promise, DiskWriteSequence(2))),
+            .request(.truncate(journal, to: 2, DiskWriteSequence(3))),
+            .request(.write(other, offset: 1, [8], DiskWriteSequence(2))),
+            .request(.write(journal, offset: 2, [9], DiskWriteSequence(4))), .request(.read(request)),
         ]
         disk.thread.enqueue(&jobs)
         try await disk.until("it was read") { $0.read(request) != nil }
@@ -118,13 +120,13 @@ struct DiskThreadTests {
         // More than one system call, and files that do not exist yet.
         let large = [UInt8](repeating: 5, count: 3 << 20)
         var jobs: [DiskThread.Job] = [
-            .request(.write(other, offset: 0, large, DiskMark(1))),
-            .request(.write(journal, offset: 0, large, DiskMark(1))),
+            .request(.write(other, offset: 0, large, DiskWriteSequence(1))),
+            .request(.write(journal, offset: 0, large, DiskWriteSequence(1))),
             .whenWritten(journal) {
                 let isThere = files.read(journal, at: 0, count: large.count) == .success(large)
                 report([.recordsStored(version: isThere ? 1 : 0)])
             },
-            .request(.write(journal, offset: UInt64(large.count), [6], DiskMark(2))),
+            .request(.write(journal, offset: UInt64(large.count), [6], DiskWriteSequence(2))),
         ]
         disk.thread.enqueue(&jobs)
         try await disk.until("it is let go") { !$0.recordsStored.isEmpty && $0.stored(journal) == 2 }
@@ -141,7 +143,7 @@ struct DiskThreadTests {
                 TakeoverRecord(owner: disk.directory.replica, time: WallTime(milliseconds: 1)))
             bytes += try Frame.encode(record, epoch: UInt64(epoch), journal: journal, offset: UInt64(bytes.count))
         }
-        disk.thread.enqueue(.request(.write(journal, offset: 0, bytes, DiskMark(1))))
+        disk.thread.enqueue(.request(.write(journal, offset: 0, bytes, DiskWriteSequence(1))))
         disk.thread.enqueue(.request(.scan(journal, scan: 5, upTo: UInt64(bytes.count))))
         try await disk.until("the last batch came") { $0.scanned(5).isLast }
         #expect(disk.scanned(5).frames.map(\.header.epoch) == Array(1...3000))
@@ -159,9 +161,9 @@ struct DiskThreadTests {
         let peer = ReplicaID(node: "b", disk: DiskID(ULID(high: 5, low: 5)))
         let tombstone = Tombstone(journal: journal, disks: [me, peer], me: me)
         var jobs: [DiskThread.Job] = [
-            .request(.storePromise(journal, promise, DiskMark(1))),
-            .request(.write(journal, offset: 0, [1, 2], DiskMark(2))),
-            .request(.writeTombstone(tombstone, DiskMark(3))),
+            .request(.storePromise(journal, promise, DiskWriteSequence(1))),
+            .request(.write(journal, offset: 0, [1, 2], DiskWriteSequence(2))),
+            .request(.writeTombstone(tombstone, DiskWriteSequence(3))),
         ]
         disk.thread.enqueue(&jobs)
         try await disk.until("it is buried") { $0.stored(journal) == 3 }
@@ -175,19 +177,19 @@ struct DiskThreadTests {
         try await disk.until("it is forgotten") { ((try? $0.directory.loadLedger()) ?? ledger).tombstones.isEmpty }
         disk.thread.stop()
         ledger = try disk.directory.loadLedger()
-        #expect(ledger == Ledger())
+        #expect(ledger == JournalLedger())
     }
 
     @Test("a journal that was buried and not removed yet goes at the next start")
     func leftovers() async throws {
         let temporary = try TemporaryDirectory()
-        var ledger = Ledger()
+        var ledger = JournalLedger()
         let path: String
         do {
             let disk = try TestDisk(in: temporary)
             path = disk.directory.journalPath(journal)
             ledger.tombstones[journal] = [disk.directory.replica]
-            disk.thread.enqueue(.request(.write(journal, offset: 0, [1], DiskMark(1))))
+            disk.thread.enqueue(.request(.write(journal, offset: 0, [1], DiskWriteSequence(1))))
             disk.thread.stop()
             try disk.directory.store(ledger)
         }
@@ -200,14 +202,14 @@ struct DiskThreadTests {
 
     @Test("sets journals aside, keeps the newest records, and drops the mark of a copy that is whole again")
     func smallFiles() async throws {
-        var ledger = Ledger()
+        var ledger = JournalLedger()
         ledger.damagedJournals = [other]
         let disk = try TestDisk(ledger: ledger)
         let promise = Promise(epoch: 3, owner: disk.directory.replica, lease: .seconds(2))
         var jobs: [DiskThread.Job] = [
-            .request(.storePromise(journal, promise, DiskMark(1))),
-            .request(.write(journal, offset: 0, [1], DiskMark(2))),
-            .request(.setAside(journal)), .request(.storeRecords([1], at: 0, version: 1)),
+            .request(.storePromise(journal, promise, DiskWriteSequence(1))),
+            .request(.write(journal, offset: 0, [1], DiskWriteSequence(2))),
+            .request(.setAsideAsDamaged(journal)), .request(.storeRecords([1], at: 0, version: 1)),
             .request(.storeRecords([2], at: 0, version: 2)),
             .request(.clearDamagedMark(other)),
             .storeKnownPeers([KnownPeer(disk.directory.replica, address: "x:1")]),
@@ -222,7 +224,7 @@ struct DiskThreadTests {
         #expect(try disk.directory.loadKnownPeers()?.map(\.address) == ["x:1"])
         let names = try FileManager.default.contentsOfDirectory(atPath: disk.directory.journalsPath)
         #expect(names.filter { !$0.hasPrefix("spare") } == ["\(journal).journal.damaged"])
-        #expect(try disk.directory.loadLedger() == Ledger())
+        #expect(try disk.directory.loadLedger() == JournalLedger())
     }
 
     @Test("a new journal takes the spare file, and another is made")
@@ -238,7 +240,7 @@ struct DiskThreadTests {
             let before = inode(spare)
             let journal = JournalID(ULID(high: number << 20, low: 1))
             number += 1
-            disk.thread.enqueue(.request(.write(journal, offset: 0, [1], DiskMark(1))))
+            disk.thread.enqueue(.request(.write(journal, offset: 0, [1], DiskWriteSequence(1))))
             let end = soon()
             while disk.stored(journal) == nil, soon(0) < end { usleep(1000) }
             return before != nil && inode(disk.directory.journalPath(journal)) == before
@@ -263,12 +265,14 @@ struct DiskThreadTests {
             let offset = UInt64(index) << 20
             jobs.append(
                 .request(
-                    .write(journal, offset: offset, [UInt8](repeating: 1, count: 1 << 20), DiskMark(UInt64(index + 1))))
+                    .write(
+                        journal, offset: offset, [UInt8](repeating: 1, count: 1 << 20),
+                        DiskWriteSequence(UInt64(index + 1))))
             )
         }
         jobs += [
-            .request(.storePromise(other, promise, DiskMark(1))),
-            .request(.write(other, offset: 0, [1, 2, 3], DiskMark(2))),
+            .request(.storePromise(other, promise, DiskWriteSequence(1))),
+            .request(.write(other, offset: 0, [1, 2, 3], DiskWriteSequence(2))),
         ]
         disk.thread.enqueue(&jobs)
         try await disk.until("it is reported") { $0.fulls > 0 }
@@ -295,7 +299,9 @@ final class TestDisk: Sendable {
         let keep = Mutex<(@Sendable (JournalID) -> Void)?>(nil)
     }
 
-    init(at path: String? = nil, in temporary: TemporaryDirectory? = nil, ledger: Ledger = Ledger()) throws {
+    init(at path: String? = nil, in temporary: TemporaryDirectory? = nil, ledger: JournalLedger = JournalLedger())
+        throws
+    {
         let temporary = try temporary ?? TemporaryDirectory()
         self.temporary = temporary
         directory = try DataDirectory(path: path ?? temporary.path + "/data", cluster: "mail", node: "a")
@@ -303,7 +309,7 @@ final class TestDisk: Sendable {
         thread = DiskThread(
             directory: directory, ledger: ledger, files: JournalFiles(), zeroFillChunkSize: 1 << 20,
             helpers: DiskThread.Helpers(
-                reader: WorkThread("reader"), background: WorkThread("background"),
+                readerThread: WorkThread("reader"), backgroundThread: WorkThread("background"),
                 saveTraces: { journal, _ in box.keep.withLock { $0 }?(journal) },
                 report: { events in box.sink.withLock { $0 }?(events) },
                 onDiskFailure: { error in Issue.record("the disk broke: \(error)") }))
@@ -313,8 +319,8 @@ final class TestDisk: Sendable {
     }
 
     deinit {
-        thread.helpers.reader.stop()
-        thread.helpers.background.stop()
+        thread.helpers.readerThread.stop()
+        thread.helpers.backgroundThread.stop()
     }
 
     func until(_ what: String, _ holds: (TestDisk) throws -> Bool) async throws {

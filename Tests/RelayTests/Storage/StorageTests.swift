@@ -47,10 +47,10 @@ struct DataDirectoryTests {
         var directory: DataDirectory? = try DataDirectory(
             path: temporary.path, cluster: "mail", node: "a", readable: 1...2)
         let replica = directory?.replica
-        #expect(directory?.versions.mayWrite(2) == false)
+        #expect(directory?.versionGate.mayWrite(2) == false)
         directory = nil
         directory = try DataDirectory(path: temporary.path, cluster: "mail", node: "a", readable: 1...1)
-        try directory?.mark(version: 2)
+        try directory?.storeClusterVersion(version: 2)
         directory = nil
         let error = #expect(throws: DataDirectoryError.self) {
             try DataDirectory(path: temporary.path, cluster: "mail", node: "a", readable: 1...1)
@@ -58,7 +58,7 @@ struct DataDirectoryTests {
         #expect(
             error?.description.contains("format 3, but this version supports only up to 2; start the newer") == true)
         directory = try DataDirectory(path: temporary.path, cluster: "mail", node: "a", readable: 1...2)
-        #expect(directory?.versions.mayWrite(2) == true && directory?.replica == replica)
+        #expect(directory?.versionGate.mayWrite(2) == true && directory?.replica == replica)
     }
 
     @Test("a damaged node.json is said to be damaged")
@@ -76,7 +76,7 @@ struct DataDirectoryTests {
     func lostLedger() throws {
         let temporary = try TemporaryDirectory()
         let directory = try DataDirectory(path: temporary.path, cluster: "mail", node: "a")
-        #expect(try directory.loadLedger() == Ledger())
+        #expect(try directory.loadLedger() == JournalLedger())
         let path = temporary.path + "/ledger"
         try Data([1, 2, 3]).write(to: URL(filePath: path))
         let damaged = #expect(throws: DataDirectoryError.self) { try directory.loadLedger() }
@@ -89,12 +89,12 @@ struct DataDirectoryTests {
 
 @Suite("The ledger", .timeLimited)
 struct LedgerTests {
-    private var ledger: Ledger {
+    private var ledger: JournalLedger {
         let (a, b) = (
             ReplicaID(node: "a", disk: DiskID(ULID(high: 1, low: 2))),
             ReplicaID(node: "b", disk: DiskID(ULID(high: 3, low: 4)))
         )
-        var ledger = Ledger()
+        var ledger = JournalLedger()
         for index in 1...3 {
             ledger.promises[JournalID(ULID(high: UInt64(index) << 20, low: 3))] = Promise(
                 epoch: UInt64(index), owner: a, lease: .seconds(2))
@@ -105,7 +105,7 @@ struct LedgerTests {
     }
 
     @Test("comes back as it was")
-    func roundTrip() { #expect(Ledger(ledger.encoded) == ledger) }
+    func roundTrip() { #expect(JournalLedger(ledger.encoded) == ledger) }
 
     @Test("is not believed with a flipped bit or cut short, wherever")
     func damage() {
@@ -113,8 +113,8 @@ struct LedgerTests {
         for index in bytes.indices {
             var flipped = bytes
             flipped[index] ^= 1
-            #expect(Ledger(flipped) == nil)
-            #expect(Ledger(Array(bytes[..<index])) == nil)
+            #expect(JournalLedger(flipped) == nil)
+            #expect(JournalLedger(Array(bytes[..<index])) == nil)
         }
     }
 

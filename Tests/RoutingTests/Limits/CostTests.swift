@@ -38,15 +38,15 @@ struct CostTests {
     @Test("half the price is twice the weight; the preference is its power")
     func preference() throws {
         let upstreams = [try Self.upstream("a", "0.10/1000"), try Self.upstream("b", "0.20/1000")]
-        #expect(CostTracker(upstreams: upstreams, me: "n").factor(upstream: 0) == 1)
-        #expect(CostTracker(upstreams: upstreams, me: "n").factor(upstream: 1) == 0.5)
-        #expect(CostTracker(upstreams: upstreams, me: "n", preference: 2).factor(upstream: 1) == 0.25)
-        #expect(CostTracker(upstreams: upstreams, me: "n", preference: 0).factor(upstream: 1) == 1)
+        #expect(CostTracker(upstreams: upstreams, me: "n").weightFactor(upstream: 0) == 1)
+        #expect(CostTracker(upstreams: upstreams, me: "n").weightFactor(upstream: 1) == 0.5)
+        #expect(CostTracker(upstreams: upstreams, me: "n", preference: 2).weightFactor(upstream: 1) == 0.25)
+        #expect(CostTracker(upstreams: upstreams, me: "n", preference: 0).weightFactor(upstream: 1) == 1)
         let free = upstreams + [try Self.upstream("c", nil)]
-        #expect(CostTracker(upstreams: free, me: "n").factor(upstream: 2) == 1)
-        #expect(CostTracker(upstreams: free, me: "n").factor(upstream: 0) == 0.25)
+        #expect(CostTracker(upstreams: free, me: "n").weightFactor(upstream: 2) == 1)
+        #expect(CostTracker(upstreams: free, me: "n").weightFactor(upstream: 0) == 0.25)
         let plain = [try Self.upstream("a", nil), try Self.upstream("b", nil)]
-        #expect(CostTracker(upstreams: plain, me: "n").factor(upstream: 1) == 1)
+        #expect(CostTracker(upstreams: plain, me: "n").weightFactor(upstream: 1) == 1)
     }
 
     @Test("a spent budget is a factor of 0, counted over all nodes and restarts, until the day or month ends")
@@ -64,9 +64,9 @@ struct CostTests {
         #expect(store.keys.sorted() == ["spent/ses/eu/2026-12-01/one", "spent/ses/eu/2026-12/one"])
         #expect(one.spent(upstream: 0) == CostTracker.Spent(day: 0.6, month: 0.6))
         two.recordSent(upstream: 0, recipients: 399, at: Self.noon)
-        #expect(two.factor(upstream: 0) == 1)
+        #expect(two.weightFactor(upstream: 0) == 1)
         two.recordSent(upstream: 0, recipients: 1, at: Self.noon)
-        #expect(two.factor(upstream: 0) == 0)
+        #expect(two.weightFactor(upstream: 0) == 0)
         #expect(two.exhaustedBudget(upstream: 0) == .day)
         for record in two.recordsToWrite(at: Self.noon) { store[record.key] = record.value }
 

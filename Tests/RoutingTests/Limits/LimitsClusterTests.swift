@@ -101,7 +101,7 @@ struct LimitsClusterTests {
         #expect(simulation.mostOpen <= size.connections, "\(simulation.mostOpen) open")
         for name in simulation.names {
             let longest = simulation.longestWithout[name] ?? .zero
-            #expect(longest <= .seconds(5), "\(name) waited \(longest.short)")
+            #expect(longest <= .seconds(5), "\(name) waited \(longest.shortDescription)")
         }
         // Kill a node midway: its connection must be granted to another.
         simulation.kill(simulation.names[0], isProved: true)

@@ -71,9 +71,9 @@ struct LimitsReconfiguringTests {
         var router = router([upstream("one", 3)])
         router.limits.connectionsChanged(upstream: 0, open: 3, at: now)
         router.reconfigure(upstreams: [upstream("two", 5)], routes: [], bounceUpstreams: [], at: now)
-        #expect(router.limits.connections(upstream: 1, at: now) == 2)
+        #expect(router.limits.allowedConnections(upstream: 1, at: now) == 2)
         router.limits.connectionsChanged(upstream: 0, open: 0, at: now)
-        #expect(router.limits.connections(upstream: 1, at: now) == 5)
+        #expect(router.limits.allowedConnections(upstream: 1, at: now) == 5)
     }
 
     @Test("routes that ask the same of a message share its mark")
@@ -85,7 +85,7 @@ struct LimitsReconfiguringTests {
             #expect(router.canReconfigure(upstreams: [upstream("one")], routes: [route]))
             router.reconfigure(
                 upstreams: [upstream("one")], routes: [route], bounceUpstreams: [], at: Self.start.instant)
-            #expect(router.marks(for: RouteFacts(size: 6000)) == 1)
+            #expect(router.matchedConditions(for: MessageRoutingAttributes(size: 6000)) == 1)
         }
     }
 

@@ -110,7 +110,7 @@ struct LimitsSimulation {
             nextRecords: time)
         machine.heard[name] = Known(incarnation: incarnation, version: 1, movedAt: time)
         let now = Self.now(time, wallStart, machine)
-        machine.limits.configure(heartbeat: machine.limits.heartbeat, quorum: quorum)
+        machine.limits.configure(heartbeat: machine.limits.heartbeatInterval, quorum: quorum)
         machine.limits.updateNodes(alive: [name], known: names.count, at: now.instant)
         for (key, value) in records.sorted(by: { $0.key < $1.key }) {
             machine.limits.recordChanged(key: key, value: value, at: now)
@@ -289,7 +289,7 @@ struct LimitsSimulation {
     private mutating func connect(_ name: String, _ upstream: Int, _ now: Now) {
         guard let machine = machines[name] else { return }
         let wants = endless[name]?.contains(upstream) == true || due[name]?[upstream] ?? 0 > 0
-        let allowed = wants ? machine.limits.connections(upstream: upstream, at: now.instant) : 0
+        let allowed = wants ? machine.limits.allowedConnections(upstream: upstream, at: now.instant) : 0
         if open[name]?[upstream, default: 0] ?? 0 != allowed {
             open[name, default: [:]][upstream] = allowed
             machines[name]?.limits.connectionsChanged(upstream: upstream, open: allowed, at: now.instant)

@@ -38,7 +38,7 @@ struct LimitsTests {
         var limits = Limits(upstreams: [LimitsClusterTests.upstream()], me: "a")
         #expect(Self.burst(&limits) == 10_000)
         #expect(limits.headroom(upstream: 0, provider: .other, at: Self.start) == 1)
-        #expect(limits.connections(upstream: 0, at: Self.start) == 20)
+        #expect(limits.allowedConnections(upstream: 0, at: Self.start) == 20)
         #expect(limits.limitUses(upstream: 0, at: Self.start).map(\.name) == ["connections"])
         #expect(limits.publish(at: Self.now()).isEmpty)
     }
@@ -119,12 +119,12 @@ struct LimitsTests {
         ]
         for index in upstreams.indices { upstreams[index].account = "shared" }
         var limits = Limits(upstreams: upstreams, me: "a")
-        #expect(limits.connections(upstream: 0, at: Self.start) == 4)
+        #expect(limits.allowedConnections(upstream: 0, at: Self.start) == 4)
         limits.recordDemand(upstream: 1, provider: .other, due: 1)
         _ = limits.publish(at: Self.now())
-        #expect(limits.connections(upstream: 0, at: Self.start) == 3)
+        #expect(limits.allowedConnections(upstream: 0, at: Self.start) == 3)
         limits.connectionsChanged(upstream: 0, open: 3, at: Self.start)
-        #expect(limits.connections(upstream: 1, at: Self.start) == 1)
+        #expect(limits.allowedConnections(upstream: 1, at: Self.start) == 1)
     }
 
     @Test("headroom falls with use")
@@ -184,7 +184,7 @@ struct LimitsTests {
         }
         // As the only node again, it has the whole limit.
         limits.updateNodes(alive: ["a"], known: 1, at: Self.start + .seconds(30))
-        #expect(limits.connections(upstream: 0, at: Self.start + .seconds(30)) == 20)
+        #expect(limits.allowedConnections(upstream: 0, at: Self.start + .seconds(30)) == 20)
     }
 
     @Test("records stay small enough for gossip with every pair of many upstreams in use", .fullOnly)
@@ -214,7 +214,7 @@ struct LimitsTests {
             }
         }
         #expect(limits.coordinator != nil)
-        #expect(other.shareMode == .following)
+        #expect(other.shareMode == .followingCoordinator)
     }
 }
 
@@ -225,30 +225,30 @@ struct ApportionmentTests {
         var random = SeededRandom(seed: seed)
         let whole = Int(random.next() % 2000)
         let weights = (0..<Int(1 + random.next() % 8)).map { _ in random.chance(0.3) ? 0 : random.fraction() * 100 }
-        let parts = Apportionment.proportional(whole, weights)
+        let parts = Apportionment.proportionalShares(whole, weights)
         let sum = weights.reduce(0, +)
         #expect(parts.reduce(0, +) == (sum > 0 ? whole : 0))
         for (part, weight) in zip(parts, weights) where sum > 0 {
             #expect(abs(Double(part) - Double(whole) * weight / sum) <= 1)
         }
-        let divided = Apportionment.divided(whole, wants: weights)
+        let divided = Apportionment.sharesByDemand(whole, wants: weights)
         #expect(divided.reduce(0, +) <= whole)
         #expect(divided.allSatisfy { $0 >= 0 })
     }
 
     @Test("who wants little has a tenth of an equal part, who wants nothing a hundredth at most")
     func floors() {
-        #expect(Apportionment.divided(1_000_000, wants: [1_000_000, 1, 0]) == [956_666, 33_334, 10_000])
-        #expect(Apportionment.divided(900, wants: [0, 0, 0]) == [300, 300, 300])
+        #expect(Apportionment.sharesByDemand(1_000_000, wants: [1_000_000, 1, 0]) == [956_666, 33_334, 10_000])
+        #expect(Apportionment.sharesByDemand(900, wants: [0, 0, 0]) == [300, 300, 300])
     }
 
     @Test("connections: one each before more, as many as can be used, and the rest in equal parts")
     func connections() {
-        #expect(Apportionment.connections(3, wants: [9, 9, 9, 9, 9], order: [4, 2, 0, 1, 3]) == [1, 0, 1, 0, 1])
-        #expect(Apportionment.connections(20, wants: [100, 1, 0], order: [0, 1]) == [19, 1, 0])
-        #expect(Apportionment.connections(20, wants: [2, 0], order: [0]) == [11, 9])
-        #expect(Apportionment.connections(0, wants: [2, 1], order: [0, 1]) == [0, 0])
-        #expect(Apportionment.connections(6, wants: [10, 10, 10], order: [0, 1, 2]) == [2, 2, 2])
+        #expect(Apportionment.connectionShares(3, wants: [9, 9, 9, 9, 9], order: [4, 2, 0, 1, 3]) == [1, 0, 1, 0, 1])
+        #expect(Apportionment.connectionShares(20, wants: [100, 1, 0], order: [0, 1]) == [19, 1, 0])
+        #expect(Apportionment.connectionShares(20, wants: [2, 0], order: [0]) == [11, 9])
+        #expect(Apportionment.connectionShares(0, wants: [2, 1], order: [0, 1]) == [0, 0])
+        #expect(Apportionment.connectionShares(6, wants: [10, 10, 10], order: [0, 1, 2]) == [2, 2, 2])
     }
 
     @Test("turns are short enough that nobody waits five seconds, half a second a hand-over")
@@ -257,7 +257,7 @@ struct ApportionmentTests {
             let turn = LimitCoordinator.turnDuration(of: total, among: wanting)
             let rounds = (wanting + total - 1) / total
             let wait = turn * (rounds - 1) + .milliseconds(500) * rounds
-            #expect(wait <= .seconds(5), "\(total) among \(wanting): \(wait.short)")
+            #expect(wait <= .seconds(5), "\(total) among \(wanting): \(wait.shortDescription)")
         }
     }
 }

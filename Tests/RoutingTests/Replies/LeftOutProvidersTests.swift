@@ -44,7 +44,9 @@ struct LeftOutProvidersTests {
         var used: Set<Int> = []
         for sample in samples {
             let answer = answer(general, sample, sample.text)
-            if answer.replyClass.rawValue == sample.expected, let line = line(of: answer.rule) { used.insert(line) }
+            if answer.replyClass.rawValue == sample.expected, let line = line(of: answer.matchExplanation) {
+                used.insert(line)
+            }
         }
         let kept = Self.rules.enumerated().map { index, rule in
             rule.hasPrefix("@") || used.contains(index + 1) ? rule : ""

@@ -188,7 +188,9 @@ struct ReplyCorpusTests {
             let answer = ReplyClassifier.standard.classify(
                 code: sample.code, enhanced: sample.enhanced, text: sample.text, provider: nil, stage: nil)
             #expect(
-                ["reply-rules.tsv:", "reply-words.tsv: ", "no rule matches"].contains { answer.rule.hasPrefix($0) })
+                ["reply-rules.tsv:", "reply-words.tsv: ", "no rule matches"].contains {
+                    answer.matchExplanation.hasPrefix($0)
+                })
         }
     }
 }

@@ -97,7 +97,7 @@ struct ReplyRuleTests {
         let odd = own.classify(code: 550, enhanced: "", text: text, provider: "odd", stage: nil)
         #expect(odd.replyClass == .policyBlock)
         #expect(odd.attribution == .nothing)
-        #expect(odd.rule == "/etc/my.tsv:2: user unknown")
+        #expect(odd.matchExplanation == "/etc/my.tsv:2: user unknown")
         #expect(own.classify(550, text).replyClass == .badRecipient)
         #expect(own.classify(550, "gnome unknown").replyClass == .badRecipient)
         #expect(ReplyClassifier.standard.classify(550, "gnome unknown").replyClass == .other)

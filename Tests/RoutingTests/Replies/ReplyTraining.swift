@@ -5,7 +5,7 @@ import Primitives
 /// Trains reply-words.tsv on labelled replies: multinomial logistic regression, by stochastic gradient descent with a
 /// decreasing learning rate.
 struct ReplyTraining {
-    typealias Weights = ReplyEvidence.Weights
+    typealias Weights = ReplyWordModel.Weights
     typealias Sample = ReplyCorpusTests.Sample
 
     private static let rounds = 10
@@ -39,17 +39,17 @@ struct ReplyTraining {
     private init(_ samples: [Sample], rules: String) throws {
         let classifier = try ReplyClassifier(
             files: [(rules, "reply-rules.tsv")], words: Self.emptyTable(samples, rules))
-        let names = classifier.evidence.names
+        let names = classifier.wordModel.names
         self.names = names
         examples = samples.compactMap { sample in
-            let expected = ReplyEvidence.classes.firstIndex { $0.rawValue == sample.expected }
+            let expected = ReplyWordModel.classes.firstIndex { $0.rawValue == sample.expected }
             guard let expected else { return nil }
             let text = classifier.tokenizedText(
                 code: sample.code, enhanced: sample.enhanced, text: sample.text, stage: sample.stage)
             var symbols: [Int] = []
             text.eachSymbol { if Int($0) < names.count, !names[Int($0)].isEmpty { symbols.append(Int($0)) } }
             return Example(
-                provider: sample.provider, symbols: symbols, lengthScale: ReplyEvidence.lengthScale(text),
+                provider: sample.provider, symbols: symbols, lengthScale: ReplyWordModel.lengthScale(text),
                 expected: expected)
         }
     }
@@ -64,8 +64,8 @@ struct ReplyTraining {
             let words = Set(ReplyRuleParser.canonicalWords(sample.text) + signs(sample))
             for word in words { replies[word, default: 0] += 1 }
         }
-        let names = Set(reading.names).union(replies.filter { $0.value >= fewestReplies }.keys)
-        let none = String(repeating: "\t", count: ReplyEvidence.classes.count)
+        let names = Set(reading.symbolNames).union(replies.filter { $0.value >= fewestReplies }.keys)
+        let none = String(repeating: "\t", count: ReplyWordModel.classes.count)
         return "word\n" + names.sorted().map { $0 + none }.joined(separator: "\n")
     }
 
@@ -82,13 +82,13 @@ struct ReplyTraining {
         let weights = weights(examples.filter { !providers.contains($0.provider) })
         var lines: [String] = []
         for (name, weights) in zip(names, weights) where !name.isEmpty {
-            let tenths = ReplyEvidence.classes.indices.map { Int((weights[$0] * 10).rounded()) }
+            let tenths = ReplyWordModel.classes.indices.map { Int((weights[$0] * 10).rounded()) }
             guard tenths.contains(where: { abs($0) >= Self.least }) else { continue }
             lines.append(name + "\t" + tenths.map { $0 == 0 ? "" : "\($0)" }.joined(separator: "\t"))
         }
         let about =
             "# How much each word speaks for each class, in tenths. Made by ops/learn: not to be written by hand."
-        let header = "word\t" + ReplyEvidence.classes.map(\.rawValue).joined(separator: "\t")
+        let header = "word\t" + ReplyWordModel.classes.map(\.rawValue).joined(separator: "\t")
         return ([about, header] + lines.sorted()).joined(separator: "\n") + "\n"
     }
 
@@ -96,7 +96,7 @@ struct ReplyTraining {
         var counts = Weights(repeating: 1)
         for example in examples { counts[example.expected] += 1 }
         // Weight each class by the square root of its rarity.
-        let urgency = (counts.sum() / Float(ReplyEvidence.classes.count) / counts).squareRoot()
+        let urgency = (counts.sum() / Float(ReplyWordModel.classes.count) / counts).squareRoot()
         var weights = Array(repeating: Weights.zero, count: names.count)
         var random = SeededRandom(seed: 1)
         for round in 0..<Self.rounds {
@@ -105,7 +105,7 @@ struct ReplyTraining {
                 let rate = Self.highestRate * (1 - done)
                 var sum = Weights.zero
                 for symbol in example.symbols { sum += weights[symbol] }
-                var error = ReplyEvidence.probabilities(sum * example.lengthScale)
+                var error = ReplyWordModel.probabilities(sum * example.lengthScale)
                 error[example.expected] -= 1
                 let step = error * (rate * example.lengthScale * urgency[example.expected])
                 for symbol in example.symbols { weights[symbol] -= step + weights[symbol] * (rate * Self.decay) }

@@ -122,7 +122,7 @@ struct ClientChunkingTests {
                 content += chunk[end...]
             }
             #expect(content == plain)
-            #expect(writer.count == chunks.count { !$0.isEmpty })
+            #expect(writer.chunkCount == chunks.count { !$0.isEmpty })
         }
     }
 }

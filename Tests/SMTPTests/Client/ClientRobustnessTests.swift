@@ -91,7 +91,7 @@ struct ClientRobustnessTests {
                     if line.isEmpty { break }
                     Array((line + "\r\n").utf8).withUnsafeBytes { session.receive($0, &actions) }
                 case ..<0.65:
-                    if session.mayBegin {
+                    if session.mayBeginTransaction {
                         books.begun.insert(nextID)
                         let address = Address(parsed: Array("b@y.example".utf8))
                         session.handle(

@@ -107,7 +107,7 @@ extension Capabilities {
     fileprivate var words: String {
         (pipelining ? " PIPELINING" : "") + (eightBitMIME ? " 8BITMIME" : "") + (smtputf8 ? " SMTPUTF8" : "")
             + (enhancedStatusCodes ? " ENHANCEDSTATUSCODES" : "") + (startTLS ? " STARTTLS" : "")
-            + (size ? " SIZE" : "") + (sizeLimit.map { " \($0)" } ?? "")
+            + (supportsSize ? " SIZE" : "") + (sizeLimit.map { " \($0)" } ?? "")
     }
 }
 

@@ -88,7 +88,7 @@ struct ReplyParserTests {
         }
         let longest = Self.parse(line(ReplyParser.maximumLineLength))
         #expect(longest.error == nil)
-        #expect(longest.replies.first?.text.count == Reply.maximumText)
+        #expect(longest.replies.first?.text.count == Reply.maximumTextLength)
         #expect(Self.parse(line(ReplyParser.maximumLineLength + 1)).error == .lineTooLong)
         // Without an end, it is not kept for ever.
         #expect(Self.parse([UInt8](repeating: 0x32, count: 100_000)).error == .lineTooLong)
@@ -107,7 +107,7 @@ struct ReplyParserTests {
     func longText() {
         let line = "250-" + String(repeating: "y", count: 900) + "\r\n"
         let result = Self.parse(Array((line + line + line + line + "250 end\r\n250 next\r\n").utf8))
-        #expect(result.replies.map(\.text.count) == [Reply.maximumText, 4])
+        #expect(result.replies.map(\.text.count) == [Reply.maximumTextLength, 4])
     }
 
     @Test("random bytes end in replies or an error, the same at any split")

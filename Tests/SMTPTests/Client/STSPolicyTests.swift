@@ -15,7 +15,7 @@ struct STSPolicyTests {
         for end in ["\r\n", "\n"] {
             let policy = policy(lines.joined(separator: end))
             #expect(policy?.mode == .enforce && policy?.maximumAge == .seconds(604_800))
-            #expect(policy?.hosts == ["mail.example.com", "*.example.net", "backupmx.example.com"])
+            #expect(policy?.mxPatterns == ["mail.example.com", "*.example.net", "backupmx.example.com"])
         }
     }
 
@@ -40,7 +40,8 @@ struct STSPolicyTests {
             (".example.net", false), ("xmail.example.com", false), ("", false),
         ])
     func names(host: String, isNamed: Bool) {
-        let policy = STSPolicy(mode: .enforce, hosts: ["mail.example.com", "*.example.net"], maximumAge: .seconds(60))
+        let policy = STSPolicy(
+            mode: .enforce, mxPatterns: ["mail.example.com", "*.example.net"], maximumAge: .seconds(60))
         #expect(policy.permitsHost(host) == isNamed)
     }
 

@@ -17,7 +17,7 @@ struct ContentHeaderTests {
         let found = try summary(
             "Received: by a\nRECEIVED : by b\n\tfor c\nReceived-SPF: none\ndate: now\nFROM: a@b\nMessage-Id:  <x@y> \n\nDate: no\n"
         )
-        #expect(found.receivedCount == 2)
+        #expect(found.hopCount == 2)
         #expect(found.hasDate && found.hasFrom && found.hasMessageID && found.beginsWithHeader)
         #expect(String(decoding: found.messageID, as: UTF8.self) == "<x@y>")
     }
@@ -25,7 +25,7 @@ struct ContentHeaderTests {
     @Test("what is in the body doesn't count")
     func body() throws {
         let found = try summary("Subject: x\n\nDate: now\nFrom: a@b\nMessage-ID: <x@y>\nReceived: by a\n")
-        #expect(found.receivedCount == 0)
+        #expect(found.hopCount == 0)
         #expect(!found.hasDate && !found.hasFrom && !found.hasMessageID && found.messageID.isEmpty)
     }
 

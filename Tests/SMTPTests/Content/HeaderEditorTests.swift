@@ -14,7 +14,8 @@ struct HeaderEditorTests {
     }
 
     private func edited(_ message: String, defaults: [String: String] = [:], pieces size: Int) throws -> String {
-        var editor = try #require(HeaderEditor(defaults: defaults, keepsOneSignature: true, replacedFields: ["date"]))
+        var editor = try #require(
+            HeaderEditor(defaultFields: defaults, keepsOneSignature: true, replacedFields: ["date"]))
         let bytes = Array(message.utf8)
         var output: [UInt8] = []
         for start in stride(from: 0, to: bytes.count, by: size) {
@@ -41,15 +42,16 @@ struct HeaderEditorTests {
     func defaults(size: Int) throws {
         let message = "x-b: client\r\n" + Self.rest
         #expect(try edited(message, defaults: ["X-A": "1", "X-B": "2"], pieces: size) == "X-A: 1\r\n" + message)
-        #expect(HeaderEditor(defaults: [:], keepsOneSignature: false, replacedFields: []) == nil)
+        #expect(HeaderEditor(defaultFields: [:], keepsOneSignature: false, replacedFields: []) == nil)
     }
 
     @Test("a field at the limit of the buffer stays whole")
     func longHeader() throws {
         let (old, new) = (Self.signature("old"), Self.signature("new"))
-        let filler = "X: " + String(repeating: "x", count: HeaderEditor.limit - 2 * old.utf8.count - 30) + "\r\n"
+        let filler =
+            "X: " + String(repeating: "x", count: HeaderEditor.maximumBufferedBytes - 2 * old.utf8.count - 30) + "\r\n"
         let message = old + new + filler + new + Self.rest
-        let isWhole = try edited(message, pieces: HeaderEditor.limit) == old + filler + new + Self.rest
+        let isWhole = try edited(message, pieces: HeaderEditor.maximumBufferedBytes) == old + filler + new + Self.rest
         #expect(isWhole)
     }
 }

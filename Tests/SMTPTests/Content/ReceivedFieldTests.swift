@@ -100,7 +100,7 @@ struct ReceivedFieldTests {
     func prefix() {
         func prefix(_ content: ContentSummary) -> String {
             var bytes: [UInt8] = []
-            field(session()).appendPrefix(for: content, to: &bytes)
+            field(session()).appendGeneratedFields(for: content, to: &bytes)
             return String(decoding: bytes, as: UTF8.self)
         }
         let received = text(field(session()))

@@ -32,7 +32,7 @@ private let message = """
     """
 
 private func canonical(_ pieces: [String]) -> String {
-    var body = RelaxedBody()
+    var body = RelaxedBodyCanonicalizer()
     var text: [UInt8] = []
     for piece in pieces { Array(piece.utf8).withUnsafeBytes { body.append($0) { text.append(contentsOf: $0) } } }
     body.finish { text.append(contentsOf: $0) }
@@ -47,7 +47,7 @@ private func tag(_ name: String, of field: some StringProtocol) -> String? {
 }
 
 private func signatures(_ text: String, _ keys: DomainKeys, prefix: String = "", cut: Int = .max) -> [String] {
-    var digest = MessageDigest(keys)
+    var digest = DKIMSigningInput(keys)
     var rest = Array(text.utf8)[...]
     while rest.count > cut {
         digest.append(Array(rest.prefix(cut)))
@@ -90,7 +90,7 @@ struct DKIMTests {
 
     @Test("empty lines that turn out to count are handed on piece by piece")
     func longRun() {
-        var body = RelaxedBody()
+        var body = RelaxedBodyCanonicalizer()
         var count = 0
         var largest = 0
         let lines = Array(String(repeating: "\r\n", count: 20_000).utf8) + [0x78]
@@ -106,7 +106,7 @@ struct DKIMTests {
 
     @Test("RFC 6376 §3.4.2: a relaxed field is unfolded, and has no white space around its colon")
     func field() {
-        var header = SignedHeader()
+        var header = SignedFieldCollector()
         let wire = Array("Subject: X\r\nTO : Y\t\r\n\tZ  \r\nX-Other: 1\r\n 2\r\ncc:\r\n\r\n".utf8)
         #expect(wire.withUnsafeBytes { header.consume($0) } == .body(from: wire.count, line: []))
         #expect(header.fields.map { String(decoding: $0.field.text, as: UTF8.self) } == ["subject:X", "to:Y Z", "cc:"])
@@ -217,7 +217,7 @@ struct DKIMTests {
 
     @Test("keys that no receiver takes are refused with the reason", arguments: refusedKeys)
     func refused(pem: String, reason: String) {
-        let error = #expect(throws: SigningKey.Refusal.self) { try SigningKey(pem: Array(pem.utf8)) }
+        let error = #expect(throws: SigningKey.InvalidKeyError.self) { try SigningKey(pem: Array(pem.utf8)) }
         #expect(error?.description.contains(reason) == true)
     }
 }

@@ -10,7 +10,7 @@ enum Reader {
     static func leaves(of message: [UInt8], defaultType: String = "text/plain") -> [[UInt8]] {
         let header = HeaderFields(message, in: 0..<message.count)
         let type = ContentType(header.value("content-type") ?? defaultType)
-        let body = message[header.end...]
+        let body = message[header.bodyStart...]
         let encoding = header.value("content-transfer-encoding")?.lowercased() ?? "7bit"
         if type.type.hasPrefix("multipart/"), let boundary = type.parameter("boundary") {
             return pieces(Array(body), Array("--\(boundary)".utf8)).flatMap {
@@ -27,21 +27,22 @@ enum Reader {
         var position = 0
         while position < body.count {
             let line = LineRange(body, from: position, to: body.count)
-            if body[line.text] == delimiter[...] || body[line.text] == (delimiter + [0x2d, 0x2d])[...] {
+            if body[line.textRange] == delimiter[...] || body[line.textRange] == (delimiter + [0x2d, 0x2d])[...] {
                 if let piece { pieces.append(piece.dropLast(2)) }
                 piece = []
-                if line.text.count > delimiter.count { return pieces }
+                if line.textRange.count > delimiter.count { return pieces }
             } else {
-                piece? += body[position..<line.next]
+                piece? += body[position..<line.nextLineStart]
             }
-            position = line.next
+            position = line.nextLineStart
         }
         return pieces + (piece.map { [$0] } ?? [])
     }
 }
 
 private func encoded(
-    _ text: [UInt8], _ purpose: TransferEncoder.Purpose = .sevenBit, window: Int = TransferEncoder.defaultLookaheadSize,
+    _ text: [UInt8], _ purpose: TransferEncoder.TargetFormat = .sevenBit,
+    window: Int = TransferEncoder.defaultLookaheadSize,
     step: Int = .max
 ) -> [UInt8] {
     var encoder = TransferEncoder(purpose, lookaheadSize: window)
@@ -55,7 +56,7 @@ private func encoded(
     return output
 }
 
-private func encoded(_ text: String, _ purpose: TransferEncoder.Purpose = .sevenBit) -> String {
+private func encoded(_ text: String, _ purpose: TransferEncoder.TargetFormat = .sevenBit) -> String {
     String(decoding: encoded(Array(text.replacing("\n", with: "\r\n").utf8), purpose), as: UTF8.self)
         .replacing("\r\n", with: "\n")
 }

@@ -7,7 +7,7 @@ import Testing
 struct MessageRepairTests {
     private static let from = "From: a@x.example\r\n"
     private static let encoded = "MIME-Version: 1.0\r\nContent-Transfer-Encoding: quoted-printable\r\n\r\n"
-    private let defaults = MessageRepair.Defaults(
+    private let defaults = MessageRepair.AddressDefaults(
         domain: "x.example", author: Address(parsed: Array("a@x.example".utf8)))
 
     /// Each scalar of the text is one byte.
@@ -22,7 +22,7 @@ struct MessageRepairTests {
     }
 
     private func summary(_ message: [UInt8], _ malformed: ContentCollector.MalformedMailPolicy) -> ContentSummary {
-        var collector = ContentCollector(maximumSize: .max, malformed: malformed)
+        var collector = ContentCollector(maximumSize: .max, malformedMailPolicy: malformed)
         var content: [UInt8] = []
         message.withUnsafeBytes { collector.feed(chunk: $0, into: &content) }
         collector.finish(into: &content)
@@ -89,7 +89,7 @@ struct MessageRepairTests {
         let output = bytes(repaired("Subject: \(text)\r\n\r\n"))
         #expect(summary(output, .reject).refusal == nil)
         let value = try #require(HeaderSection(ofStuffed: output, limit: .max).values(of: "subject").first)
-        #expect(DecodedText.decoded(Array(value.utf8)[...]) == bytes(text))
+        #expect(EncodedWordDecoder.decoded(Array(value.utf8)[...]) == bytes(text))
     }
 
     @Test("an overlong address list is folded between addresses")

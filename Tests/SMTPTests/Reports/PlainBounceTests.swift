@@ -36,9 +36,9 @@ struct PlainBounceTests {
         #expect(
             plain.mentionedRecipients.map(\.address) == ["ann@example.net", "bob@example.net"].map { Array($0.utf8) })
         #expect(plain.mentionedRecipients.map(\.code) == [550, nil])
-        #expect(plain.summary.status == EnhancedCode(5, 1, 1))
-        #expect(plain.summary.text == Array("nobody here by that name".utf8))
-        #expect(plain.quote.contains("More than 500") && !plain.quote.contains("private"))
+        #expect(plain.overallResult.status == EnhancedCode(5, 1, 1))
+        #expect(plain.overallResult.text == Array("nobody here by that name".utf8))
+        #expect(plain.explanationExcerpt.contains("More than 500") && !plain.explanationExcerpt.contains("private"))
         #expect(report.originalMessageID == Array("<1@shop.example>".utf8))
     }
 
@@ -59,7 +59,7 @@ struct PlainBounceTests {
             ("Auto-Submitted: auto-replied\n\nUnzustellbar", .bounced),
         ])
     func outcome(text: String, kind: FeedbackKind) throws {
-        #expect(try report(Self.daemon + text).plain?.summary.kind == kind)
+        #expect(try report(Self.daemon + text).plain?.overallResult.kind == kind)
     }
 
     @Test(
@@ -75,13 +75,15 @@ struct PlainBounceTests {
     @Test("a reply is read only from a mail system")
     func unknownAuthor() throws {
         let plain = try #require(try report("From: x@example.net\n\n550 5.1.1 user unknown").plain)
-        #expect(plain.summary.kind == .bounced && plain.summary.code == nil)
+        #expect(plain.overallResult.kind == .bounced && plain.overallResult.code == nil)
     }
 
     @Test("the quote is decoded")
     func decoding() throws {
         let header = "Content-Type: text/html; charset=KOI8-R\nContent-Transfer-Encoding: quoted-printable\n\n"
-        #expect(try report(header + "<style>p{}</style><b>=CE=C5=D4</b><br>&lt;x&gt;").plain?.quote == "нет\n<x>")
+        #expect(
+            try report(header + "<style>p{}</style><b>=CE=C5=D4</b><br>&lt;x&gt;").plain?.explanationExcerpt
+                == "нет\n<x>")
     }
 
     @Test("a dot after a soft line break does not end the notice")
@@ -91,7 +93,7 @@ struct PlainBounceTests {
         var notice = DeliveryReport(
             id: id, date: time, from: ann, to: ann, reportingHost: "x", originalID: id, arrival: time,
             recipients: [.init(ann, .refused)], original: .header(Array(lines.joined(separator: "\r\n").utf8)))
-        notice.quote = lines.joined(separator: "\n")
+        notice.quotedExplanation = lines.joined(separator: "\n")
         #expect(notice.content().bytes.firstRange(of: Array("\r\n.\r\n".utf8)) == nil)
     }
 
@@ -104,7 +106,7 @@ struct PlainBounceTests {
             bytes.insert(contentsOf: bytes[place...].prefix(Int(random.next() % 600)), at: place / 2)
             bytes[place] = UInt8(truncatingIfNeeded: random.next())
             guard let plain = ReceivedReport(message: bytes, hasNullSender: true)?.plain else { continue }
-            #expect(plain.quote.utf8.count < PlainBounce.quoteLimit + 16)
+            #expect(plain.explanationExcerpt.utf8.count < PlainBounce.maximumExcerptBytes + 16)
             #expect(
                 plain.mentionedRecipients.allSatisfy {
                     $0.text.count <= 1024 && (try? Address(path: $0.address)) != nil

@@ -118,7 +118,7 @@ struct ReceivedReportTests {
             }
             guard let report = ReceivedReport(message: bytes) else { continue }
             #expect(report.recipients.count <= ReceivedReport.maximumRecipients)
-            #expect(report.originalHeader.count <= DeliveryReport.maximumHeader)
+            #expect(report.originalHeader.count <= DeliveryReport.maximumReturnedHeaderSize)
             #expect(report.recipients.allSatisfy { $0.text.count <= 1024 && $0.address.count <= 320 })
         }
     }

@@ -114,14 +114,14 @@ struct ReportTests {
         #expect(parsed.status[2]["Diagnostic-Code"] == nil && parsed.status[2]["Remote-MTA"] == nil)
     }
 
-    static let statuses: [(DeliveryReport.Cause, Reply?, String)] = [
+    static let statuses: [(DeliveryReport.RecipientOutcome, Reply?, String)] = [
         (.refused, Reply(550, 5, 1, 1, "no"), "5.1.1"), (.refused, Reply(550, text: []), "5.0.0"),
         (.expired, Reply(451, 4, 7, 1, "no"), "5.4.7"), (.expired, nil, "5.4.7"), (.refused, nil, "5.0.0"),
         (.givenUp("spam run"), Reply(451, 4, 7, 1, "no"), "5.7.0"),
     ]
 
     @Test("a failed recipient has a status of failure", arguments: statuses)
-    func status(cause: DeliveryReport.Cause, reply: Reply?, status: String) throws {
+    func status(cause: DeliveryReport.RecipientOutcome, reply: Reply?, status: String) throws {
         let recipient = DeliveryReport.Recipient(Self.address("b@y.example"), cause, reply: reply)
         let parsed = try ParsedReport(Self.report([recipient]).content())
         #expect(parsed.status[1]["Status"] == status)
@@ -196,7 +196,7 @@ struct ReportTests {
         for (sender, expected) in [("a@x.example", ascii), ("ä@x.example", global)] {
             var report = Self.report(to: sender, [recipient])
             report.envelopeID = Array("QQ+2B314+20159".utf8)
-            report.hold = .interval(600)
+            report.futureRelease = .interval(600)
             let parsed = try ParsedReport(report.content())
             #expect(parsed.status[1]["Original-Recipient"] == expected)
             #expect(parsed.status[0]["Original-Envelope-Id"] == "QQ+314 159")
@@ -208,11 +208,14 @@ struct ReportTests {
     @Test(
         "the whole message comes back, of the type that its bytes ask for (RFC 3461 §6.2, RFC 6533 §4.2)",
         arguments: [
-            ("Subject: a\r\n\r\n..dots\r\nx\r\n", "message/rfc822", "Subject: a\n\n.dots\nx\n", Envelope.Body.sevenBit),
+            (
+                "Subject: a\r\n\r\n..dots\r\nx\r\n", "message/rfc822", "Subject: a\n\n.dots\nx\n",
+                Envelope.BodyType.sevenBit
+            ),
             ("Subject: a\r\n\r\nä\r\n", "message/rfc822", "Subject: a\n\nä\n", .eightBit),
             ("Subject: ä\r\n\r\n..ä= \r\n", "message/global", "Subject: ä\n\n.ä= \n", .sevenBit),
         ])
-    func whole(message: String, type: String, returned: String, body: Envelope.Body) throws {
+    func whole(message: String, type: String, returned: String, body: Envelope.BodyType) throws {
         var report = Self.report([Self.refused])
         report.original = .whole(Array(message.utf8))
         let content = report.content()
@@ -240,8 +243,8 @@ struct ReportTests {
         for _ in 0..<100 { header += line }
         let recipients = (0..<1500).map { DeliveryReport.Recipient(Self.address("b\($0)@y.example"), .expired) }
         let parsed = try ParsedReport(Self.report(header: header, recipients).content())
-        #expect(parsed.parts[2].body.utf8.count <= DeliveryReport.maximumHeader + 1)
-        #expect(parsed.parts[2].body.utf8.count > DeliveryReport.maximumHeader - 2100)
+        #expect(parsed.parts[2].body.utf8.count <= DeliveryReport.maximumReturnedHeaderSize + 1)
+        #expect(parsed.parts[2].body.utf8.count > DeliveryReport.maximumReturnedHeaderSize - 2100)
         #expect(parsed.status.count == 1 + DeliveryReport.maximumRecipients)
         #expect(parsed.parts[0].body.contains("and 500 more recipients."))
     }

@@ -4,9 +4,9 @@ import Testing
 
 private let signature: [UInt8] = [0x0d, 0x0a, 0x0d, 0x0a, 0x00, 0x0d, 0x0a, 0x51, 0x55, 0x49, 0x54, 0x0a]
 
-private func parse(_ bytes: [UInt8]) -> ProxyHeader.Outcome { bytes.withUnsafeBytes(ProxyHeader.parse) }
+private func parse(_ bytes: [UInt8]) -> ProxyHeader.ParseResult { bytes.withUnsafeBytes(ProxyHeader.parse) }
 
-private func parse(_ text: String) -> ProxyHeader.Outcome { parse(Array(text.utf8)) }
+private func parse(_ text: String) -> ProxyHeader.ParseResult { parse(Array(text.utf8)) }
 
 /// Version 2, its length as the block is long.
 private func binary(_ command: UInt8, _ family: UInt8, _ block: [UInt8]) -> [UInt8] {

@@ -111,7 +111,7 @@ struct ServerAuthenticationTests {
 
     @Test("a line of an exchange may have 12288 octets, a command no more than before (§4)")
     func lengths() {
-        func found(_ line: String) -> CommandLineScanner.Found {
+        func found(_ line: String) -> CommandLineScanner.LineScanResult {
             var scanner = CommandLineScanner(maximumLength: CommandLineScanner.maximumAuthenticationLength)
             return Array((line + "\r\n").utf8).withUnsafeBytes { scanner.next(in: $0, from: 0) }
         }

@@ -40,7 +40,7 @@ struct ServerClientOverrideTests {
         #expect(client.name == .given(Array("client.example".utf8)))
         #expect(client.address == .given(.v6(high: 0x2001_0db8_0000_0000, low: 7)))
         #expect(client.port == .given(56324))
-        #expect(client.isExtended == .given(false))
+        #expect(client.usesESMTP == .given(false))
         #expect(client.hello == .given(Array("[192.0.2.7]".utf8)))
         #expect(client.login == .given(Array("ann+news@x.example".utf8)))
         #expect(client.destinationAddress == .given(.v4(0xc000_0209)))
@@ -81,10 +81,10 @@ struct ServerClientOverrideTests {
         #expect(dialogue.say("XCLIENT ADDR=192.0.2.7") == "over")
         var policy = dialogue.session.policy
         policy.mayRelay = true
-        dialogue.session.startOver(policy, ClientInfo(address: "192.0.2.7"))
+        dialogue.session.resetForProxiedClient(policy, ClientInfo(address: "192.0.2.7"))
         #expect(dialogue.say("MAIL FROM:<a@b.example>") == "503 5.5.1")
         #expect(dialogue.say("XCLIENT HELO=client.example PROTO=SMTP") == "over")
-        dialogue.session.startOver(policy, ClientInfo(address: "192.0.2.7"))
+        dialogue.session.resetForProxiedClient(policy, ClientInfo(address: "192.0.2.7"))
         #expect(dialogue.session.hello == ClientHello(name: Array("client.example".utf8), isExtended: false))
         #expect(dialogue.say(all: "MAIL FROM:<a@b.example>", "RCPT TO:<b@c.example>") == ["250 2.1.0", "250 2.1.5"])
     }

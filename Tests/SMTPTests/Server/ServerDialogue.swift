@@ -19,7 +19,7 @@ final class ServerDialogue {
             hostname: "relay.example", maximumMessageSize: size, maximumRecipients: recipients,
             maximumMessagesPerSession: messages, offersStartTLS: startTLS, requiresTLS: requiresTLS, mayRelay: relay)
         policy.authentication = authentication
-        policy.domain = Array(domain.utf8)
+        policy.defaultAddressDomain = Array(domain.utf8)
         session = ServerSession(policy: policy, client: ClientInfo(address: "192.0.2.1", tls: tls))
     }
 
@@ -41,7 +41,7 @@ final class ServerDialogue {
     static func code(_ action: ServerSession.Action) -> String {
         switch action {
         case .reply(let reply, _), .startTLS(let reply), .collectMessage(_, let reply): code(reply)
-        case .collectChunk(_, let chunk): "take \(chunk.count)" + (chunk.isLast ? " last" : "")
+        case .collectChunk(_, let chunk): "take \(chunk.byteCount)" + (chunk.isLast ? " last" : "")
         case .skipChunk(let count, let reply): "skip \(count), " + code(reply)
         case .startOver: "over"
         case .close(let reply): code(reply) + "!"

@@ -4,7 +4,7 @@ import Testing
 
 @Suite("Command lines and replies on the wire", .timeLimited)
 struct ServerWireTests {
-    private func scan(_ text: String, from start: Int = 0) -> CommandLineScanner.Found {
+    private func scan(_ text: String, from start: Int = 0) -> CommandLineScanner.LineScanResult {
         var scanner = CommandLineScanner()
         return Array(text.utf8).withUnsafeBytes { scanner.next(in: $0, from: start) }
     }
@@ -12,7 +12,7 @@ struct ServerWireTests {
     @Test(
         "only CRLF ends a command line (RFC 5321 §2.3.8)",
         arguments: [
-            ("NOOP\r\nRSET\r\n", CommandLineScanner.Found.line(0..<4, next: 6)),
+            ("NOOP\r\nRSET\r\n", CommandLineScanner.LineScanResult.line(0..<4, next: 6)),
             ("\r\n", .line(0..<0, next: 2)),
             ("NOOP\nRSET\r\n", .line(0..<9, next: 11)),
             ("NOOP\rRSET\r\n", .line(0..<9, next: 11)),
@@ -25,7 +25,7 @@ struct ServerWireTests {
             ("NOOP\n", .bareLineFeed(next: 5)),
             ("\n", .bareLineFeed(next: 1)),
         ])
-    func lines(text: String, found: CommandLineScanner.Found) { #expect(scan(text) == found) }
+    func lines(text: String, found: CommandLineScanner.LineScanResult) { #expect(scan(text) == found) }
 
     @Test("the second line is found where the first one's `next` says")
     func second() {
@@ -41,7 +41,7 @@ struct ServerWireTests {
         #expect(scan(longest) == .line(0..<2046, next: 2048))
         #expect(scan("x" + longest) == .overlong(next: 2049))
         var scanner = CommandLineScanner()
-        func next(_ text: String) -> CommandLineScanner.Found {
+        func next(_ text: String) -> CommandLineScanner.LineScanResult {
             Array(text.utf8).withUnsafeBytes { scanner.next(in: $0, from: 0) }
         }
         let piece = String(repeating: "x", count: 3000)

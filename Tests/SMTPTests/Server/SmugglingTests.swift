@@ -122,7 +122,7 @@ struct SmugglingTests {
         field.hostname = Array("x\(sequence)y".utf8)
         field.tls = TLSInfo(version: "x\(sequence)y", cipher: "x\(sequence)y")
         var prefix: [UInt8] = []
-        field.appendPrefix(for: ContentSummary(), to: &prefix)
+        field.appendGeneratedFields(for: ContentSummary(), to: &prefix)
         expectOneEnd(prefix, "Received")
         let lines = String(decoding: prefix, as: UTF8.self).split(separator: "\r\n")
         #expect(lines.allSatisfy { $0.first == " " || $0.contains(": ") })

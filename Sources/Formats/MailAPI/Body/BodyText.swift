@@ -2,7 +2,7 @@ internal import Primitives
 
 /// A string in a request body, still encoded. Long ones are decoded piece by piece.
 package struct BodyText: Sendable {
-    enum Form: Sendable {
+    enum Encoding: Sendable {
         case plain
         /// The content of a JSON string, whose escapes have been validated (RFC 8259 §7).
         case json
@@ -14,7 +14,7 @@ package struct BodyText: Sendable {
 
     let body: RequestBody
     let range: Range<Int>
-    let form: Form
+    let encoding: Encoding
 
     /// The limit in bytes for every field except message bodies, files and embedded JSON documents.
     static let maximumFieldBytes = 1 << 20
@@ -50,7 +50,7 @@ package struct BodyText: Sendable {
 }
 
 extension BodyText {
-    init(_ bytes: [UInt8]) { self.init(body: RequestBody(bytes), range: bytes.indices, form: .plain) }
+    init(_ bytes: [UInt8]) { self.init(body: RequestBody(bytes), range: bytes.indices, encoding: .plain) }
 }
 
 struct BodyTextReader: Sendable {
@@ -65,7 +65,7 @@ struct BodyTextReader: Sendable {
     /// Decodes about `count` more bytes of the source, and appends the result. Returns false at the end.
     mutating func read(_ count: Int, into output: inout [UInt8]) -> Bool {
         guard position < text.range.upperBound else { return false }
-        let (form, start) = (text.form, position)
+        let (form, start) = (text.encoding, position)
         defer { text.body.didRead(start..<position) }
         position += text.body.withBytes(position..<text.range.upperBound) { bytes in
             switch form {

@@ -2,7 +2,7 @@ internal import Primitives
 
 enum DateText {
     /// The obsolete zone names of RFC 5322 §4.3, and `UTC`.
-    private static let zones = [
+    private static let offsetsByZoneName = [
         "GMT": "+0000", "UT": "+0000", "UTC": "+0000", "Z": "+0000", "EST": "-0500", "EDT": "-0400", "CST": "-0600",
         "CDT": "-0500", "MST": "-0700", "MDT": "-0600", "PST": "-0800", "PDT": "-0700",
     ]
@@ -20,7 +20,7 @@ enum DateText {
             let year = Int(words[2])
         else { return nil }
         let clock = words[3].utf8.count == 5 ? words[3] + ":00" : words[3]
-        let zone = DateText.zones[words[4].uppercased()] ?? words[4]
+        let zone = DateText.offsetsByZoneName[words[4].uppercased()] ?? words[4]
         func two(_ number: Int) -> String { number < 10 ? "0\(number)" : "\(number)" }
         return WallTime(
             rfc3339: "\(year)-\(two(month))-\(two(day))T\(clock)\(zone.prefix(3)):\(zone.dropFirst(3))")

@@ -8,7 +8,7 @@ struct FormField: Sendable {
     var value: BodyText
     /// The file name and media type from a part's header, if it has them.
     var fileName: String?
-    var type: String?
+    var mediaType: String?
 
     private static let maximumFields = 20_000
     private static let maximumPartHeaderBytes = 16 << 10
@@ -38,8 +38,9 @@ struct FormField: Sendable {
                 let end = find(0x26, in: bytes, from: position) ?? bytes.count
                 let equals = bytes[position..<end].firstIndex(of: 0x3d)
                 if end > position {
-                    let name = BodyText(body: body, range: position..<(equals ?? end), form: .percentEncoded)
-                    let value = BodyText(body: body, range: (equals.map { $0 + 1 } ?? end)..<end, form: .percentEncoded)
+                    let name = BodyText(body: body, range: position..<(equals ?? end), encoding: .percentEncoded)
+                    let value = BodyText(
+                        body: body, range: (equals.map { $0 + 1 } ?? end)..<end, encoding: .percentEncoded)
                     guard let text = name.string else {
                         throw RequestError(.malformed, "a form field's name is not valid UTF-8")
                     }
@@ -80,7 +81,7 @@ struct FormField: Sendable {
                     ?? String(decoding: Charset.utf8(fromLatin1: Array(bytes[start..<headerEnd])), as: UTF8.self)
                 // In an empty part, the line ending before the boundary is also the one that ends the header.
                 let content = min(headerEnd + 4, end)..<end
-                if let field = field(header, BodyText(body: body, range: content, form: .plain)) {
+                if let field = field(header, BodyText(body: body, range: content, encoding: .plain)) {
                     fields.append(field)
                 }
                 position = end + 2 + boundary.count
@@ -105,7 +106,7 @@ struct FormField: Sendable {
             default: break
             }
         }
-        field?.type = type
+        field?.mediaType = type
         return field
     }
 

@@ -40,7 +40,7 @@ struct FormReader {
     }
 
     /// Reads a field as the text or HTML body of a message.
-    mutating func body(_ name: String) throws(RequestError) -> MessagePart? {
+    mutating func messageBody(_ name: String) throws(RequestError) -> MessagePart? {
         guard let field = try readSingleField(name) else { return nil }
         return try MessagePart(text: try FormReader.valueAsUTF8(field), name)
     }
@@ -67,7 +67,7 @@ struct FormReader {
     /// Converts a value from the charset that its part names (RFC 7578 §4.5). Valid UTF-8 is kept, because some clients
     /// send it labelled with their default charset.
     private static func valueAsUTF8(_ field: FormField) throws(RequestError) -> BodyText {
-        guard let charset = field.type.flatMap({ ParameterList($0).value("charset") })?.lowercased(),
+        guard let charset = field.mediaType.flatMap({ ParameterList($0).value("charset") })?.lowercased(),
             !["utf-8", "utf8", "us-ascii"].contains(charset)
         else { return field.value }
         let bytes = try field.value.bytes(field.name, limit: 8 << 20)

@@ -15,7 +15,7 @@ enum JSONNode: Sendable {
     case list([JSONNode])
     case object([(name: String, value: JSONNode)])
 
-    var kind: String {
+    var typeDescription: String {
         switch self {
         case .null: "null"
         case .boolean: "true or false"
@@ -39,7 +39,7 @@ enum JSONNode: Sendable {
     }
 
     /// A string, number or Boolean as text; nil for anything else.
-    func scalar(_ field: String) throws(RequestError) -> String? {
+    func scalarText(_ field: String) throws(RequestError) -> String? {
         switch self {
         case .text(let text), .number(let text): try text.string(field)
         case .boolean(let flag): "\(flag)"
@@ -86,7 +86,7 @@ struct JSONReader {
     private var position = 0
     private var valueCount = 0
     /// The offset up to which `RequestBody.didRead` has been called.
-    private var reportedOffset = 0
+    private var reportedReadOffset = 0
 
     static func read(_ body: RequestBody) throws(RequestError) -> JSONNode {
         try body.withBytes(body.fullRange) { (bytes) throws(RequestError) in
@@ -107,16 +107,16 @@ struct JSONReader {
         RequestError(.malformed, "the body is not valid JSON: expected \(expectation) at byte \(position + 1)")
     }
 
-    private var next: UInt8? { position < bytes.count ? bytes[position] : nil }
+    private var nextByte: UInt8? { position < bytes.count ? bytes[position] : nil }
 
     private mutating func report(progress end: Int) {
-        guard end - reportedOffset >= RequestBody.residentWindowBytes else { return }
-        body.didRead(reportedOffset..<end)
-        reportedOffset = end
+        guard end - reportedReadOffset >= RequestBody.residentWindowBytes else { return }
+        body.didRead(reportedReadOffset..<end)
+        reportedReadOffset = end
     }
 
     private mutating func skipBlanks() {
-        while let byte = next, byte == 0x20 || byte == 0x0a || byte == 0x0d || byte == 0x09 {
+        while let byte = nextByte, byte == 0x20 || byte == 0x0a || byte == 0x0d || byte == 0x09 {
             position += 1
             report(progress: position)
         }
@@ -124,7 +124,7 @@ struct JSONReader {
 
     private mutating func consumeIfNext(_ byte: UInt8) -> Bool {
         skipBlanks()
-        guard next == byte else { return false }
+        guard nextByte == byte else { return false }
         position += 1
         return true
     }
@@ -139,7 +139,7 @@ struct JSONReader {
                     + "\(JSONReader.maximumDepth) levels of nesting"
             )
         }
-        switch next {
+        switch nextByte {
         case UInt8(ascii: "{"): return try readObject(depth: depth)
         case UInt8(ascii: "["): return try readList(depth: depth)
         case 0x22: return .text(try readString())
@@ -162,7 +162,7 @@ struct JSONReader {
         if consumeIfNext(UInt8(ascii: "}")) { return .object(members) }
         repeat {
             skipBlanks()
-            guard next == 0x22, let name = try readString().string else { throw error("a name in quotes") }
+            guard nextByte == 0x22, let name = try readString().string else { throw error("a name in quotes") }
             guard consumeIfNext(UInt8(ascii: ":")) else { throw error("a colon") }
             members.append((name, try readValue(depth: depth + 1)))
         } while consumeIfNext(UInt8(ascii: ","))
@@ -198,7 +198,7 @@ struct JSONReader {
             case UInt8(ascii: "]") where !wantsDigit:
                 let range = position..<end
                 position = end + 1
-                return BodyText(body: body, range: range, form: .jsonByteList)
+                return BodyText(body: body, range: range, encoding: .jsonByteList)
             default: return nil
             }
             end += 1
@@ -209,13 +209,13 @@ struct JSONReader {
 
     private mutating func readNumber() throws(RequestError) -> BodyText {
         let start = position
-        let isSigned = next == 0x2d
+        let isSigned = nextByte == 0x2d
         if isSigned { position += 1 }
-        guard let first = next, first >= 0x30, first <= 0x39 else { throw error("a value") }
-        while let byte = next, (0x30...0x39).contains(byte) || [0x2b, 0x2d, 0x2e, 0x45, 0x65].contains(byte) {
+        guard let first = nextByte, first >= 0x30, first <= 0x39 else { throw error("a value") }
+        while let byte = nextByte, (0x30...0x39).contains(byte) || [0x2b, 0x2d, 0x2e, 0x45, 0x65].contains(byte) {
             position += 1
         }
-        return BodyText(body: body, range: start..<position, form: .plain)
+        return BodyText(body: body, range: start..<position, encoding: .plain)
     }
 
     private mutating func readString() throws(RequestError) -> BodyText {
@@ -227,7 +227,7 @@ struct JSONReader {
             let byte = bytes[position]
             if byte == 0x22 {
                 position += 1
-                return BodyText(body: body, range: start..<position - 1, form: hasEscape ? .json : .plain)
+                return BodyText(body: body, range: start..<position - 1, encoding: hasEscape ? .json : .plain)
             }
             if byte < 0x20 { throw error("an escape sequence instead of a control character in a string") }
             if byte == 0x5c {
@@ -251,7 +251,7 @@ struct JSONReader {
     /// Validates an escape sequence, and moves to its last byte.
     private mutating func checkEscape() throws(RequestError) {
         position += 1
-        switch next {
+        switch nextByte {
         case UInt8(ascii: "u"):
             let digits = bytes[position...].dropFirst().prefix(4)
             guard digits.count == 4, digits.allSatisfy({ hexadecimalValue($0) != nil }) else {

@@ -11,7 +11,7 @@ package struct ObjectReader {
     /// - Parameter ignoresCase: Applies to nested objects too.
     init(_ node: JSONNode, at path: String = "", ignoresCase: Bool = false) throws(RequestError) {
         guard case .object(let all) = node else {
-            throw RequestError(.malformed, path, "expected an object, got \(node.kind)")
+            throw RequestError(.malformed, path, "expected an object, got \(node.typeDescription)")
         }
         self.path = path
         self.ignoresCase = ignoresCase
@@ -29,8 +29,8 @@ package struct ObjectReader {
 
     private func lookupKey(_ name: String) -> String { ignoresCase ? name.lowercased() : name }
 
-    private func error(_ name: String, _ expectation: String, _ node: JSONNode) -> RequestError {
-        RequestError(.malformed, path(name), "expected \(expectation), got \(node.kind)")
+    private func typeMismatchError(_ name: String, _ expectation: String, _ node: JSONNode) -> RequestError {
+        RequestError(.malformed, path(name), "expected \(expectation), got \(node.typeDescription)")
     }
 
     /// The field's value; nil if the field is missing or empty.
@@ -66,7 +66,7 @@ package struct ObjectReader {
     mutating func undecodedText(_ name: String) throws(RequestError) -> BodyText? {
         let node = value(name)
         if case .text(let text)? = members[lookupKey(name)]?.value { return text }
-        if let node { throw error(name, "a string", node) }
+        if let node { throw typeMismatchError(name, "a string", node) }
         return nil
     }
 
@@ -84,9 +84,9 @@ package struct ObjectReader {
         return try text(name)
     }
 
-    package mutating func scalar(_ name: String) throws(RequestError) -> String? {
+    package mutating func scalarText(_ name: String) throws(RequestError) -> String? {
         guard let node = value(name) else { return nil }
-        guard let text = try node.scalar(path(name)) else { throw error(name, "a single value", node) }
+        guard let text = try node.scalarText(path(name)) else { throw typeMismatchError(name, "a single value", node) }
         return text
     }
 
@@ -96,35 +96,35 @@ package struct ObjectReader {
     }
 
     /// Reads a field as the text or HTML body of a message.
-    mutating func body(_ name: String) throws(RequestError) -> MessagePart? {
+    mutating func messageBody(_ name: String) throws(RequestError) -> MessagePart? {
         guard let source = try undecodedText(name) else { return nil }
         return try MessagePart(text: source, path(name))
     }
 
     /// Reads a required file in base64.
-    mutating func file(_ name: String) throws(RequestError) -> MessagePart {
+    mutating func base64File(_ name: String) throws(RequestError) -> MessagePart {
         guard let source = try undecodedText(name) else {
             throw RequestError(.malformed, path(name), "is missing: expected base64")
         }
-        return try MessagePart(BodyFile(text: source, isBase64: true), path(name))
+        return try MessagePart(EncodedContent(text: source, isBase64: true), path(name))
     }
 
     package mutating func boolean(_ name: String) throws(RequestError) -> Bool? {
         guard let node = value(name) else { return nil }
-        guard case .boolean(let flag) = node else { throw error(name, "true or false", node) }
+        guard case .boolean(let flag) = node else { throw typeMismatchError(name, "true or false", node) }
         return flag
     }
 
     /// Reads an on/off tracking option, given as a Boolean, a number or a word. Nil if it is missing or not recognised.
     mutating func trackingFlag(_ name: String) throws(RequestError) -> Bool? {
-        try value(name)?.scalar(path(name)).flatMap(TrackingOptions.flag)
+        try value(name)?.scalarText(path(name)).flatMap(TrackingOptions.parseFlag)
     }
 
     /// Reads a whole number, which may also be written as a string.
     package mutating func integer(_ name: String) throws(RequestError) -> Int? {
         guard let node = value(name) else { return nil }
-        guard let number = try node.scalar(path(name)).flatMap({ Int($0) }) else {
-            throw error(name, "a whole number", node)
+        guard let number = try node.scalarText(path(name)).flatMap({ Int($0) }) else {
+            throw typeMismatchError(name, "a whole number", node)
         }
         return number
     }
@@ -135,11 +135,11 @@ package struct ObjectReader {
     package mutating func texts(_ name: String) throws(RequestError) -> [String] {
         guard let node = value(name) else { return [] }
         if case .text(let text) = node { return [try text.string(path(name))] }
-        guard case .list(let items) = node else { throw error(name, "a list of strings", node) }
+        guard case .list(let items) = node else { throw typeMismatchError(name, "a list of strings", node) }
         var texts: [String] = []
         for (index, item) in items.enumerated() {
             if case .null = item { continue }
-            guard case .text(let text) = item else { throw error("\(name)[\(index)]", "a string", item) }
+            guard case .text(let text) = item else { throw typeMismatchError("\(name)[\(index)]", "a string", item) }
             if !text.isEmpty { texts.append(try text.string(path("\(name)[\(index)]"))) }
         }
         return texts
@@ -160,7 +160,7 @@ package struct ObjectReader {
 
     package mutating func objects(_ name: String) throws(RequestError) -> [ObjectReader] {
         guard let node = value(name) else { return [] }
-        guard case .list(let items) = node else { throw error(name, "a list of objects", node) }
+        guard case .list(let items) = node else { throw typeMismatchError(name, "a list of objects", node) }
         return try ObjectReader.objects(items, at: path(name), ignoresCase: ignoresCase)
     }
 
@@ -187,7 +187,7 @@ package struct ObjectReader {
                 continue
             }
             let value = object.value(valueKey)
-            guard let text = try value?.scalar(object.path(valueKey)) ?? (value == nil ? "" : nil) else {
+            guard let text = try value?.scalarText(object.path(valueKey)) ?? (value == nil ? "" : nil) else {
                 throw RequestError(.malformed, object.path(valueKey), "expected a string")
             }
             pairs.append((key, text))
@@ -206,13 +206,13 @@ package struct ObjectReader {
         _ node: JSONNode, at path: String, nullAsEmpty: Bool = false
     ) throws(RequestError) -> [NamedValue] {
         guard case .object(let members) = node else {
-            throw RequestError(.malformed, path, "expected an object, got \(node.kind)")
+            throw RequestError(.malformed, path, "expected an object, got \(node.typeDescription)")
         }
         var pairs: [NamedValue] = []
         for (key, value) in members {
             if case .null = value, !nullAsEmpty { continue }
-            guard let text = try value.scalar("\(path).\(key)") ?? (value.isEmpty ? "" : nil) else {
-                throw RequestError(.malformed, "\(path).\(key)", "expected a string, got \(value.kind)")
+            guard let text = try value.scalarText("\(path).\(key)") ?? (value.isEmpty ? "" : nil) else {
+                throw RequestError(.malformed, "\(path).\(key)", "expected a string, got \(value.typeDescription)")
             }
             pairs.append((key, text))
         }

@@ -8,7 +8,7 @@ package protocol Account: Sendable {
     /// Whether the key may send as this address, or as every address of this domain.
     func maySend(as identity: String) -> Bool
     /// Whether the key may send as at least one address of this domain.
-    func hasSender(in domain: String) -> Bool
+    func maySendAsSomeAddress(in domain: String) -> Bool
     /// The number of recipients that were accepted in the last 24 hours.
     func recipientCountInLastDay() async -> Int
 
@@ -57,25 +57,28 @@ package struct AccountProfile: Sendable {
     var name: String
     var created: WallTime
     /// The permitted senders: addresses, domains, or patterns of either with `*`.
-    var senders: [String]
+    var permittedSenders: [String]
     /// The lower of the key's `messagesPerHour` and `recipientsPerHour`.
     var hourlyLimit: Int?
 
-    package init(name: String, created: WallTime, senders: [String], hourlyLimit: Int?) {
+    package init(name: String, created: WallTime, permittedSenders: [String], hourlyLimit: Int?) {
         self.name = name
         self.created = created
-        self.senders = senders
+        self.permittedSenders = permittedSenders
         self.hourlyLimit = hourlyLimit
     }
 
     /// The permitted addresses and domains, sorted. Patterns such as `*.example.com` cannot be listed.
-    var identities: [String] {
-        Set(senders.map { ($0.removing(prefix: "*@") ?? $0).lowercased() }).filter { !$0.contains(bytes: "*") }.sorted()
+    var senderIdentities: [String] {
+        Set(permittedSenders.map { ($0.removing(prefix: "*@") ?? $0).lowercased() }).filter { !$0.contains(bytes: "*") }
+            .sorted()
     }
 
     var domains: [String] {
-        Set(senders.map { ($0.split(atLast: "@")?.after ?? $0).lowercased() }).filter { !$0.contains(bytes: "*") }
-            .sorted()
+        Set(permittedSenders.map { ($0.split(atLast: "@")?.after ?? $0).lowercased() }).filter {
+            !$0.contains(bytes: "*")
+        }
+        .sorted()
     }
 }
 

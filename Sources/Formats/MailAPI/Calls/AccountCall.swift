@@ -26,7 +26,7 @@ package struct AccountCall: Sendable {
         }
     }
 
-    static let cannotAddSuppressions = "an API key cannot add suppressions; use: baton suppressions add ADDRESS"
+    static let cannotAddSuppressionsText = "an API key cannot add suppressions; use: baton suppressions add ADDRESS"
 
     /// The route tables. The first match wins, so SendGrid's fixed paths come before Mailgun's `/v3/DOMAIN/…`.
     private static let routeTables: [(api: any MailAPI, routes: [Route])] = [
@@ -37,7 +37,7 @@ package struct AccountCall: Sendable {
 
     /// The API in whose format errors are returned.
     package let api: any MailAPI
-    private let parameters: [String]
+    private let pathParameters: [String]
     private let handler: Handler
 
     /// Nil for requests to send mail, and for unknown routes. The body is read only for a POST to SES v1, to find its `Action`.
@@ -45,7 +45,7 @@ package struct AccountCall: Sendable {
         let (sendingAPI, isSendingRoute) = MailAPIs.api(for: request)
         if isSendingRoute {
             guard sendingAPI is SESQueryAPI, let handler = SESQueryCalls.handler(for: request) else { return nil }
-            (api, parameters, self.handler) = (sendingAPI, [], handler)
+            (api, pathParameters, self.handler) = (sendingAPI, [], handler)
             return
         }
         let segments = request.path.split(bytes: "/")
@@ -60,7 +60,7 @@ package struct AccountCall: Sendable {
                         .wrongMethod(allowed: allowed), "expected \(allowed), got \(call.request.method)")
                 }
             self.api = api
-            parameters = zip(segments, route.pattern).filter { $1 == "*" }.map(\.0)
+            pathParameters = zip(segments, route.pattern).filter { $1 == "*" }.map(\.0)
             handler = route.handler
             return
         }
@@ -77,9 +77,10 @@ package struct AccountCall: Sendable {
             // Reject a dry-run flag in the query: these calls have no dry run, and the client would expect nothing to change.
             if request.method != "GET" { try TestFlag.rejectInQuery(of: request) }
             return try await handler(
-                CallContext(request: request, requestID: id, parameters: parameters, origin: origin, account: account))
+                CallContext(
+                    request: request, requestID: id, pathParameters: pathParameters, baseURL: origin, account: account))
         } catch {
-            return api.answer(error as? RequestError ?? RequestError(.notNow, "\(error)"), now: request.time)
+            return api.answer(error as? RequestError ?? RequestError(.notNow, "\(error)"), now: request.receivedAt)
         }
     }
 }

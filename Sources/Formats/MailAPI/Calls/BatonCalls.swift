@@ -11,22 +11,22 @@ enum BatonCalls {
             },
             .init("GET", "/api/v1/events", events),
             .init("GET", "/api/v1/suppressions") { call in
-                let limit = try call.number("limit", in: 1...1000) ?? 100
+                let limit = try call.integerParameter("limit", in: 1...1000) ?? 100
                 let page = Page(
-                    try await call.account.suppressions(), after: call.query("after")?.lowercased(), limit: limit,
+                    try await call.account.suppressions(), after: call.queryValue("after")?.lowercased(), limit: limit,
                     key: \.address)
                 let list: JSON = ["suppressions": page.items.map(describe)]
-                return .object(list.adding("next", page.next))
+                return .object(list.adding("next", page.nextCursor))
             },
-            .init("GET", "/api/v1/suppressions/*") { .object(describe(try await $0.suppression())) },
+            .init("GET", "/api/v1/suppressions/*") { .object(describe(try await $0.requestedSuppression())) },
             .init("DELETE", "/api/v1/suppressions/*") { call in
                 try call.body().rejectUnreadFields()
                 return .object(describe(try await call.removeSuppression()))
             },
-        ] + campaignRoutes.map { AccountCall.Route($0, "/api/v1/" + $1, forward) }
+        ] + campaignRoutes.map { AccountCall.Route($0, "/api/v1/" + $1, forwardCampaignRequest) }
     }
 
-    private static let maximumForwardedBody = 4 << 20
+    private static let maximumForwardedBodyBytes = 4 << 20
     private static let campaignRoutes =
         [
             "lists", "lists/*", "lists/*/contacts", "lists/*/preview", "broadcasts", "broadcasts/*",
@@ -39,10 +39,10 @@ enum BatonCalls {
             "broadcasts", "broadcasts/test", "broadcasts/*/pause", "broadcasts/*/resume", "broadcasts/*/cancel",
         ].map { ("POST", $0) }
 
-    private static func forward(_ call: CallContext) async throws -> MailAPIAnswer {
-        guard call.request.body.count <= maximumForwardedBody else {
+    private static func forwardCampaignRequest(_ call: CallContext) async throws -> MailAPIAnswer {
+        guard call.request.body.count <= maximumForwardedBodyBytes else {
             throw RequestError(
-                .tooLarge, "the request is larger than \(maximumForwardedBody) bytes; send fewer contacts")
+                .tooLarge, "the request is larger than \(maximumForwardedBodyBytes) bytes; send fewer contacts")
         }
         let (status, json) = await call.account.forwardCampaignRequest(call.request)
         return MailAPIAnswer(status: status, body: json)
@@ -50,9 +50,9 @@ enum BatonCalls {
 
     private static func events(_ call: CallContext) async throws -> MailAPIAnswer {
         var query = FeedQuery()
-        query.limit = try call.number("limit", in: 1...1000) ?? 100
-        (query.since, query.until) = try (call.time("since"), call.time("until"))
-        if let after = call.query("after") {
+        query.limit = try call.integerParameter("limit", in: 1...1000) ?? 100
+        (query.since, query.until) = try (call.timeParameter("since"), call.timeParameter("until"))
+        if let after = call.queryValue("after") {
             query.cursor = FeedCursor(after)
             if query.cursor == nil {
                 throw RequestError(.malformed, "after", "expected the value of next in an earlier response")

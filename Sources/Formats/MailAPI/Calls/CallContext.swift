@@ -8,25 +8,27 @@ struct CallContext: Sendable {
     /// A random id for this request.
     let requestID: ULID
     /// The path segments that matched the route's `*`.
-    let parameters: [String]
-    let origin: String
+    let pathParameters: [String]
+    let baseURL: String
     let account: any Account
 
     /// The last path parameter: an id, an address or a domain.
-    var lastPathParameter: String { parameters.last ?? "" }
+    var lastPathParameter: String { pathParameters.last ?? "" }
 
     // MARK: Reading the request
 
     /// Nil if the query parameter is missing or empty. Names are compared without regard to case.
-    func query(_ name: String) -> String? {
+    func queryValue(_ name: String) -> String? {
         request.query.first { $0.name.lowercased() == name.lowercased() && !$0.value.isEmpty }?.value
     }
 
-    func number(_ name: String, in range: ClosedRange<Int>) throws(RequestError) -> Int? {
-        try CallContext.number(query(name), name, in: range)
+    func integerParameter(_ name: String, in range: ClosedRange<Int>) throws(RequestError) -> Int? {
+        try CallContext.integerParameter(queryValue(name), name, in: range)
     }
 
-    static func number(_ text: String?, _ name: String, in range: ClosedRange<Int>) throws(RequestError) -> Int? {
+    static func integerParameter(_ text: String?, _ name: String, in range: ClosedRange<Int>) throws(RequestError)
+        -> Int?
+    {
         guard let text else { return nil }
         guard let number = Int(text), range.contains(number) else {
             throw RequestError(.malformed, name, "expected a number from \(range.lowerBound) to \(range.upperBound)")
@@ -37,8 +39,8 @@ struct CallContext: Sendable {
     /// Reads Unix time, RFC 3339, or a date with an optional time in UTC.
     ///
     /// - Parameter timeOfDay: The time to assume if only a date is given.
-    func time(_ name: String, timeOfDay: String = "00:00:00") throws(RequestError) -> WallTime? {
-        guard let text = query(name) else { return nil }
+    func timeParameter(_ name: String, timeOfDay: String = "00:00:00") throws(RequestError) -> WallTime? {
+        guard let text = queryValue(name) else { return nil }
         if let seconds = Double(text), abs(seconds) < 1e12 { return WallTime(milliseconds: Int64(seconds * 1000)) }
         for candidate in [text, text + "Z", "\(text)T\(timeOfDay)Z"] {
             if let time = WallTime(rfc3339: candidate) { return time }
@@ -56,7 +58,7 @@ struct CallContext: Sendable {
 
     // MARK: Messages
 
-    func message() async throws -> SentMessage {
+    func requestedMessage() async throws -> SentMessage {
         // SendGrid's message ids have a suffix after a dot, which is ignored.
         let text = lastPathParameter.split(atFirst: ".")?.before ?? lastPathParameter
         guard let id = ULID(text: text), let message = try await account.message(id) else {
@@ -67,7 +69,7 @@ struct CallContext: Sendable {
 
     /// Cancels the message in the path and its per-recipient copies; throws if it was already sent. Repeating the call succeeds.
     func cancelMessage() async throws -> SentMessage {
-        var message = try await message()
+        var message = try await requestedMessage()
         let states = message.recipients.map(\.state)
         let hasPending = states.contains { !$0.isFinal }
         guard !states.contains(.delivered), hasPending || states.contains(.cancelled) else {
@@ -87,7 +89,7 @@ struct CallContext: Sendable {
     /// The suppression of the address that the path names.
     ///
     /// - Parameter isComplaint: True to match only complaints, false only bounces, and nil either.
-    func suppression(isComplaint: Bool? = nil) async throws -> SuppressedAddress {
+    func requestedSuppression(isComplaint: Bool? = nil) async throws -> SuppressedAddress {
         let found = try await account.suppressions(of: [lastPathParameter])
         guard let entry = found.first(where: { $0.isComplaint == isComplaint ?? $0.isComplaint }) else {
             throw RequestError.notSuppressed(lastPathParameter)
@@ -96,7 +98,7 @@ struct CallContext: Sendable {
     }
 
     func removeSuppression(isComplaint: Bool? = nil) async throws -> SuppressedAddress {
-        let entry = try await suppression(isComplaint: isComplaint)
+        let entry = try await requestedSuppression(isComplaint: isComplaint)
         try await account.remove([entry])
         return entry
     }
@@ -115,12 +117,12 @@ extension RequestError {
 struct Page<Element> {
     let items: [Element]
     /// The cursor to pass as `after` for the next page; nil on the last page.
-    let next: String?
+    let nextCursor: String?
 
     init(_ all: [Element], after: String?, limit: Int, key: (Element) -> String) {
         let rest = all.drop { element in after.map { key(element) <= $0 } ?? false }
         items = Array(rest.prefix(limit))
-        next = rest.count > limit ? items.last.map(key) : nil
+        nextCursor = rest.count > limit ? items.last.map(key) : nil
     }
 }
 

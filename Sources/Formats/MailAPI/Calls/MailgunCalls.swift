@@ -3,7 +3,7 @@ internal import SMTP
 
 /// The routes of Mailgun's API that send no mail. Suppressions belong to the API key, whatever domain the path names.
 enum MailgunCalls {
-    private typealias Item = (address: String, object: JSON)
+    private typealias AddressItem = (address: String, object: JSON)
 
     static let routes: [AccountCall.Route] =
         ["v3", "v4"].flatMap(domainRoutes) + suppressionRoutes("bounces", isComplaint: false)
@@ -37,8 +37,8 @@ enum MailgunCalls {
         [
             .init("GET", "/\(version)/domains") { call in
                 let all = call.account.profile.domains
-                let skip = try call.number("skip", in: 0...Int(Int32.max)) ?? 0
-                let names = all.dropFirst(skip).prefix(try call.number("limit", in: 1...1000) ?? 100)
+                let skip = try call.integerParameter("skip", in: 0...Int(Int32.max)) ?? 0
+                let names = all.dropFirst(skip).prefix(try call.integerParameter("limit", in: 1...1000) ?? 100)
                 return .object(["total_count": all.count, "items": names.map { describe(domain: $0, call) }])
             },
             .init("GET", "/\(version)/domains/*") { call in
@@ -57,7 +57,7 @@ enum MailgunCalls {
     private static func senderDomain(_ call: CallContext) throws(RequestError) -> String {
         var candidate: String? = call.lastPathParameter.utf8.count <= 255 ? call.lastPathParameter.lowercased() : nil
         while let domain = candidate, !domain.isEmpty, !domain.contains(bytes: "@") {
-            if call.account.hasSender(in: domain) { return domain }
+            if call.account.maySendAsSomeAddress(in: domain) { return domain }
             candidate = domain.split(atFirst: ".")?.after
         }
         throw RequestError(.notFound, "Domain not found")
@@ -66,14 +66,14 @@ enum MailgunCalls {
     private static func describe(domain: String, _ call: CallContext) -> JSON {
         [
             "id": ULID(hashing: domain).uuid, "name": domain, "state": "active", "type": "custom", "is_disabled": false,
-            "created_at": date(call.account.profile.created), "smtp_login": "", "spam_action": "disabled",
+            "created_at": formattedDate(call.account.profile.created), "smtp_login": "", "spam_action": "disabled",
             "wildcard": false, "require_tls": false, "skip_verification": false, "web_scheme": "http",
             "web_prefix": "email",
         ]
     }
 
     /// Formats a time as `Fri, 04 Dec 2026 08:00:00 UTC`. The Go client needs the zone's name and a two-digit day.
-    private static func date(_ time: WallTime) -> String {
+    private static func formattedDate(_ time: WallTime) -> String {
         var words = time.rfc5322.split(bytes: " ")
         if words[1].utf8.count == 1 { words[1] = "0" + words[1] }
         return (words.dropLast() + ["UTC"]).joined(separator: " ")
@@ -89,12 +89,14 @@ enum MailgunCalls {
                 let entries = try await call.account.suppressions().filter { $0.isComplaint == isComplaint }
                 return try page(entries.map { ($0.address, describe($0)) }, call)
             },
-            .init("POST", path, rejected: AccountCall.cannotAddSuppressions),
+            .init("POST", path, rejected: AccountCall.cannotAddSuppressionsText),
             .init("DELETE", path) { call in
                 try await call.account.remove(call.account.suppressions().filter { $0.isComplaint == isComplaint })
                 return .object(["message": "\(noun) addresses for this domain have been removed"])
             },
-            .init("GET", path + "/*") { .object(describe(try await $0.suppression(isComplaint: isComplaint))) },
+            .init("GET", path + "/*") {
+                .object(describe(try await $0.requestedSuppression(isComplaint: isComplaint)))
+            },
             .init("DELETE", path + "/*") { call in
                 let entry = try await call.removeSuppression(isComplaint: isComplaint)
                 return .object(["message": "\(noun) address has been removed", "address": entry.address])
@@ -105,7 +107,7 @@ enum MailgunCalls {
     /// The unsubscribes of the path's address, limited to the list that `tag` names. Throws if there are none.
     private static func unsubscribes(of call: CallContext) async throws -> [UnsubscribedAddress] {
         let (address, tag) = (
-            canonicalAddress(call.lastPathParameter), call.query("tag")
+            canonicalAddress(call.lastPathParameter), call.queryValue("tag")
         )
         let found = try await call.account.unsubscribes().filter { $0.address == address && $0.list == tag ?? $0.list }
         guard !found.isEmpty else { throw RequestError(.notFound, "Address not found in unsubscribers table") }
@@ -113,19 +115,24 @@ enum MailgunCalls {
     }
 
     /// Groups unsubscribes by address, because Mailgun has one item for each address.
-    private static func describe(_ entries: [UnsubscribedAddress]) -> [Item] {
+    private static func describe(_ entries: [UnsubscribedAddress]) -> [AddressItem] {
         Dictionary(grouping: entries, by: \.address).sorted { $0.key < $1.key }.map { address, entries in
-            (address, ["address": address, "tags": entries.map(\.list), "created_at": date(entries[0].created)])
+            (
+                address,
+                ["address": address, "tags": entries.map(\.list), "created_at": formattedDate(entries[0].created)]
+            )
         }
     }
 
     /// One page of a list. Every page has a `paging.next` link, which clients follow until a page is empty.
-    private static func page(_ entries: [Item], _ call: CallContext) throws(RequestError) -> MailAPIAnswer {
-        let limit = try call.number("limit", in: 1...10_000) ?? 100
-        let (term, pivot) = (call.query("term")?.lowercased() ?? "", call.query("address")?.lowercased() ?? "")
+    private static func page(_ entries: [AddressItem], _ call: CallContext) throws(RequestError) -> MailAPIAnswer {
+        let limit = try call.integerParameter("limit", in: 1...10_000) ?? 100
+        let (term, pivot) = (
+            call.queryValue("term")?.lowercased() ?? "", call.queryValue("address")?.lowercased() ?? ""
+        )
         let all = entries.filter { $0.address.hasPrefix(bytes: term) }
-        let items: ArraySlice<Item> =
-            switch call.query("page") {
+        let items: ArraySlice<AddressItem> =
+            switch call.queryValue("page") {
             case "next": all.drop { $0.address <= pivot }.prefix(limit)
             case "prev", "previous": all.prefix { $0.address < pivot }.suffix(limit)
             case "last": all.suffix(limit)
@@ -133,7 +140,7 @@ enum MailgunCalls {
             }
         let path = call.request.path.split(bytes: "/").map(\.percentEncoded).joined(separator: "/")
         func link(_ page: String, _ address: String = "") -> String {
-            "\(call.origin)/\(path)?page=\(page)&address=\(address.percentEncoded)&limit=\(limit)"
+            "\(call.baseURL)/\(path)?page=\(page)&address=\(address.percentEncoded)&limit=\(limit)"
                 + "&term=\(term.percentEncoded)"
         }
         let paging: JSON = [
@@ -144,7 +151,7 @@ enum MailgunCalls {
     }
 
     private static func describe(_ entry: SuppressedAddress) -> JSON {
-        let object: JSON = ["address": entry.address, "created_at": date(entry.created)]
+        let object: JSON = ["address": entry.address, "created_at": formattedDate(entry.created)]
         if entry.isComplaint { return object }
         return object.adding("code", String(entry.reason.prefix(3))).adding("error", entry.reason)
     }

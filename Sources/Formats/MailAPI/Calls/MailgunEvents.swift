@@ -5,8 +5,8 @@ internal import SMTP
 
 /// Mailgun's `GET /v3/DOMAIN/events`. The last segment of a pagination URL encodes the original query parameters and the cursor.
 enum MailgunEvents {
-    private static let filters: [String: @Sendable (MailEvent) -> [String]] = [
-        "event": { [$0.mailgunName ?? ""] }, "tags": \.message.tags, "severity": { [$0.mailgunSeverity ?? ""] },
+    private static let eventValuesByFilterName: [String: @Sendable (MailEvent) -> [String]] = [
+        "event": { [$0.mailgunEventName ?? ""] }, "tags": \.message.tags, "severity": { [$0.mailgunSeverity ?? ""] },
         "recipient": { [$0.recipient] }, "recipients": { [$0.recipient] }, "to": { [$0.recipient] },
         "from": { [$0.message.sender] }, "message-id": { [$0.mailgunMessageID] },
     ]
@@ -14,7 +14,7 @@ enum MailgunEvents {
     static func page(_ call: CallContext) async throws -> MailAPIAnswer {
         var parameters = Dictionary(call.request.query.filter { !$0.value.isEmpty }.map { ($0.name, $0.value) }) { $1 }
         parameters["cursor"] = nil
-        if call.parameters.count > 1 {
+        if call.pathParameters.count > 1 {
             guard let bytes = Base64.decode(fromURL: call.lastPathParameter),
                 let stored = try? JSONDecoder().decode([String: String].self, from: Data(bytes))
             else { throw RequestError(.malformed, "expected a URL from paging in an earlier response") }
@@ -25,7 +25,7 @@ enum MailgunEvents {
             var parameters = parameters
             parameters["cursor"] = cursor
             let token = Base64.encodeForURL(JSON.members(parameters.sorted(by: <).map { ($0, .text($1)) }).bytes)
-            return .text("\(call.origin)/v3/\(call.parameters[0].percentEncoded)/events/\(token)")
+            return .text("\(call.baseURL)/v3/\(call.pathParameters[0].percentEncoded)/events/\(token)")
         }
         return .json(
             .object([
@@ -38,25 +38,26 @@ enum MailgunEvents {
         var query = FeedQuery()
         query.includesTests = true
         query.cursor = parameters["cursor"].flatMap { FeedCursor($0) }
-        query.limit = try CallContext.number(parameters["limit"], "limit", in: 1...300) ?? 100
+        query.limit = try CallContext.integerParameter(parameters["limit"], "limit", in: 1...300) ?? 100
         let (begin, end) = try (time(parameters["begin"], "begin"), time(parameters["end"], "end"))
         if let begin, let end {
             (query.since, query.until, query.isDescending) = (min(begin, end), max(begin, end), begin > end)
         } else {
-            query.isDescending = parameters["ascending"].flatMap(TrackingOptions.flag) != true
+            query.isDescending = parameters["ascending"].flatMap(TrackingOptions.parseFlag) != true
             (query.since, query.until) = query.isDescending ? (end, begin) : (begin, end)
         }
-        let known = ["begin", "end", "ascending", "limit", "cursor", "pretty", "page"] + filters.keys
+        let known = ["begin", "end", "ascending", "limit", "cursor", "pretty", "page"] + eventValuesByFilterName.keys
         if let name = parameters.keys.filter({ !known.contains($0) }).min() {
             throw RequestError(
-                .malformed, name, "is not supported; the filters are \(filters.keys.sorted().joined(separator: ", "))")
+                .malformed, name,
+                "is not supported; the filters are \(eventValuesByFilterName.keys.sorted().joined(separator: ", "))")
         }
-        var tests: [(values: @Sendable (MailEvent) -> [String], expression: Expression)] = []
-        for (name, values) in filters {
-            if let text = parameters[name] { tests.append((values, try Expression(text, name))) }
+        var tests: [(values: @Sendable (MailEvent) -> [String], expression: FilterExpression)] = []
+        for (name, values) in eventValuesByFilterName {
+            if let text = parameters[name] { tests.append((values, try FilterExpression(text, name))) }
         }
         query.filter = { [tests] event in
-            event.mailgunName != nil && tests.allSatisfy { $0.expression.matches($0.values(event)) }
+            event.mailgunEventName != nil && tests.allSatisfy { $0.expression.matches($0.values(event)) }
         }
         return query
     }
@@ -71,11 +72,11 @@ enum MailgunEvents {
     }
 
     /// A Mailgun filter expression: terms with parentheses, `NOT`, `AND` and `OR`, in this order of precedence.
-    private indirect enum Expression: Sendable {
+    private indirect enum FilterExpression: Sendable {
         case term(String)
-        case not(Expression)
-        case all([Expression])
-        case any([Expression])
+        case not(FilterExpression)
+        case all([FilterExpression])
+        case any([FilterExpression])
 
         private static let maximumWords = 200
 
@@ -86,15 +87,16 @@ enum MailgunEvents {
                     ? ["\"" + part]
                     : part.replacing(bytes: "(", with: " ( ").replacing(bytes: ")", with: " ) ").split(bytes: " ")
             }[...]
-            guard words.count <= Expression.maximumWords, let expression = Expression.read("OR", &words), words.isEmpty
+            guard words.count <= FilterExpression.maximumWords, let expression = FilterExpression.read("OR", &words),
+                words.isEmpty
             else {
                 throw RequestError(.malformed, name, "expected terms with NOT, AND, OR and parentheses, got \(text)")
             }
             self = expression
         }
 
-        private static func read(_ operation: String, _ words: inout ArraySlice<String>) -> Expression? {
-            var operands: [Expression] = []
+        private static func read(_ operation: String, _ words: inout ArraySlice<String>) -> FilterExpression? {
+            var operands: [FilterExpression] = []
             repeat {
                 if !operands.isEmpty { words.removeFirst() }
                 guard let operand = operation == "OR" ? read("AND", &words) : readOperand(&words) else { return nil }
@@ -103,9 +105,9 @@ enum MailgunEvents {
             return operation == "OR" ? .any(operands) : .all(operands)
         }
 
-        private static func readOperand(_ words: inout ArraySlice<String>) -> Expression? {
+        private static func readOperand(_ words: inout ArraySlice<String>) -> FilterExpression? {
             if words.first == "NOT" || words.first == "(" {
-                guard words.removeFirst() == "(" else { return readOperand(&words).map(Expression.not) }
+                guard words.removeFirst() == "(" else { return readOperand(&words).map(FilterExpression.not) }
                 let inner = read("OR", &words)
                 return words.popFirst() == ")" ? inner : nil
             }

@@ -6,10 +6,10 @@ enum PostmarkCalls {
     static var routes: [AccountCall.Route] {
         [
             .init("GET", "/server") { serverInfo($0.account.profile) },
-            .init("GET", "/messages/outbound/*/details") { describe(try await $0.message()) },
+            .init("GET", "/messages/outbound/*/details") { describe(try await $0.requestedMessage()) },
             .init("GET", "/message-streams/*/suppressions/dump", suppressions),
             .init("POST", "/message-streams/*/suppressions/delete", removeSuppressions),
-            .init("POST", "/message-streams/*/suppressions", rejected: AccountCall.cannotAddSuppressions),
+            .init("POST", "/message-streams/*/suppressions", rejected: AccountCall.cannotAddSuppressionsText),
         ]
     }
 
@@ -65,11 +65,13 @@ enum PostmarkCalls {
     private static func suppressions(_ call: CallContext) async throws -> MailAPIAnswer {
         func reason(_ entry: SuppressedAddress) -> String { entry.isComplaint ? "SpamComplaint" : "HardBounce" }
         func allows(_ name: String, _ value: String) -> Bool {
-            call.query(name).map { $0.lowercased() == value.lowercased() } ?? true
+            call.queryValue(name).map { $0.lowercased() == value.lowercased() } ?? true
         }
-        let (start, end) = (try call.time("fromdate"), try call.time("todate", timeOfDay: "23:59:59.999"))
+        let (start, end) = (
+            try call.timeParameter("fromdate"), try call.timeParameter("todate", timeOfDay: "23:59:59.999")
+        )
         let all =
-            if let address = call.query("EmailAddress") {
+            if let address = call.queryValue("EmailAddress") {
                 try await call.account.suppressions(of: [address])
             } else {
                 try await call.account.suppressions()

@@ -4,15 +4,15 @@ internal import Primitives
 enum ResendCalls {
     static var routes: [AccountCall.Route] {
         [
-            .init("GET", "/emails/*") { describe(try await $0.message()) },
+            .init("GET", "/emails/*") { describe(try await $0.requestedMessage()) },
             .init(
                 "PATCH", "/emails/*",
                 rejected: "scheduled_at: rescheduling is not supported; cancel the message and send it again"),
             .init("POST", "/emails/*/cancel") { describe(try await $0.cancelMessage()) },
             .init("GET", "/domains", domains),
             .init("GET", "/suppressions", suppressions),
-            .init("POST", "/suppressions", rejected: AccountCall.cannotAddSuppressions),
-            .init("POST", "/suppressions/batch/add", rejected: AccountCall.cannotAddSuppressions),
+            .init("POST", "/suppressions", rejected: AccountCall.cannotAddSuppressionsText),
+            .init("POST", "/suppressions/batch/add", rejected: AccountCall.cannotAddSuppressionsText),
             .init("POST", "/suppressions/batch/remove", removeSuppressions),
             .init("GET", "/suppressions/*") {
                 .object(describe(try await suppression($0)).adding("object", "suppression"))
@@ -26,14 +26,14 @@ enum ResendCalls {
     }
 
     /// Formats a time as `2026-12-01 08:00:00.000+00`.
-    private static func date(_ time: WallTime) -> String {
+    private static func formattedDate(_ time: WallTime) -> String {
         time.rfc3339.replacing(bytes: "T", with: " ").replacing(bytes: "Z", with: "+00")
     }
 
     /// One page of a list. The list is sorted by id, so that the `after` cursor still works if its element was deleted.
-    private static func list(_ items: [(id: String, object: JSON)], _ call: CallContext) throws -> MailAPIAnswer {
-        let limit = try call.number("limit", in: 1...100) ?? 20
-        let (after, before) = (call.query("after") ?? "", call.query("before"))
+    private static func pagedList(_ items: [(id: String, object: JSON)], _ call: CallContext) throws -> MailAPIAnswer {
+        let limit = try call.integerParameter("limit", in: 1...100) ?? 20
+        let (after, before) = (call.queryValue("after") ?? "", call.queryValue("before"))
         let range = items.filter { item in item.id > after && before.map { item.id < $0 } != false }
             .sorted { $0.id < $1.id }
         let page: ArraySlice = before == nil ? range.prefix(limit) : range.suffix(limit)
@@ -45,13 +45,13 @@ enum ResendCalls {
         let items = profile.domains.map { name -> (id: String, object: JSON) in
             let id = ULID(hashing: name).uuid
             let object: JSON = [
-                "id": id, "name": name, "status": "verified", "created_at": date(profile.created),
+                "id": id, "name": name, "status": "verified", "created_at": formattedDate(profile.created),
                 "region": "us-east-1", "open_tracking": false, "click_tracking": false,
                 "capabilities": ["sending": "enabled", "receiving": "disabled"] as JSON,
             ]
             return (id, object)
         }
-        return try list(items, call)
+        return try pagedList(items, call)
     }
 
     // MARK: Messages
@@ -62,8 +62,8 @@ enum ResendCalls {
         return .object([
             "object": "email", "id": message.id.uuid, "message_id": message.messageID, "from": message.sender,
             "to": message.recipients.map(\.address), "cc": none, "bcc": none, "reply_to": none,
-            "subject": message.subject, "html": nil, "text": nil, "created_at": date(message.acceptedAt),
-            "scheduled_at": message.scheduledFor.map(date), "last_event": lastEvent(of: message), "tags": tags,
+            "subject": message.subject, "html": nil, "text": nil, "created_at": formattedDate(message.acceptedAt),
+            "scheduled_at": message.scheduledFor.map(formattedDate), "last_event": lastEvent(of: message), "tags": tags,
         ])
     }
 
@@ -87,7 +87,7 @@ enum ResendCalls {
     private static func describe(_ entry: SuppressedAddress) -> JSON {
         [
             "id": id(entry), "email": entry.address, "origin": origin(entry), "source_id": nil,
-            "created_at": date(entry.created),
+            "created_at": formattedDate(entry.created),
         ]
     }
 
@@ -96,20 +96,20 @@ enum ResendCalls {
     }
 
     private static func suppressions(_ call: CallContext) async throws -> MailAPIAnswer {
-        let wanted = call.query("origin")
+        let wanted = call.queryValue("origin")
         let all = try await call.account.suppressions().filter { wanted == nil || origin($0) == wanted }
-        return try list(all.map { (id: id($0), object: describe($0)) }, call)
+        return try pagedList(all.map { (id: id($0), object: describe($0)) }, call)
     }
 
     private static func suppression(_ call: CallContext) async throws -> SuppressedAddress {
-        if call.lastPathParameter.contains(bytes: "@") { return try await call.suppression() }
-        guard let entry = try await find(ids: [call.lastPathParameter], call).first else {
+        if call.lastPathParameter.contains(bytes: "@") { return try await call.requestedSuppression() }
+        guard let entry = try await findSuppressions(ids: [call.lastPathParameter], call).first else {
             throw RequestError.notSuppressed(call.lastPathParameter)
         }
         return entry
     }
 
-    private static func find(ids: [String], _ call: CallContext) async throws -> [SuppressedAddress] {
+    private static func findSuppressions(ids: [String], _ call: CallContext) async throws -> [SuppressedAddress] {
         let wanted = Set(ids.map { $0.lowercased() })
         return try await call.account.suppressions().filter { wanted.contains(id($0)) }
     }
@@ -119,7 +119,9 @@ enum ResendCalls {
         let (addresses, ids) = (try body.texts("emails"), try body.texts("ids"))
         try body.rejectUnreadFields()
         guard addresses.isEmpty != ids.isEmpty else { throw RequestError(.malformed, "expected either emails or ids") }
-        let found = ids.isEmpty ? try await call.account.suppressions(of: addresses) : try await find(ids: ids, call)
+        let found =
+            ids.isEmpty
+            ? try await call.account.suppressions(of: addresses) : try await findSuppressions(ids: ids, call)
         try await call.account.remove(found)
         return .object(["data": found.map(deletionResult)])
     }

@@ -3,7 +3,7 @@ internal import Primitives
 /// An API key's hourly limit, expressed as an SES sending quota.
 struct SendQuota {
     /// The rate reported for a key without a limit. It must be large, because clients divide by it or pace themselves to it.
-    private static let unlimitedRate = 10_000.0
+    private static let rateReportedIfUnlimited = 10_000.0
 
     /// The limit for 24 hours; -1 means unlimited.
     let perDay: Double
@@ -14,7 +14,7 @@ struct SendQuota {
     init(_ account: any Account) async {
         let hourly = account.profile.hourlyLimit.map { Double($0) }
         perDay = hourly.map { $0 * 24 } ?? -1
-        perSecond = hourly.map { max(1, ($0 / 3600).rounded(.down)) } ?? SendQuota.unlimitedRate
+        perSecond = hourly.map { max(1, ($0 / 3600).rounded(.down)) } ?? SendQuota.rateReportedIfUnlimited
         sentInLastDay = Double(await account.recipientCountInLastDay())
     }
 }
@@ -26,16 +26,16 @@ enum SESCalls {
             .init("GET", "/v2/email/account", account),
             .init("GET", "/v2/email/identities") { call in
                 identities(
-                    call.account.profile.identities, after: call.query("NextToken"),
-                    limit: try call.number("PageSize", in: 0...1000))
+                    call.account.profile.senderIdentities, after: call.queryValue("NextToken"),
+                    limit: try call.integerParameter("PageSize", in: 0...1000))
             },
             .init("POST", "/v2/email/list-identities", filteredIdentities),
             .init("GET", "/v2/email/identities/*", identity),
-            .init("GET", "/v2/email/insights/*") { insights(try await $0.message()) },
+            .init("GET", "/v2/email/insights/*") { insights(try await $0.requestedMessage()) },
             .init("GET", "/v2/email/suppression/addresses", suppressions),
-            .init("PUT", "/v2/email/suppression/addresses", rejected: AccountCall.cannotAddSuppressions),
+            .init("PUT", "/v2/email/suppression/addresses", rejected: AccountCall.cannotAddSuppressionsText),
             .init("GET", "/v2/email/suppression/addresses/*") { call in
-                .object(["SuppressedDestination": describe(try await call.suppression())])
+                .object(["SuppressedDestination": describe(try await call.requestedSuppression())])
             },
             .init("DELETE", "/v2/email/suppression/addresses/*") { call in
                 _ = try await call.removeSuppression()
@@ -63,7 +63,7 @@ enum SESCalls {
 
     private static func filteredIdentities(_ call: CallContext) throws -> MailAPIAnswer {
         var body = try call.body()
-        var names = call.account.profile.identities
+        var names = call.account.profile.senderIdentities
         for (name, value) in try body.pairs("Filter") {
             switch name {
             case "IDENTITY_NAME_CONTAINS": names = names.filter { $0.contains(bytes: value.lowercased()) }
@@ -86,7 +86,7 @@ enum SESCalls {
             ]
         }
         let list: JSON = ["EmailIdentities": items]
-        return .object(list.adding("NextToken", page.next))
+        return .object(list.adding("NextToken", page.nextCursor))
     }
 
     private static func identity(_ call: CallContext) throws -> MailAPIAnswer {
@@ -144,12 +144,12 @@ enum SESCalls {
         guard reasons.isSubset(of: ["BOUNCE", "COMPLAINT"]) else {
             throw RequestError(.malformed, "Reason", "expected BOUNCE or COMPLAINT")
         }
-        let limit = try call.number("PageSize", in: 1...1000) ?? 1000
+        let limit = try call.integerParameter("PageSize", in: 1...1000) ?? 1000
         let all = try await call.account.suppressions()
-            .created(from: call.time("StartDate"), to: call.time("EndDate"))
+            .created(from: call.timeParameter("StartDate"), to: call.timeParameter("EndDate"))
             .filter { reasons.isEmpty || reasons.contains(reason($0)) }
-        let page = Page(all, after: call.query("NextToken"), limit: limit, key: \.address)
+        let page = Page(all, after: call.queryValue("NextToken"), limit: limit, key: \.address)
         let list: JSON = ["SuppressedDestinationSummaries": page.items.map { describe($0) }]
-        return .object(list.adding("NextToken", page.next))
+        return .object(list.adding("NextToken", page.nextCursor))
     }
 }

@@ -4,12 +4,12 @@ internal import Primitives
 enum SESQueryCalls {
     typealias Parameters = [(name: String, value: String)]
     /// Handles one action, and returns the content of the response's result element.
-    typealias Action = @Sendable (Parameters, any Account) async throws -> String
+    typealias ActionHandler = @Sendable (Parameters, any Account) async throws -> String
 
     /// Larger forms are assumed to be send requests. The limit fits a template that percent-encoding has tripled in size.
     private static let maximumFormBytes = 2 << 20
 
-    private static var actions: [String: Action] {
+    private static var handlersByAction: [String: ActionHandler] {
         [
             "GetSendQuota": { _, account in
                 let quota = await SendQuota(account)
@@ -21,7 +21,7 @@ enum SESQueryCalls {
             "ListVerifiedEmailAddresses": { _, account in
                 element(
                     "VerifiedEmailAddresses",
-                    xmlMemberElements(account.profile.identities.filter { $0.contains(bytes: "@") }))
+                    xmlMemberElements(account.profile.senderIdentities.filter { $0.contains(bytes: "@") }))
             },
             "GetIdentityVerificationAttributes": { parameters, account in
                 let names = parameters.filter { $0.name.hasPrefix(bytes: "Identities.member.") }.map(\.value)
@@ -35,11 +35,11 @@ enum SESQueryCalls {
         ]
     }
 
-    /// The handler for the request's `Action`. Nil leaves the request to the sending route, which reports a bad form or action.
+    /// The handler for the request's `ActionHandler`. Nil leaves the request to the sending route, which reports a bad form or action.
     static func handler(for request: MailAPIRequest) -> AccountCall.Handler? {
         let parameters = request.query + form(of: request)
         guard let name = parameters.first(where: { $0.name == "Action" })?.value else { return nil }
-        if let action = actions[name] ?? SESTemplateCalls.actions[name] {
+        if let action = handlersByAction[name] ?? SESTemplateCalls.handlersByAction[name] {
             return { call in answer(name, try await action(parameters, call.account), id: call.requestID) }
         }
         guard request.method == "GET", !name.hasPrefix(bytes: "Send") else { return nil }
@@ -48,7 +48,7 @@ enum SESQueryCalls {
 
     private static func form(of request: MailAPIRequest) -> Parameters {
         guard request.method == "POST", request.body.count <= maximumFormBytes else { return [] }
-        // Look for `Action` in the first 64 KiB, so that send requests are not parsed twice. Clients put it near the start.
+        // Look for `ActionHandler` in the first 64 KiB, so that send requests are not parsed twice. Clients put it near the start.
         let text = request.body.withBytes(0..<min(request.body.count, 64 << 10)) { String(decoding: $0, as: UTF8.self) }
         guard text.contains(bytes: "Action="), !text.contains(bytes: "Action=Send"),
             let fields = try? FormField.read(request.body, contentType: request.header("Content-Type") ?? "")
@@ -57,17 +57,17 @@ enum SESQueryCalls {
     }
 
     private static func identities(_ parameters: Parameters, _ account: any Account) throws(RequestError) -> String {
-        var names = account.profile.identities
+        var names = account.profile.senderIdentities
         if let type = parameters.value("IdentityType") {
             guard type == "EmailAddress" || type == "Domain" else {
                 throw RequestError(.malformed, "IdentityType", "expected EmailAddress or Domain")
             }
             names = names.filter { $0.contains(bytes: "@") == (type == "EmailAddress") }
         }
-        let limit = try CallContext.number(parameters.value("MaxItems"), "MaxItems", in: 1...1000) ?? 1000
+        let limit = try CallContext.integerParameter(parameters.value("MaxItems"), "MaxItems", in: 1...1000) ?? 1000
         let page = Page(names, after: parameters.value("NextToken"), limit: limit) { $0 }
         return element("Identities", xmlMemberElements(page.items))
-            + (page.next.map { element("NextToken", $0.xmlEscaped) } ?? "")
+            + (page.nextCursor.map { element("NextToken", $0.xmlEscaped) } ?? "")
     }
 
     static func element(_ name: String, _ content: String) -> String { "<\(name)>\(content)</\(name)>" }

@@ -6,11 +6,12 @@ enum SESTemplateCalls {
     static var routes: [AccountCall.Route] {
         [
             .init("GET", "/v2/email/templates") { call in
-                let page = try await page(after: call.query("NextToken"), call.query("PageSize"), call.account)
+                let page = try await page(
+                    after: call.queryValue("NextToken"), call.queryValue("PageSize"), call.account)
                 let items = page.items.map {
                     ["TemplateName": $0.name, "CreatedTimestamp": $0.created.unixSeconds] as JSON
                 }
-                return .object((["TemplatesMetadata": items] as JSON).adding("NextToken", page.next))
+                return .object((["TemplatesMetadata": items] as JSON).adding("NextToken", page.nextCursor))
             },
             .init("POST", "/v2/email/templates") { try await save($0, isNew: true) },
             .init("PUT", "/v2/email/templates/*") { try await save($0, isNew: false) },
@@ -43,7 +44,7 @@ enum SESTemplateCalls {
         return .object([:])
     }
 
-    static var actions: [String: SESQueryCalls.Action] {
+    static var handlersByAction: [String: SESQueryCalls.ActionHandler] {
         typealias Calls = SESQueryCalls
         return [
             "CreateTemplate": { try await save($0, $1, isNew: true) },
@@ -75,7 +76,7 @@ enum SESTemplateCalls {
                             + Calls.element("CreatedTimestamp", $0.created.rfc3339))
                 }
                 return Calls.element("TemplatesMetadata", members.joined())
-                    + (page.next.map { Calls.element("NextToken", $0.xmlEscaped) } ?? "")
+                    + (page.nextCursor.map { Calls.element("NextToken", $0.xmlEscaped) } ?? "")
             },
         ]
     }
@@ -101,7 +102,7 @@ enum SESTemplateCalls {
     private static func page(after: String?, _ size: String?, _ account: any Account) async throws -> Page<
         (name: String, created: WallTime)
     > {
-        let limit = try CallContext.number(size, "the page size", in: 1...100) ?? 10
+        let limit = try CallContext.integerParameter(size, "the page size", in: 1...100) ?? 10
         return Page(try await account.templates(), after: after, limit: limit, key: \.name)
     }
 }

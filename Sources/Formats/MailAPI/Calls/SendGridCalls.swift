@@ -7,32 +7,32 @@ enum SendGridCalls {
         + suppressionRoutes("spam_reports", isComplaint: true)
         + ["blocks", "invalid_emails", "unsubscribes"].flatMap(emptySuppressionRoutes)
 
-    private static let scopes = [
+    private static let permissionScopes = [
         "mail.send", "mail.batch.create", "mail.batch.read", "user.scheduled_sends.create", "messages.read",
         "suppression.bounces.read", "suppression.bounces.delete", "suppression.spam_reports.read",
         "suppression.spam_reports.delete",
     ]
-    private static let noStoredStatusReason =
+    private static let cancellationIsFinalText =
         "scheduled_sends: a cancellation takes effect at once, so it cannot be listed, changed or undone"
 
     private static var generalRoutes: [AccountCall.Route] {
         [
-            .init("GET", "/v3/scopes") { _ in .object(["scopes": scopes]) },
-            .init("GET", "/v3/messages/*") { describe(try await $0.message(), key: $0.account.profile.name) },
+            .init("GET", "/v3/scopes") { _ in .object(["scopes": permissionScopes]) },
+            .init("GET", "/v3/messages/*") { describe(try await $0.requestedMessage(), key: $0.account.profile.name) },
             // Baton generates batch ids but does not store them, so it accepts any text as a batch id.
             .init("POST", "/v3/mail/batch") { .object(["batch_id": $0.requestID.description], status: 201) },
             .init("GET", "/v3/mail/batch/*") { .object(["batch_id": $0.lastPathParameter]) },
-            .init("POST", "/v3/user/scheduled_sends", cancel),
-            .init("GET", "/v3/user/scheduled_sends", rejected: noStoredStatusReason),
-            .init("GET", "/v3/user/scheduled_sends/*", rejected: noStoredStatusReason),
-            .init("PATCH", "/v3/user/scheduled_sends/*", rejected: noStoredStatusReason),
-            .init("DELETE", "/v3/user/scheduled_sends/*", rejected: noStoredStatusReason),
+            .init("POST", "/v3/user/scheduled_sends", cancelBatch),
+            .init("GET", "/v3/user/scheduled_sends", rejected: cancellationIsFinalText),
+            .init("GET", "/v3/user/scheduled_sends/*", rejected: cancellationIsFinalText),
+            .init("PATCH", "/v3/user/scheduled_sends/*", rejected: cancellationIsFinalText),
+            .init("DELETE", "/v3/user/scheduled_sends/*", rejected: cancellationIsFinalText),
         ]
     }
 
     // MARK: Messages
 
-    private static func cancel(_ call: CallContext) async throws -> MailAPIAnswer {
+    private static func cancelBatch(_ call: CallContext) async throws -> MailAPIAnswer {
         var body = try call.body()
         let (batch, status) = (try body.text("batch_id") ?? "", try body.text("status"))
         try body.rejectUnreadFields()
@@ -84,7 +84,7 @@ enum SendGridCalls {
     private static func suppressionRoutes(_ name: String, isComplaint: Bool) -> [AccountCall.Route] {
         let path = "/v3/suppression/" + name
         return [
-            .init("GET", path) { try await page($0, isComplaint: isComplaint) },
+            .init("GET", path) { try await suppressionPage($0, isComplaint: isComplaint) },
             .init("DELETE", path) { try await removeSuppressions($0, isComplaint: isComplaint) },
             .init("GET", path + "/*") { call in
                 let found = try await call.account.suppressions(of: [call.lastPathParameter])
@@ -107,14 +107,17 @@ enum SendGridCalls {
         ]
     }
 
-    private static func page(_ call: CallContext, isComplaint: Bool) async throws -> MailAPIAnswer {
-        let offset = try call.number("offset", in: 0...Int(Int32.max)) ?? 0
-        let limit = try call.number("limit", in: 1...500) ?? 500
+    private static func suppressionPage(_ call: CallContext, isComplaint: Bool) async throws -> MailAPIAnswer {
+        let offset = try call.integerParameter("offset", in: 0...Int(Int32.max)) ?? 0
+        let limit = try call.integerParameter("limit", in: 1...500) ?? 500
         // The filter is a prefix, in which `%` matches anything.
-        let filter = call.query("email")?.lowercased() ?? ""
+        let filter = call.queryValue("email")?.lowercased() ?? ""
         let parts = (filter.hasPrefix(bytes: "%") ? [""] : []) + filter.split(bytes: "%")
         let all = try await call.account.suppressions()
-            .created(from: call.time("start_time"), to: call.time("end_time").map { $0 + .milliseconds(999) })
+            .created(
+                from: call.timeParameter("start_time"),
+                to: call.timeParameter("end_time").map { $0 + .milliseconds(999) }
+            )
             .filter { $0.isComplaint == isComplaint && matches($0.address, parts) }
         return .list(all.dropFirst(offset).prefix(limit).map { describe($0) })
     }

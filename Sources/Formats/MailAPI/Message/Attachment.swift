@@ -9,7 +9,7 @@ struct Attachment: Sendable {
     /// The media type as the request gives it, perhaps with parameters.
     var type: String
     /// Whether the type is still unknown, because the request declares none and the built-in table lacks the extension.
-    private(set) var needsType = false
+    private(set) var needsMediaTypeLookup = false
     /// Whether the file is shown within the HTML, which refers to it by its content ID.
     let isInline: Bool
     /// The content ID, without angle brackets.
@@ -25,20 +25,21 @@ struct Attachment: Sendable {
         self.content = content
         self.isInline = isInline
         self.type = type ?? MediaTypes.builtIn.type(ofFile: name ?? "")
-        needsType = type == nil && self.type == MediaTypes.unknown
+        needsMediaTypeLookup = type == nil && self.type == MediaTypes.unknown
         try setName(name ?? "")
-        let parsed = try MediaType(self.type, content.field)
+        let parsed = try MediaType(self.type, content.requestFieldName)
         isUTF8Text =
             parsed.name.hasPrefix("text/") && parsed["charset"] == nil && !content.lineStatistics.isASCII
             && content.isUTF8
         guard let contentID, !contentID.isEmpty else { return }
         let id = contentID.removing(prefix: "<")?.removing(suffix: ">") ?? contentID
         self.contentID = try HeaderText.unfolded(
-            id, "the content ID of \(content.field)", limit: Attachment.maximumNameBytes)
+            id, "the content ID of \(content.requestFieldName)", limit: Attachment.maximumNameBytes)
     }
 
     mutating func setName(_ new: String) throws(RequestError) {
-        name = try HeaderText.unfolded(new, "the file name of \(content.field)", limit: Attachment.maximumNameBytes)
+        name = try HeaderText.unfolded(
+            new, "the file name of \(content.requestFieldName)", limit: Attachment.maximumNameBytes)
     }
 }
 
@@ -69,17 +70,17 @@ extension MailRequest {
             references += [id, escaped.joined(), id.percentEncoded].map { ("cid:\($0)", "cid:\(new)") }
         }
         guard let part = html, used != original else { return }
-        var variables = Variables(Placeholders(references.map(\.name)), part.field)
+        var variables = Variables(PlaceholderSyntax(references.map(\.name)), part.requestFieldName)
         for (name, value) in references { variables.set(name, value) }
         var (reader, bytes) = (SubstitutedText.Reader(try SubstitutedText(part, variables)), [UInt8]())
         while let piece = reader.next() { bytes += piece }
-        html = try MessagePart(text: BodyText(bytes), part.field)
+        html = try MessagePart(text: BodyText(bytes), part.requestFieldName)
     }
 
     /// Looks up the types that are still unknown in the system's MIME type table. Call this after computing `digest`, which must
     /// not depend on that table.
     package mutating func guessAttachmentTypes(from table: @autoclosure () -> MediaTypes) {
-        for index in attachments.indices where attachments[index].needsType {
+        for index in attachments.indices where attachments[index].needsMediaTypeLookup {
             attachments[index].type = table().type(ofFile: attachments[index].name)
         }
     }

@@ -16,7 +16,7 @@ package struct ContentReview: Sendable {
 
     /// The template variables that are printed but have no value.
     package let missingVariables: [String]
-    package let isEmpty: Bool
+    package let hasEmptyBody: Bool
     /// The target of a broken unsubscribe link: another service's merge tag, or a variable without a value.
     package let deadUnsubscribeLink: String?
     /// Descriptions of the mistakes, each worded to follow "the message", such as "has an empty body".
@@ -31,7 +31,7 @@ package struct ContentReview: Sendable {
         let html = HTMLText(source)
         let (subject, body) = (part(.subject), part(.text) + "\n" + html.text)
         missingVariables = output.missingVariables
-        isEmpty = !html.hasImage && body.unicodeScalars.allSatisfy(\.properties.isWhitespace)
+        hasEmptyBody = !html.hasImage && body.unicodeScalars.allSatisfy(\.properties.isWhitespace)
         let dead = html.links.filter { !$0.contains(bytes: ":") }.map { $0.truncated(toBytes: Self.maximumTagLength) }
         // Detect empty link targets, which result from template variables that have no value.
         let lacksTarget = HTMLScanner(source).lazy.flatMap(\.attributes).contains { attribute in
@@ -43,7 +43,7 @@ package struct ContentReview: Sendable {
         deadUnsubscribeLink = (dead + unfilled).first { link in
             ["unsub", "optout", "opt_out"].contains { link.lowercased().contains(bytes: $0) }
         }
-        if isEmpty { faults.append("has an empty body") }
+        if hasEmptyBody { faults.append("has an empty body") }
         if subject.isEmpty { faults.append("has an empty subject") }
         if let link = dead.first { faults.append("has a link to \(link), which is not a complete URL") }
         let element = HTMLScanner(source).first { Self.campaignMonitorElements.contains($0.name) }.map {

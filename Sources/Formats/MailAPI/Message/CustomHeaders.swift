@@ -54,7 +54,7 @@ extension MailRequest {
             if let value = try normalizeHeader(key, name, value) { kept.append((name, value)) }
         }
         headers = kept.reversed()
-        discardedBytes += max(0, givenBytes - headerBytes)
+        discardedHeaderBytes += max(0, givenBytes - headerBytes)
     }
 
     /// The value with which to write a custom field; nil if the field is dropped or merged into the request.
@@ -73,7 +73,7 @@ extension MailRequest {
             }
             return nil
         case "subject":
-            guard subject == nil || subject.map(DecodedText.decoded) == DecodedText.decoded(value) else {
+            guard subject == nil || subject.map(EncodedWordDecoder.decoded) == EncodedWordDecoder.decoded(value) else {
                 throw conflict
             }
             subject = subject ?? value

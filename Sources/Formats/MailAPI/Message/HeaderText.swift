@@ -29,7 +29,7 @@ enum HeaderText {
     }
 
     /// A complete header field, encoded as ASCII, folded, and ending in CRLF.
-    static func line(_ name: String, _ value: String) throws(RequestError) -> [UInt8] {
+    static func encodedField(_ name: String, _ value: String) throws(RequestError) -> [UInt8] {
         var bytes = Array("\(name): ".utf8)
         // Most fields are ASCII and fit on one line, so they need neither encoding nor folding.
         if bytes.count + value.utf8.count <= FoldedField.lineLength, value.utf8.allSatisfy({ $0 < 0x80 }) {

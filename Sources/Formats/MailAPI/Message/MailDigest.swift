@@ -8,7 +8,8 @@ extension MailCall {
     package var digests: [[UInt8]] {
         messages.map { message in
             guard case .success(let mail) = message else { return [] }
-            return mail.digest(usingPartHashes: mail.isCopy && size > MailCall.maximumRehashedBytes)
+            return mail.digest(
+                usingPartHashes: mail.isPersonalizedCopy && totalMessageBytes > MailCall.maximumRehashedBytes)
         }
     }
 }
@@ -32,12 +33,12 @@ extension MailRequest {
                 }
                 return add(part.hash)
             }
-            add(length: text.count)
+            add(length: text.byteCount)
             var reader = SubstitutedText.Reader(text)
             while let piece = reader.next() { hash.update(piece) }
         }
         func add(file part: MessagePart) {
-            if usingPartHashes { add(part.hash) } else { MessagePart.read(part.file) { hash.update($0) } }
+            if usingPartHashes { add(part.hash) } else { MessagePart.read(part.encodedContent) { hash.update($0) } }
         }
         for list in [from.map { [$0] } ?? [], to, cc, bcc, replyTo] {
             add(Array(list.map(\.text).joined(separator: ",").utf8))

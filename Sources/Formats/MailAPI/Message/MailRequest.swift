@@ -75,13 +75,13 @@ package struct MailRequest: Sendable {
     /// Whether the message is only checked, and not sent.
     package var isTest = false
     /// Whether a test message records `accepted` events, as in Mailgun's test mode.
-    package var hasTestEvents = false
-    package var bypass = SuppressionBypass()
+    package var recordsTestEvents = false
+    package var suppressionBypass = SuppressionBypass()
     /// Whether it is an error if all recipients are suppressed. Most providers accept such a message, and drop it.
     package var needsUnsuppressedRecipient = false
 
     /// The size in bytes of header fields that were read and then dropped. They still count towards the request's limits.
-    var discardedBytes = 0
+    var discardedHeaderBytes = 0
     /// The number of header field names listed so far in Mailgun's `suppress-headers` option.
     var suppressedHeaderCount = 0
 
@@ -89,13 +89,13 @@ package struct MailRequest: Sendable {
     package private(set) var originators = Originators(ofStuffed: [])
     /// The size of the message in bytes; a lower bound if a text is encoded.
     package private(set) var size = 0
-    /// The memory that the message takes besides its shared content, in bytes, including `discardedBytes`.
+    /// The memory that the message takes besides its shared content, in bytes, including `discardedHeaderBytes`.
     private(set) var fieldBytes = 0
     /// The cost of reading the content once. One step is 32 bytes of the request, or one byte compared with a placeholder.
     private(set) var processingCost = 0
     private var isContentPrepared = false
     /// Whether this is one of the copies of a personalized message, which share their content.
-    package private(set) var isCopy = false
+    package private(set) var isPersonalizedCopy = false
 
     // The tracking edits, set by `planTracking`. If set, each recipient gets a separate copy; if nil, the content is unchanged.
     package internal(set) var trackingPlan: TrackingPlan?
@@ -119,10 +119,10 @@ package struct MailRequest: Sendable {
     package var mayNeedRepair: Bool { raw != nil }
 
     /// The lower-case names of the fields to remove from a raw message.
-    package var removedFields: [String] { raw?.removedFields ?? [] }
+    package var headerNamesToRemove: [String] { raw?.headerNamesToRemove ?? [] }
 
     /// The parts in which variables are substituted.
-    var texts: [MessagePart] {
+    var textParts: [MessagePart] {
         [text, html, amp].compactMap(\.self) + alternatives.map(\.part) + rawSegments.compactMap(\.text)
     }
 
@@ -142,29 +142,29 @@ package struct MailRequest: Sendable {
         guard labels.count <= MailRequest.maximumLabels else { throw MailRequest.tooManyLabels }
         try splitRawMessage()
         try prepareContent()
-        isCopy = true
+        isPersonalizedCopy = true
     }
 
     private mutating func prepareContent() throws(RequestError) {
         // With a template there is no content yet: each copy renders its own bodies later.
         guard !isContentPrepared, template.reference == nil else { return }
         isContentPrepared = true
-        guard hasRawContent || !texts.isEmpty || !attachments.isEmpty else {
+        guard hasRawContent || !textParts.isEmpty || !attachments.isEmpty else {
             throw RequestError(.malformed, "text", "is missing: expected text, html or an attachment")
         }
         guard attachments.count + alternatives.count <= MailRequest.maximumAttachments else {
             throw RequestError(.tooLarge, "attachments", "expected at most \(MailRequest.maximumAttachments)")
         }
         // Blank alternatives are dropped, because mail readers show the last one even if it is empty.
-        if amp?.lineStatistics.isBlank == true, texts.count > 1 { amp = nil }
-        if html?.lineStatistics.isBlank == true, texts.count > 1 { html = nil }
-        if text?.count == 0, texts.count > 1 { text = nil }
+        if amp?.lineStatistics.isBlank == true, textParts.count > 1 { amp = nil }
+        if html?.lineStatistics.isBlank == true, textParts.count > 1 { html = nil }
+        if text?.byteCount == 0, textParts.count > 1 { text = nil }
         try normalizeContentIDs()
     }
 
     /// Validates and sizes the message, so that composing it cannot fail.
     mutating func check(maximumSize: Int) throws(RequestError) {
-        try completeFromRawHeader()
+        try fillAddressesFromRawHeader()
         guard from != nil else { throw RequestError(.malformed, "from", "is missing") }
         guard !to.isEmpty || !cc.isEmpty || !bcc.isEmpty else { throw RequestError(.malformed, "to", "is missing") }
         try renderTemplate()
@@ -176,15 +176,16 @@ package struct MailRequest: Sendable {
         }
         let layout = try MessageLayout(self, boundary: MessageLayout.longestBoundary)
         originators = Originators(ofStuffed: DotStuffing.stuffed(layout.header + (raw?.header.bytes ?? [])))
-        fieldBytes = layout.literalBytes + labelBytes + (variables?.size ?? 0) + 64 * (headers.count + labels.count)
-        fieldBytes += discardedBytes
-        processingCost = layout.sourceBytes / 32
+        fieldBytes =
+            layout.literalByteCount + labelBytes + (variables?.byteCount ?? 0) + 64 * (headers.count + labels.count)
+        fieldBytes += discardedHeaderBytes
+        processingCost = layout.sourceByteCount / 32
         if let syntax = variables?.syntax {
-            for part in texts { processingCost += try part.search(for: syntax).processingCost }
+            for part in textParts { processingCost += try part.search(for: syntax).processingCost }
         }
         size = layout.size.lowerBound
         if size <= maximumSize, layout.size.upperBound > maximumSize {
-            size = MessageWriter(layout).measure(upTo: maximumSize)
+            size = MessageWriter(layout).measureSize(upTo: maximumSize)
         }
         guard size <= maximumSize else {
             throw RequestError(.tooLarge, "the message is larger than \(maximumSize) bytes (smtp.maximumMessageSize)")

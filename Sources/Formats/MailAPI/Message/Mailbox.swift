@@ -37,7 +37,8 @@ package struct Mailbox: Hashable, Sendable {
             guard addresses.count == 1 else { throw .invalidAddress(String(decoding: piece, as: UTF8.self), field) }
             var name = ""
             if let angle = end(ofName: piece) {
-                name = DecodedText.decoded(String(decoding: unquoted(piece[..<angle]), as: UTF8.self).trimmingBlanks)
+                name = EncodedWordDecoder.decoded(
+                    String(decoding: unquoted(piece[..<angle]), as: UTF8.self).trimmingBlanks)
             }
             mailboxes.append(try Mailbox(name: name, address: addresses[0], field))
         }
@@ -74,7 +75,7 @@ package struct Mailbox: Hashable, Sendable {
     /// Splits a list at the commas that separate its mailboxes.
     private static func splitAtCommas(_ text: [UInt8]) -> [[UInt8]] {
         var pieces: [[UInt8]] = [[]]
-        var scan = QuoteScan()
+        var scan = QuotingState()
         for byte in text {
             if scan.consume(byte), byte == 0x2c { pieces.append([]) } else { pieces[pieces.count - 1].append(byte) }
         }
@@ -82,7 +83,7 @@ package struct Mailbox: Hashable, Sendable {
     }
 
     private static func end(ofName piece: [UInt8]) -> Int? {
-        var scan = QuoteScan()
+        var scan = QuotingState()
         return piece.firstIndex { byte in
             let isPlain = scan.isAtTopLevel
             _ = scan.consume(byte)
@@ -93,12 +94,12 @@ package struct Mailbox: Hashable, Sendable {
     /// The mailbox as it is written in a header field, before it is encoded as ASCII.
     var text: String {
         guard !name.isEmpty else { return address.description }
-        let isWord = name.utf8.allSatisfy { $0 >= 0x80 || $0 == 0x20 || isAtom($0) }
+        let isWord = name.utf8.allSatisfy { $0 >= 0x80 || $0 == 0x20 || isAtomCharacter($0) }
         return "\(isWord ? name : name.doubleQuoted) <\(address)>"
     }
 
     /// Whether the byte may appear in an atom (RFC 5322 §3.2.3).
-    private func isAtom(_ byte: UInt8) -> Bool {
+    private func isAtomCharacter(_ byte: UInt8) -> Bool {
         switch byte {
         case 0x30...0x39, 0x41...0x5a, 0x61...0x7a: true
         default: "!#$%&'*+-/=?^_`{|}~".utf8.contains(byte)
@@ -107,7 +108,7 @@ package struct Mailbox: Hashable, Sendable {
 }
 
 /// Tracks whether a position in a list of mailboxes is inside a quoted string, a comment or angle brackets.
-private struct QuoteScan {
+private struct QuotingState {
     private var isQuoted = false
     private var isEscaped = false
     private var isInAngle = false

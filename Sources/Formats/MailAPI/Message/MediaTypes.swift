@@ -21,14 +21,14 @@ package struct MediaTypes: Sendable {
             text/plain txt
             """)
 
-    private var types: [String: String] = [:]
+    private var typesByExtension: [String: String] = [:]
 
     /// - Parameter table: In the format of /etc/mime.types: a type and its extensions on each line.
     package init(table: String) {
         for line in table.lowercased().utf8.split(separator: 0x0a) {
             let words = line.prefix { $0 != UInt8(ascii: "#") }.split { $0 <= 0x20 }.map { String(Substring($0)) }
             guard let type = words.first, MediaTypes.isUsable(type) else { continue }
-            for name in words.dropFirst() where types[name] == nil { types[name] = type }
+            for name in words.dropFirst() where typesByExtension[name] == nil { typesByExtension[name] = type }
         }
     }
 
@@ -38,7 +38,7 @@ package struct MediaTypes: Sendable {
     }
 
     func type(ofFile name: String) -> String {
-        name.split(atLast: ".").flatMap { types[$0.after.lowercased()] } ?? MediaTypes.unknown
+        name.split(atLast: ".").flatMap { typesByExtension[$0.after.lowercased()] } ?? MediaTypes.unknown
     }
 }
 

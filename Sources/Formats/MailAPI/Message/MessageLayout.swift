@@ -35,7 +35,7 @@ struct MessageLayout: Sendable {
             case .verbatim(let part): pieces.append(.verbatim(part))
             case .text(let type, let fields, let part):
                 for (name, value) in fields {
-                    pieces.append(.literal(try HeaderText.line(name, try HeaderText.unfolded(value, name))))
+                    pieces.append(.literal(try HeaderText.encodedField(name, try HeaderText.unfolded(value, name))))
                 }
                 pieces += try MessageLayout.leaf(type, part, mail.variables)
             }
@@ -49,30 +49,30 @@ struct MessageLayout: Sendable {
             switch piece {
             case .literal(let bytes): size += bytes.count
             case .text(let text):
-                size += text.count + text.part.lineStatistics.bytesAddedByCRLF
+                size += text.byteCount + text.part.lineStatistics.bytesAddedByCRLF
                 // Quoted-printable takes up to three characters for each byte, plus soft line breaks.
-                if !text.isSevenBit { growth += text.count * 9 / 4 + 8 }
-            case .base64(let part): size += (part.count + 2) / 3 * 4 + (part.count + 56) / 57 * 2
-            case .attachedMessage(let part): size += part.count + part.lineStatistics.bytesAddedByCRLF
-            case .verbatim(let part), .raw(let part): size += part.count
+                if !text.isSevenBit { growth += text.byteCount * 9 / 4 + 8 }
+            case .base64(let part): size += (part.byteCount + 2) / 3 * 4 + (part.byteCount + 56) / 57 * 2
+            case .attachedMessage(let part): size += part.byteCount + part.lineStatistics.bytesAddedByCRLF
+            case .verbatim(let part), .raw(let part): size += part.byteCount
             }
         }
         return size...(size + growth)
     }
 
     /// The size of all headers and delimiters.
-    var literalBytes: Int {
+    var literalByteCount: Int {
         pieces.reduce(0) { total, piece in if case .literal(let bytes) = piece { total + bytes.count } else { total } }
     }
 
     /// The size of the content in the request, which may be far larger than in the message.
-    var sourceBytes: Int {
+    var sourceByteCount: Int {
         pieces.reduce(0) { total, piece in
             switch piece {
             case .literal: total
-            case .text(let text): total + text.part.file.text.range.count
+            case .text(let text): total + text.part.encodedContent.text.range.count
             case .base64(let part), .attachedMessage(let part), .verbatim(let part), .raw(let part):
-                total + part.file.text.range.count
+                total + part.encodedContent.text.range.count
             }
         }
     }
@@ -85,7 +85,7 @@ struct MessageLayout: Sendable {
             guard text.utf8.count <= MailRequest.maximumHeaderBytes / 2 else {
                 throw .tooLong(name, limit: MailRequest.maximumHeaderBytes / 2)
             }
-            header += try HeaderText.line(name, text)
+            header += try HeaderText.encodedField(name, text)
         }
         let isRaw = mail.raw != nil
         if !isRaw {
@@ -94,8 +94,8 @@ struct MessageLayout: Sendable {
             try add("Cc", mail.cc)
         }
         try add("Reply-To", mail.replyTo)
-        if !isRaw, let subject = mail.subject { header += try HeaderText.line("Subject", subject) }
-        for (name, value) in mail.headers { header += try HeaderText.line(name, value) }
+        if !isRaw, let subject = mail.subject { header += try HeaderText.encodedField("Subject", subject) }
+        for (name, value) in mail.headers { header += try HeaderText.encodedField(name, value) }
         if !isRaw { header += Array("MIME-Version: 1.0\r\n".utf8) }
         return header
     }
@@ -135,14 +135,14 @@ struct MessageLayout: Sendable {
         var type = withCalendarMethod(type, part)
         type["charset"] = text.isSevenBit ? "us-ascii" : "utf-8"
         return [
-            .literal(try HeaderText.line("Content-Type", type.text)),
+            .literal(try HeaderText.encodedField("Content-Type", type.text)),
             literal("Content-Transfer-Encoding: \(text.isSevenBit ? "7bit" : "quoted-printable")\r\n\r\n"), .text(text),
         ]
     }
 
     private static func leaf(_ attachment: Attachment) throws(RequestError) -> [Piece] {
         let part = attachment.content
-        var type = withCalendarMethod(try MediaType(attachment.type, part.field), part)
+        var type = withCalendarMethod(try MediaType(attachment.type, part.requestFieldName), part)
         // A composite type cannot be encoded (RFC 2046 §5.2.1), so content that needs an encoding is sent as a plain file.
         let isMessage = type.name.hasPrefix("message/") && part.lineStatistics.fitsSMTP
         if type.isComposite, !isMessage { type = MediaType(name: MediaTypes.unknown) }
@@ -153,8 +153,9 @@ struct MessageLayout: Sendable {
             disposition += "; filename=\(attachment.name.doubleQuoted)"
         }
         var header =
-            try HeaderText.line("Content-Type", type.text) + HeaderText.line("Content-Disposition", disposition)
-        if let id = attachment.contentID { header += try HeaderText.line("Content-ID", "<\(id)>") }
+            try HeaderText.encodedField("Content-Type", type.text)
+            + HeaderText.encodedField("Content-Disposition", disposition)
+        if let id = attachment.contentID { header += try HeaderText.encodedField("Content-ID", "<\(id)>") }
         let encoding = !isMessage ? "base64" : part.lineStatistics.isASCII ? "7bit" : "8bit"
         return [
             .literal(header), literal("Content-Transfer-Encoding: \(encoding)\r\n\r\n"),
@@ -166,7 +167,7 @@ struct MessageLayout: Sendable {
     private static func withCalendarMethod(_ type: MediaType, _ part: MessagePart) -> MediaType {
         guard type.name == "text/calendar" else { return type }
         var type = type
-        let lines = part.file.prefix(4096).split { $0 == 0x0d || $0 == 0x0a }.map {
+        let lines = part.encodedContent.prefix(4096).split { $0 == 0x0d || $0 == 0x0a }.map {
             String(decoding: $0, as: UTF8.self)
         }
         let method = lines.lazy.compactMap { $0.removing(prefix: "METHOD:") }.first {

@@ -25,7 +25,7 @@ final class MessagePart: Sendable {
             if lowest == 0 { hasNull = true }
             if highest > 0x20 { isBlank = false }
             if highest >= 0x80 { isASCII = false }
-            LineEnds.split(bytes) { text, end in
+            CRLFNormalizer.split(bytes) { text, end in
                 currentLineLength += text.count
                 longestLineLength = max(longestLineLength, currentLineLength)
                 if let end {
@@ -37,7 +37,7 @@ final class MessagePart: Sendable {
         }
     }
 
-    struct PlaceholderSearch {
+    struct PlaceholderSearchResult {
         /// How often each placeholder occurs.
         var counts: [[UInt8]: Int] = [:]
         /// The cost of the search, in the units of `MailRequest.processingCost`.
@@ -47,36 +47,36 @@ final class MessagePart: Sendable {
     private struct Cache {
         var lineStatistics: LineStatistics?
         var hash: [UInt8]?
-        var searches: [Placeholders: Result<PlaceholderSearch, RequestError>] = [:]
+        var placeholderSearches: [PlaceholderSyntax: Result<PlaceholderSearchResult, RequestError>] = [:]
         var encoded: [UInt8]?
     }
 
-    let file: BodyFile
+    let encodedContent: EncodedContent
     /// The name of the request field that holds the content, for error messages.
-    let field: String
+    let requestFieldName: String
     /// The decoded size in bytes.
-    let count: Int
+    let byteCount: Int
     private let cache = Mutex(Cache())
 
-    init(_ file: BodyFile, _ field: String) throws(RequestError) {
+    init(_ file: EncodedContent, _ field: String) throws(RequestError) {
         var (file, count) = (file, 0)
         // A part is read several times, so decode its escapes once if the request is small.
-        if file.text.form != .plain, file.text.body.count <= 256 << 10 { file.text = BodyText(file.text.bytes) }
+        if file.text.encoding != .plain, file.text.body.count <= 256 << 10 { file.text = BodyText(file.text.bytes) }
         guard MessagePart.read(file, { count += $0.count }) else {
             throw RequestError(.malformed, field, "expected base64")
         }
-        (self.file, self.field, self.count) = (file, field, count)
+        (self.encodedContent, self.requestFieldName, self.byteCount) = (file, field, count)
     }
 
     convenience init(text: BodyText, _ field: String) throws(RequestError) {
-        try self.init(BodyFile(text: text), field)
+        try self.init(EncodedContent(text: text), field)
         guard isUTF8 else { throw RequestError(.malformed, field, "expected UTF-8") }
     }
 
     /// Visits the decoded content in pieces. Returns false if it is not valid base64.
     @discardableResult
-    static func read(_ file: BodyFile, _ visit: ([UInt8]) -> Void) -> Bool {
-        var reader = BodyFileReader(file)
+    static func read(_ file: EncodedContent, _ visit: ([UInt8]) -> Void) -> Bool {
+        var reader = EncodedContentReader(file)
         var piece: [UInt8] = []
         while reader.read(into: &piece) {
             visit(piece)
@@ -88,7 +88,7 @@ final class MessagePart: Sendable {
     var isUTF8: Bool {
         guard !lineStatistics.isASCII else { return true }
         var (rest, isValid) = ([UInt8](), true)
-        MessagePart.read(file) { piece in
+        MessagePart.read(encodedContent) { piece in
             rest += piece
             // The last character may continue in the next piece.
             let end = rest.suffix(4).lastIndex { $0 & 0xc0 != 0x80 } ?? rest.count
@@ -101,7 +101,7 @@ final class MessagePart: Sendable {
     var lineStatistics: LineStatistics {
         cached(\.lineStatistics) {
             var lines = LineStatistics()
-            MessagePart.read(file) { lines.add($0) }
+            MessagePart.read(encodedContent) { lines.add($0) }
             return lines
         }
     }
@@ -109,30 +109,31 @@ final class MessagePart: Sendable {
     var hash: [UInt8] {
         cached(\.hash) {
             var hash = SHA256()
-            MessagePart.read(file) { hash.update($0) }
+            MessagePart.read(encodedContent) { hash.update($0) }
             return hash.finish()
         }
     }
 
-    func search(for syntax: Placeholders) throws(RequestError) -> PlaceholderSearch {
+    func search(for syntax: PlaceholderSyntax) throws(RequestError) -> PlaceholderSearchResult {
         // Not through `cached`, because a key path with a subscript is built anew on every call.
         try cache.withLock { cache in
             let result =
-                cache.searches[syntax]
+                cache.placeholderSearches[syntax]
                 ?? Result { () throws(RequestError) in
-                    var (search, reader) = (PlaceholderSearch(), PlaceholderReader(file, syntax))
+                    var (search, reader) = (PlaceholderSearchResult(), PlaceholderReader(encodedContent, syntax))
                     while let piece = reader.next() {
-                        try reader.checkProgress(field)
+                        try reader.checkComparisonLimit(requestFieldName)
                         if case .placeholder(let name) = piece { search.counts[name, default: 0] += 1 }
-                        guard search.counts.count <= Placeholders.maximumCount else {
+                        guard search.counts.count <= PlaceholderSyntax.maximumCount else {
                             throw RequestError(
-                                .tooLarge, field, "has more than \(Placeholders.maximumCount) different placeholders")
+                                .tooLarge, requestFieldName,
+                                "has more than \(PlaceholderSyntax.maximumCount) different placeholders")
                         }
                     }
                     search.processingCost = reader.processingCost
                     return search
                 }
-            cache.searches[syntax] = result
+            cache.placeholderSearches[syntax] = result
             return result
         }.get()
     }
@@ -156,7 +157,7 @@ struct SubstitutedText: Sendable {
     let variables: Variables?
     let placeholderCounts: [[UInt8]: Int]
     /// The size in bytes, before line ends are converted.
-    private(set) var count: Int
+    private(set) var byteCount: Int
     /// Whether the text needs no transfer encoding.
     private(set) var isSevenBit: Bool
 
@@ -167,12 +168,12 @@ struct SubstitutedText: Sendable {
         self.part = part
         self.variables = placeholders.isEmpty ? nil : variables
         var lines = part.lineStatistics
-        count = part.count
+        byteCount = part.byteCount
         for (name, occurrences) in placeholders {
             let value = try variables?.requiredValue(of: name) ?? []
-            count += occurrences * (value.count - name.count)
+            byteCount += occurrences * (value.count - name.count)
             // Assume the worst case: all values are in the longest line. A line ending in a value forces a transfer encoding,
-            // because converting it to CRLF would make `count` wrong.
+            // because converting it to CRLF would make `byteCount` wrong.
             lines.longestLineLength += occurrences * value.count
             if value.contains(where: { $0 < 0x20 || $0 >= 0x80 }) { lines.isASCII = false }
         }
@@ -184,7 +185,7 @@ struct SubstitutedText: Sendable {
         private let variables: Variables?
 
         init(_ text: SubstitutedText) {
-            source = PlaceholderReader(text.part.file, text.variables?.syntax ?? .literal([]))
+            source = PlaceholderReader(text.part.encodedContent, text.variables?.syntax ?? .literal([]))
             variables = text.variables
         }
 

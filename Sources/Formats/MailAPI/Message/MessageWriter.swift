@@ -26,7 +26,7 @@ package final class MessageWriter: Sendable {
     package convenience init(_ mail: MailRequest, boundary: String) throws(RequestError) {
         self.init(
             try MessageLayout(mail, boundary: boundary),
-            cachesParts: mail.isCopy && mail.size <= MessageWriter.maximumCachedMessageSize)
+            cachesParts: mail.isPersonalizedCopy && mail.size <= MessageWriter.maximumCachedMessageSize)
     }
 
     /// The next bytes of the message; nil at the end.
@@ -43,7 +43,7 @@ package final class MessageWriter: Sendable {
     }
 
     /// The message's exact size. Measuring stops early, at some size above the limit, if the message exceeds it.
-    func measure(upTo limit: Int) -> Int {
+    func measureSize(upTo limit: Int) -> Int {
         var size = 0
         while size <= limit, let piece = next() { size += piece.count }
         return size
@@ -71,10 +71,10 @@ package final class MessageWriter: Sendable {
 /// The state of encoding one piece of the layout.
 private enum PartEncoder {
     case literal(ArraySlice<UInt8>)
-    case text(SubstitutedText.Reader, LineEnds, QuotedPrintableLines?)
-    case base64(BodyFileReader, rest: [UInt8])
-    case attachedMessage(BodyFileReader, LineEnds)
-    case verbatim(BodyFileReader, skipsMailboxLine: Bool)
+    case text(SubstitutedText.Reader, CRLFNormalizer, QuotedPrintableEncoder?)
+    case base64(EncodedContentReader, rest: [UInt8])
+    case attachedMessage(EncodedContentReader, CRLFNormalizer)
+    case verbatim(EncodedContentReader, skipsMailboxLine: Bool)
 
     /// 57 bytes make a line of 76 characters (RFC 2045 §6.8).
     private static let bytesPerBase64Line = 57
@@ -86,13 +86,14 @@ private enum PartEncoder {
             case .literal(let bytes): .literal(bytes[...])
             case .text(let text)
             where text.isSevenBit && text.variables == nil && text.part.lineStatistics.bytesAddedByCRLF == 0:
-                .verbatim(BodyFileReader(text.part.file), skipsMailboxLine: false)
+                .verbatim(EncodedContentReader(text.part.encodedContent), skipsMailboxLine: false)
             case .text(let text):
-                .text(SubstitutedText.Reader(text), LineEnds(), text.isSevenBit ? nil : QuotedPrintableLines())
-            case .base64(let part): .base64(BodyFileReader(part.file), rest: [])
-            case .attachedMessage(let part): .attachedMessage(BodyFileReader(part.file), LineEnds())
-            case .verbatim(let part): .verbatim(BodyFileReader(part.file), skipsMailboxLine: false)
-            case .raw(let part): .verbatim(BodyFileReader(part.file), skipsMailboxLine: true)
+                .text(SubstitutedText.Reader(text), CRLFNormalizer(), text.isSevenBit ? nil : QuotedPrintableEncoder())
+            case .base64(let part): .base64(EncodedContentReader(part.encodedContent), rest: [])
+            case .attachedMessage(let part):
+                .attachedMessage(EncodedContentReader(part.encodedContent), CRLFNormalizer())
+            case .verbatim(let part): .verbatim(EncodedContentReader(part.encodedContent), skipsMailboxLine: false)
+            case .raw(let part): .verbatim(EncodedContentReader(part.encodedContent), skipsMailboxLine: true)
             }
     }
 

@@ -19,7 +19,7 @@ extension MailRequest {
     mutating func readMetadata(_ node: JSONNode?, _ field: String) throws(RequestError) -> [NamedValue] {
         guard let node else { return [] }
         guard case .object(let members) = node else {
-            throw RequestError(.malformed, field, "expected an object, got \(node.kind)")
+            throw RequestError(.malformed, field, "expected an object, got \(node.typeDescription)")
         }
         var pairs: [NamedValue] = []
         for (name, value) in members {
@@ -88,7 +88,7 @@ extension JSONNode {
     {
         switch self {
         case .null: return .null
-        case .boolean(let flag): return .flag(flag)
+        case .boolean(let flag): return .bool(flag)
         case .text(let text): return .text(try convert(text.string(field)))
         case .number(let text):
             let number = try text.string(field)

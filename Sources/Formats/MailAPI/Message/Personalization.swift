@@ -11,7 +11,7 @@ enum Personalization: Sendable {
     private static let maximumCopies = 1000
 
     /// The name of the request field or header field that requested personalization.
-    var field: String {
+    var requestFieldName: String {
         switch self {
         case .mailgun(_, let field): field
         case .sendGrid: SendGridHeader.name
@@ -19,10 +19,10 @@ enum Personalization: Sendable {
     }
 
     /// One function per `to` recipient, which builds that recipient's copy. Recipients in `cc` and `bcc` get every copy.
-    func copies(of mail: MailRequest) throws(RequestError) -> [() throws(RequestError) -> MailRequest] {
+    func copyBuilders(of mail: MailRequest) throws(RequestError) -> [() throws(RequestError) -> MailRequest] {
         guard (1...Personalization.maximumCopies).contains(mail.to.count) else {
             throw RequestError(
-                .malformed, "to", "expected 1 to \(Personalization.maximumCopies) recipients with \(field)")
+                .malformed, "to", "expected 1 to \(Personalization.maximumCopies) recipients with \(requestFieldName)")
         }
         var byAddress: [String: JSONNode] = [:]
         switch self {
@@ -32,7 +32,7 @@ enum Personalization: Sendable {
                 byAddress[(key.split(atLast: "<")?.after.removing(suffix: ">") ?? key).lowercased()] = value
             }
         case .mailgun(let node, _) where !node.isEmpty:
-            throw RequestError(.malformed, field, "expected an object, got \(node.kind)")
+            throw RequestError(.malformed, requestFieldName, "expected an object, got \(node.typeDescription)")
         case .mailgun: break
         case .sendGrid(let header): try header.checkListLengths(recipients: mail.to.count)
         }
@@ -42,7 +42,7 @@ enum Personalization: Sendable {
                 copy.to = [recipient]
                 switch self {
                 case .mailgun:
-                    var variables = Variables(builtInFor: recipient, field)
+                    var variables = Variables(builtInFor: recipient, requestFieldName)
                     try variables.add(
                         byAddress[recipient.address.description.lowercased()] ?? .null, prefix: "recipient.")
                     try copy.substitute(variables)

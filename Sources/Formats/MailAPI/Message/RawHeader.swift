@@ -7,8 +7,8 @@ struct RawHeader: Sendable {
 
     init(_ message: MessagePart) throws(RequestError) {
         // The end of a malformed header is known only after repair, so repair longer and longer prefixes until it is found.
-        for length in [4 << 10, 256 << 10, ContentCollector.maximumHeader] {
-            let prefix = message.file.prefix(2 * length)
+        for length in [4 << 10, 256 << 10, ContentCollector.maximumHeaderSize] {
+            let prefix = message.encodedContent.prefix(2 * length)
             // If the prefix has no LF, lines may end in a bare CR. That can be decided only for the whole message, so read more.
             guard prefix.count < 2 * length || prefix.dropLast().contains(0x0a) else { continue }
             let header = HeaderSection(ofStuffed: DotStuffing.stuffed(RawHeader.repaired(prefix)), limit: length)
@@ -17,13 +17,14 @@ struct RawHeader: Sendable {
             return
         }
         throw RequestError(
-            .tooLarge, message.field, "the header is larger than \(ContentCollector.maximumHeader >> 20) MiB")
+            .tooLarge, message.requestFieldName,
+            "the header is larger than \(ContentCollector.maximumHeaderSize >> 20) MiB")
     }
 
     init(bytes: [UInt8]) { self.bytes = bytes }
 
     static func repaired(_ message: [UInt8]) -> [UInt8] {
-        MessageRepair.repaired(message, defaults: MessageRepair.Defaults(domain: "", author: nil))
+        MessageRepair.repaired(message, defaults: MessageRepair.AddressDefaults(domain: "", author: nil))
     }
 
     /// The unfolded fields whose lower-case name passes `hasSigningKey`. Bytes that are not UTF-8 are read as Latin-1.

@@ -18,12 +18,13 @@ struct RawMail: Sendable {
     let message: MessagePart
     let header: RawHeader
     /// The lower-case names of the header fields to remove.
-    var removedFields: [String] = []
+    var headerNamesToRemove: [String] = []
 
     /// The decoded text parts in the message's first MiB, which is where mail programs put the bodies.
     func leadingTexts() throws(RequestError) -> [MessagePart] {
-        try MessageText.all(in: message.file.prefix(1 << 20)).compactMap(\.text).map { text throws(RequestError) in
-            try MessagePart(BodyFile(text: BodyText(text)), message.field)
+        try MessageTextPart.all(in: message.encodedContent.prefix(1 << 20)).compactMap(\.text).map {
+            text throws(RequestError) in
+            try MessagePart(EncodedContent(text: BodyText(text)), message.requestFieldName)
         }
     }
 }
@@ -36,13 +37,13 @@ extension MailRequest {
     /// Uses a raw message's `Return-Path` as the envelope sender, as Amazon SES does, unless the request specifies a sender.
     mutating func useReturnPath() throws(RequestError) {
         guard let path = raw?.header.fields({ $0 == "return-path" }).first?.value else { return }
-        raw?.removedFields.append("return-path")
+        raw?.headerNamesToRemove.append("return-path")
         guard from == nil, envelopeSender == nil, path != "<>" else { return }
         envelopeSender = try Mailbox.parseSingle(path, "Return-Path")?.address
     }
 
     /// Takes the sender and the recipients from a raw message, unless the request names them.
-    mutating func completeFromRawHeader() throws(RequestError) {
+    mutating func fillAddressesFromRawHeader() throws(RequestError) {
         guard let header = raw?.header else { return }
         if from == nil { from = try author(in: header) }
         if to.isEmpty, cc.isEmpty, bcc.isEmpty {
@@ -66,10 +67,10 @@ extension MailRequest {
 
     /// Converts a raw message to header fields and segments, in which variables can be substituted.
     mutating func splitRawMessage() throws(RequestError) {
-        try completeFromRawHeader()
+        try fillAddressesFromRawHeader()
         guard let raw = raw.take() else { return }
-        let field = raw.message.field
-        guard raw.message.count <= RawMail.maximumPersonalizedBytes else {
+        let field = raw.message.requestFieldName
+        guard raw.message.byteCount <= RawMail.maximumPersonalizedBytes else {
             throw RequestError(
                 .tooLarge, field,
                 "a personalized MIME message can have at most \(RawMail.maximumPersonalizedBytes) bytes")
@@ -78,16 +79,16 @@ extension MailRequest {
             envelopeSender = sender
             from = try author(in: raw.header)
         }
-        subject = raw.header.fields { $0 == "subject" }.first.map { DecodedText.decoded($0.value) }
+        subject = raw.header.fields { $0 == "subject" }.first.map { EncodedWordDecoder.decoded($0.value) }
         // Each copy gets its own recipient fields. An existing DKIM signature is dropped, because it would no longer match.
-        let replaced = ["from", "to", "cc", "bcc", "subject", "received", "dkim-signature"] + raw.removedFields
+        let replaced = ["from", "to", "cc", "bcc", "subject", "received", "dkim-signature"] + raw.headerNamesToRemove
         headers += raw.header.fields { !replaced.contains($0) && !$0.hasPrefix("content-") }
-            .map { ($0.name, DecodedText.decoded($0.value)) }
+            .map { ($0.name, EncodedWordDecoder.decoded($0.value)) }
         var content: [UInt8] = []
         for (name, value) in raw.header.fields({ $0.hasPrefix("content-") }) {
-            content += try HeaderText.line(name, try HeaderText.unfolded(value, name))
+            content += try HeaderText.encodedField(name, try HeaderText.unfolded(value, name))
         }
-        let message = RawHeader.repaired(raw.message.file.prefix(.max))
+        let message = RawHeader.repaired(raw.message.encodedContent.prefix(.max))
         let start = message.firstRange(of: Array("\r\n\r\n".utf8))?.upperBound ?? message.count
         rawSegments = try RawMail.segments(of: content + [0x0d, 0x0a] + message[start...], field)
     }
@@ -96,10 +97,10 @@ extension MailRequest {
 extension RawMail {
     fileprivate static func segments(of content: [UInt8], _ field: String) throws(RequestError) -> [Segment] {
         func verbatim(_ range: Range<Int>) throws(RequestError) -> Segment {
-            .verbatim(try MessagePart(BodyFile(text: BodyText(Array(content[range]))), field))
+            .verbatim(try MessagePart(EncodedContent(text: BodyText(Array(content[range]))), field))
         }
         var (segments, position) = ([Segment](), 0)
-        for part in MessageText.all(in: content) {
+        for part in MessageTextPart.all(in: content) {
             guard let text = part.text else {
                 throw RequestError(.malformed, field, "a \(part.type) part does not match its charset: send UTF-8")
             }

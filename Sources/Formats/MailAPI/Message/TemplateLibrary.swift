@@ -5,7 +5,8 @@ package import Templates
 /// The templates that one request uses. Each is loaded and parsed once, and the request's messages share one rendering budget.
 package final class TemplateLibrary: Sendable {
     /// Finds a template by its name or ID, and a version by its number or tag. It may block.
-    package typealias Source = @Sendable (_ name: String, _ version: String?) throws(RequestError) -> TemplateContent?
+    package typealias TemplateLoader =
+        @Sendable (_ name: String, _ version: String?) throws(RequestError) -> TemplateContent?
 
     private struct ParsedTemplate: Sendable {
         let template: Template
@@ -16,18 +17,18 @@ package final class TemplateLibrary: Sendable {
     /// The rendering budget that all messages of a request share, because they all stay in memory until they are queued.
     private static let renderingBudgetPerRequest = RenderingCost(steps: 50_000_000, bytes: 128 << 20)
 
-    private let source: Source
+    private let loader: TemplateLoader
     private let isForBroadcast: Bool
-    private let loaded = Mutex<[[String?]: Result<ParsedTemplate, RequestError>]>([:])
+    private let loadedTemplates = Mutex<[[String?]: Result<ParsedTemplate, RequestError>]>([:])
     private let spentRenderingCost = Mutex(RenderingCost(steps: 0, bytes: 0))
 
     /// - Parameter isForBroadcast: If true, names in the data ignore case, as contact attributes do, and `renderingBudgetPerRequest`
     ///   does not apply, because the caller limits the messages in memory.
-    package init(isForBroadcast: Bool = false, _ source: @escaping Source) {
-        (self.isForBroadcast, self.source) = (isForBroadcast, source)
+    package init(isForBroadcast: Bool = false, _ source: @escaping TemplateLoader) {
+        (self.isForBroadcast, self.loader) = (isForBroadcast, source)
     }
 
-    package var isUsed: Bool { loaded.withLock { !$0.isEmpty } }
+    package var hasLoadedTemplates: Bool { loadedTemplates.withLock { !$0.isEmpty } }
 
     /// Checks a template before it is saved.
     ///
@@ -55,21 +56,21 @@ package final class TemplateLibrary: Sendable {
         let layout = try main.content.layout.map { name throws(RequestError) in try load(name, nil, field) }
         try TemplateLibrary.checkLayout(main.content, layout?.content)
         let members = (layout?.defaults.members ?? []) + main.defaults.members + data
-        try spend(RenderingCost(steps: members.count, bytes: 0))
+        try chargeRenderingBudget(RenderingCost(steps: members.count, bytes: 0))
         let output: Template.Output
         do {
             output = try main.template.render(
                 .object(.init(members, ignoresCase: isForBroadcast)), in: layout?.template)
         } catch {
             // A failed rendering does not report its cost, so charge the per-message maximum to the request's budget.
-            try spend(RenderingCost(steps: RenderingCost.messageLimit.steps, bytes: 0))
+            try chargeRenderingBudget(RenderingCost(steps: RenderingCost.messageLimit.steps, bytes: 0))
             throw RequestError(error.exceedsLimit ? .tooLarge : .malformed, field, "\(name): \(error)")
         }
-        try spend(output.cost)
+        try chargeRenderingBudget(output.cost)
         return (output, main.template.dialect)
     }
 
-    func spend(_ cost: RenderingCost) throws(RequestError) {
+    func chargeRenderingBudget(_ cost: RenderingCost) throws(RequestError) {
         guard !isForBroadcast else { return }
         let limit = TemplateLibrary.renderingBudgetPerRequest
         let isWithin = spentRenderingCost.withLock {
@@ -85,16 +86,16 @@ package final class TemplateLibrary: Sendable {
     }
 
     private func load(_ name: String, _ version: String?, _ field: String) throws(RequestError) -> ParsedTemplate {
-        if let known = loaded.withLock({ $0[[name, version]] }) { return try known.get() }
+        if let known = loadedTemplates.withLock({ $0[[name, version]] }) { return try known.get() }
         let result = Result { () throws(RequestError) in
-            guard let content = try source(name, version) else {
+            guard let content = try loader(name, version) else {
                 let wanted = version.map { "\(name) with the version \($0)" } ?? name
                 throw RequestError(.unknownTemplate, field, "this key has no template \(wanted) (baton template add)")
             }
-            try spend(RenderingCost(steps: content.size, bytes: content.size))
+            try chargeRenderingBudget(RenderingCost(steps: content.size, bytes: content.size))
             return try TemplateLibrary.parse(content, field)
         }
-        loaded.withLock { $0[[name, version]] = result }
+        loadedTemplates.withLock { $0[[name, version]] = result }
         return try result.get()
     }
 
@@ -125,7 +126,7 @@ extension TemplateValue {
             guard count <= JSONReader.maximumValues else {
                 throw RequestError(.tooLarge, field, "has more than \(JSONReader.maximumValues) values")
             }
-            try library?.spend(RenderingCost(steps: 2 + node.shallowByteCount / 64, bytes: 0))
+            try library?.chargeRenderingBudget(RenderingCost(steps: 2 + node.shallowByteCount / 64, bytes: 0))
             switch node {
             case .null: return .null
             case .boolean(let flag): return .boolean(flag)
@@ -141,7 +142,7 @@ extension TemplateValue {
         switch node {
         case .object: self = try value(node)
         case _ where node.isEmpty: self = .null
-        default: throw RequestError(.malformed, field, "expected an object, got \(node.kind)")
+        default: throw RequestError(.malformed, field, "expected an object, got \(node.typeDescription)")
         }
     }
 }

@@ -10,14 +10,14 @@ struct TemplateOptions: Sendable {
     private(set) var reference: (name: String, field: String)?
     var version: String?
     /// The JSON objects with the template's data. A later object's members replace those of an earlier one.
-    private(set) var data: [(node: JSONNode, field: String)] = []
+    private(set) var jsonData: [(node: JSONNode, field: String)] = []
     /// Data that does not come from JSON.
     var values: [(name: String, value: TemplateValue)] = []
     /// As at SendGrid, the template wraps the request's subject and bodies, which replace `<%subject%>` and `<%body%>`.
     var wrapsRequestContent = false
     /// Whether to generate a plain-text body from the HTML if the template has none.
     var derivesTextFromHTML = false
-    /// Whether some of `data` is also stored as labels, as at Mailgun.
+    /// Whether some of `jsonData` is also stored as labels, as at Mailgun.
     var storesDataAsLabels = false
 
     /// Sets the template's name or ID, ignoring 0, which clients in typed languages send for no template.
@@ -26,12 +26,12 @@ struct TemplateOptions: Sendable {
     }
 
     mutating func addData(_ node: JSONNode?, _ field: String) {
-        if let node, !node.isEmpty { data.append((node, field)) }
+        if let node, !node.isEmpty { jsonData.append((node, field)) }
     }
 
     /// Rejects template data in a request without a template, because the data would be silently lost.
     func rejectUnusedData(without field: String) throws(RequestError) {
-        guard reference == nil, let first = data.first else { return }
+        guard reference == nil, let first = jsonData.first else { return }
         throw RequestError(.malformed, first.field, "has no effect without \(field)")
     }
 }
@@ -46,9 +46,9 @@ extension MailRequest {
         }
         let (output, dialect) = try library.render(
             name, version: template.version, try templateData(library), field: field)
-        if dialect.requiresValues, !output.missingVariables.isEmpty {
+        if dialect.rejectsMissingValues, !output.missingVariables.isEmpty {
             throw RequestError(
-                .malformed, template.data.last?.field ?? field,
+                .malformed, template.jsonData.last?.field ?? field,
                 "the template \(name) needs a value for \(output.missingVariables.joined(separator: ", "))")
         }
         if let rendered = output.parts[.subject], template.wrapsRequestContent || subject?.isEmpty != false {
@@ -66,7 +66,7 @@ extension MailRequest {
         if template.derivesTextFromHTML, text?.lineStatistics.isBlank != false, let source = output.parts[.html] {
             text = try body(HTMLText(Array(source.utf8)).text + "\n", besides: nil, library, field)
         }
-        unsubscribePlaceholders += dialect.unsubscribeNames.values.sorted()
+        unsubscribePlaceholders += dialect.unsubscribePlaceholders.values.sorted()
         areLabelsTemplateData = template.storesDataAsLabels
         template = TemplateOptions()
     }
@@ -74,7 +74,7 @@ extension MailRequest {
     private func templateData(_ library: TemplateLibrary) throws(RequestError) -> [(name: String, value: TemplateValue)]
     {
         var members = template.values
-        for (node, field) in template.data {
+        for (node, field) in template.jsonData {
             // Converting counts against the rendering budget: a request's messages may share large data, and each converts it.
             members += try TemplateValue(object: node, field, chargedTo: library) { text throws(RequestError) in
                 // Mailgun's clients pass each recipient's values as `%recipient.name%`.
@@ -82,7 +82,8 @@ extension MailRequest {
                     return text
                 }
                 let filled = try variables.substituted(text, limit: BodyText.maximumFieldBytes)
-                try library.spend(RenderingCost(steps: 16 + text.utf8.count / 4, bytes: filled.utf8.count))
+                try library.chargeRenderingBudget(
+                    RenderingCost(steps: 16 + text.utf8.count / 4, bytes: filled.utf8.count))
                 return filled
             }.members
         }
@@ -95,13 +96,13 @@ extension MailRequest {
         guard var rendered else { return own }
         if let own, !own.lineStatistics.isBlank, !template.wrapsRequestContent {
             throw RequestError(
-                .malformed, own.field, "the template already has this part; omit it from the request")
+                .malformed, own.requestFieldName, "the template already has this part; omit it from the request")
         }
         if template.wrapsRequestContent, let place = rendered.firstRange(bytes: "<%body%>", from: rendered.startIndex) {
-            try library.spend(RenderingCost(steps: 0, bytes: own?.count ?? 0))
-            let inserted = own.map { String(decoding: $0.file.prefix($0.count), as: UTF8.self) } ?? ""
+            try library.chargeRenderingBudget(RenderingCost(steps: 0, bytes: own?.byteCount ?? 0))
+            let inserted = own.map { String(decoding: $0.encodedContent.prefix($0.byteCount), as: UTF8.self) } ?? ""
             rendered.unicodeScalars.replaceSubrange(place, with: inserted.unicodeScalars)
         }
-        return try MessagePart(BodyFile(text: BodyText(Array(rendered.utf8))), field)
+        return try MessagePart(EncodedContent(text: BodyText(Array(rendered.utf8))), field)
     }
 }

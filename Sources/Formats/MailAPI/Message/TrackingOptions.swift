@@ -4,7 +4,7 @@ internal import Tracking
 
 /// A request's options for open tracking, click tracking and unsubscribe links.
 struct TrackingOptions: Sendable {
-    enum Clicks: Sendable { case none, html, text, both }
+    enum ClickTrackingScope: Sendable { case none, html, text, both }
 
     /// Baton's own placeholder for the unsubscribe link, in mail that belongs to a mailing list.
     static let unsubscribePlaceholder = "{{unsubscribe_url}}"
@@ -13,10 +13,10 @@ struct TrackingOptions: Sendable {
     static let maximumPlaceholders = 32
 
     /// The tracking switches; nil uses the configuration's default.
-    var opens: Bool?
-    var clicks: Clicks?
+    var tracksOpens: Bool?
+    var clickScope: ClickTrackingScope?
     var isPixelAtTop = false
-    var pixelTag: String?
+    var pixelPlaceholder: String?
     /// The mailing list that the message belongs to, and the request field that specified it.
     private(set) var list: (name: String, field: String)?
     /// Whether the list is `*` only because the message has an unsubscribe link and names no list.
@@ -42,14 +42,15 @@ struct TrackingOptions: Sendable {
     }
 
     /// Applies Postmark's `TrackLinks`. As with the other tracking options, an unknown value is ignored.
-    mutating func setPostmarkLinks(_ value: String) {
-        clicks =
-            ["none": Clicks.none, "htmlandtext": .both, "htmlonly": .html, "textonly": .text][value.lowercased()]
-            ?? clicks
+    mutating func applyPostmarkTrackLinks(_ value: String) {
+        clickScope =
+            ["none": ClickTrackingScope.none, "htmlandtext": .both, "htmlonly": .html, "textonly": .text][
+                value.lowercased()]
+            ?? clickScope
     }
 
     /// Parses a tracking switch such as `yes` or `disabled`; nil if the value is unclear.
-    static func flag(_ value: String) -> Bool? {
+    static func parseFlag(_ value: String) -> Bool? {
         if ["yes", "true", "1", "enabled"].contains(value.trimmingBlanks.lowercased()) { return true }
         return TestFlag.isOff(value) || value.lowercased() == "disabled" ? false : nil
     }
@@ -57,10 +58,12 @@ struct TrackingOptions: Sendable {
 
 /// The configured tracking defaults for one API key or user.
 package struct TrackingDefaults: Sendable {
-    var opens: Bool
-    var clicks: Bool
+    var tracksOpens: Bool
+    var tracksClicks: Bool
 
-    package init(opens: Bool, clicks: Bool) { (self.opens, self.clicks) = (opens, clicks) }
+    package init(tracksOpens: Bool, tracksClicks: Bool) {
+        (self.tracksOpens, self.tracksClicks) = (tracksOpens, tracksClicks)
+    }
 }
 
 extension MailRequest {
@@ -73,8 +76,10 @@ extension MailRequest {
         if defaults != nil { try obeyTrackingHeaders() }
         let found = try unsubscribePlaceholdersInUse()
         guard let defaults else {
-            if let list = tracking.list { throw RequestError(.malformed, list.field, RequestError.noUnsubscribeLinks) }
-            if let first = found.first { throw first.error(RequestError.noUnsubscribeLinks) }
+            if let list = tracking.list {
+                throw RequestError(.malformed, list.field, RequestError.noUnsubscribeLinksText)
+            }
+            if let first = found.first { throw first.error(RequestError.noUnsubscribeLinksText) }
             return
         }
         let isBroadcast = tracking.postmarkMessageStream?.lowercased().contains(bytes: "broadcast") == true
@@ -88,16 +93,16 @@ extension MailRequest {
         }
         list = tracking.list?.name
         var plan = TrackingPlan()
-        let clicks = tracking.clicks ?? (defaults.clicks ? .html : .none)
-        (plan.tracksOpens, plan.isPixelAtTop) = (tracking.opens ?? defaults.opens, tracking.isPixelAtTop)
+        let clicks = tracking.clickScope ?? (defaults.tracksClicks ? .html : .none)
+        (plan.tracksOpens, plan.isPixelAtTop) = (tracking.tracksOpens ?? defaults.tracksOpens, tracking.isPixelAtTop)
         (plan.tracksClicksInHTML, plan.tracksClicksInText) = (
             clicks == .html || clicks == .both, clicks == .text || clicks == .both
         )
-        plan.pixelPlaceholder = tracking.pixelTag
+        plan.pixelPlaceholder = tracking.pixelPlaceholder
         plan.unsubscribe = list.map {
             UnsubscribeLinks(list: $0, placeholders: Set(found.map(\.name)).sorted(), footer: tracking.footer)
         }
-        let own = list == nil ? [] : fields(named: "list-unsubscribe")
+        let own = list == nil ? [] : lowercasedHeaderValues(named: "list-unsubscribe")
         let hasOwnLink = own.contains { value in
             ["http://", "https://", "mailto:"].contains(where: value.contains(bytes:))
         }
@@ -105,11 +110,14 @@ extension MailRequest {
         plan.unsubscribe?.isComposedByBaton = !hasRawContent
         guard !plan.isEmpty else { return }
         if let raw {
-            let message = EditableMessage(RawHeader.repaired(raw.message.file.prefix(1 << 20)))
+            let message = EditableMessage(RawHeader.repaired(raw.message.encodedContent.prefix(1 << 20)))
             if message.isSignedOrEncrypted {
                 if let first = found.first { throw first.error("a signed or encrypted message cannot be changed") }
                 guard let list = tracking.list, !hasOwnLink else { return }
-                guard !fields(named: "dkim-signature").contains(where: { $0.contains(bytes: "list-unsubscribe") })
+                guard
+                    !lowercasedHeaderValues(named: "dkim-signature").contains(where: {
+                        $0.contains(bytes: "list-unsubscribe")
+                    })
                 else {
                     throw RequestError(
                         .malformed, list.field,
@@ -119,7 +127,7 @@ extension MailRequest {
                 (plan.tracksOpens, plan.tracksClicksInHTML, plan.tracksClicksInText) = (false, false, false)
             }
             // Only the first MiB was examined, so a longer message may still have an HTML body.
-            if raw.message.count <= 1 << 20, !message.bodies.contains(where: \.isHTML) { plan.tracksOpens = false }
+            if raw.message.byteCount <= 1 << 20, !message.bodies.contains(where: \.isHTML) { plan.tracksOpens = false }
         } else if html == nil, rawSegments.isEmpty {
             plan.tracksOpens = false
         }
@@ -127,7 +135,7 @@ extension MailRequest {
     }
 
     /// The values of a header field, in lower case.
-    private func fields(named name: String) -> [String] {
+    private func lowercasedHeaderValues(named name: String) -> [String] {
         (headers.filter { $0.name.lowercased() == name } + (raw?.header.fields { $0 == name } ?? [])).map {
             $0.value.lowercased()
         }
@@ -149,12 +157,12 @@ extension MailRequest {
         guard names.count <= TrackingOptions.maximumPlaceholders else {
             throw RequestError(.tooLarge, SendGridHeader.name, "names too many tags for unsubscribe links: use one")
         }
-        let (syntax, patterns) = (Placeholders(names), names.map(BytePattern.init))
+        let (syntax, patterns) = (PlaceholderSyntax(names), names.map(BytePattern.init))
         func uses(inParts parts: [MessagePart]) throws(RequestError) -> [PlaceholderUse] {
             var uses: [PlaceholderUse] = []
             for part in parts {
                 uses += try part.search(for: syntax).counts.keys.map {
-                    PlaceholderUse(name: String(decoding: $0, as: UTF8.self), field: part.field)
+                    PlaceholderUse(name: String(decoding: $0, as: UTF8.self), field: part.requestFieldName)
                 }
             }
             return uses
@@ -172,7 +180,7 @@ extension MailRequest {
         if let first = misplaced.first {
             throw first.error("unsubscribe links are put only into text, HTML and List-Unsubscribe")
         }
-        let inContent = try uses(inParts: texts + (raw?.leadingTexts() ?? [])) + uses(in: variables?.texts ?? [])
+        let inContent = try uses(inParts: textParts + (raw?.leadingTexts() ?? [])) + uses(in: variables?.texts ?? [])
         if let first = inContent.first(where: { $0.name.hasSuffix("_email%") || $0.name.hasPrefix("%recipient.") }) {
             throw first.error("baton fills in only the providers' placeholders for unsubscribe links")
         }

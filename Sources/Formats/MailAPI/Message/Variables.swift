@@ -2,48 +2,49 @@ internal import Primitives
 
 /// One recipient's values for the placeholders of a message. As at the providers, values are inserted without HTML escaping.
 struct Variables: Sendable {
-    let syntax: Placeholders
+    let syntax: PlaceholderSyntax
     /// The request's field that holds the values, for error messages.
-    let field: String
+    let requestFieldName: String
     /// The recipient whom the values are for, for error messages; may be empty.
     var recipient = ""
     /// The memory used by the values, in bytes, plus the size of input that was processed and then discarded.
-    var size = 0
+    var byteCount = 0
     private var values: [[UInt8]: [UInt8]] = [:]
 
-    init(_ syntax: Placeholders, _ field: String) {
+    init(_ syntax: PlaceholderSyntax, _ field: String) {
         self.syntax = syntax
-        self.field = field
+        self.requestFieldName = field
     }
 
     /// SendGrid's substitutions, whose names are the placeholders.
     init(literal pairs: [NamedValue], _ field: String) throws(RequestError) {
-        guard pairs.count <= Placeholders.maximumCount,
-            pairs.allSatisfy({ $0.name.utf8.count <= Placeholders.maximumLength })
+        guard pairs.count <= PlaceholderSyntax.maximumCount,
+            pairs.allSatisfy({ $0.name.utf8.count <= PlaceholderSyntax.maximumLength })
         else {
             throw RequestError(
                 .tooLarge, field,
-                "expected at most \(Placeholders.maximumCount) names of at most \(Placeholders.maximumLength) bytes")
+                "expected at most \(PlaceholderSyntax.maximumCount) names of at most \(PlaceholderSyntax.maximumLength) bytes"
+            )
         }
-        self.init(Placeholders(pairs.map(\.name)), field)
+        self.init(PlaceholderSyntax(pairs.map(\.name)), field)
         for (name, value) in pairs { set(name, value) }
     }
 
     mutating func set(_ name: String, _ value: String) {
         values[Array(name.utf8)] = Array(value.utf8)
-        size += name.utf8.count + value.utf8.count + 64
+        byteCount += name.utf8.count + value.utf8.count + 64
     }
 
     /// Adds an object's members, naming nested ones like `order.number`. Non-empty lists get no value, so using one is an error.
     mutating func add(_ node: JSONNode, prefix: String = "") throws(RequestError) {
         guard case .object(let members) = node else {
             if node.isEmpty { return }
-            throw RequestError(.malformed, field, "expected an object, got \(node.kind)")
+            throw RequestError(.malformed, requestFieldName, "expected an object, got \(node.typeDescription)")
         }
-        size += 8 * members.count
-        for (name, value) in members where prefix.utf8.count + name.utf8.count < Placeholders.maximumLength {
+        byteCount += 8 * members.count
+        for (name, value) in members where prefix.utf8.count + name.utf8.count < PlaceholderSyntax.maximumLength {
             if case .object = value { try add(value, prefix: "\(prefix)\(name).") }
-            if let text = try value.scalar("\(field).\(name)") ?? (value.isEmpty ? "" : nil) {
+            if let text = try value.scalarText("\(requestFieldName).\(name)") ?? (value.isEmpty ? "" : nil) {
                 set(prefix + name, text)
             }
         }
@@ -51,8 +52,8 @@ struct Variables: Sendable {
 
     func isDefined(_ placeholder: String) -> Bool { value(of: Array(placeholder.utf8)) != nil }
 
-    /// All values as text, each paired with `field` instead of its own name.
-    var texts: [NamedValue] { values.values.map { (field, String(decoding: $0, as: UTF8.self)) } }
+    /// All values as text, each paired with `requestFieldName` instead of its own name.
+    var texts: [NamedValue] { values.values.map { (requestFieldName, String(decoding: $0, as: UTF8.self)) } }
 
     /// Nil if the placeholder has no value.
     func value(of placeholder: [UInt8]) -> [UInt8]? {
@@ -71,17 +72,17 @@ struct Variables: Sendable {
         if let value = value(of: placeholder) { return value }
         let name = String(decoding: placeholder, as: UTF8.self)
         throw RequestError(
-            .malformed, field,
+            .malformed, requestFieldName,
             "\(name) has no value\(recipient.isEmpty ? "" : " for \(recipient)"); baton substitutes plain values only")
     }
 
     /// Replaces the placeholders in a short text. Those in bodies are replaced later, while the message is written.
     func substituted(_ text: String, limit: Int = HeaderText.maximumValueBytes) throws(RequestError) -> String {
         guard !text.isEmpty else { return text }
-        var reader = PlaceholderReader(BodyFile(text: BodyText(Array(text.utf8))), syntax)
+        var reader = PlaceholderReader(EncodedContent(text: BodyText(Array(text.utf8))), syntax)
         var (result, isChanged) = ([UInt8](), false)
         while let piece = reader.next() {
-            try reader.checkProgress(field)
+            try reader.checkComparisonLimit(requestFieldName)
             switch piece {
             case .text(let bytes): result += bytes
             case .placeholder(let name):
@@ -89,7 +90,7 @@ struct Variables: Sendable {
                 isChanged = true
             }
             guard !isChanged || result.count <= limit else {
-                throw RequestError(.tooLarge, field, "would make a field longer than \(limit) bytes")
+                throw RequestError(.tooLarge, requestFieldName, "would make a field longer than \(limit) bytes")
             }
         }
         return isChanged ? String(decoding: result, as: UTF8.self) : text
@@ -113,7 +114,7 @@ extension MailRequest {
         }
         func named(_ mailbox: Mailbox) throws(RequestError) -> Mailbox {
             var mailbox = mailbox
-            try mailbox.setName(try filled(mailbox.name), variables.field)
+            try mailbox.setName(try filled(mailbox.name), variables.requestFieldName)
             return mailbox
         }
         from = try from.map(named)
@@ -123,6 +124,6 @@ extension MailRequest {
         try substituteInLabels(filled)
         tags = try tags.map(filled)
         for index in attachments.indices { try attachments[index].setName(try filled(attachments[index].name)) }
-        discardedBytes += discarded
+        discardedHeaderBytes += discarded
     }
 }

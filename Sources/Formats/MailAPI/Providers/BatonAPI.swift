@@ -3,7 +3,7 @@ internal import SMTP
 
 /// Baton's own API (`/api/v1/openapi.json` describes it).
 struct BatonAPI: MailAPI {
-    static let maximumBatch = 500
+    static let maximumBatchSize = 500
 
     func read(_ request: MailAPIRequest) throws(RequestError) -> MailCall {
         let node = try JSONReader.read(request.body)
@@ -15,9 +15,9 @@ struct BatonAPI: MailAPI {
         let entries = try fields.objects("messages")
         let isTest = try fields.boolean("test") ?? false
         try fields.rejectUnreadFields()
-        guard (1...BatonAPI.maximumBatch).contains(entries.count) else {
+        guard (1...BatonAPI.maximumBatchSize).contains(entries.count) else {
             throw RequestError(
-                .malformed, "messages", "expected 1 to \(BatonAPI.maximumBatch) messages, got \(entries.count)")
+                .malformed, "messages", "expected 1 to \(BatonAPI.maximumBatchSize) messages, got \(entries.count)")
         }
         var call = MailCall(isAllOrNothing: false, maximumMessageSize: request.maximumMessageSize)
         for entry in entries {
@@ -37,13 +37,13 @@ struct BatonAPI: MailAPI {
         mail.replyTo = try fields.mailboxes("replyTo")
         mail.envelopeSender = try fields.mailbox("bouncesTo")?.address
         mail.subject = try fields.text("subject")
-        mail.text = try fields.body("text")
-        mail.html = try fields.body("html")
+        mail.text = try fields.messageBody("text")
+        mail.html = try fields.messageBody("html")
         mail.template.library = request.templates
         mail.template.setName(try fields.text("template"), fields.path("template"))
         if let version = fields.value("templateVersion") {
             let field = fields.path("templateVersion")
-            guard let text = try version.scalar(field) else {
+            guard let text = try version.scalarText(field) else {
                 throw RequestError(.malformed, field, "expected the number or tag of a version")
             }
             mail.template.version = text
@@ -53,7 +53,7 @@ struct BatonAPI: MailAPI {
         mail.headers = try fields.pairs("headers")
         mail.labels = try fields.pairs("labels")
         mail.addTags(try fields.texts("tags"))
-        (mail.tracking.opens, mail.tracking.clicks) = try (
+        (mail.tracking.tracksOpens, mail.tracking.clickScope) = try (
             fields.boolean("trackOpens"), fields.boolean("trackClicks").map { $0 ? .html : .none }
         )
         if let list = try fields.text("list") {
@@ -61,19 +61,19 @@ struct BatonAPI: MailAPI {
             mail.unsubscribePlaceholders = [TrackingOptions.unsubscribePlaceholder]
         }
         if try fields.boolean("bypassUnsubscribes") == true {
-            mail.bypass = .init(complaints: true, unsubscribes: true)
+            mail.suppressionBypass = .init(complaints: true, unsubscribes: true)
         }
         mail.requiresTLS = try fields.boolean("requireTls") ?? false
-        if fields.value("raw") != nil { try mail.setRaw(fields.file("raw")) }
+        if fields.value("raw") != nil { try mail.setRaw(fields.base64File("raw")) }
         for var file in try fields.objects("attachments") {
             let id = try file.text("contentId")
             mail.attachments.append(
                 try Attachment(
-                    file.file("content"), name: file.text("name"), type: file.text("type") ?? MediaTypes.unknown,
+                    file.base64File("content"), name: file.text("name"), type: file.text("type") ?? MediaTypes.unknown,
                     isInline: id != nil, contentID: id))
             try file.rejectUnreadFields()
         }
-        let hasContent = mail.subject?.isEmpty == false || !mail.texts.isEmpty || !mail.attachments.isEmpty
+        let hasContent = mail.subject?.isEmpty == false || !mail.textParts.isEmpty || !mail.attachments.isEmpty
         guard mail.raw == nil || !hasContent else {
             throw RequestError(
                 .malformed, fields.path("raw"), "is the whole message: omit subject, text, html and attachments")

@@ -4,9 +4,11 @@ internal import SMTP
 /// Header fields that set a provider's sending options. They can hold all recipients' data, so they are removed before delivery.
 package enum ControlHeaders {
     /// The lower-case names of Mailgun's and SendGrid's control fields.
-    package static let names: Set<String> = Set(MailgunOptions.byHeader.keys).union([SendGridHeader.name.lowercased()])
+    package static let providerHeaderNames: Set<String> = Set(MailgunOptions.byHeader.keys).union([
+        SendGridHeader.name.lowercased()
+    ])
     /// The fields that Baton obeys only while tracking is on. Otherwise they may be meant for the upstream.
-    package static let trackingNames: Set = [
+    package static let trackingHeaderNames: Set = [
         "x-pm-trackopens", "x-pm-track-opens", "x-pm-tracklinks", "x-pm-track-links", "x-pm-message-stream",
         "x-ses-list-management-options",
     ]
@@ -18,8 +20,8 @@ package enum ControlHeaders {
 extension MailRequest {
     /// Applies and removes the control headers. Returns how to personalize the message, if that was requested.
     mutating func obeyControlHeaders() throws(RequestError) -> Personalization? {
-        for (name, value) in try takeFields(ControlHeaders.batonHeaderNames) { try obey(own: name, value) }
-        for (name, value) in obeysProviderHeaders ? try takeFields(ControlHeaders.names) : [] {
+        for (name, value) in try extractHeaderFields(ControlHeaders.batonHeaderNames) { try obey(own: name, value) }
+        for (name, value) in obeysProviderHeaders ? try extractHeaderFields(ControlHeaders.providerHeaderNames) : [] {
             if let option = MailgunOptions.byHeader[name.lowercased()] {
                 try MailgunOptions.apply(option, value, field: name, to: &self)
             } else {
@@ -30,10 +32,11 @@ extension MailRequest {
     }
 
     mutating func obeyTrackingHeaders() throws(RequestError) {
-        for (name, value) in obeysProviderHeaders ? try takeFields(ControlHeaders.trackingNames) : [] {
+        for (name, value) in obeysProviderHeaders ? try extractHeaderFields(ControlHeaders.trackingHeaderNames) : [] {
             switch name.lowercased() {
-            case "x-pm-trackopens", "x-pm-track-opens": tracking.opens = TrackingOptions.flag(value) ?? tracking.opens
-            case "x-pm-tracklinks", "x-pm-track-links": tracking.setPostmarkLinks(value)
+            case "x-pm-trackopens", "x-pm-track-opens":
+                tracking.tracksOpens = TrackingOptions.parseFlag(value) ?? tracking.tracksOpens
+            case "x-pm-tracklinks", "x-pm-track-links": tracking.applyPostmarkTrackLinks(value)
             case "x-pm-message-stream":
                 tracking.postmarkMessageStream = value
                 unsubscribePlaceholders.append(PostmarkAPI.unsubscribePlaceholder)
@@ -63,34 +66,37 @@ extension MailRequest {
                 throw RequestError(
                     .malformed, name, "expected none, or opens and clicks with a comma between, got \"\(value)\"")
             }
-            tracking.opens = words.contains("opens")
-            tracking.clicks = words.contains("clicks") ? .html : TrackingOptions.Clicks.none
+            tracking.tracksOpens = words.contains("opens")
+            tracking.clickScope = words.contains("clicks") ? .html : TrackingOptions.ClickTrackingScope.none
         }
     }
 
     /// Removes the fields with these lower-case names, and returns those that have a value.
-    private mutating func takeFields(_ names: Set<String>) throws(RequestError) -> [NamedValue] {
-        let removed = raw?.removedFields ?? []
+    private mutating func extractHeaderFields(_ names: Set<String>) throws(RequestError) -> [NamedValue] {
+        let removed = raw?.headerNamesToRemove ?? []
         let inMessage = raw?.header.fields { names.contains($0) && !removed.contains($0) } ?? []
         let fields = headers.filter { names.contains($0.name.lowercased()) } + inMessage
         guard !fields.isEmpty else { return [] }
         let bytes = fields.reduce(0) { $0 + $1.value.utf8.count }
-        guard fields.count <= ControlHeaders.maximumFields, bytes <= ContentCollector.maximumHeader else {
+        guard fields.count <= ControlHeaders.maximumFields, bytes <= ContentCollector.maximumHeaderSize else {
             throw RequestError(
                 .tooLarge, fields[0].name,
                 "expected at most \(ControlHeaders.maximumFields) control headers, with at most "
-                    + "\(ContentCollector.maximumHeader) bytes in total")
+                    + "\(ContentCollector.maximumHeaderSize) bytes in total")
         }
-        discardedBytes += bytes + 64 * fields.count
+        discardedHeaderBytes += bytes + 64 * fields.count
         headers.removeAll { names.contains($0.name.lowercased()) }
-        raw?.removedFields += Set(inMessage.map { $0.name.lowercased() }).sorted()
+        raw?.headerNamesToRemove += Set(inMessage.map { $0.name.lowercased() }).sorted()
         // Libraries write long or non-ASCII values as encoded words.
-        return fields.map { ($0.name, DecodedText.decoded($0.value).trimmingBlanks) }.filter { !$0.value.isEmpty }
+        return fields.map { ($0.name, EncodedWordDecoder.decoded($0.value).trimmingBlanks) }.filter {
+            !$0.value.isEmpty
+        }
     }
 
     mutating func personalize(by new: Personalization) throws(RequestError) {
         if let personalization {
-            throw RequestError(.malformed, new.field, "cannot be combined with \(personalization.field)")
+            throw RequestError(
+                .malformed, new.requestFieldName, "cannot be combined with \(personalization.requestFieldName)")
         }
         personalization = new
     }

@@ -14,7 +14,7 @@ struct MailgunAPI: MailAPI {
             guard let message = try form.readSingleField("message") else {
                 throw RequestError(.malformed, "message", "is missing")
             }
-            try mail.setRaw(MessagePart(BodyFile(text: message.value), "message"))
+            try mail.setRaw(MessagePart(EncodedContent(text: message.value), "message"))
             // The `subject` field is ignored, because a MIME message has its own.
             _ = form.readFields("subject")
             // A MIME message without recipient variables gets no substitution. Register this placeholder so that it is rejected
@@ -57,17 +57,17 @@ struct MailgunAPI: MailAPI {
 
     private func readContent(_ form: inout FormReader, into mail: inout MailRequest) throws(RequestError) {
         mail.subject = try form.text("subject")
-        mail.text = try form.body("text")
-        mail.html = try form.body("html")
-        mail.amp = try form.body("amp-html")
+        mail.text = try form.messageBody("text")
+        mail.html = try form.messageBody("html")
+        mail.amp = try form.messageBody("amp-html")
         for isInline in [false, true] {
             // A browser sends an empty field without a name when no file was chosen.
             for field in form.readFields(isInline ? "inline" : "attachment")
             where !field.value.isEmpty || field.fileName?.isEmpty == false {
                 mail.attachments.append(
                     try Attachment(
-                        MessagePart(BodyFile(text: field.value), field.name), name: field.fileName,
-                        type: field.type?.isEmpty == true ? nil : field.type, isInline: isInline,
+                        MessagePart(EncodedContent(text: field.value), field.name), name: field.fileName,
+                        type: field.mediaType?.isEmpty == true ? nil : field.mediaType, isInline: isInline,
                         contentID: isInline ? field.fileName : nil))
             }
         }
@@ -76,12 +76,12 @@ struct MailgunAPI: MailAPI {
     /// Mailgun ignores unknown fields, so applications in production send some. Returns a warning for the first few.
     private func warningsForUnknownFields(_ fields: [FormField]) throws(RequestError) -> [String] {
         for field in fields {
-            let value = String(decoding: BodyFile(text: field.value).prefix(1000), as: UTF8.self)
+            let value = String(decoding: EncodedContent(text: field.value).prefix(1000), as: UTF8.self)
             let name = String(field.name.prefix(200))
             if TestFlag.resemblesFlagName(name), !TestFlag.isOff(value) {
                 throw RequestError(.malformed, field.name, "is not a known field; for a test, use o:testmode")
             }
-            if resemblesRecipients(name, value) {
+            if resemblesRecipientField(name, value) {
                 throw RequestError(
                     .malformed, field.name,
                     "is not a known field; recipients belong in to, cc, bcc and recipient-variables")
@@ -91,7 +91,7 @@ struct MailgunAPI: MailAPI {
     }
 
     /// Whether ignoring the field would leave someone out, or show the recipients of a batch to each other.
-    private func resemblesRecipients(_ name: String, _ value: String) -> Bool {
+    private func resemblesRecipientField(_ name: String, _ value: String) -> Bool {
         let words = name.lowercased().split { !$0.isLetter }
         let letters = words.joined()
         if letters.contains("reci"), letters.contains("var") { return true }

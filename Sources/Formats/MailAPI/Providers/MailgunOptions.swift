@@ -43,11 +43,11 @@ enum MailgunOptions {
         switch option {
         case .tag: mail.addTags([value])
         case .tracking:
-            mail.tracking.opens = mail.tracking.opens ?? clicks(value).map { $0 != .none }
-            mail.tracking.clicks = mail.tracking.clicks ?? clicks(value)
-        case .clicks: mail.tracking.clicks = clicks(value) ?? mail.tracking.clicks
-        case .opens: mail.tracking.opens = TrackingOptions.flag(value) ?? mail.tracking.opens
-        case .pixelAtTop: mail.tracking.isPixelAtTop = clicks(value).map { $0 != .none } ?? false
+            mail.tracking.tracksOpens = mail.tracking.tracksOpens ?? parseClickScope(value).map { $0 != .none }
+            mail.tracking.clickScope = mail.tracking.clickScope ?? parseClickScope(value)
+        case .clicks: mail.tracking.clickScope = parseClickScope(value) ?? mail.tracking.clickScope
+        case .opens: mail.tracking.tracksOpens = TrackingOptions.parseFlag(value) ?? mail.tracking.tracksOpens
+        case .pixelAtTop: mail.tracking.isPixelAtTop = parseClickScope(value).map { $0 != .none } ?? false
         case .variables:
             guard case .object(let members) = try JSONNode(document: BodyText(Array(value.utf8)), field) else {
                 throw RequestError(.malformed, field, "expected a JSON object")
@@ -64,11 +64,11 @@ enum MailgunOptions {
                     .malformed, field, "expected a date such as Fri, 25 Dec 2026 08:00:00 +0000, got \"\(value)\"")
             }
             mail.sendAt = time
-        case .testMode: if try isYes(value, field) { (mail.isTest, mail.hasTestEvents) = (true, true) }
+        case .testMode: if try isYes(value, field) { (mail.isTest, mail.recordsTestEvents) = (true, true) }
         case .requireTLS: if try isYes(value, field) { mail.requiresTLS = true }
         case .suppressHeaders:
             let names = value.lowercased().split(bytes: ",").map(\.trimmingBlanks).filter { $0.hasPrefix("x-") }
-                .filter { !ControlHeaders.names.contains($0) }
+                .filter { !ControlHeaders.providerHeaderNames.contains($0) }
             guard !names.isEmpty else { break }
             // Limit the number of names, because removing each one costs a pass over the header.
             mail.suppressedHeaderCount += names.count
@@ -76,7 +76,7 @@ enum MailgunOptions {
                 throw RequestError(.tooLarge, field, "expected at most 100 names")
             }
             mail.headers.removeAll { names.contains($0.name.lowercased()) }
-            mail.raw?.removedFields += names
+            mail.raw?.headerNamesToRemove += names
         case .templateName: mail.template.setName(value, field)
         case .templateVersion: mail.template.version = value
         case .templateVariables:
@@ -85,8 +85,8 @@ enum MailgunOptions {
         }
     }
 
-    private static func clicks(_ value: String) -> TrackingOptions.Clicks? {
-        value.lowercased() == "htmlonly" ? .html : TrackingOptions.flag(value).map { $0 ? .both : .none }
+    private static func parseClickScope(_ value: String) -> TrackingOptions.ClickTrackingScope? {
+        value.lowercased() == "htmlonly" ? .html : TrackingOptions.parseFlag(value).map { $0 ? .both : .none }
     }
 
     /// Rejects an unclear value, because guessing could send a test message, or send without TLS.

@@ -8,7 +8,7 @@ package let postmarkTestToken = "POSTMARK_API_TEST"
 struct PostmarkAPI: MailAPI {
     /// Postmark's unsubscribe placeholder without its braces, whose number and spacing vary.
     static let unsubscribePlaceholder = "pm:unsubscribe"
-    private static let maximumBatch = 500
+    private static let maximumBatchSize = 500
 
     func read(_ request: MailAPIRequest) throws(RequestError) -> MailCall {
         var node = try JSONReader.read(request.body)
@@ -21,8 +21,8 @@ struct PostmarkAPI: MailAPI {
             node = fields.value("Messages") ?? .null
             try fields.rejectUnreadFields()
         }
-        guard case .list(let items) = node, (1...PostmarkAPI.maximumBatch).contains(items.count) else {
-            throw RequestError(.malformed, "expected a list of 1 to \(PostmarkAPI.maximumBatch) messages")
+        guard case .list(let items) = node, (1...PostmarkAPI.maximumBatchSize).contains(items.count) else {
+            throw RequestError(.malformed, "expected a list of 1 to \(PostmarkAPI.maximumBatchSize) messages")
         }
         var call = MailCall(isAllOrNothing: false, maximumMessageSize: request.maximumMessageSize)
         for item in items {
@@ -50,14 +50,15 @@ struct PostmarkAPI: MailAPI {
         try readRecipients(&fields, into: &mail)
         mail.replyTo = try fields.mailboxes("ReplyTo")
         mail.subject = try fields.text("Subject")
-        mail.text = try fields.body("TextBody")
-        mail.html = try fields.body("HtmlBody")
+        mail.text = try fields.messageBody("TextBody")
+        mail.html = try fields.messageBody("HtmlBody")
         mail.headers = try fields.namedValues("Headers", name: "Name", value: "Value")
         for var file in try fields.objects("Attachments") {
             let (id, disposition) = try (file.text("ContentID"), file.text("Disposition")?.lowercased())
             mail.attachments.append(
                 try Attachment(
-                    file.file("Content"), name: file.text("Name"), type: file.text("ContentType") ?? MediaTypes.unknown,
+                    file.base64File("Content"), name: file.text("Name"),
+                    type: file.text("ContentType") ?? MediaTypes.unknown,
                     isInline: disposition.map { $0 == "inline" } ?? (id?.hasPrefix(bytes: "cid:") == true),
                     contentID: id?.removing(prefix: "cid:") ?? id))
             file.ignore("ContentLength")
@@ -65,13 +66,15 @@ struct PostmarkAPI: MailAPI {
         }
         if let tag = try fields.text("Tag") { mail.addTags([tag]) }
         mail.labels += try fields.pairs("Metadata")
-        mail.tracking.opens = try fields.trackingFlag("TrackOpens")
-        if let links = try fields.value("TrackLinks")?.scalar("TrackLinks") { mail.tracking.setPostmarkLinks(links) }
-        mail.tracking.postmarkMessageStream = try fields.value("MessageStream")?.scalar("MessageStream")
+        mail.tracking.tracksOpens = try fields.trackingFlag("TrackOpens")
+        if let links = try fields.value("TrackLinks")?.scalarText("TrackLinks") {
+            mail.tracking.applyPostmarkTrackLinks(links)
+        }
+        mail.tracking.postmarkMessageStream = try fields.value("MessageStream")?.scalarText("MessageStream")
         fields.ignore("InlineCss")
         mail.template.library = request.templates
         for name in ["TemplateAlias", "TemplateId"] {
-            mail.template.setName(try fields.value(name)?.scalar(name), name)
+            mail.template.setName(try fields.value(name)?.scalarText(name), name)
         }
         mail.template.addData(fields.value("TemplateModel"), "TemplateModel")
         try mail.template.rejectUnusedData(without: "TemplateId or TemplateAlias")
@@ -117,7 +120,7 @@ struct PostmarkAPI: MailAPI {
             switch result {
             case .success(let mail):
                 Outcome(
-                    to: mail.to.isEmpty ? nil : mail.to, submittedAt: request.time.rfc3339,
+                    to: mail.to.isEmpty ? nil : mail.to, submittedAt: request.receivedAt.rfc3339,
                     messageID: mail.uuid(at: index, of: request), errorCode: 0,
                     message: mail.suppressed.map {
                         "Message OK, but will not deliver to these \(PostmarkAPI.inactiveRecipientsMessage($0))"

@@ -2,7 +2,7 @@ internal import Primitives
 
 /// Resend's API: `POST /emails` and `/emails/batch`.
 struct ResendAPI: MailAPI {
-    private static let maximumBatch = 100
+    private static let maximumBatchSize = 100
 
     func read(_ request: MailAPIRequest) throws(RequestError) -> MailCall {
         let node = try JSONReader.read(request.body)
@@ -10,8 +10,8 @@ struct ResendAPI: MailAPI {
             return try MailCall(
                 message(ObjectReader(node), of: request), maximumMessageSize: request.maximumMessageSize)
         }
-        guard case .list(let items) = node, (1...ResendAPI.maximumBatch).contains(items.count) else {
-            throw RequestError(.malformed, "expected a list of 1 to \(ResendAPI.maximumBatch) emails")
+        guard case .list(let items) = node, (1...ResendAPI.maximumBatchSize).contains(items.count) else {
+            throw RequestError(.malformed, "expected a list of 1 to \(ResendAPI.maximumBatchSize) emails")
         }
         var call = MailCall(
             isAllOrNothing: request.header("x-batch-validation")?.lowercased() != "permissive",
@@ -33,15 +33,15 @@ struct ResendAPI: MailAPI {
         (mail.to, mail.cc, mail.bcc) = try (fields.mailboxes("to"), fields.mailboxes("cc"), fields.mailboxes("bcc"))
         mail.replyTo = try fields.mailboxes("reply_to") + fields.mailboxes("replyTo")
         mail.subject = try fields.text("subject")
-        mail.text = try fields.body("text")
-        mail.html = try fields.body("html")
+        mail.text = try fields.messageBody("text")
+        mail.html = try fields.messageBody("html")
         mail.headers = try fields.namedValues("headers", name: "name", value: "value")
         mail.attachments = try fields.objects("attachments").map(attachment)
         mail.labels = try fields.namedValues("tags", name: "name", value: "value")
         mail.takeTagsFromLabels()
         if let text = try fields.firstText("scheduled_at", "scheduledAt") {
             mail.sendAt = WallTime(rfc3339: text)
-            mail.delay = ResendAPI.delay(text)
+            mail.delay = ResendAPI.parseRelativeTime(text)
             if mail.sendAt == nil, mail.delay == nil {
                 throw RequestError(
                     .malformed, fields.path("scheduled_at"),
@@ -84,18 +84,18 @@ struct ResendAPI: MailAPI {
         if case .object(let members) = content { content = members.first { $0.name == "data" }?.value }
         switch content {
         case .text(let text):
-            let encoded = BodyFile(text: text, isBase64: true)
+            let encoded = EncodedContent(text: text, isBase64: true)
             let isPlain = mayBePlain && !MessagePart.read(encoded) { _ in }
-            return try MessagePart(isPlain ? BodyFile(text: text) : encoded, field)
-        case .byteList(let numbers): return try MessagePart(BodyFile(text: numbers), field)
-        case .list(let items) where items.isEmpty: return try MessagePart(BodyFile(text: BodyText([])), field)
+            return try MessagePart(isPlain ? EncodedContent(text: text) : encoded, field)
+        case .byteList(let numbers): return try MessagePart(EncodedContent(text: numbers), field)
+        case .list(let items) where items.isEmpty: return try MessagePart(EncodedContent(text: BodyText([])), field)
         case .null, nil: throw RequestError(.malformed, field, "is missing: expected base64 or a list of bytes")
         default: throw RequestError(.malformed, field, "expected base64 or a list of bytes from 0 to 255")
         }
     }
 
     /// Parses a relative time such as `in 1 min`, `in 2 hours` or `in 3 days`.
-    private static func delay(_ text: String) -> Duration? {
+    private static func parseRelativeTime(_ text: String) -> Duration? {
         let words = text.lowercased().split(separator: " ")
         guard words.count == 3, words[0] == "in", let count = Int64(words[1]), (0...1_000_000).contains(count) else {
             return nil

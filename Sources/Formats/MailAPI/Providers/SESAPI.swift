@@ -25,14 +25,16 @@ struct SESAPI: MailAPI {
     }
 
     static func setTrackingPlaceholders(in mail: inout MailRequest) {
-        (mail.unsubscribePlaceholders, mail.tracking.pixelTag) = ([unsubscribePlaceholder], "{{ses:openTracker}}")
+        (mail.unsubscribePlaceholders, mail.tracking.pixelPlaceholder) = (
+            [unsubscribePlaceholder], "{{ses:openTracker}}"
+        )
     }
 
     private func readSingle(_ fields: ObjectReader, _ request: MailAPIRequest) throws(RequestError) -> MailRequest {
         var fields = fields
         var mail = MailRequest()
         mail.template.library = request.templates
-        try readCommon(&fields, into: &mail)
+        try readCommonFields(&fields, into: &mail)
         try readDestination(&fields, into: &mail)
         guard var content = try fields.object("Content") else {
             throw RequestError(.malformed, "Content", "is missing")
@@ -45,10 +47,10 @@ struct SESAPI: MailAPI {
         }
         try fields.rejectUnreadFields()
         if var raw = try content.object("Raw") {
-            try mail.setRaw(raw.file("Data"))
+            try mail.setRaw(raw.base64File("Data"))
             try raw.rejectUnreadFields()
         } else if var simple = try content.object("Simple") {
-            try readSimple(&simple, into: &mail)
+            try readSimpleContent(&simple, into: &mail)
         } else if var template = try content.object("Template") {
             if let variables = try readTemplate(&template, into: &mail) { try mail.substitute(variables) }
         }
@@ -56,7 +58,7 @@ struct SESAPI: MailAPI {
         return mail
     }
 
-    private func readCommon(_ fields: inout ObjectReader, into mail: inout MailRequest) throws(RequestError) {
+    private func readCommonFields(_ fields: inout ObjectReader, into mail: inout MailRequest) throws(RequestError) {
         mail.from = try fields.mailbox("FromEmailAddress")
         mail.replyTo = try fields.mailboxes("ReplyToAddresses")
         mail.envelopeSender = try fields.mailbox("FeedbackForwardingEmailAddress")?.address
@@ -66,8 +68,8 @@ struct SESAPI: MailAPI {
         guard var overrides = try fields.object("ConfigurationOverrides"),
             var tracking = try overrides.object("Tracking")
         else { return }
-        mail.tracking.opens = try tracking.trackingFlag("OpenTrackingEnabled")
-        mail.tracking.clicks = try tracking.trackingFlag("ClickTrackingEnabled").map { $0 ? .html : .none }
+        mail.tracking.tracksOpens = try tracking.trackingFlag("OpenTrackingEnabled")
+        mail.tracking.clickScope = try tracking.trackingFlag("ClickTrackingEnabled").map { $0 ? .html : .none }
     }
 
     private func readDestination(_ fields: inout ObjectReader, into mail: inout MailRequest) throws(RequestError) {
@@ -78,11 +80,11 @@ struct SESAPI: MailAPI {
         try destination.rejectUnreadFields()
     }
 
-    private func readSimple(_ simple: inout ObjectReader, into mail: inout MailRequest) throws(RequestError) {
+    private func readSimpleContent(_ simple: inout ObjectReader, into mail: inout MailRequest) throws(RequestError) {
         mail.subject = try content("Subject", of: &simple) { fields throws(RequestError) in try fields.text("Data") }
         if var body = try simple.object("Body") {
-            mail.text = try content("Text", of: &body) { fields throws(RequestError) in try fields.body("Data") }
-            mail.html = try content("Html", of: &body) { fields throws(RequestError) in try fields.body("Data") }
+            mail.text = try content("Text", of: &body) { fields throws(RequestError) in try fields.messageBody("Data") }
+            mail.html = try content("Html", of: &body) { fields throws(RequestError) in try fields.messageBody("Data") }
             try body.rejectUnreadFields()
         }
         try readHeadersAndAttachments(&simple, into: &mail)
@@ -107,7 +109,7 @@ struct SESAPI: MailAPI {
         for var file in try fields.objects("Attachments") {
             mail.attachments.append(
                 try Attachment(
-                    file.file("RawContent"), name: file.text("FileName"), type: file.text("ContentType"),
+                    file.base64File("RawContent"), name: file.text("FileName"), type: file.text("ContentType"),
                     isInline: file.text("ContentDisposition") == "INLINE", contentID: file.text("ContentId")))
             file.ignore("ContentDescription", "ContentTransferEncoding")
             try file.rejectUnreadFields()
@@ -123,8 +125,8 @@ struct SESAPI: MailAPI {
         }
         if var content = try template.object("TemplateContent") {
             mail.subject = try content.text("Subject")
-            mail.text = try content.body("Text")
-            mail.html = try content.body("Html")
+            mail.text = try content.messageBody("Text")
+            mail.html = try content.messageBody("Html")
             try content.rejectUnreadFields()
         }
         try readHeadersAndAttachments(&template, into: &mail)
@@ -152,7 +154,7 @@ struct SESAPI: MailAPI {
     private func readBulk(_ fields: ObjectReader, _ request: MailAPIRequest) throws(RequestError) -> MailCall {
         var (fields, common) = (fields, MailRequest())
         common.template.library = request.templates
-        try readCommon(&fields, into: &common)
+        try readCommonFields(&fields, into: &common)
         common.labels = try fields.namedValues("DefaultEmailTags", name: "Name", value: "Value")
         guard var content = try fields.object("DefaultContent"), var template = try content.object("Template") else {
             throw RequestError(.malformed, "DefaultContent.Template", "is missing")
@@ -228,12 +230,13 @@ struct SESAPI: MailAPI {
                 results: results.map { result in
                     switch result {
                     case .success(let mail): Bulk.Entry(status: "SUCCESS", messageID: mail.id)
-                    case .failure(let error): Bulk.Entry(status: SESAPI.status(error), error: error.textWithField)
+                    case .failure(let error):
+                        Bulk.Entry(status: SESAPI.bulkEntryStatus(error), error: error.textWithField)
                     }
                 }))
     }
 
-    private static func status(_ error: RequestError) -> String {
+    private static func bulkEntryStatus(_ error: RequestError) -> String {
         switch error.kind {
         case .malformed: "INVALID_PARAMETER"
         case .foreignSender: "MAIL_FROM_DOMAIN_NOT_VERIFIED"

@@ -3,14 +3,14 @@ internal import SMTP
 
 /// Amazon SES v1, the query API. Its requests are forms, with list items named like `Destinations.member.1`.
 struct SESQueryAPI: MailAPI {
-    private static let actions = ["SendRawEmail", "SendEmail", "SendTemplatedEmail", bulkAction]
+    private static let sendActionNames = ["SendRawEmail", "SendEmail", "SendTemplatedEmail", bulkAction]
     private static let bulkAction = "SendBulkTemplatedEmail"
 
     func read(_ request: MailAPIRequest) throws(RequestError) -> MailCall {
         var form = try FormReader(request)
         let action = try form.text("Action") ?? ""
-        guard SESQueryAPI.actions.contains(action) else {
-            let names = SESQueryAPI.actions.joined(separator: ", ")
+        guard SESQueryAPI.sendActionNames.contains(action) else {
+            let names = SESQueryAPI.sendActionNames.joined(separator: ", ")
             throw RequestError(.notFound, "Action", "expected one of \(names), got \"\(action)\"")
         }
         var mail = MailRequest()
@@ -20,7 +20,7 @@ struct SESQueryAPI: MailAPI {
             guard let data = try form.readSingleField("RawMessage.Data") else {
                 throw RequestError(.malformed, "RawMessage.Data", "is missing")
             }
-            try mail.setRaw(MessagePart(BodyFile(text: data.value, isBase64: true), data.name))
+            try mail.setRaw(MessagePart(EncodedContent(text: data.value, isBase64: true), data.name))
         } else {
             mail.replyTo = try Mailbox.parseList(try list("ReplyToAddresses", &form), "ReplyToAddresses")
             mail.envelopeSender = try Mailbox.parseSingle(try form.text("ReturnPath"), "ReturnPath")?.address
@@ -28,8 +28,8 @@ struct SESQueryAPI: MailAPI {
         }
         if action == "SendEmail" {
             mail.subject = try form.text("Message.Subject.Data")
-            mail.text = try form.body("Message.Body.Text.Data")
-            mail.html = try form.body("Message.Body.Html.Data")
+            mail.text = try form.messageBody("Message.Body.Text.Data")
+            mail.html = try form.messageBody("Message.Body.Html.Data")
         } else if action != "SendRawEmail" {
             guard let name = try form.text("Template") else { throw RequestError(.malformed, "Template", "is missing") }
             mail.template.library = request.templates

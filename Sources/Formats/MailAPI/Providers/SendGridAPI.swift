@@ -76,7 +76,7 @@ struct SendGridAPI: MailAPI {
         var types: Set<String> = []
         for var content in try fields.objects("content") {
             let type = try MediaType(try content.text("type") ?? "", content.path("type"))
-            guard let part = try content.body("value") else {
+            guard let part = try content.messageBody("value") else {
                 throw RequestError(.malformed, content.path("value"), "is missing")
             }
             guard types.insert(type.name).inserted, !type.isComposite else {
@@ -94,7 +94,8 @@ struct SendGridAPI: MailAPI {
         for var file in try fields.objects("attachments") {
             mail.attachments.append(
                 try Attachment(
-                    file.file("content"), name: file.text("filename"), type: file.text("type") ?? MediaTypes.unknown,
+                    file.base64File("content"), name: file.text("filename"),
+                    type: file.text("type") ?? MediaTypes.unknown,
                     isInline: file.text("disposition")?.lowercased() == "inline",
                     contentID: file.firstText("content_id", "contentId")))
             // The Go library has this field, which SendGrid ignores.
@@ -112,9 +113,11 @@ struct SendGridAPI: MailAPI {
             throw RequestError(.malformed, settings.path("footer"), SendGridAPI.unsupportedOptionReason)
         }
         let bypassesAll = try enabledSetting("bypass_list_management", in: &settings) != nil
-        mail.bypass.bounces = try enabledSetting("bypass_bounce_management", in: &settings) != nil || bypassesAll
-        mail.bypass.complaints = try enabledSetting("bypass_spam_management", in: &settings) != nil || bypassesAll
-        mail.bypass.unsubscribes =
+        mail.suppressionBypass.bounces =
+            try enabledSetting("bypass_bounce_management", in: &settings) != nil || bypassesAll
+        mail.suppressionBypass.complaints =
+            try enabledSetting("bypass_spam_management", in: &settings) != nil || bypassesAll
+        mail.suppressionBypass.unsubscribes =
             try enabledSetting("bypass_unsubscribe_management", in: &settings) != nil || bypassesAll
         if var copy = try enabledSetting("bcc", in: &settings) {
             mail.bcc.append(try Mailbox(address: copy.text("email") ?? "", copy.path("email")))
@@ -124,10 +127,12 @@ struct SendGridAPI: MailAPI {
     }
 
     private func readTracking(_ settings: inout ObjectReader, into mail: inout MailRequest) throws(RequestError) {
-        if var opens = try settings.object("open_tracking") { try SendGridAPI.readOpens(&opens, into: &mail) }
-        if var clicks = try settings.object("click_tracking") { try SendGridAPI.readClicks(&clicks, into: &mail) }
+        if var opens = try settings.object("open_tracking") { try SendGridAPI.readOpenTracking(&opens, into: &mail) }
+        if var clicks = try settings.object("click_tracking") {
+            try SendGridAPI.readClickTracking(&clicks, into: &mail)
+        }
         guard var subscription = try enabledSetting("subscription_tracking", in: &settings) else { return }
-        try SendGridAPI.readSubscription(&subscription, ("substitution_tag", "text", "html"), into: &mail)
+        try SendGridAPI.readSubscriptionTracking(&subscription, ("substitution_tag", "text", "html"), into: &mail)
     }
 
     private func enabledSetting(_ name: String, in settings: inout ObjectReader) throws(RequestError) -> ObjectReader? {
@@ -183,20 +188,21 @@ extension [NamedValue] {
 
 /// Reads the tracking settings, which the API and the `X-SMTPAPI` header field share.
 extension SendGridAPI {
-    static func readOpens(_ settings: inout ObjectReader, into mail: inout MailRequest) throws(RequestError) {
-        mail.tracking.opens = try settings.trackingFlag("enable")
-        mail.tracking.pixelTag = try validatedSubstitutionTag(
+    static func readOpenTracking(_ settings: inout ObjectReader, into mail: inout MailRequest) throws(RequestError) {
+        mail.tracking.tracksOpens = try settings.trackingFlag("enable")
+        mail.tracking.pixelPlaceholder = try validatedSubstitutionTag(
             settings.firstText("substitution_tag", "replace"), settings.path)
     }
 
-    static func readClicks(_ settings: inout ObjectReader, into mail: inout MailRequest) throws(RequestError) {
+    static func readClickTracking(_ settings: inout ObjectReader, into mail: inout MailRequest) throws(RequestError) {
         guard let isOn = try settings.trackingFlag("enable") else { return }
-        mail.tracking.clicks =
-            try !isOn ? TrackingOptions.Clicks.none : settings.trackingFlag("enable_text") == true ? .both : .html
+        mail.tracking.clickScope =
+            try !isOn
+            ? TrackingOptions.ClickTrackingScope.none : settings.trackingFlag("enable_text") == true ? .both : .html
     }
 
     /// Reads subscription tracking. As at SendGrid, the unsubscribe link replaces the tag, or becomes a footer if there is no tag.
-    static func readSubscription(
+    static func readSubscriptionTracking(
         _ settings: inout ObjectReader, _ names: (tag: String, text: String, html: String), into mail: inout MailRequest
     ) throws(RequestError) {
         if let tag = try validatedSubstitutionTag(settings.text(names.tag), settings.path(names.tag)) {
@@ -222,7 +228,7 @@ extension SendGridAPI {
     }
 
     private static func validatedSubstitutionTag(_ text: String?, _ field: String) throws(RequestError) -> String? {
-        guard text?.utf8.count ?? 0 > Placeholders.maximumLength else { return text }
-        throw .tooLong(field, limit: Placeholders.maximumLength)
+        guard text?.utf8.count ?? 0 > PlaceholderSyntax.maximumLength else { return text }
+        throw .tooLong(field, limit: PlaceholderSyntax.maximumLength)
     }
 }

@@ -48,14 +48,16 @@ struct SendGridHeader: Sendable {
 
     private static func list(_ node: JSONNode?, _ field: String) throws(RequestError) -> [JSONNode] {
         guard let node else { return [] }
-        guard let items = node.items else { throw RequestError(.malformed, field, "expected a list, got \(node.kind)") }
+        guard let items = node.items else {
+            throw RequestError(.malformed, field, "expected a list, got \(node.typeDescription)")
+        }
         return items
     }
 
     private static func apply(_ filters: inout ObjectReader, to mail: inout MailRequest) throws(RequestError) {
         func enabled(_ name: String) throws(RequestError) -> ObjectReader? {
             guard var filter = try filters.object(name), var settings = try filter.object("settings"),
-                let flag = try settings.value("enable")?.scalar(settings.path("enable")), !TestFlag.isOff(flag)
+                let flag = try settings.value("enable")?.scalarText(settings.path("enable")), !TestFlag.isOff(flag)
             else { return nil }
             return settings
         }
@@ -64,21 +66,21 @@ struct SendGridHeader: Sendable {
             throw RequestError(.malformed, settings.path, SendGridAPI.unsupportedOptionReason)
         }
         if var settings = try enabled("subscriptiontrack") {
-            try SendGridAPI.readSubscription(&settings, ("replace", "text/plain", "text/html"), into: &mail)
+            try SendGridAPI.readSubscriptionTracking(&settings, ("replace", "text/plain", "text/html"), into: &mail)
         }
         if var filter = try filters.object("opentrack"), var settings = try filter.object("settings") {
-            try SendGridAPI.readOpens(&settings, into: &mail)
+            try SendGridAPI.readOpenTracking(&settings, into: &mail)
         }
         if var filter = try filters.object("clicktrack"), var settings = try filter.object("settings") {
-            try SendGridAPI.readClicks(&settings, into: &mail)
+            try SendGridAPI.readClickTracking(&settings, into: &mail)
         }
         if var copy = try enabled("bcc") { mail.bcc += try copy.mailboxes("email") }
         if try enabled("bypass_list_management") != nil {
-            mail.bypass = .init(bounces: true, complaints: true, unsubscribes: true)
+            mail.suppressionBypass = .init(bounces: true, complaints: true, unsubscribes: true)
         }
-        if try enabled("bypass_bounce_management") != nil { mail.bypass.bounces = true }
-        if try enabled("bypass_spam_management") != nil { mail.bypass.complaints = true }
-        if try enabled("bypass_unsubscribe_management") != nil { mail.bypass.unsubscribes = true }
+        if try enabled("bypass_bounce_management") != nil { mail.suppressionBypass.bounces = true }
+        if try enabled("bypass_spam_management") != nil { mail.suppressionBypass.complaints = true }
+        if try enabled("bypass_unsubscribe_management") != nil { mail.suppressionBypass.unsubscribes = true }
         filters.ignore("ganalytics", "spamcheck", "dkim", "domainkeys", "gravatar")
         try filters.rejectUnreadFields()
     }
@@ -96,14 +98,14 @@ struct SendGridHeader: Sendable {
     func personalize(_ mail: inout MailRequest, at index: Int) throws(RequestError) {
         let field = "\(SendGridHeader.name).sub"
         let pairs = try substitutions.map { name, values throws(RequestError) -> NamedValue in
-            guard let text = try values[index].scalar(field) ?? (values[index].isEmpty ? "" : nil) else {
+            guard let text = try values[index].scalarText(field) ?? (values[index].isEmpty ? "" : nil) else {
                 throw RequestError(.malformed, "\(field).\(name)", "expected a list of strings")
             }
             return (name, text)
         }
         try mail.substitute(Variables(substitutions: pairs, sections: sections, field))
         guard !sendTimes.isEmpty else { return }
-        guard let seconds = try sendTimes[index].scalar(field).flatMap({ Int($0) }) else {
+        guard let seconds = try sendTimes[index].scalarText(field).flatMap({ Int($0) }) else {
             throw RequestError(.malformed, "\(SendGridHeader.name).send_each_at", "expected Unix times")
         }
         mail.sendAt = DateText.time(unix: seconds)
@@ -126,6 +128,6 @@ extension Variables {
         let filled = try expanded(sections, by: self)
         try self.init(literal: filled + expanded(substitutions, by: Variables(literal: filled, field)), field)
         // Each copy processes all sections again, so their full size counts towards the request's limits, even if few are used.
-        size = max(size, sections.reduce(0) { $0 + $1.value.utf8.count + 64 })
+        byteCount = max(byteCount, sections.reduce(0) { $0 + $1.value.utf8.count + 64 })
     }
 }

@@ -13,7 +13,7 @@ extension [UInt8] {
             command.append("MAIL FROM:<")
             if let path = request.reversePath { command.append(path.bytes) }
             command.append(0x3e)
-            if offers.size, let size = request.size {
+            if offers.supportsSize, let size = request.size {
                 command.append(" SIZE=")
                 command.append(decimal: size)
             }
@@ -26,7 +26,7 @@ extension [UInt8] {
 
     private mutating func append(_ options: EnvelopeOptions, _ offers: Capabilities) {
         if offers.dsn {
-            switch options.returned {
+            switch options.returnedContent {
             case .whole: append(text: " RET=FULL")
             case .header: append(text: " RET=HDRS")
             case nil: break
@@ -37,7 +37,7 @@ extension [UInt8] {
             }
         }
         if options.tls == .required, offers.requireTLS { append(text: " REQUIRETLS") }
-        if let priority = options.priority, offers.priority {
+        if let priority = options.priority, offers.supportsPriority {
             append(text: priority < 0 ? " MT-PRIORITY=-" : " MT-PRIORITY=")
             append(decimal: UInt64(priority.magnitude))
         }
@@ -132,14 +132,14 @@ extension Address {
     /// Whether the address has no control byte and fits into a command line. RFC 5321 §4.5.3.1 allows only 256 octets, but a longer
     /// address that Baton accepted is still relayed.
     fileprivate var isFitForCommand: Bool {
-        !bytes.isEmpty && bytes.count <= 900 && !bytes.withUnsafeBytes { $0.hasControl }
+        !bytes.isEmpty && bytes.count <= 900 && !bytes.withUnsafeBytes { $0.hasControlCharacter }
     }
 }
 
 /// Turns dot-stuffed content into BDAT chunks: the command with the size, then that many octets (RFC 3030 §2).
 package struct ChunkWriter: Sendable {
     /// The number of chunks produced so far.
-    package private(set) var count = 0
+    package private(set) var chunkCount = 0
     private var unstuffer = DotUnstuffer()
 
     package init() {}
@@ -151,7 +151,7 @@ package struct ChunkWriter: Sendable {
         content.reserveCapacity(stuffed.count)
         stuffed.withUnsafeBytes { unstuffer.append($0, to: &content) }
         if content.isEmpty { return [] }
-        count += 1
+        chunkCount += 1
         var chunk: [UInt8] = []
         chunk.reserveCapacity(content.count + 32)
         chunk.append(text: "BDAT ")

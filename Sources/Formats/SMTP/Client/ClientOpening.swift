@@ -107,7 +107,9 @@ extension ClientSession {
     private mutating func fail(_ text: String, _ reply: Reply?, _ actions: inout [Action]) {
         let isAboutAccess = phase == .login && reply == nil
         actions.append(
-            .failed(UpstreamFailure(stage: stage, reply: reply, text: text, isLoginNegotiationFailure: isAboutAccess)))
+            .failed(
+                ConnectionSetupFailure(stage: stage, reply: reply, text: text, isLoginNegotiationFailure: isAboutAccess)
+            ))
         output.append(text: "QUIT\r\n")
         close(&actions)
     }

@@ -84,16 +84,16 @@ package struct ClientSession: ~Copyable, Sendable {
         case authenticate(mechanism: String, challenge: String?)
         indirect case ready(Capabilities)
         /// Start a new timeout from now, replacing the previous one.
-        case wait(Deadline)
+        case wait(TimeoutKind)
         case finished(TransactionResult)
         /// The connection never became ready.
-        indirect case failed(UpstreamFailure)
+        indirect case failed(ConnectionSetupFailure)
         /// Close the connection after flushing the writes. Always the last action.
         case close
     }
 
     /// What the session is waiting for. `ClientTimeouts.limit` gives the duration.
-    package enum Deadline: Hashable, Sendable { case greeting, command, data, finalDot, none }
+    package enum TimeoutKind: Hashable, Sendable { case greeting, command, data, finalDot, none }
 
     enum Phase: Hashable { case greeting, ehlo, helo, startTLS, handshake, login, sender, reset, open, closed }
 
@@ -109,17 +109,17 @@ package struct ClientSession: ~Copyable, Sendable {
     var phase = Phase.greeting
     var parser = ReplyParser()
     var login = ClientLogin()
-    /// The active transaction, and the one queued behind it; `next` is nil whenever `current` is. They are properties rather than
+    /// The active transaction, and the one queued behind it; `nextTransaction` is nil whenever `currentTransaction` is. They are properties rather than
     /// enum payloads, so that they are mutated in place.
-    private var current: ClientTransaction?
-    private var next: ClientTransaction?
+    private var currentTransaction: ClientTransaction?
+    private var nextTransaction: ClientTransaction?
     private var needsReset = false
     private var isQuitting = false
     /// The commands that are collected for one write at the end of the current event.
     var output: [UInt8] = []
-    private var lastDeadline = Deadline.none
+    private var lastDeadline = TimeoutKind.none
     var hasNewReply = false
-    private let layout = AddressOnly()
+    private let addressOnlyMarker = InPlaceAccessMarker()
 
     package init(_ configuration: Configuration) {
         self.configuration = configuration
@@ -130,7 +130,7 @@ package struct ClientSession: ~Copyable, Sendable {
 
     package var isClosed: Bool { phase == .closed }
     /// Whether another transaction may begin, either at once or queued after the current one.
-    package var mayBegin: Bool { phase == .open && !isQuitting && next == nil }
+    package var mayBeginTransaction: Bool { phase == .open && !isQuitting && nextTransaction == nil }
     /// Whether the next transaction's commands are written before the current one's final reply arrives.
     package var usesPipelining: Bool { capabilities.pipelining && configuration.pipelining }
     package var sendsChunks: Bool { configuration.chunking && capabilities.chunking && usesPipelining }
@@ -138,7 +138,7 @@ package struct ClientSession: ~Copyable, Sendable {
     private static let lastChunk = Array("BDAT 0 LAST\r\n".utf8)
     private static let finalDot = Array(".\r\n".utf8)
     /// The indices in the request of the current transaction's recipients that the upstream has accepted.
-    package var acceptedRecipients: [Int] { current?.acceptedRecipients ?? [] }
+    package var acceptedRecipients: [Int] { currentTransaction?.acceptedRecipients ?? [] }
 
     package var stage: Stage {
         switch phase {
@@ -146,7 +146,7 @@ package struct ClientSession: ~Copyable, Sendable {
         case .ehlo, .helo: .ehlo
         case .startTLS, .handshake: .startTLS
         case .login: .login
-        case .sender, .reset, .open, .closed: current?.stage ?? .mail
+        case .sender, .reset, .open, .closed: currentTransaction?.stage ?? .mail
         }
     }
 
@@ -157,7 +157,7 @@ package struct ClientSession: ~Copyable, Sendable {
             while !rest.isEmpty, phase != .closed {
                 // Ignore plaintext after the reply to STARTTLS, because an attacker may have injected it (CVE-2011-0411).
                 if phase == .handshake { break }
-                let (consumed, reply) = try parser.next(rest, routine: current?.step.expectedSuccessCode)
+                let (consumed, reply) = try parser.next(rest, routine: currentTransaction?.step.expectedSuccessCode)
                 rest = UnsafeRawBufferPointer(rebasing: rest[consumed...])
                 guard let reply else { break }
                 handleReply(reply, &actions)
@@ -173,13 +173,13 @@ package struct ClientSession: ~Copyable, Sendable {
         case .reply(let reply): handleReply(reply, &actions)
         case .begin(let request): begin(request, &actions)
         case .contentSent(let id, let chunks):
-            if current?.request.id == id, current?.step == .content {
-                current?.contentSent = true
-                current?.unansweredChunks += chunks
-                if let due = current?.unansweredChunks, due < 0 {
+            if currentTransaction?.request.id == id, currentTransaction?.step == .content {
+                currentTransaction?.contentSent = true
+                currentTransaction?.unansweredChunks += chunks
+                if let due = currentTransaction?.unansweredChunks, due < 0 {
                     end(.protocolError("more replies than chunks"), &actions)
                 } else {
-                    finishIfPermitted(&actions)
+                    sendFinalDotIfPermitted(&actions)
                 }
             }
         case .permitFinalDot(let id): setFinalDotPermission(id, .granted, &actions)
@@ -213,16 +213,16 @@ package struct ClientSession: ~Copyable, Sendable {
         output = []
     }
 
-    private var deadline: Deadline {
+    private var deadline: TimeoutKind {
         switch phase {
         case .greeting: .greeting
         case .ehlo, .helo, .startTLS, .handshake, .login, .sender, .reset: .command
         case .closed: .none
         case .open:
-            switch current?.step {
+            switch currentTransaction?.step {
             case nil, .queued: .none
             case .reset, .mail, .recipient, .data: .command
-            case .content: current?.contentSent == true ? .none : .data
+            case .content: currentTransaction?.contentSent == true ? .none : .data
             case .finalDot, .emptyDot: .finalDot
             }
         }
@@ -242,11 +242,11 @@ extension ClientSession {
         switch phase {
         case .closed: return
         case .open:
-            current?.stop(reason)
+            currentTransaction?.stop(reason)
             finishTransaction(usable: false, &actions)
         default:
             output = []
-            actions.append(.failed(UpstreamFailure(stage: stage, text: reason.description)))
+            actions.append(.failed(ConnectionSetupFailure(stage: stage, text: reason.description)))
             close(&actions)
         }
     }
@@ -255,7 +255,7 @@ extension ClientSession {
 // Transactions.
 extension ClientSession {
     private mutating func begin(_ request: TransactionRequest, _ actions: inout [Action]) {
-        guard mayBegin else {
+        guard mayBeginTransaction else {
             assert(phase == .closed || isQuitting, "begin without mayBegin")
             var transaction = ClientTransaction(request)
             transaction.stop(.connectionLost("the session has ended"))
@@ -269,40 +269,44 @@ extension ClientSession {
         guard !request.recipients.isEmpty else {
             return actions.append(.finished(ClientTransaction(request).result(usable: true, stale: false)))
         }
-        if current == nil {
-            current = ClientTransaction(request)
-            openCurrent(&actions)
+        if currentTransaction == nil {
+            currentTransaction = ClientTransaction(request)
+            startCurrentTransaction(&actions)
         } else {
-            next = ClientTransaction(request)
-            if current?.step == .finalDot || current?.step == .emptyDot { openNext() }
+            nextTransaction = ClientTransaction(request)
+            if currentTransaction?.step == .finalDot || currentTransaction?.step == .emptyDot {
+                pipelineNextTransaction()
+            }
         }
     }
 
-    private mutating func openCurrent(_ actions: inout [Action]) {
-        guard current?.permission != .refused else { return dropConnection(&actions) }
+    private mutating func startCurrentTransaction(_ actions: inout [Action]) {
+        guard currentTransaction?.permission != .refused else { return dropConnection(&actions) }
         let (pipelined, isChunked) = (usesPipelining, sendsChunks)
-        current?.open(
+        currentTransaction?.open(
             capabilities, reset: needsReset, pipelined: pipelined, isChunked: isChunked, into: &output)
         needsReset = false
     }
 
     /// Pipelines the next transaction after a final dot. The dot resets the upstream's state, so no RSET is needed.
-    private mutating func openNext() {
-        guard usesPipelining, next?.permission != .refused else { return }
+    private mutating func pipelineNextTransaction() {
+        guard usesPipelining, nextTransaction?.permission != .refused else { return }
         let isChunked = sendsChunks
-        next?.open(capabilities, reset: false, pipelined: true, isChunked: isChunked, into: &output)
+        nextTransaction?.open(capabilities, reset: false, pipelined: true, isChunked: isChunked, into: &output)
     }
 
     mutating func handleTransactionReply(_ reply: Reply, _ actions: inout [Action]) {
-        switch current?.handle(reply, into: &output) {
+        switch currentTransaction?.handle(reply, into: &output) {
         case nil: close(&actions)  // Unsolicited: an idle timeout's 421, or a protocol error.
         case .proceed: break
         case .sendContent:
-            guard current?.permission != .refused, let id = current?.request.id else { return dropConnection(&actions) }
+            guard currentTransaction?.permission != .refused, let id = currentTransaction?.request.id else {
+                return dropConnection(&actions)
+            }
             actions.append(.sendContent(id))
         case .sendEmptyDot:
             output.append(text: ".\r\n")
-            openNext()
+            pipelineNextTransaction()
         case .ended(let usable): finishTransaction(usable: usable, &actions)
         }
     }
@@ -310,39 +314,40 @@ extension ClientSession {
     private mutating func setFinalDotPermission(
         _ id: UInt64, _ permission: ClientTransaction.FinalDotPermission, _ actions: inout [Action]
     ) {
-        if current?.request.id == id, current?.step != .finalDot {
-            current?.permission = permission
-            if permission == .refused { dropConnection(&actions) } else { finishIfPermitted(&actions) }
-        } else if next?.request.id == id {
-            next?.permission = permission
+        if currentTransaction?.request.id == id, currentTransaction?.step != .finalDot {
+            currentTransaction?.permission = permission
+            if permission == .refused { dropConnection(&actions) } else { sendFinalDotIfPermitted(&actions) }
+        } else if nextTransaction?.request.id == id {
+            nextTransaction?.permission = permission
             // If none of its commands is written yet, only this transaction ends. Otherwise the connection is dropped
             // when the transaction becomes current.
-            if permission == .refused, var refused = next, refused.step == .queued {
-                next = nil
+            if permission == .refused, var refused = nextTransaction, refused.step == .queued {
+                nextTransaction = nil
                 refused.stop(.notPermitted)
                 actions.append(.finished(refused.result(usable: true, stale: false)))
             }
         }
     }
 
-    private mutating func finishIfPermitted(_ actions: inout [Action]) {
-        guard let id = current?.request.id, current?.step == .content, current?.contentSent == true,
-            current?.permission == .granted
+    private mutating func sendFinalDotIfPermitted(_ actions: inout [Action]) {
+        guard let id = currentTransaction?.request.id, currentTransaction?.step == .content,
+            currentTransaction?.contentSent == true,
+            currentTransaction?.permission == .granted
         else { return }
-        current?.markFinalDotSent()
+        currentTransaction?.markFinalDotSent()
         flush(&actions)
         actions.append(.writeDot(id))
-        openNext()
+        pipelineNextTransaction()
     }
 
     private mutating func dropConnection(_ actions: inout [Action]) {
-        current?.stop(.notPermitted)
+        currentTransaction?.stop(.notPermitted)
         finishTransaction(usable: false, &actions)
     }
 
     /// Reports the results of the current transaction, then starts the next one or closes.
     private mutating func finishTransaction(usable: Bool, _ actions: inout [Action]) {
-        if let done = current.take() {
+        if let done = currentTransaction.take() {
             let stale = completedTransactionCount > 0 && done.endedByPeer && !done.isMailAnswered
             needsReset = done.needsReset
             completedTransactionCount += 1
@@ -350,24 +355,24 @@ extension ClientSession {
         }
         guard usable else {
             output = []
-            if var waiting = next.take() {
+            if var waiting = nextTransaction.take() {
                 // The next transaction's MAIL was never answered, so report a stale connection, which does not count as an attempt.
                 waiting.stop(.connectionLost("the session ended during the previous transaction"))
                 actions.append(.finished(waiting.result(usable: false, stale: true)))
             }
             return close(&actions)
         }
-        current = next.take()
-        if current?.step == .queued {
-            openCurrent(&actions)
-        } else if current?.permission == .refused {
+        currentTransaction = nextTransaction.take()
+        if currentTransaction?.step == .queued {
+            startCurrentTransaction(&actions)
+        } else if currentTransaction?.permission == .refused {
             dropConnection(&actions)
         }
         quitIfIdle(&actions)
     }
 
     mutating func quitIfIdle(_ actions: inout [Action]) {
-        guard isQuitting, phase != .closed, current == nil else { return }
+        guard isQuitting, phase != .closed, currentTransaction == nil else { return }
         output.append(text: "QUIT\r\n")
         close(&actions)
     }

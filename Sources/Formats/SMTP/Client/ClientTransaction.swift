@@ -31,7 +31,7 @@ struct ClientTransaction: Sendable {
     enum FinalDotPermission: Hashable { case awaited, granted, refused }
 
     /// What the session has to do after a reply.
-    enum Verdict {
+    enum NextAction {
         case proceed, sendContent, sendEmptyDot
         /// Every recipient has a result. `usable` says whether the connection can be reused.
         case ended(usable: Bool)
@@ -102,7 +102,7 @@ struct ClientTransaction: Sendable {
         step = .finalDot
     }
 
-    mutating func handle(_ reply: Reply, into output: inout [UInt8]) -> Verdict {
+    mutating func handle(_ reply: Reply, into output: inout [UInt8]) -> NextAction {
         // 421 can follow any command (RFC 5321 §3.8). After the final dot it defers the message; earlier, it means 'not sent'.
         if reply.code == 421, step != .finalDot {
             endedByPeer = true
@@ -137,7 +137,7 @@ struct ClientTransaction: Sendable {
         }
     }
 
-    private mutating func handleMailReply(_ reply: Reply, into output: inout [UInt8]) -> Verdict {
+    private mutating func handleMailReply(_ reply: Reply, into output: inout [UInt8]) -> NextAction {
         if reply.isSuccess {
             step = .recipient(0)
             if !pipelined { output.append(recipient: 0, of: request, capabilities) }
@@ -151,7 +151,7 @@ struct ClientTransaction: Sendable {
         return .proceed
     }
 
-    private mutating func handleRecipientReply(_ index: Int, _ reply: Reply, into output: inout [UInt8]) -> Verdict {
+    private mutating func handleRecipientReply(_ index: Int, _ reply: Reply, into output: inout [UInt8]) -> NextAction {
         guard !(300..<400).contains(reply.code) else { return stopOnUnexpectedReply(reply) }
         if reply.isSuccess {
             // A server that accepts RCPT after rejecting MAIL is broken, so the message is not sent to it.
@@ -186,7 +186,7 @@ struct ClientTransaction: Sendable {
     }
 
     /// Handles the reply to a chunk. If one chunk is rejected, the whole message has failed (RFC 3030 §2).
-    private mutating func handleChunkReply(_ reply: Reply) -> Verdict {
+    private mutating func handleChunkReply(_ reply: Reply) -> NextAction {
         unansweredChunks -= 1
         guard !reply.isSuccess else {
             return contentSent && unansweredChunks < 0 ? stopOnUnexpectedReply(reply) : .proceed
@@ -196,13 +196,13 @@ struct ClientTransaction: Sendable {
     }
 
     private func classify(recipient reply: Reply) -> RecipientResult {
-        if acceptedCount > 0, reply.saysTooManyRecipients {
+        if acceptedCount > 0, reply.indicatesFullTransaction {
             return RecipientResult(.notSent(.tooManyRecipients, reply), at: .rcpt)
         }
         return RecipientResult(reply.isPermanent ? .failed(reply) : .deferred(reply), at: .rcpt)
     }
 
-    private mutating func handleDataReply(_ reply: Reply) -> Verdict {
+    private mutating func handleDataReply(_ reply: Reply) -> NextAction {
         switch reply.code {
         case 300..<400:
             guard !mailRefused else { return .ended(usable: false) }
@@ -227,7 +227,7 @@ struct ClientTransaction: Sendable {
         resolveUndecidedRecipients(RecipientResult(outcome, at: stage))
     }
 
-    private mutating func stopOnUnexpectedReply(_ reply: Reply) -> Verdict {
+    private mutating func stopOnUnexpectedReply(_ reply: Reply) -> NextAction {
         stop(.protocolError("unexpected reply"), reply)
         return .ended(usable: false)
     }

@@ -42,17 +42,17 @@ package struct Capabilities: Hashable, Sendable {
     /// BDAT (RFC 3030).
     package var chunking = false
     /// SIZE was offered (RFC 1870).
-    package var size = false
+    package var supportsSize = false
     /// The maximum message size from SIZE, in bytes; nil if the server gave no limit or 0 (unlimited).
     package var sizeLimit: UInt64?
     /// The upstream accepts DSN parameters, and then sends the notifications itself (RFC 3461).
     package var dsn = false
     package var requireTLS = false
-    package var priority = false
+    package var supportsPriority = false
     /// From LIMITS (RFC 9422): MAILMAX (transactions per connection), RCPTMAX and RCPTDOMAINMAX (both per transaction).
-    package var messageLimit: Int?
+    package var transactionsPerConnection: Int?
     package var recipientLimit: Int?
-    package var domainLimit: Int?
+    package var recipientDomainLimit: Int?
 
     package init() {}
 
@@ -74,13 +74,13 @@ package struct Capabilities: Hashable, Sendable {
             case "AUTH": mechanisms += words.dropFirst().map { String(decoding: $0, as: UTF8.self).uppercased() }
             case "CHUNKING": chunking = true
             case "SIZE":
-                size = true
+                supportsSize = true
                 if words.count > 1, let limit = UInt64(String(decoding: words[1], as: UTF8.self)), limit > 0 {
                     sizeLimit = limit
                 }
             case "DSN": dsn = true
             case "REQUIRETLS": requireTLS = true
-            case "MT-PRIORITY": priority = true
+            case "MT-PRIORITY": supportsPriority = true
             case "LIMITS": for word in words.dropFirst() { readLimit(word) }
             default: break
             }
@@ -94,9 +94,9 @@ package struct Capabilities: Hashable, Sendable {
         let parts = String(decoding: word, as: UTF8.self).uppercased().split(separator: "=", maxSplits: 1)
         guard parts.count == 2, let limit = Int(parts[1]), limit > 0 else { return }
         switch parts[0] {
-        case "MAILMAX": messageLimit = limit
+        case "MAILMAX": transactionsPerConnection = limit
         case "RCPTMAX": recipientLimit = limit
-        case "RCPTDOMAINMAX": domainLimit = limit
+        case "RCPTDOMAINMAX": recipientDomainLimit = limit
         default: break
         }
     }
@@ -111,7 +111,7 @@ package struct TransactionRequest: Hashable, Sendable {
     package var recipients: [Address]
     /// For SIZE, in bytes; nil when it is not known.
     package var size: UInt64?
-    package var body: Envelope.Body
+    package var body: Envelope.BodyType
     /// The submitting client declared SMTPUTF8. That is ignored for 7-bit content, because many clients always declare
     /// it.
     package var smtputf8: Bool
@@ -119,7 +119,7 @@ package struct TransactionRequest: Hashable, Sendable {
     package var options: EnvelopeOptions
 
     package init(
-        id: UInt64, reversePath: Address?, recipients: [Address], size: UInt64?, body: Envelope.Body = .sevenBit,
+        id: UInt64, reversePath: Address?, recipients: [Address], size: UInt64?, body: Envelope.BodyType = .sevenBit,
         smtputf8: Bool = false, options: EnvelopeOptions = EnvelopeOptions()
     ) {
         self.id = id
@@ -202,7 +202,7 @@ package struct TransactionResult: Hashable, Sendable {
 }
 
 /// Why a connection never became ready. Such a failure is attributed to the upstream, never to a message.
-package struct UpstreamFailure: Error, Hashable, Sendable, CustomStringConvertible {
+package struct ConnectionSetupFailure: Error, Hashable, Sendable, CustomStringConvertible {
     package var stage: Stage
     package var reply: Reply?
     /// A human-readable description, which also covers failures without a reply.
@@ -236,7 +236,7 @@ package struct ClientTimeouts: Hashable, Sendable {
     package init() {}
 
     /// The timeout for a deadline; nil if the session is idle or is waiting for the caller.
-    package func limit(_ deadline: ClientSession.Deadline) -> Duration? {
+    package func limit(_ deadline: ClientSession.TimeoutKind) -> Duration? {
         switch deadline {
         case .greeting: greeting
         case .command: command

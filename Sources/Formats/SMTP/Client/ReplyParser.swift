@@ -101,8 +101,8 @@ package struct ReplyParser: Sendable {
             if lineCount == 0 { enhanced = found }
             if found == enhanced { words = UnsafeRawBufferPointer(rebasing: line[min(length + 1, line.count)...]) }
         }
-        if lineCount > 0, text.count < Reply.maximumText { text.append(0x0a) }
-        let kept = words[..<min(words.count, Reply.maximumText - text.count)]
+        if lineCount > 0, text.count < Reply.maximumTextLength { text.append(0x0a) }
+        let kept = words[..<min(words.count, Reply.maximumTextLength - text.count)]
         if lineCount == 0 { text = Array(copying: kept) } else { text += UnsafeRawBufferPointer(rebasing: kept) }
     }
 

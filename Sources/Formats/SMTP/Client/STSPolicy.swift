@@ -4,32 +4,32 @@ package struct STSPolicy: Hashable, Sendable {
 
     package var mode: Mode
     /// The permitted MX hosts, in lower case. In `*.example.net`, the `*` matches any one label.
-    package var hosts: [String]
+    package var mxPatterns: [String]
     /// How long the policy may be cached, even if the domain changes it; at most a year.
     package var maximumAge: Duration
 
-    package init(mode: Mode, hosts: [String], maximumAge: Duration) {
+    package init(mode: Mode, mxPatterns: [String], maximumAge: Duration) {
         self.mode = mode
-        self.hosts = hosts
+        self.mxPatterns = mxPatterns
         self.maximumAge = maximumAge
     }
 
     /// Parses a policy file (§3.2); nil if it is invalid. Unknown keys are ignored, as are repeats of any key but `mx`.
     package init?(file: [UInt8]) {
         var fields: [String: String] = [:]
-        hosts = []
+        mxPatterns = []
         for line in file.split(whereSeparator: { $0 == 0x0a || $0 == 0x0d }) {
             guard let colon = line.firstIndex(of: 0x3a) else { continue }
             let key = String(decoding: line[..<colon], as: UTF8.self).trimmed
             let value = String(decoding: line[(colon + 1)...], as: UTF8.self).trimmed
             if key == "mx" {
-                hosts.append(value.lowercased())
+                mxPatterns.append(value.lowercased())
             } else if fields[key] == nil {
                 fields[key] = value
             }
         }
         guard fields["version"] == "STSv1", let mode = fields["mode"].flatMap(Mode.init), let age = fields["max_age"],
-            let seconds = UInt32(age), mode == .none || !hosts.isEmpty
+            let seconds = UInt32(age), mode == .none || !mxPatterns.isEmpty
         else { return nil }
         self.mode = mode
         maximumAge = .seconds(Int64(min(seconds, 31_557_600)))
@@ -53,7 +53,7 @@ package struct STSPolicy: Hashable, Sendable {
 
     /// Whether the policy permits this MX host (§4.1). A `*` matches exactly the first label.
     package func permitsHost(_ host: String) -> Bool {
-        hosts.contains { pattern in
+        mxPatterns.contains { pattern in
             guard pattern.hasPrefix("*.") else { return pattern == host }
             guard let dot = host.firstIndex(of: "."), dot > host.startIndex else { return false }
             return host[dot...] == pattern.dropFirst()

@@ -13,11 +13,11 @@ internal import Primitives
 /// BDAT content follows the same rules. It is dot-stuffed first, so that it cannot contain a final dot.
 package struct ContentCollector: ~Copyable, Sendable {
     /// The line limit in octets, including CRLF but not a stuffing dot (RFC 5321 §4.5.3.1.6).
-    package static let maximumLine = 1000
+    package static let maximumLineLength = 1000
     /// A message with this many `Received` fields is rejected as a mail loop (§6.3).
     package static let maximumReceivedFields = 100
     /// The header size limit in bytes, needed because the header is edited in memory.
-    package static let maximumHeader = 4 << 20
+    package static let maximumHeaderSize = 4 << 20
 
     /// What happens to a message with a bare CR or LF, a NUL or an overlong line.
     package enum MalformedMailPolicy: String, Hashable, Sendable, CaseIterable {
@@ -26,11 +26,11 @@ package struct ContentCollector: ~Copyable, Sendable {
         case reject
     }
 
-    private let malformed: MalformedMailPolicy
+    private let malformedMailPolicy: MalformedMailPolicy
     private var toleratedDefects: Defects
     private let maximumSize: UInt64
     private var header: HeaderScan
-    private var fields = InternationalizedFieldScan()
+    private var internationalizedFieldScan = InternationalizedFieldScan()
     private var summary = ContentSummary()
     private var defects = Defects()
     private var isComplete = false
@@ -48,18 +48,18 @@ package struct ContentCollector: ~Copyable, Sendable {
     private var encoder: TransferEncoder?
     /// The octets that `encoder` added, which do not count towards the message's size.
     private var octetsAddedByEncoding = 0
-    private let layout = AddressOnly()
+    private let addressOnlyMarker = InPlaceAccessMarker()
 
     /// - Parameters:
     ///   - headerFields: The lower-case names of the fields whose values are collected.
     ///   - body: A binary message, which arrives in chunks, is converted to text.
     package init(
-        maximumSize: UInt64, headerFields: [[UInt8]] = [], body: Envelope.Body = .eightBit,
-        malformed: MalformedMailPolicy = .reject
+        maximumSize: UInt64, headerFields: [[UInt8]] = [], body: Envelope.BodyType = .eightBit,
+        malformedMailPolicy: MalformedMailPolicy = .reject
     ) {
         self.maximumSize = maximumSize
-        self.malformed = malformed
-        toleratedDefects = malformed == .repair ? .repairable : []
+        self.malformedMailPolicy = malformedMailPolicy
+        toleratedDefects = malformedMailPolicy == .repair ? .repairable : []
         if body == .binary { encoder = TransferEncoder(.text) }
         header = HeaderScan(wantedFieldNames: headerFields)
     }
@@ -88,7 +88,7 @@ package struct ContentCollector: ~Copyable, Sendable {
     ) -> (consumed: Int, isComplete: Bool) {
         precondition(!isComplete, "the message has ended")
         guard bytes.count > 0 else { return (0, false) }
-        let withheld = withheldCount
+        let withheld = possibleFinalDotLength
         var start = 0
         var position = 0
         while let end = nextLineEnd(in: bytes, from: position) {
@@ -98,7 +98,9 @@ package struct ContentCollector: ~Copyable, Sendable {
                 isComplete = true
                 break
             }
-            if !header.isInHeader, fields.isInText { position = skipPlainLines(bytes, from: position) }
+            if !header.isInHeader, internationalizedFieldScan.isInBodyText {
+                position = skipPlainLines(bytes, from: position)
+            }
             start = position
         }
         let consumed = isComplete ? position : bytes.count
@@ -106,12 +108,12 @@ package struct ContentCollector: ~Copyable, Sendable {
         if isComplete {
             octets -= 3
         } else {
-            beginLine(bytes, from: start)
+            recordPartialLine(bytes, from: start)
         }
         recordDefects()
         if !isRefused {
             // A trailing `.` or `. CR` is withheld until the next bytes show whether it is the final dot.
-            let end = isComplete ? start : max(0, bytes.count - withheldCount)
+            let end = isComplete ? start : max(0, bytes.count - possibleFinalDotLength)
             if end > 0 {
                 if withheld > 0 { content.append(contentsOf: ".\r".utf8.prefix(withheld)) }
                 content.append(contentsOf: UnsafeRawBufferPointer(rebasing: bytes[..<end]))
@@ -145,7 +147,7 @@ package struct ContentCollector: ~Copyable, Sendable {
         octetsAddedByEncoding += rest.count
         rest.withUnsafeBytes { dotStuffAndFeed($0, into: &content) }
         // Add no CRLF to a message that will be repaired: it may end in binary data, which the extra bytes would corrupt.
-        if lineLength > 0, malformed == .reject || defects.isEmpty {
+        if lineLength > 0, malformedMailPolicy == .reject || defects.isEmpty {
             let lineEnd: [UInt8] = [0x0d, 0x0a]
             lineEnd.withUnsafeBytes { dotStuffAndFeed($0, into: &content) }
         }
@@ -154,7 +156,7 @@ package struct ContentCollector: ~Copyable, Sendable {
     }
 
     /// The length of the unfinished line if it could be the start of the final dot's line (`.` or `. CR`); otherwise 0.
-    private var withheldCount: Int {
+    private var possibleFinalDotLength: Int {
         guard beginsWithDot else { return 0 }
         return lineLength == 1 || (lineLength == 2 && endsWithCR) ? lineLength : 0
     }
@@ -174,8 +176,8 @@ package struct ContentCollector: ~Copyable, Sendable {
             summary.headerSize += length
             header.endLine(UnsafeRawBufferPointer(rebasing: bytes[start..<end]), &summary)
         }
-        fields.endLine(UnsafeRawBufferPointer(rebasing: bytes[start..<end]))
-        if length > ContentCollector.maximumLine + (hasDot ? 1 : 0) {
+        internationalizedFieldScan.endLine(UnsafeRawBufferPointer(rebasing: bytes[start..<end]))
+        if length > ContentCollector.maximumLineLength + (hasDot ? 1 : 0) {
             defects.insert(header.isInHeader ? .longHeaderLine : .longLine)
         }
         lineLength = 0
@@ -185,13 +187,13 @@ package struct ContentCollector: ~Copyable, Sendable {
     }
 
     /// Records the state of a line that continues in the next piece.
-    private mutating func beginLine(_ bytes: UnsafeRawBufferPointer, from start: Int) {
+    private mutating func recordPartialLine(_ bytes: UnsafeRawBufferPointer, from start: Int) {
         guard start < bytes.count else { return }
         if lineLength == 0 { beginsWithDot = bytes[start] == 0x2e }
         lineLength += bytes.count - start
         endsWithCR = bytes[bytes.count - 1] == 0x0d
-        if header.isInHeader { header.beginLine(UnsafeRawBufferPointer(rebasing: bytes[start...])) }
-        fields.beginLine(UnsafeRawBufferPointer(rebasing: bytes[start...]))
+        if header.isInHeader { header.bufferPartialLine(UnsafeRawBufferPointer(rebasing: bytes[start...])) }
+        internationalizedFieldScan.bufferPartialLine(UnsafeRawBufferPointer(rebasing: bytes[start...]))
     }
 
     private var size: UInt64 { UInt64(Int64(octets - stuffedDots) - Int64(octetsAddedByEncoding)) }
@@ -201,19 +203,20 @@ package struct ContentCollector: ~Copyable, Sendable {
         if carriageReturns != lineCount + (endsWithCR ? 1 : 0) { defects.insert(.bareLineEnding) }
         // Up to 3 octets of an unfinished line may turn out to be the final dot or a stuffing dot.
         if size > maximumSize, isComplete || size - maximumSize > 3 { defects.insert(.tooBig) }
-        if lineLength > ContentCollector.maximumLine + 1 {
+        if lineLength > ContentCollector.maximumLineLength + 1 {
             defects.insert(header.isInHeader ? .longHeaderLine : .longLine)
         }
-        if summary.receivedCount >= ContentCollector.maximumReceivedFields { defects.insert(.loop) }
+        if summary.hopCount >= ContentCollector.maximumReceivedFields { defects.insert(.mailLoop) }
         // Check the header size only if there are no other defects: bare LFs make the whole message look like one header line.
-        if summary.headerSize > ContentCollector.maximumHeader, defects.isEmpty { defects.insert(.hugeHeader) }
+        if summary.headerSize > ContentCollector.maximumHeaderSize, defects.isEmpty { defects.insert(.hugeHeader) }
         guard isComplete else { return }
         summary.needsRepair =
-            malformed == .repair
-            && (!defects.isEmpty || header.isMalformed || !summary.hasFrom || fields.hasFoundLegacyText)
+            malformedMailPolicy == .repair
+            && (!defects.isEmpty || header.isMalformed || !summary.hasFrom
+                || internationalizedFieldScan.hasFoundNonUTF8Field)
         summary.size = size
         summary.refusal = refusal
-        summary.hasInternationalizedField = fields.hasFoundNonASCIIField
+        summary.hasInternationalizedField = internationalizedFieldScan.hasFoundNonASCIIField
     }
 
     /// The fast path: counts and skips ordinary body lines. Returns the start of the first line that needs the full checks.
@@ -224,7 +227,7 @@ package struct ContentCollector: ~Copyable, Sendable {
             let end = bytes.firstControlByte(from: start, orEightBit: !hasEightBit)
             guard end < bytes.count - 1, bytes[end] == 0x0d, bytes[end + 1] == 0x0a, bytes[start] != 0x2e,
                 bytes[start] != 0x2d,
-                end &- start <= ContentCollector.maximumLine - 2
+                end &- start <= ContentCollector.maximumLineLength - 2
             else { break }
             start = end &+ 2
             count &+= 1
@@ -250,7 +253,7 @@ package struct ContentCollector: ~Copyable, Sendable {
             switch bytes[found] {
             case 0x0a where found == 0 && endsWithCR: return position
             case 0x0a: defects.insert(.bareLineEnding)
-            case 0: defects.insert(.null)
+            case 0: defects.insert(.nulByte)
             case 0x80...: summary.hasEightBit = true
             default: break
             }
@@ -274,22 +277,22 @@ private struct Defects: OptionSet, Sendable {
     let rawValue: UInt8
     static let tooBig = Defects(rawValue: 1)
     static let bareLineEnding = Defects(rawValue: 2)
-    static let null = Defects(rawValue: 4)
+    static let nulByte = Defects(rawValue: 4)
     static let longLine = Defects(rawValue: 8)
-    static let loop = Defects(rawValue: 16)
+    static let mailLoop = Defects(rawValue: 16)
     static let longHeaderLine = Defects(rawValue: 32)
     static let hugeHeader = Defects(rawValue: 64)
-    static let repairable: Defects = [.bareLineEnding, .null, .longLine, .longHeaderLine]
+    static let repairable: Defects = [.bareLineEnding, .nulByte, .longLine, .longHeaderLine]
 
     /// The rejection for the defect with the highest precedence.
     func reply(maximumSize: UInt64) -> Reply? {
         if contains(.bareLineEnding) { return .bareLineEnding }
-        if contains(.null) { return .nullByte }
+        if contains(.nulByte) { return .nullByte }
         if contains(.tooBig) { return .messageTooBig(limit: maximumSize) }
         if contains(.longHeaderLine) { return .longHeaderLine }
         if contains(.longLine) { return .longLine }
         if contains(.hugeHeader) { return .hugeHeader }
-        if contains(.loop) { return .loop }
+        if contains(.mailLoop) { return .mailLoop }
         return nil
     }
 }
@@ -305,7 +308,7 @@ extension Reply {
     fileprivate static let longHeaderLine = Reply(
         550, 5, 6, 0, "A header line is longer than 998 octets; fold it before a space")
     fileprivate static let hugeHeader = Reply(
-        552, 5, 3, 4, "The message header is larger than \(ContentCollector.maximumHeader >> 20) MiB; shorten it")
-    fileprivate static let loop = Reply(
+        552, 5, 3, 4, "The message header is larger than \(ContentCollector.maximumHeaderSize >> 20) MiB; shorten it")
+    fileprivate static let mailLoop = Reply(
         554, 5, 4, 6, "The message has passed through 100 servers: mail is routed in a loop")
 }

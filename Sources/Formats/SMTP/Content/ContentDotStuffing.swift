@@ -5,13 +5,13 @@ internal import Glibc
 /// A line begins only at the start of the input and after CRLF, so this is the inverse of `DotStuffer` for any bytes.
 /// Both accept their input in pieces of any size.
 package struct DotUnstuffer: Hashable, Sendable {
-    private var lines = LineStarts()
+    private var dotFinder = LeadingDotFinder()
 
     package init() {}
 
     package mutating func append(_ stuffed: UnsafeRawBufferPointer, to output: inout [UInt8]) {
         var from = 0
-        while let dot = lines.nextDot(in: stuffed) {
+        while let dot = dotFinder.nextDot(in: stuffed) {
             output.append(contentsOf: stuffed[from..<dot])
             from = dot + 1
         }
@@ -21,11 +21,11 @@ package struct DotUnstuffer: Hashable, Sendable {
 
 /// Adds dot-stuffing, which produces the wire form.
 package struct DotStuffer: Hashable, Sendable {
-    private var lines = LineStarts()
+    private var dotFinder = LeadingDotFinder()
 
     package mutating func append(_ plain: UnsafeRawBufferPointer, to output: inout [UInt8]) {
         var from = 0
-        while let dot = lines.nextDot(in: plain) {
+        while let dot = dotFinder.nextDot(in: plain) {
             output.append(contentsOf: plain[from..<dot])
             output.append(0x2e)
             from = dot
@@ -35,7 +35,7 @@ package struct DotStuffer: Hashable, Sendable {
 }
 
 /// Finds the dots that begin a line, piece by piece.
-private struct LineStarts: Hashable, Sendable {
+private struct LeadingDotFinder: Hashable, Sendable {
     // The last two bytes of the previous pieces. They start as CRLF, because the input begins with a new line.
     private var last: UInt8 = 0x0a
     private var lastButOne: UInt8 = 0x0d

@@ -7,16 +7,16 @@ package struct ContentSummary: Hashable, Sendable {
     /// Whether the message may be malformed, and so must go through `MessageRepair`.
     package var needsRepair = false
     /// The number of `Received` fields, plus the number of removed ones that `X-Baton-Hops` records.
-    package var receivedCount = 0
+    package var hopCount = 0
     package var hasDate = false
     package var hasFrom = false
-    /// A hash of the `From` address (`AuthorScan`); 0 without one.
+    /// A hash of the `From` address (`FromAddressHasher`); 0 without one.
     package var authorHash: UInt32 = 0
     package var hasMessageID = false
     /// An mbox separator (a `From ` line) precedes the header.
     package var hasMboxSeparator = false
     /// The header has `Bcc`, `Resent-Bcc` or `Return-Path`, which repeat the envelope and are not passed on.
-    package var hasEnvelopeFields = false
+    package var hasBccOrReturnPath = false
     /// The Message-ID, such as `<8f1c@shop.example>`; empty if there is none.
     package var messageID: [UInt8] = []
     /// The fields that were asked for, `name:value`: the name in lower case, the value unfolded.

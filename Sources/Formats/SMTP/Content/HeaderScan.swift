@@ -10,7 +10,7 @@ struct HeaderScan {
 
     /// Whether the scan is still in the header, which ends at an empty line or at a line that is not a field.
     private(set) var isInHeader = true
-    private var hasField = false
+    private var hasSeenField = false
     /// The last field was an empty `Message-ID:`, whose value is on the next line.
     private var awaitsMessageID = false
     private var partialLine: [UInt8] = []
@@ -19,24 +19,24 @@ struct HeaderScan {
     /// The current field is being collected, so its continuation lines are too.
     private var isCollectingField = false
     /// Set while the current field is an address field.
-    private var addresses: MissingDomainScan?
+    private var missingDomainScan: MissingDomainScan?
     /// Set while the last field is the first `From`.
-    private var author: AuthorScan?
+    private var authorHasher: FromAddressHasher?
     private var hasFault = false
 
     init(wantedFieldNames: [[UInt8]]) { self.wantedFieldNames = wantedFieldNames }
 
     /// Whether the header has a defect that SMTP permits, but that receivers reject or misread.
-    var isMalformed: Bool { hasFault || addresses?.mayLackDomain == true }
+    var isMalformed: Bool { hasFault || missingDomainScan?.mayLackDomain == true }
 
-    mutating func beginLine(_ bytes: UnsafeRawBufferPointer) {
+    mutating func bufferPartialLine(_ bytes: UnsafeRawBufferPointer) {
         partialLine.append(contentsOf: bytes.prefix(max(0, HeaderScan.maximumPartialLineLength - partialLine.count)))
     }
 
-    /// Consumes a line with its CRLF, or the rest of a line whose start was passed to `beginLine`.
+    /// Consumes a line with its CRLF, or the rest of a line whose start was passed to `bufferPartialLine`.
     mutating func endLine(_ bytes: UnsafeRawBufferPointer, _ summary: inout ContentSummary) {
         guard !partialLine.isEmpty else { return consume(bytes, &summary) }
-        beginLine(bytes)
+        bufferPartialLine(bytes)
         let whole = partialLine
         partialLine = []
         whole.withUnsafeBytes { consume($0, &summary) }
@@ -49,24 +49,24 @@ struct HeaderScan {
         while end > start, bytes[end - 1] == 0x0d || bytes[end - 1] == 0x0a { end -= 1 }
         if start == end {
             isInHeader = false
-        } else if isBlank(bytes[start]), hasField {
-            addresses?.consume(bytes[start..<end])
+        } else if isBlank(bytes[start]), hasSeenField {
+            missingDomainScan?.consume(bytes[start..<end])
             if isCollectingField { extendField(bytes[start..<end], &summary) }
-            if author != nil { recordAuthor(bytes[start..<end], &summary) }
+            if authorHasher != nil { recordAuthor(bytes[start..<end], &summary) }
             if awaitsMessageID { recordMessageID(bytes[start..<end], &summary) }
         } else if let colon = FieldName.end(in: bytes, from: start, to: end) {
-            hasField = true
+            hasSeenField = true
             awaitsMessageID = false
-            author = nil
+            authorHasher = nil
             hasFault = isMalformed || colon.name < colon.colon
-            addresses = MissingDomainScan(name: start..<colon.name, in: bytes)
-            addresses?.consume(bytes[colon.colon + 1..<end])
+            missingDomainScan = MissingDomainScan(name: start..<colon.name, in: bytes)
+            missingDomainScan?.consume(bytes[colon.colon + 1..<end])
             recordField(bytes, name: start..<colon.name, body: colon.colon + 1..<end, &summary)
-        } else if !hasField, !summary.hasMboxSeparator, isMboxSeparator(bytes, from: start) {
+        } else if !hasSeenField, !summary.hasMboxSeparator, isMboxSeparator(bytes, from: start) {
             (summary.hasMboxSeparator, hasFault) = (true, true)
         } else {
             (isInHeader, hasFault) = (false, true)
-            summary.beginsWithHeader = hasField
+            summary.beginsWithHeader = hasSeenField
         }
     }
 
@@ -75,25 +75,25 @@ struct HeaderScan {
     ) {
         if !wantedFieldNames.isEmpty { collectFieldIfWanted(bytes, name: name, body: body, &summary) }
         switch name.count {
-        case 3: if hasWord("BCC", in: bytes, at: name.lowerBound) { summary.hasEnvelopeFields = true }
+        case 3: if hasWord("BCC", in: bytes, at: name.lowerBound) { summary.hasBccOrReturnPath = true }
         case 4:
             if hasWord("DATE", in: bytes, at: name.lowerBound) { summary.hasDate = true }
             guard hasWord("FROM", in: bytes, at: name.lowerBound), !summary.hasFrom else { return }
             summary.hasFrom = true
-            author = AuthorScan()
+            authorHasher = FromAddressHasher()
             recordAuthor(bytes[body], &summary)
         case 8:
-            if hasWord("RECEIVED", in: bytes, at: name.lowerBound) { summary.receivedCount += 1 }
+            if hasWord("RECEIVED", in: bytes, at: name.lowerBound) { summary.hopCount += 1 }
         case 10:
-            if hasWord("RESENT-BCC", in: bytes, at: name.lowerBound) { summary.hasEnvelopeFields = true }
+            if hasWord("RESENT-BCC", in: bytes, at: name.lowerBound) { summary.hasBccOrReturnPath = true }
             guard hasWord("MESSAGE-ID", in: bytes, at: name.lowerBound), !summary.hasMessageID else { return }
             summary.hasMessageID = true
             awaitsMessageID = true
             recordMessageID(bytes[body], &summary)
-        case 11: if hasWord("RETURN-PATH", in: bytes, at: name.lowerBound) { summary.hasEnvelopeFields = true }
+        case 11: if hasWord("RETURN-PATH", in: bytes, at: name.lowerBound) { summary.hasBccOrReturnPath = true }
         case 12:
             if hasWord("X-BATON-HOPS", in: bytes, at: name.lowerBound) {
-                summary.receivedCount += Int(
+                summary.hopCount += Int(
                     UInt8(String(decoding: bytes[body].drop(while: isBlank), as: UTF8.self)) ?? 0)
             }
             guard hasWord("TLS-REQUIRED", in: bytes, at: name.lowerBound) else { return }
@@ -128,8 +128,8 @@ struct HeaderScan {
     }
 
     private mutating func recordAuthor(_ text: Slice<UnsafeRawBufferPointer>, _ summary: inout ContentSummary) {
-        author?.consume(text)
-        summary.authorHash = author?.hash ?? 0
+        authorHasher?.consume(text)
+        summary.authorHash = authorHasher?.hash ?? 0
     }
 
     private mutating func recordMessageID(_ text: Slice<UnsafeRawBufferPointer>, _ summary: inout ContentSummary) {

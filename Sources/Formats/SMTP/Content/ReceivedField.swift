@@ -77,7 +77,8 @@ package struct ReceivedField: Hashable, Sendable {
 
     /// Appends the fields that precede the content: `Received`, and `Date` and `Message-ID` if the content lacks them.
     /// No line begins with a dot, so they need no dot-stuffing.
-    package func appendPrefix(for content: ContentSummary, hidesClient: Bool = false, to output: inout [UInt8]) {
+    package func appendGeneratedFields(for content: ContentSummary, hidesClient: Bool = false, to output: inout [UInt8])
+    {
         output.append(atMost: maximumSize + messageIDDomain.count + 128) { output in
             write(to: &output, hidesClient: hidesClient)
             if !content.hasDate {
@@ -89,7 +90,7 @@ package struct ReceivedField: Hashable, Sendable {
                 output.append("Message-ID: <")
                 output.append(id)
                 output.append(0x40)
-                appendName(messageIDDomain, to: &output)
+                appendSanitizedName(messageIDDomain, to: &output)
                 output.append(">\r\n")
             }
             if !content.beginsWithHeader { output.append("\r\n") }
@@ -111,29 +112,29 @@ package struct ReceivedField: Hashable, Sendable {
             output.append("Received:")
         } else {
             output.append("Received: from ")
-            appendName(hello, to: &output)
+            appendSanitizedName(hello, to: &output)
             output.append(" (")
             if !clientName.isEmpty {
-                appendName(clientName, to: &output)
+                appendSanitizedName(clientName, to: &output)
                 folder.endPiece(&output)
                 output.append(" ")
             }
             output.append(clientAddress.contains(0x3a) ? "[IPv6:" : "[")
-            appendName(clientAddress, to: &output)
+            appendSanitizedName(clientAddress, to: &output)
             output.append("])")
         }
         folder.endPiece(&output)
         output.append(" by ")
-        appendName(hostname, to: &output)
+        appendSanitizedName(hostname, to: &output)
         folder.endPiece(&output)
         output.append(" with ")
         output.append(transport.name)
         folder.endPiece(&output)
         if let tls {
             output.append(" (")
-            appendName(tls.version, to: &output)
+            appendSanitizedName(tls.version, to: &output)
             output.append(" ")
-            appendName(tls.cipher, to: &output)
+            appendSanitizedName(tls.cipher, to: &output)
             output.append(")")
             folder.endPiece(&output)
         }
@@ -159,7 +160,7 @@ package struct ReceivedField: Hashable, Sendable {
     }
 
     /// Appends a name from a peer, replacing each character that is not valid in a domain or an IP address with `_`.
-    private func appendName(_ name: [UInt8], to output: inout TextSink) {
+    private func appendSanitizedName(_ name: [UInt8], to output: inout TextSink) {
         if name.isEmpty { return output.append("unknown") }
         for byte in name { output.append(ReceivedField.isHostNameByte(byte) ? byte : 0x5f) }
     }

@@ -3,7 +3,7 @@ internal import Primitives
 /// The TXT record in which a domain publishes a key (RFC 6376 §3.6.1).
 package struct KeyRecord: Hashable, Sendable {
     /// The result of comparing this record with what is published in the DNS.
-    package enum Publication: Hashable, Sendable {
+    package enum PublicationStatus: Hashable, Sendable {
         case published
         /// The key is published with the testing flag `t=y`, so receivers treat the mail as unsigned.
         case testing
@@ -23,7 +23,7 @@ package struct KeyRecord: Hashable, Sendable {
     }
 
     /// - Parameter records: The TXT records that the DNS returned for the key's record name.
-    package func publication(among records: [[UInt8]]) -> Publication {
+    package func publicationStatus(among records: [[UInt8]]) -> PublicationStatus {
         guard let record = records.first else { return .missing }
         guard records.count == 1 else { return .wrong("has \(records.count) TXT records instead of one") }
         let (published, ours) = (TagList(String(decoding: record, as: UTF8.self)), TagList(text))

@@ -7,16 +7,16 @@ package struct Originators: Hashable, Sendable {
     package let authors: [Address]
     package let senders: [Address]
     /// Why the author cannot be identified from the header, which prevents signing; nil if the author is clear.
-    package let ambiguity: String?
+    package let ambiguityReason: String?
 
     /// - Parameter content: Dot-stuffed, and including the whole header.
     package init(ofStuffed content: [UInt8]) {
-        var header = SignedHeader()
+        var header = SignedFieldCollector()
         _ = content.withUnsafeBytes { header.consume($0) }
         self.init(header)
     }
 
-    init(_ header: SignedHeader) {
+    init(_ header: SignedFieldCollector) {
         func addresses(_ kind: Int) -> [Address] {
             header.fields.filter { $0.nameIndex == kind }.flatMap { MailboxList.entries(in: $0.field.value) }
                 .map { Address(parsed: $0.address) }.filter(\.hasDomain)
@@ -25,7 +25,8 @@ package struct Originators: Hashable, Sendable {
         senders = addresses(SignedFields.senderIndex)
         // A second From field is ambiguous, because mail programs differ in which one they show.
         let hasSecondFrom = header.fields.count { $0.nameIndex == SignedFields.fromIndex } > 1
-        ambiguity = header.isTooLong ? "its header is too long" : hasSecondFrom ? "it has several From fields" : nil
+        ambiguityReason =
+            header.isTooLong ? "its header is too long" : hasSecondFrom ? "it has several From fields" : nil
     }
 
     /// The domain that DMARC evaluates, in lower case and as A-labels.

@@ -4,7 +4,7 @@ package import Primitives
 package struct SignableMessage: Sendable {
     let keys: [DomainKey]
     /// The header fields to sign, in the order in which they appear in the message.
-    let fields: [SignedHeader.Field]
+    let fields: [SignedFieldCollector.Field]
     let body: BodyHash
 
     /// The `DKIM-Signature` fields, one per key, with their line endings. The result is deterministic.

@@ -12,12 +12,12 @@ package final class SigningKey: @unchecked Sendable {
     }
 
     /// Why a file is not a usable signing key. The description continues a sentence that starts with the file's name.
-    package struct Refusal: Error, Hashable, Sendable, CustomStringConvertible {
+    package struct InvalidKeyError: Error, Hashable, Sendable, CustomStringConvertible {
         package var description: String
     }
 
     /// The RSA key sizes that verifiers must support. They reject shorter keys (RFC 8301 §3.2).
-    package static let bits = 1024...4096
+    package static let supportedRSAKeySizes = 1024...4096
 
     package let kind: Kind
     package let bits: Int
@@ -26,17 +26,17 @@ package final class SigningKey: @unchecked Sendable {
     private let key: OpaquePointer
 
     /// - Parameter pem: A private key in PEM, as written by `baton dkim keygen`, `openssl genpkey` or `opendkim-genkey`.
-    package convenience init(pem: [UInt8]) throws(Refusal) {
+    package convenience init(pem: [UInt8]) throws(InvalidKeyError) {
         defer { ERR_clear_error() }
         guard let memory = BIO_new_mem_buf(pem, Int32(clamping: pem.count)) else {
-            throw Refusal(description: "cannot be read: out of memory")
+            throw InvalidKeyError(description: "cannot be read: out of memory")
         }
         defer { BIO_free(memory) }
         // Pass an empty password, so that an encrypted key fails instead of making OpenSSL prompt on the terminal.
         var password: [CChar] = [0]
         guard let key = PEM_read_bio_PrivateKey(memory, nil, nil, &password) else {
             let isLocked = String(decoding: pem, as: UTF8.self).contains("ENCRYPTED")
-            throw Refusal(
+            throw InvalidKeyError(
                 description: isLocked
                     ? "is encrypted: expected a key without a password, readable by this user only"
                     : "contains no private key: expected PEM, as written by baton dkim keygen")
@@ -45,7 +45,7 @@ package final class SigningKey: @unchecked Sendable {
     }
 
     /// Takes ownership of `key`.
-    private init(_ key: OpaquePointer) throws(Refusal) {
+    private init(_ key: OpaquePointer) throws(InvalidKeyError) {
         self.key = key
         bits = Int(EVP_PKEY_get_bits(key))
         switch EVP_PKEY_get_base_id(key) {
@@ -55,21 +55,22 @@ package final class SigningKey: @unchecked Sendable {
             kind = .rsa
             publicKey = []
             let name = EVP_PKEY_get0_type_name(key).map { String(cString: $0) } ?? "unknown"
-            throw Refusal(description: "is a key of type \(name): expected RSA or Ed25519")
+            throw InvalidKeyError(description: "is a key of type \(name): expected RSA or Ed25519")
         }
         publicKey = SigningKey.publicKey(of: key, kind)
         if kind == .rsa {
-            guard bits >= SigningKey.bits.lowerBound else {
-                throw Refusal(description: "is an RSA key of \(bits) bits, which receivers reject: expected 2048")
+            guard bits >= SigningKey.supportedRSAKeySizes.lowerBound else {
+                throw InvalidKeyError(
+                    description: "is an RSA key of \(bits) bits, which receivers reject: expected 2048")
             }
-            guard bits <= SigningKey.bits.upperBound else {
-                throw Refusal(
+            guard bits <= SigningKey.supportedRSAKeySizes.upperBound else {
+                throw InvalidKeyError(
                     description: "is an RSA key of \(bits) bits, which receivers need not support: expected 2048")
             }
         }
         let probe = Array("baton".utf8)
         guard let signature = sign(probe), verifies(signature, of: probe) else {
-            throw Refusal(description: "is damaged: its public key does not verify its signatures")
+            throw InvalidKeyError(description: "is damaged: its public key does not verify its signatures")
         }
     }
 

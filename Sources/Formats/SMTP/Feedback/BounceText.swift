@@ -1,12 +1,12 @@
 /// The text of a message that may be a bounce, split into the explanation and the returned original.
 struct BounceText {
     /// The explanation, as lines of UTF-8.
-    private(set) var lines: [[UInt8]] = []
+    private(set) var explanationLines: [[UInt8]] = []
     /// The returned message, if the text includes it.
-    private(set) var original: [UInt8] = []
+    private(set) var returnedMessage: [UInt8] = []
 
     /// The number of bytes that are examined: enough for the explanation and the header of the returned message.
-    private static let limit = 64 << 10
+    private static let maximumExaminedBytes = 64 << 10
     /// Fields that mark the start of the returned header. `From`, `To` and `Subject` do not, as explanations also use them.
     private static let traceFields = [
         "received:", "return-path:", "dkim-signature:", "x-received:", "delivered-to:", "authentication-results:",
@@ -17,26 +17,26 @@ struct BounceText {
         var position = 0
         while position < text.count {
             let range = LineRange(text, from: position, to: text.count)
-            let line = text[range.text]
+            let line = text[range.textRange]
             let folded = NormalizedText(line.drop { isBlank($0) || $0 == UInt8(ascii: ">") })
             if folded.starts(withAny: Self.traceFields) || Self.beginsHeader(text, at: position, folded) {
-                original = Array(text[position...])
+                returnedMessage = Array(text[position...])
                 break
             }
             if !line.allSatisfy(isBlank) {
-                lines.append(Array(line.reversed().drop { $0 <= 0x20 }.reversed()))
-            } else if lines.last?.isEmpty == false {
-                lines.append([])
+                explanationLines.append(Array(line.reversed().drop { $0 <= 0x20 }.reversed()))
+            } else if explanationLines.last?.isEmpty == false {
+                explanationLines.append([])
             }
-            position = range.next
+            position = range.nextLineStart
         }
     }
 
     /// The explanation without the original's From, To, Cc and Subject lines, which Exchange and others repeat. Those lines also
     /// name recipients that did not fail.
-    var linesWithoutSummary: [[UInt8]] {
+    var linesWithoutEchoedHeaders: [[UInt8]] {
         var continues = false
-        return lines.filter { line in
+        return explanationLines.filter { line in
             let isSummary = continues || NormalizedText(line).starts(withAny: ["from:", "to:", "cc:", "subject:"])
             continues = isSummary && line.last.map(",;".utf8.contains) == true
             return !isSummary
@@ -59,10 +59,10 @@ struct BounceText {
         return part.type == "text/html" ? withoutTags(text) : text
     }
 
-    /// Converts up to `limit` bytes to UTF-8. If the conversion fails, invalid bytes become U+FFFD.
+    /// Converts up to `maximumExaminedBytes` bytes to UTF-8. If the conversion fails, invalid bytes become U+FFFD.
     private static func utf8(_ content: ArraySlice<UInt8>, charset: String) -> [UInt8] {
-        let end = content.count > limit ? content.prefix(limit).lastIndex(of: 0x0a) : nil
-        let text = Array(end.map { content[..<$0] } ?? content.prefix(limit))
+        let end = content.count > maximumExaminedBytes ? content.prefix(maximumExaminedBytes).lastIndex(of: 0x0a) : nil
+        let text = Array(end.map { content[..<$0] } ?? content.prefix(maximumExaminedBytes))
         return Charset.utf8(text, from: charset) ?? Array(String(decoding: text, as: UTF8.self).utf8)
     }
 

@@ -12,5 +12,5 @@ package enum FeedbackKind: String, Hashable, Sendable, CaseIterable {
     case unsubscribed
 
     /// Whether the report is about what the recipient did, which says nothing about the upstream.
-    package var isByRecipient: Bool { self == .complained || self == .unsubscribed }
+    package var isRecipientAction: Bool { self == .complained || self == .unsubscribed }
 }

@@ -6,23 +6,23 @@ internal import Primitives
 /// notification to the sender.
 package struct PlainBounce: Hashable, Sendable {
     /// The result for the bounce as a whole: its outcome and the first SMTP reply that it quotes. It has no address.
-    package private(set) var summary = ReceivedReport.Recipient()
+    package private(set) var overallResult = ReceivedReport.Recipient()
     /// The addresses that the bounce mentions, each with its own reply. They are not necessarily recipients of the message.
     package private(set) var mentionedRecipients: [ReceivedReport.Recipient] = []
-    /// The explanation without the returned message, truncated to `quoteLimit` bytes.
-    package let quote: String
+    /// The explanation without the returned message, truncated to `maximumExcerptBytes` bytes.
+    package let explanationExcerpt: String
 
-    package static let quoteLimit = 4096
+    package static let maximumExcerptBytes = 4096
 
     /// - Parameter readsReplies: Whether to look for SMTP replies. False if a person wrote the text, which has no reply codes.
     init(_ kind: FeedbackKind, _ text: BounceText, failedRecipients: [String], readsReplies: Bool) {
-        let whole = Array(text.lines.joined(separator: [0x0a]))
-        quote =
-            String(decoding: whole.characterSafePrefix(Self.quoteLimit), as: UTF8.self)
-            + (whole.count > Self.quoteLimit ? "\n[truncated]" : "")
-        summary.kind = kind
-        summary.text = Self.oneLine(text.lines[...])
-        let unexplained = summary
+        let whole = Array(text.explanationLines.joined(separator: [0x0a]))
+        explanationExcerpt =
+            String(decoding: whole.characterSafePrefix(Self.maximumExcerptBytes), as: UTF8.self)
+            + (whole.count > Self.maximumExcerptBytes ? "\n[truncated]" : "")
+        overallResult.kind = kind
+        overallResult.text = Self.oneLine(text.explanationLines[...])
+        let unexplained = overallResult
         var positions: [[UInt8]: Int] = [:]
         func position(of address: [UInt8], adding: Bool) -> Int? {
             let key = address.map(lowercased)
@@ -37,14 +37,14 @@ package struct PlainBounce: Hashable, Sendable {
             _ = position(of: address, adding: true)
         }
         let isListed = !mentionedRecipients.isEmpty
-        let lines = text.linesWithoutSummary
+        let lines = text.linesWithoutEchoedHeaders
         var current: Int?
         for index in lines.indices {
             // A quoted reply applies to the address on the same line, or else to the last address before it.
             let addresses = Self.addresses(in: lines[index])
             if !addresses.isEmpty { current = addresses.compactMap { position(of: $0, adding: !isListed) }.first }
             guard readsReplies, let reply = Self.reply(in: lines[index...]) else { continue }
-            summary.setReplyIfMissing(reply)
+            overallResult.setReplyIfMissing(reply)
             if let current { mentionedRecipients[current].setReplyIfMissing(reply) }
         }
     }

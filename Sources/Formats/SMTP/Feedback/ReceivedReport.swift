@@ -47,7 +47,7 @@ package struct ReceivedReport: Hashable, Sendable {
     package var reportingHost = ""
     /// `abuse`, `not-spam`, `auto-reply` …; empty for a delivery status.
     package var feedbackType = ""
-    /// The original message's header as returned, unstuffed; at most `DeliveryReport.maximumHeader` bytes.
+    /// The original message's header as returned, unstuffed; at most `DeliveryReport.maximumReturnedHeaderSize` bytes.
     package var originalHeader: [UInt8] = []
 
     package static let maximumRecipients = 1000
@@ -56,7 +56,7 @@ package struct ReceivedReport: Hashable, Sendable {
     package init?(message: [UInt8], hasNullSender: Bool = false) {
         let message = MessageParts(message)
         guard readStructured(message) || readPlain(message, hasNullSender: hasNullSender) else { return nil }
-        if let original = message.parts.last(where: { ReceivedReport.originalTypes.contains($0.type) }) {
+        if let original = message.parts.last(where: { ReceivedReport.returnedMessageMediaTypes.contains($0.type) }) {
             readOriginal(original.content)
         }
     }
@@ -70,7 +70,7 @@ package struct ReceivedReport: Hashable, Sendable {
     private mutating func readStructured(_ message: MessageParts) -> Bool {
         // Any multipart type is accepted, because gateways wrap reports in `multipart/mixed`.
         guard message.type.type.hasPrefix("multipart/") else { return false }
-        if let status = message.parts.first(where: { ReceivedReport.statusTypes.contains($0.type) }) {
+        if let status = message.parts.first(where: { ReceivedReport.statusMediaTypes.contains($0.type) }) {
             readStatus(status.content)
             return !recipients.isEmpty
         }
@@ -80,7 +80,7 @@ package struct ReceivedReport: Hashable, Sendable {
 
     private mutating func readPlain(_ message: MessageParts, hasNullSender: Bool) -> Bool {
         let text = BounceText(message)
-        let category = ReturnedMail(message, text, hasNullSender: hasNullSender)
+        let category = ReturnedMailKind(message, text, hasNullSender: hasNullSender)
         switch category {
         case .other: return false
         case .autoReply: (kind, feedbackType) = (.informational, "auto-reply")
@@ -90,13 +90,13 @@ package struct ReceivedReport: Hashable, Sendable {
                 category == .delay ? .deferred : .bounced, text,
                 failedRecipients: message.header.values("x-failed-recipients"),
                 readsReplies: message.header.isFromMailSystem)
-            readOriginal(text.original)
+            readOriginal(text.returnedMessage)
         }
         return true
     }
 
-    private static let statusTypes = ["message/delivery-status", "message/global-delivery-status"]
-    private static let originalTypes = [
+    private static let statusMediaTypes = ["message/delivery-status", "message/global-delivery-status"]
+    private static let returnedMessageMediaTypes = [
         "message/rfc822", "text/rfc822-headers", "message/global", "message/global-headers", "message/rfc822-headers",
     ]
 
@@ -107,8 +107,8 @@ package struct ReceivedReport: Hashable, Sendable {
         var position = 0
         while position < bytes.count, recipients.count < ReceivedReport.maximumRecipients {
             let group = HeaderFields(bytes, in: position..<bytes.count)
-            guard group.end > position else { return }
-            position = group.end
+            guard group.bodyStart > position else { return }
+            position = group.bodyStart
             if group.value("final-recipient") != nil || group.value("original-recipient") != nil
                 || group.value("action") != nil
             {
@@ -173,7 +173,7 @@ package struct ReceivedReport: Hashable, Sendable {
         let fields = HeaderFields(bytes, in: 0..<bytes.count)
         originalMessageID = Array((fields.value("message-id") ?? "").utf8.prefix(998))
         if originalSender.isEmpty { originalSender = ReceivedReport.mailbox(fields.value("return-path") ?? "") }
-        originalHeader = Array(bytes[..<min(fields.end, bytes.count, DeliveryReport.maximumHeader)])
+        originalHeader = Array(bytes[..<min(fields.bodyStart, bytes.count, DeliveryReport.maximumReturnedHeaderSize)])
     }
 
     // MARK: Field values

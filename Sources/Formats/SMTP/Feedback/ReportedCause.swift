@@ -34,5 +34,5 @@ package enum ReportedCause: String, Hashable, Sendable {
     }
 
     /// Whether this can be a new hard bounce.
-    package var mayBeHard: Bool { self == .reply || self == .address }
+    package var mayBeHardBounce: Bool { self == .reply || self == .address }
 }

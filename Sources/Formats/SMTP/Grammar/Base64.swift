@@ -2,11 +2,11 @@ internal import CCrypto
 
 /// Base64 (RFC 4648 §4) without line ends. Decoding is strict, and limited to short texts such as keys and signatures.
 package enum Base64 {
-    private static let limit = 1 << 20
+    private static let maximumEncodedLength = 1 << 20
 
     package static func encode(_ bytes: [UInt8]) -> [UInt8] {
         // OpenSSL takes a 32-bit length, so encode long input in pieces. Each is a multiple of three bytes, to avoid padding.
-        let step = limit / 4 * 3
+        let step = maximumEncodedLength / 4 * 3
         guard bytes.count <= step else {
             return stride(from: 0, to: bytes.count, by: step).flatMap { encode(Array(bytes[$0...].prefix(step))) }
         }
@@ -33,7 +33,7 @@ package enum Base64 {
 
     /// Decodes padded base64; nil unless the text consists of complete groups of four characters.
     package static func decode(_ text: [UInt8]) -> [UInt8]? {
-        guard text.count.isMultiple(of: 4), !text.isEmpty, text.count < limit else { return nil }
+        guard text.count.isMultiple(of: 4), !text.isEmpty, text.count < maximumEncodedLength else { return nil }
         var bytes = [UInt8](repeating: 0, count: text.count / 4 * 3)
         let count = EVP_DecodeBlock(&bytes, text, Int32(text.count))
         guard count >= 0 else { return nil }

@@ -4,14 +4,14 @@ internal import Primitives
 ///
 /// It ignores case in the local part too: few systems are case-sensitive there, and mailing someone who has complained does more
 /// harm than suppressing a different mailbox.
-package func canonicalAddress(_ address: String) -> String { asciiSpelling(of: address.withoutInvisibles) }
+package func canonicalAddress(_ address: String) -> String { legacyCanonicalForm(of: address.withoutInvisibles) }
 
 package func canonicalAddress(_ bytes: some Collection<UInt8>) -> String {
     canonicalAddress(String(decoding: bytes, as: UTF8.self))
 }
 
 /// The canonical form, but with any invisible characters. Releases up to 0.3.0 stored it.
-package func asciiSpelling(of address: String) -> String {
+package func legacyCanonicalForm(of address: String) -> String {
     let address = address.lowercased()
     guard address.hasNonASCII, let (local, domain) = address.split(atLast: "@"), domain.hasNonASCII,
         let ascii = asciiDomain(domain)
@@ -23,7 +23,7 @@ package func asciiSpelling(of address: String) -> String {
 package func spellings(of address: String) -> [String] {
     let canonical = canonicalAddress(address)
     guard address.hasNonASCII || canonical.contains(bytes: "xn--") else { return [canonical] }
-    var others = [address.lowercased(), asciiSpelling(of: address)]
+    var others = [address.lowercased(), legacyCanonicalForm(of: address)]
     if let (local, domain) = canonical.split(atLast: "@"), let unicode = unicodeDomain(domain) {
         others.append("\(local)@\(unicode)")
     }

@@ -35,7 +35,7 @@ func hasWord(_ word: StaticString, in line: UnsafeRawBufferPointer, at position:
 }
 
 /// Whether the bytes are valid UTF-8 (RFC 3629 §4) without C1 control characters, which terminals would interpret.
-func isCleanUTF8(_ bytes: Slice<UnsafeRawBufferPointer>) -> Bool {
+func isUTF8WithoutC1Controls(_ bytes: Slice<UnsafeRawBufferPointer>) -> Bool {
     var index = bytes.startIndex
     while index < bytes.endIndex {
         let byte = bytes[index]

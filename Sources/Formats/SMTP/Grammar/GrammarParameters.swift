@@ -24,7 +24,7 @@ struct ParameterScanner {
         position += 1
         let from = position
         while position < line.count, ParameterScanner.isValueText(line[position]) { position += 1 }
-        guard position > from, isCleanUTF8(line[from..<position]) else { throw Malformed() }
+        guard position > from, isUTF8WithoutC1Controls(line[from..<position]) else { throw Malformed() }
         return Parameter(keyword: keyword, value: from..<position)
     }
 

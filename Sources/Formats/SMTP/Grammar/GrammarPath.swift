@@ -88,7 +88,7 @@ struct PathScanner {
 
     /// Reads a path in angle brackets, and stops after the closing one.
     mutating func scanPath() throws(PathError) -> Path {
-        let isBare = isLenient && peek != 0x3c && !skipName()
+        let isBare = isLenient && peek != 0x3c && !skipDisplayName()
         if isBare {
             guard peek != nil else { throw .missingOpeningBracket }
         } else {
@@ -110,23 +110,23 @@ struct PathScanner {
         let range = start..<(line[position - 1] == 0x2e && position > at ? position - 1 : position)
         guard range.count + 2 <= Address.Limit.path else { throw .pathTooLong }
         if isBare {
-            guard isAtEnd else { throw .badLocalPart }
+            guard isAtEndOfAddress else { throw .badLocalPart }
         } else {
             guard skip(0x3e) else {
                 throw peek == nil ? .missingClosingBracket : at == position ? .badLocalPart : .badDomain
             }
         }
         let isInternationalized = !UnsafeRawBufferPointer(rebasing: line[range]).isASCII
-        if isInternationalized, !isCleanUTF8(line[range]) { throw .notUTF8 }
+        if isInternationalized, !isUTF8WithoutC1Controls(line[range]) { throw .notUTF8 }
         return .mailbox(Mailbox(range: range, atSignIndex: at, isInternationalized: isInternationalized))
     }
 
     private var peek: UInt8? { position < line.count ? line[position] : nil }
-    private var isAtEnd: Bool { peek.map { $0 == 0x3e || $0 == 0x20 } ?? true }
+    private var isAtEndOfAddress: Bool { peek.map { $0 == 0x3e || $0 == 0x20 } ?? true }
 
     /// Skips a display name, as in `Ann Smith <ann@example.com>`; false if there is none. After an `@`, a `<` starts the address
     /// only if a space precedes it. Otherwise it is part of an ESMTP parameter, such as `AUTH=<>`.
-    private mutating func skipName() -> Bool {
+    private mutating func skipDisplayName() -> Bool {
         var isQuoted = false
         var hasAt = false
         var index = position
@@ -200,7 +200,7 @@ struct PathScanner {
     mutating func scanDomain() throws(PathError) {
         let start = position
         if peek == 0x5b { return try scanAddressLiteral() }
-        repeat { try scanLabel() } while skip(0x2e) && !(isLenient && isAtEnd)
+        repeat { try scanLabel() } while skip(0x2e) && !(isLenient && isAtEndOfAddress)
         guard position - start <= Address.Limit.domain else { throw .domainTooLong }
     }
 

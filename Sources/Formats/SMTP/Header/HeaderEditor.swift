@@ -3,10 +3,10 @@ internal import Primitives
 /// Adapts the header of a message in wire form to an upstream, piece by piece. The body passes unchanged.
 package struct HeaderEditor: Sendable {
     /// Buffering stops at this many bytes, and the rest of a longer header passes unchanged.
-    static let limit = 1 << 20
+    static let maximumBufferedBytes = 1 << 20
     private static let signatureFieldName = Array("dkim-signature".utf8)
 
-    private let defaults: [(name: [UInt8], field: [UInt8])]
+    private let defaultFields: [(name: [UInt8], field: [UInt8])]
     private let keepsOneSignature: Bool
     private let replacedFields: [String]
     /// Nil once the header has been returned.
@@ -17,16 +17,16 @@ package struct HeaderEditor: Sendable {
     /// - Parameters:
     ///   - defaults: Values by field name, which are added to a message without that field.
     ///   - replacedFields: The lower-case names of the fields that the upstream replaces.
-    package init?(defaults: [String: String], keepsOneSignature: Bool, replacedFields: [String]) {
-        guard keepsOneSignature || !defaults.isEmpty else { return nil }
-        self.defaults = defaults.sorted { $0.key < $1.key }.map {
+    package init?(defaultFields: [String: String], keepsOneSignature: Bool, replacedFields: [String]) {
+        guard keepsOneSignature || !defaultFields.isEmpty else { return nil }
+        self.defaultFields = defaultFields.sorted { $0.key < $1.key }.map {
             (Array($0.key.lowercased().utf8), Array("\($0.key): \($0.value)\r\n".utf8))
         }
         (self.keepsOneSignature, self.replacedFields) = (keepsOneSignature, replacedFields)
     }
 
     /// The maximum number of bytes that editing adds to a message.
-    package var maximumAddedBytes: Int { defaults.reduce(0) { $0 + $1.field.count } }
+    package var maximumAddedBytes: Int { defaultFields.reduce(0) { $0 + $1.field.count } }
 
     /// Consumes a piece of the message, and returns the output for it. The output is empty until the header is complete.
     package mutating func append(_ wire: ArraySlice<UInt8>) -> ArraySlice<UInt8> {
@@ -37,7 +37,7 @@ package struct HeaderEditor: Sendable {
         while let field = reader.next() { lastField = field.range.lowerBound }
         if reader.bodyStart != nil { return editAndFlush(upTo: reader.position) }
         // The last field may continue in the next piece.
-        return buffer.count < Self.limit ? [] : editAndFlush(upTo: lastField)
+        return buffer.count < Self.maximumBufferedBytes ? [] : editAndFlush(upTo: lastField)
     }
 
     /// Returns the output that is still buffered. For a message without a body, that is the whole message.
@@ -50,13 +50,13 @@ package struct HeaderEditor: Sendable {
             keepsOneSignature ? HeaderSection.fieldRanges(of: Self.signatureFieldName, inStuffed: header) : []
         if signatures.count > 1 {
             let author = Originators(ofStuffed: header).authorDomain ?? ""
-            let ranks = signatures.map { rank(TagList(field: header[$0]), author: author) }
+            let ranks = signatures.map { signatureRank(TagList(field: header[$0]), author: author) }
             // On a tie the first signature is kept: Baton's signatures precede the client's, and an old key's precedes that of its
             // successor, which may not be in the DNS yet.
             let kept = zip(signatures, ranks).max { $0.1 < $1.1 }?.0
             header.removeSubranges(RangeSet(signatures.filter { $0 != kept }))
         }
-        let missing = defaults.filter { HeaderSection.fieldRanges(of: $0.name, inStuffed: header).isEmpty }
+        let missing = defaultFields.filter { HeaderSection.fieldRanges(of: $0.name, inStuffed: header).isEmpty }
         var output = missing.flatMap(\.field)
         output += header
         output += content[end...]
@@ -64,7 +64,7 @@ package struct HeaderEditor: Sendable {
     }
 
     /// Prefers a DMARC-aligned signature, then one that survives the upstream's edits, then RSA (many receivers verify only RSA).
-    private func rank(_ tags: TagList, author: String) -> (Int, Int, Int) {
+    private func signatureRank(_ tags: TagList, author: String) -> (Int, Int, Int) {
         let domain = tags["d"]?.lowercased() ?? ""
         let isAligned = ".\(author)".hasSuffix(".\(domain)") || domain.hasSuffix(".\(author)")
         let breaks = (tags["h"] ?? "").lowercased().split(bytes: ":").contains(where: replacedFields.contains)

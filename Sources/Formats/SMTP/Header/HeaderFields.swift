@@ -9,11 +9,11 @@ struct HeaderFields {
         var value: String
     }
 
-    /// Fields beyond `limit` are skipped, and values are truncated to `valueLimit` bytes.
-    static let limit = 256
+    /// Fields beyond `maximumFieldCount` are skipped, and values are truncated to `valueLimit` bytes.
+    static let maximumFieldCount = 256
     static let valueLimit = 2048
     private static let nameLimit = 64
-    /// Fields whose first occurrence is kept even beyond `limit`, because they decide how the message is read and edited.
+    /// Fields whose first occurrence is kept even beyond `maximumFieldCount`, because they decide how the message is read and edited.
     private static let essentialNames: Set = [
         "content-type", "content-transfer-encoding", "content-disposition", "mime-version", "message-id",
         "dkim-signature",
@@ -21,22 +21,22 @@ struct HeaderFields {
 
     private(set) var fields: [Field] = []
     /// The position where the body begins, or the end of the range.
-    private(set) var end: Int
+    private(set) var bodyStart: Int
 
     /// Reads up to an empty line, a line that is not a field, or the end of the range.
     init(_ bytes: [UInt8], in range: Range<Int>) {
-        end = range.upperBound
+        bodyStart = range.upperBound
         var reader = HeaderReader(bytes, in: range, lineEndings: .crlfOrLF)
         while let field = reader.next() {
             if field.isValid, field.name.count <= Self.nameLimit {
                 append(field, in: bytes)
             } else if !fields.isEmpty {
                 // A line that is not a field ends the header, except before the first field, where it may be an mbox separator.
-                end = field.range.lowerBound
+                bodyStart = field.range.lowerBound
                 return
             }
         }
-        end = reader.bodyStart ?? end
+        bodyStart = reader.bodyStart ?? bodyStart
     }
 
     func value(_ name: String) -> String? { fields.first { $0.name == name }?.value }
@@ -45,14 +45,16 @@ struct HeaderFields {
 
     private mutating func append(_ field: HeaderReader.Field, in bytes: [UInt8]) {
         let name = String(lowercasing: bytes[field.name])
-        guard fields.count < Self.limit || (Self.essentialNames.contains(name) && value(name) == nil) else { return }
+        guard fields.count < Self.maximumFieldCount || (Self.essentialNames.contains(name) && value(name) == nil) else {
+            return
+        }
         var (text, rest) = ("", field.value)
         while !rest.isEmpty, case let room = Self.valueLimit - text.utf8.count, room > 0 {
             let line = LineRange(bytes, from: rest.lowerBound, to: rest.upperBound)
-            var words = bytes[line.text].drop(while: isBlank).prefix(room)
+            var words = bytes[line.textRange].drop(while: isBlank).prefix(room)
             while let last = words.last, isBlank(last) { words.removeLast() }
             if !words.isEmpty { text += (text.isEmpty ? "" : " ") + String(decoding: words, as: UTF8.self) }
-            rest = line.next..<rest.upperBound
+            rest = line.nextLineStart..<rest.upperBound
         }
         fields.append(Field(name: name, value: text))
     }
@@ -61,13 +63,13 @@ struct HeaderFields {
 /// One line, ended by CRLF, a bare LF or the end of the input.
 struct LineRange {
     /// Without the line ending.
-    let text: Range<Int>
-    let next: Int
+    let textRange: Range<Int>
+    let nextLineStart: Int
 
     init(_ bytes: [UInt8], from start: Int, to end: Int) {
         var index = start
         while index < end, bytes[index] != 0x0a { index += 1 }
-        next = min(index + 1, end)
-        text = start..<(index > start && index < end && bytes[index - 1] == 0x0d ? index - 1 : index)
+        nextLineStart = min(index + 1, end)
+        textRange = start..<(index > start && index < end && bytes[index - 1] == 0x0d ? index - 1 : index)
     }
 }

@@ -3,7 +3,7 @@ internal import Glibc
 /// Splits a header that is in memory into its fields (RFC 5322 §2.2), up to the empty line. It copies nothing.
 ///
 /// Use this type, or `HeaderSection` and `HeaderFields` which build on it, unless the header arrives in pieces or is unrepaired.
-/// Those cases have their own readers (`HeaderScan`, `InternationalizedFieldScan`, `SignedHeader`, `PartHeader`, `RawField`), whose
+/// Those cases have their own readers (`HeaderScan`, `InternationalizedFieldScan`, `SignedFieldCollector`, `PartHeader`, `RawField`), whose
 /// comments say why. All readers recognise the start of a field with `FieldName`.
 package struct HeaderReader: Sequence, IteratorProtocol {
     package enum LineEndings { case crlf, crlfOrLF }
@@ -21,7 +21,7 @@ package struct HeaderReader: Sequence, IteratorProtocol {
     }
 
     private let bytes: [UInt8]
-    private let limit: Int
+    private let endPosition: Int
     private let lineEndings: LineEndings
     /// The start of the next field, or of the empty line.
     private(set) var position: Int
@@ -31,11 +31,11 @@ package struct HeaderReader: Sequence, IteratorProtocol {
     package init(_ bytes: [UInt8], in range: Range<Int>, lineEndings: LineEndings) {
         self.bytes = bytes
         self.lineEndings = lineEndings
-        (position, limit) = (range.lowerBound, range.upperBound)
+        (position, endPosition) = (range.lowerBound, range.upperBound)
     }
 
     package mutating func next() -> Field? {
-        guard position < limit else { return nil }
+        guard position < endPosition else { return nil }
         let start = position
         let lineEnd = endOfLine(from: start)
         if bytes[lineEnd - 1] == 0x0a, lineEnd - start == (bytes[start] == 0x0d ? 2 : 1) {
@@ -43,7 +43,7 @@ package struct HeaderReader: Sequence, IteratorProtocol {
             return nil
         }
         position = lineEnd
-        while position < limit, isBlank(bytes[position]) { position = endOfLine(from: position) }
+        while position < endPosition, isBlank(bytes[position]) { position = endOfLine(from: position) }
         let range = start..<position
         if let (nameEnd, colon) = bytes.withUnsafeBytes({ FieldName.end(in: $0, from: start, to: lineEnd) }) {
             return Field(range: range, name: start..<nameEnd, value: colon + 1..<position, isValid: true)
@@ -59,11 +59,13 @@ package struct HeaderReader: Sequence, IteratorProtocol {
         // The pointer does not outlive the closure.
         bytes.withUnsafeBytes { text in
             var end = start
-            while end < limit, let base = text.baseAddress, let lineFeed = memchr(base + end, 0x0a, limit - end) {
+            while end < endPosition, let base = text.baseAddress,
+                let lineFeed = memchr(base + end, 0x0a, endPosition - end)
+            {
                 end = UnsafeRawPointer(lineFeed) - base + 1
                 if lineEndings == .crlfOrLF || (end - start >= 2 && text[end - 2] == 0x0d) { return end }
             }
-            return limit
+            return endPosition
         }
     }
 }

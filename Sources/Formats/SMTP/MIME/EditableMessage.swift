@@ -78,8 +78,8 @@ package struct EditableMessage {
         }
         func copy(upTo end: Int) {
             if position == 0, end > 0 {
-                output(readHeader(0..<header.end))
-                position = header.end
+                output(readHeader(0..<header.bodyStart))
+                position = header.bodyStart
             }
             for piece in message.pieces(in: position..<end) { output(Array(piece)) }
         }
@@ -119,7 +119,7 @@ package struct EditableMessage {
     private static func encode(as encoding: String, to output: @escaping Output, _ content: (@escaping Output) -> Void)
     {
         guard encoding == "base64" || encoding == "quoted-printable" else { return content(output) }
-        var (base64, quoted, encoded) = (Base64Lines(), QuotedPrintableLines(), [UInt8]())
+        var (base64, quoted, encoded) = (Base64LineEncoder(), QuotedPrintableEncoder(), [UInt8]())
         content { piece in
             // The pointer does not outlive the closure.
             piece.withUnsafeBytes {
@@ -129,7 +129,7 @@ package struct EditableMessage {
             encoded = []
         }
         // Finish both encoders: the unused one writes nothing.
-        base64.appendLineEnd(&encoded)
+        base64.encodePendingLineEnd(&encoded)
         base64.finish(&encoded)
         quoted.finish(&encoded)
         output(encoded)

@@ -18,46 +18,47 @@ package struct EncodedField {
     ]
     private static let lineLength = 76
     /// This many octets of text fit into an encoded word of 75 characters, with either charset label.
-    private static let wordLength = 39
+    private static let maximumOctetsPerWord = 39
     /// Longer words must be encoded. The limit leaves room on the line for the field's name.
     private static let maximumPlainWordLength = 900
     /// The length limit for an encoded parameter's name. Each section repeats the name, so a long one would inflate the field.
     private static let maximumParameterNameLength = 64
 
     package private(set) var bytes: [UInt8]
-    private var field: [UInt8]
+    private var sourceField: [UInt8]
     private var longWords = RangeSet<Int>()
     private var charset = "utf-8"
     private var lineStart = 0
     /// The last output was an encoded word or parameter, so the text after it may have to start a new line.
-    private var isAfterWord = false
+    private var isAfterEncodedWord = false
 
     /// - Parameters:
     ///   - name: In lower case.
     ///   - original: The whole field, including its line endings.
     package init(_ name: String, _ original: [UInt8], encoding scope: Scope = .text) {
-        (field, bytes) = (original, original)
-        guard scope == .longWords || field.contains(where: { $0 >= 0x80 }), let colon = field.firstIndex(of: 0x3a),
+        (sourceField, bytes) = (original, original)
+        guard scope == .longWords || sourceField.contains(where: { $0 >= 0x80 }),
+            let colon = sourceField.firstIndex(of: 0x3a),
             Self.canEncode(name)
         else { return }
         // The label for text in an unknown charset (RFC 1428 §3).
-        if String(validating: field, as: UTF8.self) == nil { charset = "unknown-8bit" }
+        if String(validating: sourceField, as: UTF8.self) == nil { charset = "unknown-8bit" }
         let hasAddresses = MailboxList.fieldNames.contains(name)
-        let ending = field.suffix(2) == [0x0d, 0x0a] ? field.suffix(2) : []
-        field.removeLast(ending.count)
+        let ending = sourceField.suffix(2) == [0x0d, 0x0a] ? sourceField.suffix(2) : []
+        sourceField.removeLast(ending.count)
         if hasAddresses {
             convertAddresses(from: colon + 1, scope)
         } else if scope == .longWords {
-            let words = field[(colon + 1)...].split(whereSeparator: isSpace)
+            let words = sourceField[(colon + 1)...].split(whereSeparator: isSpace)
             longWords = RangeSet(words.filter { $0.count > Self.maximumPlainWordLength }.map(\.indices))
         }
-        bytes = Array(field[...colon])
+        bytes = Array(sourceField[...colon])
         if hasAddresses {
-            writeMailboxes(colon + 1..<field.count)
+            writeMailboxes(colon + 1..<sourceField.count)
         } else if name == "content-type" || name == "content-disposition" {
-            writeParameters(colon + 1..<field.count)
+            writeParameters(colon + 1..<sourceField.count)
         } else {
-            writeText(colon + 1..<field.count)
+            writeText(colon + 1..<sourceField.count)
         }
         // Refold address fields: converting domains to A-labels may have made a line too long.
         bytes = hasAddresses ? FoldedField.foldingLongLines(bytes + ending) : bytes + ending
@@ -68,11 +69,11 @@ package struct EncodedField {
         !unencodableNames.contains(name) && !name.hasPrefix("list-") && !name.hasPrefix("arc-")
     }
 
-    private func needsEncoding(_ index: Int) -> Bool { field[index] >= 0x80 || longWords.contains(index) }
+    private func needsEncoding(_ index: Int) -> Bool { sourceField[index] >= 0x80 || longWords.contains(index) }
 
     private mutating func convertAddresses(from start: Int, _ scope: Scope) {
-        field = field.applying(
-            MailboxList.entries(in: field[start...]).compactMap { entry in
+        sourceField = sourceField.applying(
+            MailboxList.entries(in: sourceField[start...]).compactMap { entry in
                 let original = Address(parsed: entry.address)
                 guard original.isInternationalized, original.hasDomain else { return nil }
                 let address = original.withASCIIDomain
@@ -88,12 +89,13 @@ package struct EncodedField {
     private mutating func writeText(_ range: Range<Int>) {
         guard range.contains(where: needsEncoding) else { return copy(range) }
         // Existing encoded words join the encoded range too, or the white space next to them would be lost.
-        let words = field[range].split(whereSeparator: isSpace).filter {
-            $0.indices.contains(where: needsEncoding) || (charset == "utf-8" && DecodedText.decoded($0)[...] != $0)
+        let words = sourceField[range].split(whereSeparator: isSpace).filter {
+            $0.indices.contains(where: needsEncoding)
+                || (charset == "utf-8" && EncodedWordDecoder.decoded($0)[...] != $0)
         }
         guard let start = words.first?.startIndex, let end = words.last?.endIndex else { return copy(range) }
         copy(range.lowerBound..<start)
-        encode(field[start..<end].filter { $0 != 0x0d && $0 != 0x0a })
+        encode(sourceField[start..<end].filter { $0 != 0x0d && $0 != 0x0a })
         copy(end..<range.upperBound)
     }
 
@@ -102,17 +104,17 @@ package struct EncodedField {
         var start = range.lowerBound
         var index = start
         while index < range.upperBound {
-            switch field[index] {
-            case 0x22: index = end(of: index, in: range)
+            switch sourceField[index] {
+            case 0x22: index = closingDelimiterIndex(of: index, in: range)
             case 0x3c:
                 write(name: start..<index)
-                start = min(end(of: index, in: range) + 1, range.upperBound)
+                start = min(closingDelimiterIndex(of: index, in: range) + 1, range.upperBound)
                 copy(index..<start)
                 index = start - 1
             case 0x28:
                 write(bare: start..<index)
                 copy(index..<index + 1)
-                start = end(of: index, in: range)
+                start = closingDelimiterIndex(of: index, in: range)
                 write(name: index + 1..<start)
                 index = start
                 start = min(index + 1, range.upperBound)
@@ -134,21 +136,21 @@ package struct EncodedField {
 
     /// Writes text outside angle brackets: an address if it has an `@`, or else part of a name with an unquoted comma.
     private mutating func write(bare range: Range<Int>) {
-        if field[range].contains(0x40) { copy(range) } else { write(name: range) }
+        if sourceField[range].contains(0x40) { copy(range) } else { write(name: range) }
     }
 
     /// The position of the byte that closes the quoted string, comment or address that begins at `start`.
-    private func end(of start: Int, in range: Range<Int>) -> Int {
-        let closing: UInt8 = field[start] == 0x22 ? 0x22 : field[start] == 0x28 ? 0x29 : 0x3e
+    private func closingDelimiterIndex(of start: Int, in range: Range<Int>) -> Int {
+        let closing: UInt8 = sourceField[start] == 0x22 ? 0x22 : sourceField[start] == 0x28 ? 0x29 : 0x3e
         var depth = 1
         var index = start + 1
         while index < range.upperBound {
-            if field[index] == 0x5c {
+            if sourceField[index] == 0x5c {
                 index += 1
-            } else if field[index] == closing {
+            } else if sourceField[index] == closing {
                 depth -= 1
                 if depth == 0 { return index }
-            } else if closing == 0x29, field[index] == 0x28 {
+            } else if closing == 0x29, sourceField[index] == 0x28 {
                 depth += 1
             }
             index += 1
@@ -157,12 +159,12 @@ package struct EncodedField {
     }
 
     private mutating func write(name range: Range<Int>) {
-        guard field[range].contains(where: { $0 >= 0x80 }),
-            let first = field[range].firstIndex(where: { !isSpace($0) }),
-            let last = field[range].lastIndex(where: { !isSpace($0) })
+        guard sourceField[range].contains(where: { $0 >= 0x80 }),
+            let first = sourceField[range].firstIndex(where: { !isSpace($0) }),
+            let last = sourceField[range].lastIndex(where: { !isSpace($0) })
         else { return copy(range) }
         copy(range.lowerBound..<first)
-        encode(unquoted(field[first..<last + 1]))
+        encode(unquoted(sourceField[first..<last + 1]))
         copy(last + 1..<range.upperBound)
     }
 
@@ -170,8 +172,8 @@ package struct EncodedField {
         var start = range.lowerBound
         while start < range.upperBound {
             var end = start
-            while end < range.upperBound, field[end] != 0x3b || end == start {
-                end = (field[end] == 0x22 ? self.end(of: end, in: range) : end) + 1
+            while end < range.upperBound, sourceField[end] != 0x3b || end == start {
+                end = (sourceField[end] == 0x22 ? self.closingDelimiterIndex(of: end, in: range) : end) + 1
             }
             write(parameter: start..<min(end, range.upperBound))
             start = end
@@ -180,16 +182,16 @@ package struct EncodedField {
 
     /// Writes one MIME parameter. The range includes its leading semicolon.
     private mutating func write(parameter range: Range<Int>) {
-        guard range.contains(where: needsEncoding), field[range.lowerBound] == 0x3b,
-            let equals = field[range].firstIndex(of: 0x3d)
+        guard range.contains(where: needsEncoding), sourceField[range.lowerBound] == 0x3b,
+            let equals = sourceField[range].firstIndex(of: 0x3d)
         else { return copy(range) }
-        let name = field[range.lowerBound + 1..<equals].filter { !isSpace($0) }
+        let name = sourceField[range.lowerBound + 1..<equals].filter { !isSpace($0) }
         guard name.count <= Self.maximumParameterNameLength else { return copy(range) }
         // A boundary must stay identical to the delimiter lines in the body.
         if name.elementsEqual("boundary".utf8, by: { lowercased($0) == $1 }) { return copy(range) }
-        if name.contains(0x2a), field[range].allSatisfy({ $0 < 0x80 }) { return copy(range) }
+        if name.contains(0x2a), sourceField[range].allSatisfy({ $0 < 0x80 }) { return copy(range) }
         var rest = Array("\(charset)''".utf8)[...]
-        for byte in unquoted(field[equals + 1..<range.upperBound]) {
+        for byte in unquoted(sourceField[equals + 1..<range.upperBound]) {
             if isDigit(byte) || isLetter(byte) || byte == 0x2d || byte == 0x2e || byte == 0x5f {
                 rest.append(byte)
             } else {
@@ -215,9 +217,9 @@ package struct EncodedField {
 
     /// Writes the text as encoded words that split no character (§5). Existing encoded words are decoded first.
     private mutating func encode(_ text: [UInt8]) {
-        var rest = (charset == "utf-8" ? DecodedText.decoded(text[...]) : text)[...]
+        var rest = (charset == "utf-8" ? EncodedWordDecoder.decoded(text[...]) : text)[...]
         while !rest.isEmpty {
-            let piece = rest.characterSafePrefix(Self.wordLength)
+            let piece = rest.characterSafePrefix(Self.maximumOctetsPerWord)
             write(word: Array("=?\(charset)?B?".utf8) + Base64.encode(Array(piece)) + [0x3f, 0x3d])
             rest = rest.dropFirst(piece.count)
             if !rest.isEmpty { bytes.append(0x20) }
@@ -227,20 +229,20 @@ package struct EncodedField {
     private mutating func write(word: [UInt8]) {
         foldIfNeeded(for: word.count)
         bytes += word
-        isAfterWord = true
+        isAfterEncodedWord = true
     }
 
     private mutating func copy(_ range: Range<Int>) {
         var start = range.lowerBound
-        if isAfterWord {
-            start = field[range].firstIndex { !isBlank($0) } ?? range.upperBound
-            bytes += field[range.lowerBound..<start]
+        if isAfterEncodedWord {
+            start = sourceField[range].firstIndex { !isBlank($0) } ?? range.upperBound
+            bytes += sourceField[range.lowerBound..<start]
             guard start < range.upperBound else { return }
-            isAfterWord = false
-            foldIfNeeded(for: field[start...].prefix(Self.lineLength).prefix { $0 != 0x0d }.count)
+            isAfterEncodedWord = false
+            foldIfNeeded(for: sourceField[start...].prefix(Self.lineLength).prefix { $0 != 0x0d }.count)
         }
-        bytes += field[start..<range.upperBound]
-        if let end = field[start..<range.upperBound].lastIndex(of: 0x0a) {
+        bytes += sourceField[start..<range.upperBound]
+        if let end = sourceField[start..<range.upperBound].lastIndex(of: 0x0a) {
             lineStart = bytes.count - (range.upperBound - end - 1)
         }
     }

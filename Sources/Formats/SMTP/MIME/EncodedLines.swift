@@ -2,12 +2,12 @@ internal import Primitives
 
 /// Encodes base64 (RFC 2045 §6.8) in lines of 76 characters. A trailing CRLF in the input is withheld, because it
 /// belongs to the MIME delimiter if one follows.
-struct Base64Lines: Hashable, Sendable {
+struct Base64LineEncoder: Hashable, Sendable {
     static let lineLength = 76
     private static let alphabet: StaticString = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/"
 
     private var bits: UInt32 = 0
-    private var count = 0
+    private var pendingByteCount = 0
     private var column = 0
     private var hasPendingCR = false
     private var hasPendingLF = false
@@ -19,7 +19,7 @@ struct Base64Lines: Hashable, Sendable {
             bytes.removeFirst()
         }
         guard let last = bytes.last else { return }
-        appendLineEnd(&output)
+        encodePendingLineEnd(&output)
         if last == 0x0a, bytes.dropLast().last == 0x0d {
             hasPendingCR = true
             hasPendingLF = true
@@ -32,7 +32,7 @@ struct Base64Lines: Hashable, Sendable {
     }
 
     /// Encodes the withheld line ending, which has turned out to be content.
-    mutating func appendLineEnd(_ output: inout [UInt8]) {
+    mutating func encodePendingLineEnd(_ output: inout [UInt8]) {
         if hasPendingCR { encode(0x0d, &output) }
         if hasPendingLF { encode(0x0a, &output) }
         hasPendingCR = false
@@ -40,7 +40,7 @@ struct Base64Lines: Hashable, Sendable {
     }
 
     mutating func finish(_ output: inout [UInt8]) {
-        let padding = (3 - count) % 3
+        let padding = (3 - pendingByteCount) % 3
         for _ in 0..<padding { encode(0, &output) }
         if padding > 0 {
             // If the last group filled a line, a CRLF already follows it.
@@ -48,17 +48,17 @@ struct Base64Lines: Hashable, Sendable {
             for index in (end - padding)..<end { output[index] = 0x3d }
         }
         if column > 0 { output += [0x0d, 0x0a] }
-        self = Base64Lines()
+        self = Base64LineEncoder()
     }
 
     private mutating func encode(_ byte: UInt8, _ output: inout [UInt8]) {
         bits = bits << 8 | UInt32(byte)
-        count += 1
-        guard count == 3 else { return }
+        pendingByteCount += 1
+        guard pendingByteCount == 3 else { return }
         for shift in [18, 12, 6, 0] as [UInt32] {
             output.append(Self.alphabet.utf8Start[Int(bits >> shift & 0x3f)])
         }
-        (bits, count) = (0, 0)
+        (bits, pendingByteCount) = (0, 0)
         column += 4
         if column == Self.lineLength {
             output += [0x0d, 0x0a]
@@ -68,13 +68,13 @@ struct Base64Lines: Hashable, Sendable {
 }
 
 /// Encodes text as quoted-printable (RFC 2045 §6.7), keeping its line endings. The output is not dot-stuffed.
-package struct QuotedPrintableLines: Hashable, Sendable {
+package struct QuotedPrintableEncoder: Hashable, Sendable {
     private static let maximumLineLength = 76
     /// SMTP's limit, without the line ending.
-    private static let maximumSMTPLineLength = ContentCollector.maximumLine - 2
+    private static let maximumSMTPLineLength = ContentCollector.maximumLineLength - 2
 
     /// The input is already quoted-printable, so only bytes that are illegal in that encoding are escaped.
-    private let isEncoded: Bool
+    private let isInputAlreadyEncoded: Bool
     private let mayHaveLongLines: Bool
     private var column = 0
     /// A withheld space or tab, which must be escaped if the line ends after it.
@@ -86,8 +86,8 @@ package struct QuotedPrintableLines: Hashable, Sendable {
     private var lineHasNewEscape = false
 
     /// - Parameter mayBeLong: Input that is already encoded may have lines that exceed SMTP's limit.
-    package init(isEncoded: Bool = false, mayHaveLongLines: Bool = false) {
-        self.isEncoded = isEncoded
+    package init(isInputAlreadyEncoded: Bool = false, mayHaveLongLines: Bool = false) {
+        self.isInputAlreadyEncoded = isInputAlreadyEncoded
         self.mayHaveLongLines = mayHaveLongLines
     }
 
@@ -109,7 +109,7 @@ package struct QuotedPrintableLines: Hashable, Sendable {
 
     /// The end of the run from `start` that needs no escapes and fits on the current line.
     private func literalEnd(in bytes: UnsafeRawBufferPointer, from start: Int) -> Int {
-        guard !isEncoded, !hasPendingCR, column > 0 else { return start }
+        guard !isInputAlreadyEncoded, !hasPendingCR, column > 0 else { return start }
         let limit = min(bytes.count, start + Self.maximumLineLength - 1 - column - (pendingWhitespace == nil ? 0 : 1))
         var end = start
         while end < limit, bytes[end] >= 0x20, bytes[end] < 0x7f, bytes[end] != 0x3d { end += 1 }
@@ -120,7 +120,7 @@ package struct QuotedPrintableLines: Hashable, Sendable {
     package mutating func finish(_ output: inout [UInt8]) {
         if let pendingWhitespace { escape(pendingWhitespace, &output) }
         if hasPendingCR { escape(0x0d, &output) }
-        self = QuotedPrintableLines(isEncoded: isEncoded, mayHaveLongLines: mayHaveLongLines)
+        self = QuotedPrintableEncoder(isInputAlreadyEncoded: isInputAlreadyEncoded, mayHaveLongLines: mayHaveLongLines)
     }
 
     private mutating func consume(_ byte: UInt8, _ output: inout [UInt8]) {
@@ -137,7 +137,7 @@ package struct QuotedPrintableLines: Hashable, Sendable {
         flushPendingWhitespace(&output)
         if isBlank(byte) {
             pendingWhitespace = byte
-        } else if byte > 0x20, byte < 0x7f, isEncoded || (byte != 0x3d && (byte != 0x2e || column > 0)) {
+        } else if byte > 0x20, byte < 0x7f, isInputAlreadyEncoded || (byte != 0x3d && (byte != 0x2e || column > 0)) {
             put(byte, &output)
         } else {
             escape(byte, &output)
@@ -146,7 +146,7 @@ package struct QuotedPrintableLines: Hashable, Sendable {
 
     private mutating func endLine(_ output: inout [UInt8]) {
         if let pendingWhitespace {
-            if isEncoded { output.append(pendingWhitespace) } else { escape(pendingWhitespace, &output) }
+            if isInputAlreadyEncoded { output.append(pendingWhitespace) } else { escape(pendingWhitespace, &output) }
         }
         pendingWhitespace = nil
         output.append(text: "\r\n")
@@ -163,11 +163,11 @@ package struct QuotedPrintableLines: Hashable, Sendable {
         if remainingEscapeDigits > 0, byte != 0x3d {
             remainingEscapeDigits -= 1
         } else {
-            breakLineIfNeeded(for: isEncoded && byte == 0x3d ? 3 : 1, &output)
+            breakLineIfNeeded(for: isInputAlreadyEncoded && byte == 0x3d ? 3 : 1, &output)
         }
         // After a soft line break, a hyphen could start a multipart delimiter.
         if isWithinLine, column == 0, byte == 0x2d { return escape(byte, &output) }
-        if isEncoded, byte == 0x3d { remainingEscapeDigits = 2 }
+        if isInputAlreadyEncoded, byte == 0x3d { remainingEscapeDigits = 2 }
         output.append(byte)
         column += 1
     }
@@ -184,7 +184,7 @@ package struct QuotedPrintableLines: Hashable, Sendable {
     /// Inserts a soft line break if `count` more characters and the break's own `=` would not fit.
     private mutating func breakLineIfNeeded(for count: Int, _ output: inout [UInt8]) {
         let limit =
-            !isEncoded || lineHasNewEscape
+            !isInputAlreadyEncoded || lineHasNewEscape
             ? Self.maximumLineLength : mayHaveLongLines ? Self.maximumSMTPLineLength : .max
         guard column + count >= limit else { return }
         output.append(text: "=\r\n")

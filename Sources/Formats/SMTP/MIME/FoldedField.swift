@@ -2,7 +2,7 @@
 package enum FoldedField {
     /// The preferred and the maximum length of a header line (§2.1.1).
     package static let lineLength = 76
-    package static let maximumLineLength = ContentCollector.maximumLine - 2
+    package static let maximumLineLength = ContentCollector.maximumLineLength - 2
 
     /// Appends folded text to a line that has already begun, such as `Subject: `.
     package static func append(_ text: some Collection<UInt8>, to bytes: inout [UInt8]) {
@@ -29,7 +29,7 @@ package enum FoldedField {
     static func foldingLongLines(_ field: [UInt8]) -> [UInt8] {
         var result: [UInt8] = []
         for line in RawLine.all(RawMessage(field), in: field.indices) {
-            var rest = field[line.text]
+            var rest = field[line.textRange]
             var indent: [UInt8] = []
             while indent.count + rest.count > maximumLineLength {
                 let piece = rest[..<foldingPoint(in: rest.prefix(maximumLineLength - 1))]
@@ -38,8 +38,8 @@ package enum FoldedField {
                 rest = rest[piece.endIndex...]
                 indent = rest.first.map(isBlank) == true ? [] : [0x20]
             }
-            if rest.count == line.text.count || !rest.allSatisfy(isBlank) {
-                result += indent + rest + field[line.text.upperBound..<line.nextLineStart]
+            if rest.count == line.textRange.count || !rest.allSatisfy(isBlank) {
+                result += indent + rest + field[line.textRange.upperBound..<line.nextLineStart]
             }
         }
         return result

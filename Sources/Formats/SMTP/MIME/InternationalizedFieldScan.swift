@@ -14,7 +14,7 @@ struct InternationalizedFieldScan: Sendable {
 
     private(set) var hasFoundNonASCIIField = false
     /// A non-ASCII field was found that is not valid UTF-8.
-    private(set) var hasFoundLegacyText = false
+    private(set) var hasFoundNonUTF8Field = false
     private var section = Section.header
     /// The current part is an attached message, so that message's header follows the part's header.
     private var isAttachedMessage = false
@@ -23,16 +23,16 @@ struct InternationalizedFieldScan: Sendable {
     private var partialLine: [UInt8] = []
 
     /// Whether the scan is in body text, where only a line that starts with a hyphen (a possible delimiter) matters.
-    var isInText: Bool { section == .text }
+    var isInBodyText: Bool { section == .text }
 
-    mutating func beginLine(_ bytes: UnsafeRawBufferPointer) {
+    mutating func bufferPartialLine(_ bytes: UnsafeRawBufferPointer) {
         partialLine.append(contentsOf: bytes.prefix(max(0, Self.maximumPartialLineLength - partialLine.count)))
     }
 
-    /// Consumes a line with its CRLF, or the rest of a line whose start was passed to `beginLine`.
+    /// Consumes a line with its CRLF, or the rest of a line whose start was passed to `bufferPartialLine`.
     mutating func endLine(_ bytes: UnsafeRawBufferPointer) {
         guard !partialLine.isEmpty else { return consume(bytes) }
-        beginLine(bytes)
+        bufferPartialLine(bytes)
         partialLine.withUnsafeBytes { consume($0) }
         partialLine.removeAll(keepingCapacity: true)
     }
@@ -66,6 +66,6 @@ struct InternationalizedFieldScan: Sendable {
         }
         guard isCheckingField, !line.isASCII else { return }
         hasFoundNonASCIIField = true
-        if !isCleanUTF8(line[...]) { hasFoundLegacyText = true }
+        if !isUTF8WithoutC1Controls(line[...]) { hasFoundNonUTF8Field = true }
     }
 }

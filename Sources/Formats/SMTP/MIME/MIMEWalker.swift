@@ -54,16 +54,18 @@ struct MIMEWalker<Context> {
 
     /// If the line is a delimiter: the nesting level of its multipart, and whether it closes that multipart.
     private func delimiter(_ line: RawLine) -> (level: Int, isLast: Bool)? {
-        guard strictness == .lenient || !line.isDefective, message[line.text.lowerBound] == 0x2d else { return nil }
+        guard strictness == .lenient || !line.isDefective, message[line.textRange.lowerBound] == 0x2d else {
+            return nil
+        }
         for index in multiparts.indices {
             let level = strictness == .strict ? depth - 1 - index : index
-            if let isLast = closes(multiparts[level].delimiter, line.text) { return (level, isLast) }
+            if let isLast = closesMultipart(multiparts[level].delimiter, line.textRange) { return (level, isLast) }
         }
         return nil
     }
 
-    private func closes(_ delimiter: [UInt8], _ line: Range<Int>) -> Bool? {
-        if strictness == .strict { return message[line].closes(delimiter: delimiter) }
+    private func closesMultipart(_ delimiter: [UInt8], _ line: Range<Int>) -> Bool? {
+        if strictness == .strict { return message[line].closesMultipart(delimiter: delimiter) }
         guard message[line.prefix(delimiter.count)].elementsEqual(delimiter) else { return nil }
         let rest = line.dropFirst(delimiter.count)
         if message[rest.prefix(2)] == [0x2d, 0x2d] { return true }
@@ -74,7 +76,7 @@ struct MIMEWalker<Context> {
 
 extension ArraySlice<UInt8> {
     /// True if this line closes the multipart, false if it starts the next part, and nil if it is no delimiter (RFC 2046 §5.1.1).
-    func closes(delimiter: [UInt8]) -> Bool? {
+    func closesMultipart(delimiter: [UInt8]) -> Bool? {
         guard starts(with: delimiter) else { return nil }
         let rest = dropFirst(delimiter.count)
         let isLast = rest.starts(with: [0x2d, 0x2d])

@@ -38,14 +38,14 @@ struct MessageParts {
         }
     }
 
-    var body: ArraySlice<UInt8> { message[header.end..<message.count] }
+    var body: ArraySlice<UInt8> { message[header.bodyStart..<message.count] }
 
     func has(_ type: String) -> Bool { parts.contains { $0.type == type } }
 
     /// Reads an entity's header. The result's `end` is relative to the start of the entity.
     private static func header(of entity: Range<Int>, in message: RawMessage) -> HeaderFields {
-        let range = entity.prefix(2 * ContentCollector.maximumHeader)
-        let end = RawLine.all(message, in: range).first { $0.text.isEmpty }?.nextLineStart ?? range.upperBound
+        let range = entity.prefix(2 * ContentCollector.maximumHeaderSize)
+        let end = RawLine.all(message, in: range).first { $0.textRange.isEmpty }?.nextLineStart ?? range.upperBound
         let bytes = Array(message[range.prefix(end - range.lowerBound)])
         return HeaderFields(bytes, in: bytes.indices)
     }
@@ -53,14 +53,14 @@ struct MessageParts {
     /// Records a leaf, or moves the walker into a multipart.
     private mutating func visit(_ entity: Range<Int>, _ header: HeaderFields, _ walker: inout MIMEWalker<Void>) {
         let type = ContentType(header.value("content-type"))
-        let body = entity.dropFirst(header.end)
+        let body = entity.dropFirst(header.bodyStart)
         guard type.type.hasPrefix("multipart/") else {
             let encoding = header.value("content-transfer-encoding")?.lowercased() ?? ""
             let content = isDecoded ? TransferDecoding.decoded(message[body], encoding) : []
             parts.append(
                 Part(
                     type: type.type, charset: type.parameter("charset") ?? "", content: content, fields: header,
-                    header: entity.prefix(header.end), body: body))
+                    header: entity.prefix(header.bodyStart), body: body))
             return
         }
         multipartTypes.insert(type.type)

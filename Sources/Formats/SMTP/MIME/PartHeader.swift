@@ -4,21 +4,21 @@
 /// ends, but buffers from the first field that a new transfer encoding would replace.
 struct PartHeader: Sendable {
     /// The limit in bytes for each buffer of fields. Anything beyond it is written unchanged.
-    private static let maximumField = 64 << 10
+    private static let maximumBufferedFieldBytes = 64 << 10
 
     /// Only this many bytes of a header are converted to ASCII, which bounds the work for abnormally large headers.
     private static let maximumEncodedBytes = 1 << 20
 
     private let isPart: Bool
-    private let purpose: TransferEncoder.Purpose
-    private var field: [UInt8] = []
-    private var encodedCount = 0
-    private var hasField = false
+    private let targetFormat: TransferEncoder.TargetFormat
+    private var currentField: [UInt8] = []
+    private var encodedByteCount = 0
+    private var hasSeenField = false
     private var hasMIMEVersion = false
     private var typeField: [UInt8] = []
     /// The fields that a new encoding replaces: `Content-Transfer-Encoding`, and a multipart type without a boundary.
     private var replaceableFields: [UInt8] = []
-    private var laterFields: [UInt8] = []
+    private var bufferedTrailingFields: [UInt8] = []
     private var isEncodingChanged = false
     /// A field of this header or an earlier one is not ASCII after encoding.
     private(set) var hasInternationalizedField = false
@@ -31,13 +31,13 @@ struct PartHeader: Sendable {
     }
 
     /// - Parameter isPart: False for the header of a message, which needs a `MIME-Version` (RFC 2045 §4).
-    init(isPart: Bool, _ purpose: TransferEncoder.Purpose) {
+    init(isPart: Bool, _ purpose: TransferEncoder.TargetFormat) {
         self.isPart = isPart
-        self.purpose = purpose
+        self.targetFormat = purpose
     }
 
-    func next(isPart: Bool) -> PartHeader {
-        var next = PartHeader(isPart: isPart, purpose)
+    func makeNextHeader(isPart: Bool) -> PartHeader {
+        var next = PartHeader(isPart: isPart, targetFormat)
         next.hasInternationalizedField = hasInternationalizedField
         return next
     }
@@ -48,30 +48,30 @@ struct PartHeader: Sendable {
     /// Consumes a whole, non-empty line. Returns false if it is not part of a field.
     mutating func consume(_ line: [UInt8], _ output: inout [UInt8]) -> Bool {
         line.withUnsafeBytes { bytes in
-            if isBlank(bytes[0]), hasField {
+            if isBlank(bytes[0]), hasSeenField {
                 append(bytes, to: &output)
             } else if FieldName.end(in: bytes, from: 0, to: bytes.count) != nil {
                 endField(&output)
-                field = line
-            } else if !hasField, isMboxSeparator(bytes) {
+                currentField = line
+            } else if !hasSeenField, isMboxSeparator(bytes) {
                 output += line
             } else {
                 return false
             }
-            hasField = true
+            hasSeenField = true
             return true
         }
     }
 
     mutating func append(_ bytes: UnsafeRawBufferPointer, to output: inout [UInt8]) {
-        field.append(contentsOf: bytes)
-        guard field.count > Self.maximumField else { return }
-        writeOrBuffer(field, &output)
-        field = []
+        currentField.append(contentsOf: bytes)
+        guard currentField.count > Self.maximumBufferedFieldBytes else { return }
+        writeOrBuffer(currentField, &output)
+        currentField = []
     }
 
     /// Sets `type` and `encoding`. Call it after the header's last line.
-    mutating func read(isInDigest: Bool, _ output: inout [UInt8]) {
+    mutating func parseTypeAndEncoding(isInDigest: Bool, _ output: inout [UInt8]) {
         endField(&output)
         let fields = HeaderFields(typeField + replaceableFields, in: 0..<typeField.count + replaceableFields.count)
         let usual = isPart && isInDigest ? "message/rfc822" : nil
@@ -83,56 +83,59 @@ struct PartHeader: Sendable {
 
     /// Adds any missing `MIME-Version` and `Content-Type` for a body that is about to be encoded (RFC 1428 §3).
     mutating func addMissingMIMEFields(_ text: [UInt8]) {
-        if !isPart, !hasMIMEVersion { laterFields.append(text: "MIME-Version: 1.0\r\n") }
+        if !isPart, !hasMIMEVersion { bufferedTrailingFields.append(text: "MIME-Version: 1.0\r\n") }
         guard typeField.isEmpty else { return }
-        let isUTF8 = text.withUnsafeBytes { isCleanUTF8($0[...]) }
-        laterFields += Array("Content-Type: text/plain; charset=\(isUTF8 ? "utf-8" : "unknown-8bit")\r\n".utf8)
+        let isUTF8 = text.withUnsafeBytes { isUTF8WithoutC1Controls($0[...]) }
+        bufferedTrailingFields += Array(
+            "Content-Type: text/plain; charset=\(isUTF8 ? "utf-8" : "unknown-8bit")\r\n".utf8)
     }
 
     /// Writes the buffered rest of the header, without the empty line.
     mutating func end(_ output: inout [UInt8]) {
         endField(&output)
         if !isEncodingChanged { output += replaceableFields }
-        output += laterFields
+        output += bufferedTrailingFields
         if isEncodingChanged { output += Array("Content-Transfer-Encoding: \(encoding)\r\n".utf8) }
         replaceableFields = []
-        laterFields = []
+        bufferedTrailingFields = []
     }
 
     private mutating func endField(_ output: inout [UInt8]) {
-        guard !field.isEmpty else { return }
-        let name = field.withUnsafeBytes { bytes in
+        guard !currentField.isEmpty else { return }
+        let name = currentField.withUnsafeBytes { bytes in
             let count = FieldName.end(in: bytes, from: 0, to: bytes.count)?.name ?? 0
             return String(decoding: bytes[..<count], as: UTF8.self).lowercased()
         }
-        if purpose != .text, encodedCount < Self.maximumEncodedBytes {
-            encodedCount += field.count
-            field = EncodedField(name, field, encoding: purpose == .sevenBit ? .textAndAddresses : .text).bytes
+        if targetFormat != .text, encodedByteCount < Self.maximumEncodedBytes {
+            encodedByteCount += currentField.count
+            currentField =
+                EncodedField(name, currentField, encoding: targetFormat == .sevenBit ? .textAndAddresses : .text).bytes
         }
         switch name {
-        case "content-transfer-encoding" where replaceableFields.count < Self.maximumField: replaceableFields += field
-        case "content-type" where isBoundaryMissing: replaceableFields += field
+        case "content-transfer-encoding" where replaceableFields.count < Self.maximumBufferedFieldBytes:
+            replaceableFields += currentField
+        case "content-type" where isBoundaryMissing: replaceableFields += currentField
         default:
-            if name == "content-type" { typeField = field }
+            if name == "content-type" { typeField = currentField }
             if name == "mime-version" { hasMIMEVersion = true }
-            writeOrBuffer(field, &output)
+            writeOrBuffer(currentField, &output)
         }
-        field = []
+        currentField = []
     }
 
     /// Whether the current `Content-Type` field declares a multipart without a boundary, which therefore has no parts.
     private var isBoundaryMissing: Bool {
-        let type = ContentType(HeaderFields(field, in: 0..<field.count).value("content-type"))
+        let type = ContentType(HeaderFields(currentField, in: 0..<currentField.count).value("content-type"))
         return type.type.hasPrefix("multipart/") && type.parameter("boundary")?.isEmpty != false
-            && replaceableFields.count < Self.maximumField
+            && replaceableFields.count < Self.maximumBufferedFieldBytes
     }
 
     private mutating func writeOrBuffer(_ bytes: [UInt8], _ output: inout [UInt8]) {
         if bytes.contains(where: { $0 >= 0x80 }) { hasInternationalizedField = true }
         guard !replaceableFields.isEmpty else { return output += bytes }
-        laterFields += bytes
-        guard laterFields.count > Self.maximumField else { return }
-        output += laterFields
-        laterFields = []
+        bufferedTrailingFields += bytes
+        guard bufferedTrailingFields.count > Self.maximumBufferedFieldBytes else { return }
+        output += bufferedTrailingFields
+        bufferedTrailingFields = []
     }
 }

@@ -7,7 +7,7 @@ internal import Glibc
 /// It does not use `MIMEWalker` because it converts a message in one pass, as the message is received or sent. Memory is bounded
 /// for any input: it buffers only the last fields of a header, and the start of a part, which shows whether the part must change.
 package struct TransferEncoder: Sendable {
-    package enum Purpose: Hashable, Sendable {
+    package enum TargetFormat: Hashable, Sendable {
         /// For a message received with `BODY=BINARYMIME` (RFC 3030 §3): `binary` parts become base64. Parts with any
         /// other encoding are unchanged, and must obey the rules for text.
         case text
@@ -22,9 +22,9 @@ package struct TransferEncoder: Sendable {
     /// How many bytes of a part are buffered to decide whether the part must be encoded.
     package static let defaultLookaheadSize = 64 << 10
     /// How many bytes of one line are buffered. The limit exceeds the longest valid text line.
-    private static let maximumLine = 2048
+    private static let maximumBufferedLineLength = 2048
     /// The longest delimiter line: `--`, 70 characters, `--`, and white space that gateways add (RFC 2046 §5.1.1).
-    private static let maximumDelimiter = 256
+    private static let maximumDelimiterLength = 256
 
     private enum Section: Hashable {
         case header
@@ -46,7 +46,7 @@ package struct TransferEncoder: Sendable {
         var isDigest: Bool
     }
 
-    private let purpose: Purpose
+    private let targetFormat: TargetFormat
     private let lookaheadSize: Int
     private var section = Section.header
     /// The open multiparts, innermost last.
@@ -58,14 +58,14 @@ package struct TransferEncoder: Sendable {
     private var header: PartHeader
     /// The buffered start of the current body. `separator` is the empty line before it, if there was one.
     private var bufferedBody: [UInt8] = []
-    private var separator: [UInt8] = []
-    private var base64 = Base64Lines()
-    private var quotedPrintable = QuotedPrintableLines()
+    private var headerBodySeparator: [UInt8] = []
+    private var base64 = Base64LineEncoder()
+    private var quotedPrintable = QuotedPrintableEncoder()
 
     var hasInternationalizedField: Bool { header.hasInternationalizedField }
 
-    package init(_ purpose: Purpose, lookaheadSize: Int = defaultLookaheadSize) {
-        self.purpose = purpose
+    package init(_ purpose: TargetFormat, lookaheadSize: Int = defaultLookaheadSize) {
+        self.targetFormat = purpose
         self.lookaheadSize = lookaheadSize
         header = PartHeader(isPart: false, purpose)
     }
@@ -95,7 +95,7 @@ package struct TransferEncoder: Sendable {
         } else {
             bufferedLine.withUnsafeBytes { writeContent($0, &output) }
         }
-        if section == .base64 { base64.appendLineEnd(&output) }
+        if section == .base64 { base64.encodePendingLineEnd(&output) }
         endPart(&output)
     }
 
@@ -117,8 +117,8 @@ package struct TransferEncoder: Sendable {
     /// Whether the unfinished line must stay buffered, because it may be a header line or a delimiter.
     private var mustBufferLine: Bool {
         // The encoding is decided on whole lines, so that it does not depend on how the input is split.
-        if section == .header || section == .undecided { return bufferedLine.count <= Self.maximumLine }
-        return !multiparts.isEmpty && bufferedLine.count <= Self.maximumDelimiter
+        if section == .header || section == .undecided { return bufferedLine.count <= Self.maximumBufferedLineLength }
+        return !multiparts.isEmpty && bufferedLine.count <= Self.maximumDelimiterLength
             && bufferedLine.prefix(2).allSatisfy { $0 == 0x2d }
     }
 
@@ -130,7 +130,7 @@ package struct TransferEncoder: Sendable {
             output += line
             multiparts.removeSubrange((isLast ? level : level + 1)...)
             section = isLast ? .preambleOrEpilogue : .header
-            header = header.next(isPart: true)
+            header = header.makeNextHeader(isPart: true)
         } else if section == .header {
             consumeHeaderLine(line, &output)
         } else {
@@ -142,7 +142,9 @@ package struct TransferEncoder: Sendable {
     private func delimiter(of line: [UInt8]) -> (level: Int, isLast: Bool)? {
         guard line.starts(with: [0x2d, 0x2d]) else { return nil }
         for level in multiparts.indices.reversed() {
-            if let isLast = line.dropLast(2).closes(delimiter: multiparts[level].delimiter) { return (level, isLast) }
+            if let isLast = line.dropLast(2).closesMultipart(delimiter: multiparts[level].delimiter) {
+                return (level, isLast)
+            }
         }
         return nil
     }
@@ -158,15 +160,19 @@ package struct TransferEncoder: Sendable {
         case .undecided:
             bufferedBody.append(contentsOf: bytes)
             if isEightBit(bytes) {
-                encode(&output)
+                startEncodingPart(&output)
             } else if bufferedBody.count > lookaheadSize {
                 // The buffer is full, and 8-bit bytes may follow. Keep a part labelled 7-bit, unless the output must be 7-bit.
-                if purpose == .sevenBit || header.isEightBit { encode(&output) } else { writePartUnencoded(&output) }
+                if targetFormat == .sevenBit || header.isEightBit {
+                    startEncodingPart(&output)
+                } else {
+                    writePartUnencoded(&output)
+                }
             }
         case .alreadyBase64 where isEightBit(bytes):
             // Decoders ignore 8-bit bytes in base64 (RFC 2045 §6.8).
             output.append(contentsOf: bytes.lazy.filter { $0 < 0x80 })
-        case .preambleOrEpilogue where purpose == .sevenBit && isEightBit(bytes):
+        case .preambleOrEpilogue where targetFormat == .sevenBit && isEightBit(bytes):
             output.append(contentsOf: bytes.lazy.map { $0 < 0x80 ? $0 : 0x3f })
         case .alreadyBase64, .preambleOrEpilogue: output.append(contentsOf: bytes)
         }
@@ -186,20 +192,20 @@ package struct TransferEncoder: Sendable {
 
     /// Writes the buffered header and body start of a part that needs no encoding.
     private mutating func writePartUnencoded(_ output: inout [UInt8]) {
-        correctEncoding()
+        downgradeEncodingLabel()
         header.end(&output)
-        output += separator
+        output += headerBodySeparator
         output += bufferedBody
         bufferedBody = []
         section = .verbatim
     }
 
-    private mutating func encode(_ output: inout [UInt8]) {
+    private mutating func startEncodingPart(_ output: inout [UInt8]) {
         let isText = ["text/", "message/", "multipart/"].contains { header.type.type.hasPrefix($0) }
-        let isReadable = isText && purpose != .text
+        let isReadable = isText && targetFormat != .text
         section = isReadable ? .quotedPrintable : .base64
         header.encoding = isReadable ? "quoted-printable" : "base64"
-        if purpose != .text { header.addMissingMIMEFields(bufferedBody) }
+        if targetFormat != .text { header.addMissingMIMEFields(bufferedBody) }
         header.end(&output)
         output.append(text: "\r\n")
         let text = bufferedBody
@@ -220,29 +226,33 @@ package struct TransferEncoder: Sendable {
 
     /// - Parameter separator: The empty line, if there is one.
     private mutating func endHeader(_ separator: [UInt8], _ output: inout [UInt8]) {
-        header.read(isInDigest: multiparts.last?.isDigest == true, &output)
-        self.separator = separator
+        header.parseTypeAndEncoding(isInDigest: multiparts.last?.isDigest == true, &output)
+        self.headerBodySeparator = separator
         let type = header.type
         if type.type.hasPrefix("multipart/"), multiparts.count < Self.maximumDepth, !isSignedByAuthor(type) {
-            endComposite(&output)
+            writeCompositeHeader(&output)
             multiparts.append(
                 Multipart(
                     delimiter: Array("--\(type.parameter("boundary") ?? "")".utf8),
                     isDigest: type.type == "multipart/digest"))
             section = .preambleOrEpilogue
-        } else if type.type == "message/rfc822" || (type.type == "message/global" && purpose == .text),
+        } else if type.type == "message/rfc822" || (type.type == "message/global" && targetFormat == .text),
             !header.isEncoded
         {
-            endComposite(&output)
-            header = header.next(isPart: false)
+            writeCompositeHeader(&output)
+            header = header.makeNextHeader(isPart: false)
             section = .header
-        } else if purpose == .text {
-            if header.encoding == "binary" { encode(&output) } else { writeHeaderAndEnter(.verbatim, &output) }
+        } else if targetFormat == .text {
+            if header.encoding == "binary" {
+                startEncodingPart(&output)
+            } else {
+                writeHeaderAndEnter(.verbatim, &output)
+            }
         } else if isSignedByAuthor(type) || type.type.hasPrefix("multipart/") {
             // Encoding a multipart that is nested too deeply would hide its parts from readers (RFC 2045 §6.4).
             writeHeaderAndEnter(.verbatim, &output)
         } else if header.encoding == "quoted-printable" {
-            quotedPrintable = QuotedPrintableLines(isEncoded: true)
+            quotedPrintable = QuotedPrintableEncoder(isInputAlreadyEncoded: true)
             writeHeaderAndEnter(.quotedPrintable, &output)
         } else if header.encoding == "base64" {
             writeHeaderAndEnter(.alreadyBase64, &output)
@@ -253,25 +263,25 @@ package struct TransferEncoder: Sendable {
 
     /// Whether the author signed this part, so that any change would break the signature (RFC 1847 §2.1).
     private func isSignedByAuthor(_ type: ContentType) -> Bool {
-        purpose == .signing && type.type == "multipart/signed"
+        targetFormat == .signing && type.type == "multipart/signed"
     }
 
     /// Writes the header of a multipart or attached message, whose encoding label depends on its parts (RFC 2045 §6.4).
-    private mutating func endComposite(_ output: inout [UInt8]) {
-        correctEncoding()
+    private mutating func writeCompositeHeader(_ output: inout [UInt8]) {
+        downgradeEncodingLabel()
         writeHeaderAndEnter(.verbatim, &output)
     }
 
     /// Downgrades a `binary` or `8bit` label that no longer applies to the converted content.
-    private mutating func correctEncoding() {
-        if purpose == .text ? header.encoding == "binary" : header.isEightBit {
-            header.encoding = purpose == .text ? "8bit" : "7bit"
+    private mutating func downgradeEncodingLabel() {
+        if targetFormat == .text ? header.encoding == "binary" : header.isEightBit {
+            header.encoding = targetFormat == .text ? "8bit" : "7bit"
         }
     }
 
     private mutating func writeHeaderAndEnter(_ section: Section, _ output: inout [UInt8]) {
         header.end(&output)
-        output += separator
+        output += headerBodySeparator
         self.section = section
     }
 }

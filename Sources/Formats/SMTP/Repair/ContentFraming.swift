@@ -16,8 +16,8 @@ package enum ContentFraming: Hashable, Sendable {
             // Both smtplib and curl add a CRLF before the final dot if the message ends in a bare LF. Remove it.
             if wire[end - 3..<end] == [0x0a, 0x0d, 0x0a], wire[end - 4] != 0x0d { end -= 2 }
             var (size, hasSingleDot) = (end, false)
-            for line in RawLine.all(wire, in: 0..<end) where wire[line.text.lowerBound] == 0x2e {
-                let start = line.text.lowerBound
+            for line in RawLine.all(wire, in: 0..<end) where wire[line.textRange.lowerBound] == 0x2e {
+                let start = line.textRange.lowerBound
                 if start == 0 || wire[start - 2] == 0x0d {
                     size -= 1
                 } else if wire[start + 1] != 0x2e {

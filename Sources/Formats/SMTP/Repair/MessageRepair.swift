@@ -6,7 +6,7 @@
 /// result must still be checked.
 package struct MessageRepair {
     /// Default values for a missing From field and for addresses without a domain.
-    package struct Defaults: Sendable {
+    package struct AddressDefaults: Sendable {
         /// The domain to append to addresses that have none; empty to leave them unchanged.
         let domain: String
         /// The address to add as `From` if that field is missing; nil to add none.
@@ -21,7 +21,7 @@ package struct MessageRepair {
     }
 
     /// The context of a header and its body (RFC 2045 §2.4).
-    private struct Entity {
+    private struct EntityContext {
         enum Kind { case message, attachedMessage, part, digestPart }
 
         var kind: Kind
@@ -41,14 +41,14 @@ package struct MessageRepair {
     }
 
     /// The size limit for a field that is parsed and re-encoded, which takes many times its size in memory and can greatly enlarge
-    /// it. Larger fields are only folded. Once the edited fields have used up `fieldBudget`, all later ones are only folded too.
-    private static let largestEditedField = 256 << 10
-    private var fieldBudget = ContentCollector.maximumHeader
+    /// it. Larger fields are only folded. Once the edited fields have used up `remainingEditableFieldBytes`, all later ones are only folded too.
+    private static let maximumEditedFieldSize = 256 << 10
+    private var remainingEditableFieldBytes = ContentCollector.maximumHeaderSize
 
     private var message: RawMessage { walker.message }
-    private let defaults: Defaults
+    private let defaults: AddressDefaults
     private var output: RepairOutput
-    private var walker: MIMEWalker<Entity>
+    private var walker: MIMEWalker<EntityContext>
     /// The first charset that the message declares: the best guess for raw 8-bit text in its header.
     private lazy var declaredCharset: String = {
         let start = message[0..<64 << 10].map(lowercased)
@@ -56,16 +56,16 @@ package struct MessageRepair {
         return String(decoding: start[found.upperBound...].drop { $0 == 0x22 }.prefix(while: isAtomText), as: UTF8.self)
     }()
 
-    package static func repaired(_ message: [UInt8], defaults: Defaults) -> [UInt8] {
+    package static func repaired(_ message: [UInt8], defaults: AddressDefaults) -> [UInt8] {
         var result: [UInt8] = []
         repair(RawMessage(message), defaults: defaults) { result += $0 }
         return result
     }
 
-    package static func repair(_ message: RawMessage, defaults: Defaults, write: ([UInt8]) -> Void) {
+    package static func repair(_ message: RawMessage, defaults: AddressDefaults, write: ([UInt8]) -> Void) {
         withoutActuallyEscaping(write) { write in
             var repair = MessageRepair(message, defaults, RepairOutput(write: write))
-            var next: Entity? = Entity(kind: .message, isProtected: false)
+            var next: EntityContext? = EntityContext(kind: .message, isProtected: false)
             while let entity = next { next = repair.copy(entity) ?? repair.nextPart() }
             repair.output.flush()
         }
@@ -83,7 +83,7 @@ package struct MessageRepair {
         return start
     }
 
-    private init(_ message: RawMessage, _ defaults: Defaults, _ output: RepairOutput) {
+    private init(_ message: RawMessage, _ defaults: AddressDefaults, _ output: RepairOutput) {
         let message = Self.convertingCREndings(message)
         self.defaults = defaults
         self.output = output
@@ -102,30 +102,30 @@ package struct MessageRepair {
     // MARK: Structure
 
     /// Copies a header and its body up to the next delimiter. An attached message is not copied, but returned as the next entity.
-    private mutating func copy(_ entity: Entity) -> Entity? {
+    private mutating func copy(_ entity: EntityContext) -> EntityContext? {
         let header = readHeader()
         let isProtected = entity.isProtected || header.hasSignature
         let type = header.type ?? ContentType(entity.kind == .digestPart ? "message/rfc822" : nil)
         let separator = RawLine(message, at: walker.position)
-        let needsSeparator = walker.position < message.count && (separator.text.isEmpty || entity.kind == .message)
-        if separator.text.isEmpty { walker.position = separator.nextLineStart }
+        let needsSeparator = walker.position < message.count && (separator.textRange.isEmpty || entity.kind == .message)
+        if separator.textRange.isEmpty { walker.position = separator.nextLineStart }
         if type.type == "message/rfc822" || type.type == "message/global", !header.isEncoded {
             write(header, of: entity, newEncoding: nil)
             if needsSeparator { output.appendLine([]) }
-            return Entity(kind: .attachedMessage, isProtected: true)
+            return EntityContext(kind: .attachedMessage, isProtected: true)
         }
         let boundary = type.type.hasPrefix("multipart/") ? type.parameter("boundary") ?? "" : ""
         let isTooDeep = !boundary.isEmpty && walker.depth >= TransferEncoder.maximumDepth
         if !boundary.isEmpty, !isTooDeep {
-            let part = Entity(
+            let part = EntityContext(
                 kind: type.type == "multipart/digest" ? .digestPart : .part,
                 isProtected: isProtected || type.type == "multipart/signed")
             walker.open(boundary: boundary, part)
         }
         let body = readBody()
-        let method = isTooDeep ? .keep : body.method(type: type, encoding: header.encoding ?? "")
+        let method = isTooDeep ? .keep : body.repairMethod(type: type, encoding: header.encoding ?? "")
         write(header, of: entity, newEncoding: method.newEncoding)
-        if method.newEncoding != nil, header.type == nil, let charset = body.charset {
+        if method.newEncoding != nil, header.type == nil, let charset = body.inferredCharset {
             output.appendLine("Content-Type: text/plain; charset=\(charset)".utf8)
         }
         if needsSeparator || method.newEncoding != nil { output.appendLine([]) }
@@ -134,9 +134,9 @@ package struct MessageRepair {
     }
 
     /// Copies delimiters and epilogues up to the next part; nil at the end of the message.
-    private mutating func nextPart() -> Entity? {
+    private mutating func nextPart() -> EntityContext? {
         while let (line, part) = walker.readDelimiter() {
-            output.appendLine(message[line.text])
+            output.appendLine(message[line.textRange])
             if let part { return part }
             readBody().write(by: .fold, to: &output)
         }
@@ -171,7 +171,7 @@ package struct MessageRepair {
         return header
     }
 
-    private mutating func write(_ header: Header, of entity: Entity, newEncoding: String?) {
+    private mutating func write(_ header: Header, of entity: EntityContext, newEncoding: String?) {
         if entity.kind == .message, !header.hasFrom, let author = defaults.author {
             let name = defaults.authorName.isEmpty ? [] : Array(defaults.authorName.utf8).quotedString + [0x20]
             let field = Array("From: ".utf8) + name + Array("<\(author)>\r\n".utf8)
@@ -181,17 +181,17 @@ package struct MessageRepair {
         while next < header.range.upperBound, var field = RawField(message, at: next) {
             next = field.nextFieldStart
             if newEncoding != nil, field.name == "content-transfer-encoding" { continue }
-            if entity.kind == .message { field.normalizeName() }
-            guard field.size <= Self.largestEditedField, fieldBudget > 0 else {
+            if entity.kind == .message { field.removeSpaceBeforeColon() }
+            guard field.size <= Self.maximumEditedFieldSize, remainingEditableFieldBytes > 0 else {
                 output.append(field.foldedSplittingLongWords)
                 continue
             }
             if !entity.isProtected, !header.hasSignature {
-                field.encodeLegacyText(charset: header.type?.parameter("charset") ?? declaredCharset)
-                if entity.kind == .message { field.completeAddresses(defaults) }
+                field.encodeNonUTF8Text(charset: header.type?.parameter("charset") ?? declaredCharset)
+                if entity.kind == .message { field.qualifyAddresses(defaults) }
             }
             let folded = field.foldedEncodingLongWords
-            fieldBudget -= folded.count
+            remainingEditableFieldBytes -= folded.count
             output.append(folded)
         }
         guard let newEncoding else { return }

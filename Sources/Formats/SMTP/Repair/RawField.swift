@@ -13,15 +13,15 @@ struct RawField {
 
     /// Nil if the line at this position does not start a field.
     init?(_ message: RawMessage, at start: Int) {
-        let head = message[RawLine(message, at: start).text.prefix(FoldedField.maximumLineLength)].map(
+        let head = message[RawLine(message, at: start).textRange.prefix(FoldedField.maximumLineLength)].map(
             Self.withoutControl)
         guard let found = head.withUnsafeBytes({ FieldName.end(in: $0, from: 0, to: $0.count) }) else { return nil }
         name = String(decoding: head[..<found.name].map(lowercased), as: UTF8.self)
         (nameEnd, colon, nextFieldStart, bytes) = (found.name, found.colon, start, [])
         for line in RawLine.all(message, in: start..<message.count) {
-            let isContinuation = message[line.text.prefix(1)].contains { isBlank(Self.withoutControl($0)) }
+            let isContinuation = message[line.textRange.prefix(1)].contains { isBlank(Self.withoutControl($0)) }
             guard nextFieldStart == start || isContinuation else { break }
-            bytes += message[line.text].lazy.map(Self.withoutControl)
+            bytes += message[line.textRange].lazy.map(Self.withoutControl)
             bytes.append(text: "\r\n")
             nextFieldStart = line.nextLineStart
         }
@@ -44,20 +44,20 @@ struct RawField {
 
     /// Like `foldedSplittingLongWords`, but overlong words become encoded words, so that no spaces are inserted into their text.
     var foldedEncodingLongWords: [UInt8] {
-        guard bytes.count > ContentCollector.maximumLine,
+        guard bytes.count > ContentCollector.maximumLineLength,
             RawLine.all(RawMessage(bytes), in: bytes.indices).contains(where: \.isDefective)
         else { return bytes }
         return FoldedField.foldingLongLines(EncodedField(name, bytes, encoding: .longWords).bytes)
     }
 
     /// Removes the obsolete white space before the colon (RFC 5322 §4.5), which many parsers take for the header's end.
-    mutating func normalizeName() {
+    mutating func removeSpaceBeforeColon() {
         bytes.removeSubrange(nameEnd..<colon)
         colon = nameEnd
     }
 
     /// Turns 8-bit text that is not UTF-8 into encoded words.
-    mutating func encodeLegacyText(charset: @autoclosure () -> String) {
+    mutating func encodeNonUTF8Text(charset: @autoclosure () -> String) {
         guard String(validating: bytes, as: UTF8.self) == nil, EncodedField.canEncode(name) else { return }
         let text = Charset.utf8(Array(value), from: charset()) ?? Self.guessedUTF8(Array(value))
         let field = bytes[...colon] + text + [0x0d, 0x0a]
@@ -73,7 +73,7 @@ struct RawField {
     }
 
     /// Appends the default domain to addresses that have none, and the default author's address to a From field with only a name.
-    mutating func completeAddresses(_ defaults: MessageRepair.Defaults) {
+    mutating func qualifyAddresses(_ defaults: MessageRepair.AddressDefaults) {
         guard MailboxList.fieldNames.contains(name) else { return }
         let entries = MailboxList.entries(in: value)
         let isOriginator = name == "from" || name == "sender"

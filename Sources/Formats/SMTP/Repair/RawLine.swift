@@ -1,7 +1,7 @@
 /// A line of an unrepaired message. It ends at an LF; any CRs directly before that are part of the line ending.
 struct RawLine {
     /// Without the line ending.
-    let text: Range<Int>
+    let textRange: Range<Int>
     let nextLineStart: Int
     /// Whether the line contains a NUL or a lone CR, or is longer than SMTP allows.
     let isDefective: Bool
@@ -25,8 +25,8 @@ struct RawLine {
         }
         nextLineStart = min(end + 1, message.count)
         while end > start, message[end - 1] == 0x0d { end -= 1 }
-        text = start..<end
-        isDefective = firstControl < end || text.count > FoldedField.maximumLineLength
+        textRange = start..<end
+        isDefective = firstControl < end || textRange.count > FoldedField.maximumLineLength
     }
 
     static func all(_ message: RawMessage, in range: Range<Int>) -> some Sequence<RawLine> {

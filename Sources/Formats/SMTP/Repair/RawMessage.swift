@@ -3,11 +3,11 @@ internal import Primitives
 /// Random access to an unrepaired message that is stored in pieces. Only the most recently used piece is in memory.
 package final class RawMessage {
     /// The position of each piece.
-    private var ranges: [Range<Int>] = []
+    private var pieceRanges: [Range<Int>] = []
     private let load: (Int) -> [UInt8]
-    private var current: (range: Range<Int>, bytes: [UInt8]) = (0..<0, [])
+    private var cachedPiece: (range: Range<Int>, bytes: [UInt8]) = (0..<0, [])
 
-    var count: Int { ranges.last?.upperBound ?? 0 }
+    var count: Int { pieceRanges.last?.upperBound ?? 0 }
     var indices: Range<Int> { 0..<count }
 
     /// - Parameter load: Returns the piece with this number, and may be called repeatedly for it. If loading fails, `load` may
@@ -16,8 +16,8 @@ package final class RawMessage {
         self.load = load
         for number in 0..<pieceCount {
             let bytes = load(number)
-            current = (count..<count + bytes.count, bytes)
-            ranges.append(current.range)
+            cachedPiece = (count..<count + bytes.count, bytes)
+            pieceRanges.append(cachedPiece.range)
         }
     }
 
@@ -25,7 +25,7 @@ package final class RawMessage {
 
     /// A view of the bytes before `end`, in which each piece is replaced by `transform` of its range.
     func mapPieces(upTo end: Int, _ transform: @escaping (Range<Int>) -> [UInt8]) -> RawMessage {
-        RawMessage(pieceCount: ranges.count) { transform(self.ranges[$0].clamped(to: 0..<end)) }
+        RawMessage(pieceCount: pieceRanges.count) { transform(self.pieceRanges[$0].clamped(to: 0..<end)) }
     }
 
     /// Nil outside the message.
@@ -48,11 +48,11 @@ package final class RawMessage {
 
     /// The bytes from this position to the end of its piece.
     func piece(from position: Int) -> ArraySlice<UInt8> {
-        if !current.range.contains(position), indices.contains(position) {
-            let number = ranges.partitioningIndex { $0.upperBound > position }
-            let (range, bytes) = (ranges[number], load(number))
-            current = (range, bytes.count == range.count ? bytes : Array(repeating: 0, count: range.count))
+        if !cachedPiece.range.contains(position), indices.contains(position) {
+            let number = pieceRanges.partitioningIndex { $0.upperBound > position }
+            let (range, bytes) = (pieceRanges[number], load(number))
+            cachedPiece = (range, bytes.count == range.count ? bytes : Array(repeating: 0, count: range.count))
         }
-        return current.bytes[(position - current.range.lowerBound)...]
+        return cachedPiece.bytes[(position - cachedPiece.range.lowerBound)...]
     }
 }

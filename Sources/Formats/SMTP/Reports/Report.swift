@@ -9,7 +9,7 @@ package import Primitives
 /// null, so that no report causes another (RFC 5321 §4.5.5).
 package struct DeliveryReport: Hashable, Sendable {
     /// What happened to one recipient.
-    package enum Cause: Hashable, Sendable {
+    package enum RecipientOutcome: Hashable, Sendable {
         /// The reply is a permanent rejection.
         case refused
         /// Not delivered within the message's lifetime; the reply is the last one.
@@ -28,14 +28,15 @@ package struct DeliveryReport: Hashable, Sendable {
         package var address: Address
         /// The ORCPT parameter as the client sent it; empty for none.
         package var original: [UInt8] = []
-        package var cause: Cause
+        package var cause: RecipientOutcome
         package var reply: Reply?
         /// The host name or address of the upstream that gave the reply; nil when none did.
         package var remote: String?
         package var lastAttempt: WallTime?
 
         package init(
-            _ address: Address, _ cause: Cause, reply: Reply? = nil, remote: String? = nil, lastAttempt: WallTime? = nil
+            _ address: Address, _ cause: RecipientOutcome, reply: Reply? = nil, remote: String? = nil,
+            lastAttempt: WallTime? = nil
         ) {
             self.address = address
             self.cause = cause
@@ -46,7 +47,7 @@ package struct DeliveryReport: Hashable, Sendable {
     }
 
     /// The part of the original message to return. The bytes are dot-stuffed.
-    package enum Original: Hashable, Sendable {
+    package enum ReturnedOriginal: Hashable, Sendable {
         /// Only the header. Any bytes after the first empty line are left out.
         case header([UInt8])
         case whole([UInt8])
@@ -55,7 +56,7 @@ package struct DeliveryReport: Hashable, Sendable {
     package struct Content: Hashable, Sendable {
         /// Dot-stuffed, ends with CRLF, without the final dot.
         package var bytes: [UInt8]
-        package var body: Envelope.Body
+        package var body: Envelope.BodyType
         package var smtputf8: Bool
     }
 
@@ -70,18 +71,18 @@ package struct DeliveryReport: Hashable, Sendable {
     package var originalID: MessageID
     package var arrival: WallTime
     package var recipients: [Recipient]
-    package var original: Original
+    package var original: ReturnedOriginal
     package var retriedUntil: WallTime?
     /// ENVID as the client gave it; empty for none.
     package var envelopeID: [UInt8] = []
     /// The FUTURERELEASE request of the original message (RFC 4865 §5.1.2).
-    package var hold: EnvelopeOptions.Hold?
+    package var futureRelease: EnvelopeOptions.Hold?
 
     /// Another mail system's explanation, quoted in the human-readable part.
-    package var quote = ""
+    package var quotedExplanation = ""
 
     /// The returned header is truncated to this many bytes, in whole lines.
-    package static let maximumHeader = 32 * 1024
+    package static let maximumReturnedHeaderSize = 32 * 1024
     /// A longer message is never returned whole, because the report must fit into an outcome's 1 MiB journal frame.
     package static let maximumReturnedMessageSize = 256 * 1024
     /// `shortenReplies` truncates each reply and reason to this many bytes by default.
@@ -91,7 +92,7 @@ package struct DeliveryReport: Hashable, Sendable {
 
     package init(
         id: MessageID, date: WallTime, from: Address, to: Address, reportingHost: String, originalID: MessageID,
-        arrival: WallTime, recipients: [Recipient], original: Original
+        arrival: WallTime, recipients: [Recipient], original: ReturnedOriginal
     ) {
         self.id = id
         self.date = date
@@ -136,7 +137,7 @@ package struct DeliveryReport: Hashable, Sendable {
         let explanation = self.explanation
         let isPlain = explanation.bytes.allSatisfy { $0 < 0x80 }
         write(part: "text/plain; charset=\(isPlain ? "us-ascii" : "utf-8")", "Notification", explanation, &text)
-        let status = self.status
+        let status = self.deliveryStatusPart
         let isGlobalStatus = status.bytes.contains { $0 >= 0x80 }
         write(
             part: isGlobalStatus ? "message/global-delivery-status" : "message/delivery-status", "Delivery report",
@@ -152,7 +153,9 @@ package struct DeliveryReport: Hashable, Sendable {
     private var hasFailures: Bool { recipients.contains { $0.cause.isFailure } }
     private var isDelay: Bool { !hasFailures && recipients.contains { $0.cause == .delayed } }
     private var listedRecipients: ArraySlice<Recipient> { recipients.prefix(Self.maximumRecipients) }
-    private var host: String { String(reportingHost.map { $0.isASCII && $0 > " " && $0 != "\u{7f}" ? $0 : "?" }) }
+    private var sanitizedReportingHost: String {
+        String(reportingHost.map { $0.isASCII && $0 > " " && $0 != "\u{7f}" ? $0 : "?" })
+    }
     private var boundary: String { "=_report_\(id)" }
 }
 
@@ -171,7 +174,7 @@ extension DeliveryReport {
         text.writeLine("From: Mail Delivery System <", from.bytes, ">")
         text.writeLine("To: <", to.bytes, ">")
         text.writeLine("Subject: \(subject)")
-        text.writeLine("Message-ID: <\(id)@\(host)>")
+        text.writeLine("Message-ID: <\(id)@\(sanitizedReportingHost)>")
         text.writeLine("Auto-Submitted: auto-replied")
         text.writeLine("MIME-Version: 1.0")
         text.writeLine("Content-Type: multipart/report; report-type=delivery-status;")
@@ -195,7 +198,7 @@ extension DeliveryReport {
     /// The human-readable part.
     private var explanation: ReportText {
         var text = ReportText()
-        text.writeLine("This is the mail system at host \(host).")
+        text.writeLine("This is the mail system at host \(sanitizedReportingHost).")
         if isDelay {
             text.writeLine("")
             text.writeParagraph("THIS IS A WARNING ONLY. YOU DO NOT NEED TO SEND YOUR MESSAGE AGAIN.")
@@ -220,11 +223,11 @@ extension DeliveryReport {
             text.writeLine("")
             text.writeLine("and \(recipients.count - listedRecipients.count) more recipients.")
         }
-        if !quote.isEmpty {
+        if !quotedExplanation.isEmpty {
             text.writeLine("")
             text.writeLine("The remote mail system reported:")
             text.writeLine("")
-            text.writeQuote(quote)
+            text.writeQuote(quotedExplanation)
         }
         text.writeLine("")
         text.writeParagraph("The message arrived here on \(arrival.rfc5322) and had the queue id \(originalID).")
@@ -244,13 +247,13 @@ extension DeliveryReport {
     }
 
     /// The machine-readable part (RFC 3464 §2).
-    private var status: ReportText {
+    private var deliveryStatusPart: ReportText {
         var text = ReportText()
         if let id = XText.decode(envelopeID), !id.isEmpty { text.writeLine("Original-Envelope-Id: ", id) }
-        text.writeField("Reporting-MTA", "dns; \(host)")
+        text.writeField("Reporting-MTA", "dns; \(sanitizedReportingHost)")
         text.writeField("X-Baton-Queue-ID", originalID.description)
         text.writeField("Arrival-Date", arrival.rfc5322)
-        switch hold {
+        switch futureRelease {
         case .interval(let seconds): text.writeField("Future-Release-Request", "for;\(seconds)")
         case .until(let time): text.writeField("Future-Release-Request", "until;\(time.rfc3339)")
         case nil: break
@@ -346,7 +349,7 @@ extension DeliveryReport {
         var header: [UInt8] = []
         for line in original.split(separator: 0x0a, omittingEmptySubsequences: false) {
             let words = line.last == 0x0d ? line.dropLast() : line
-            if words.isEmpty || header.count + words.count + 2 > Self.maximumHeader { break }
+            if words.isEmpty || header.count + words.count + 2 > Self.maximumReturnedHeaderSize { break }
             // Dot-stuffed input never has a single leading dot. If one occurs anyway, it must not end the report.
             if words.first == 0x2e, words.dropFirst().first != 0x2e { header.append(0x2e) }
             ReportText.append(words, keepingUTF8: isText, limit: Self.maximumLineLength, to: &header)

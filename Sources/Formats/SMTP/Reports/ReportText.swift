@@ -87,7 +87,7 @@ struct ReportText {
 /// Encodes text as `quoted-printable` (RFC 2045 §6.7). Input and output are dot-stuffed.
 func quotedPrintable(wire text: [UInt8]) -> [UInt8] {
     var encoded: [UInt8] = []
-    var lines = QuotedPrintableLines()
+    var lines = QuotedPrintableEncoder()
     DotStuffing.unstuffed(text).withUnsafeBytes { lines.append($0, to: &encoded) }
     lines.finish(&encoded)
     return DotStuffing.stuffed(encoded)

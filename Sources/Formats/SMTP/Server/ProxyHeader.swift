@@ -17,7 +17,7 @@ package enum ProxyHeader: Hashable, Sendable {
     /// The connection is the balancer's own, such as a health check (version 2 only).
     case local
 
-    package enum Outcome: Hashable, Sendable {
+    package enum ParseResult: Hashable, Sendable {
         /// The bytes so far are a valid start of a header.
         case incomplete
         /// The client's own data begins after `length` bytes.
@@ -39,20 +39,20 @@ package enum ProxyHeader: Hashable, Sendable {
     }
 
     /// The limit for a version 1 header, including its CRLF (§2.1).
-    static let maximumLine = 107
+    static let maximumVersion1Length = 107
     /// The header size limit. Version 2 allows 65,535 bytes after the fixed part. Senders should stay within 536 bytes (§2.2),
     /// but extensions with certificate names need more.
     static let maximumLength = 4096
 
     /// Parses the header at the start of the bytes received so far.
-    package static func parse(_ bytes: UnsafeRawBufferPointer) -> Outcome {
-        if bytes.starts(withPrefixOf: lineStart) { return parseLine(bytes) }
-        if bytes.starts(withPrefixOf: signature) { return parseBinary(bytes) }
+    package static func parse(_ bytes: UnsafeRawBufferPointer) -> ParseResult {
+        if bytes.starts(withPrefixOf: version1Prefix) { return parseLine(bytes) }
+        if bytes.starts(withPrefixOf: version2Signature) { return parseBinary(bytes) }
         return .malformed(.absent)
     }
 
-    private static let lineStart = Array("PROXY ".utf8)
-    private static let signature: [UInt8] = [
+    private static let version1Prefix = Array("PROXY ".utf8)
+    private static let version2Signature: [UInt8] = [
         0x0d, 0x0a, 0x0d, 0x0a, 0x00, 0x0d, 0x0a, 0x51, 0x55, 0x49, 0x54, 0x0a,
     ]
 }
@@ -60,21 +60,21 @@ package enum ProxyHeader: Hashable, Sendable {
 // MARK: Version 1
 
 extension ProxyHeader {
-    private static func parseLine(_ bytes: UnsafeRawBufferPointer) -> Outcome {
-        let window = bytes.prefix(maximumLine)
+    private static func parseLine(_ bytes: UnsafeRawBufferPointer) -> ParseResult {
+        let window = bytes.prefix(maximumVersion1Length)
         guard let end = window.firstIndex(where: { $0 == 0x0d || $0 == 0x0a }) else {
-            return window.count < maximumLine ? .incomplete : .malformed(.endless)
+            return window.count < maximumVersion1Length ? .incomplete : .malformed(.endless)
         }
         guard bytes[end] == 0x0d else { return .malformed(.bareLineEnd) }
         guard end + 1 < window.endIndex else {
-            return window.count < maximumLine ? .incomplete : .malformed(.endless)
+            return window.count < maximumVersion1Length ? .incomplete : .malformed(.endless)
         }
         guard bytes[end + 1] == 0x0a else { return .malformed(.bareLineEnd) }
-        let words = window[lineStart.count..<end].split(separator: 0x20, omittingEmptySubsequences: false)
+        let words = window[version1Prefix.count..<end].split(separator: 0x20, omittingEmptySubsequences: false)
         return headerDescribed(by: words).map { .header($0, length: end + 2) }
     }
 
-    private static func headerDescribed(by words: [Slice<UnsafeRawBufferPointer>]) -> Parsed {
+    private static func headerDescribed(by words: [Slice<UnsafeRawBufferPointer>]) -> HeaderOrFault {
         guard let name = words.first else { return .fault(.protocolName) }
         // Whatever follows UNKNOWN is to be ignored (§2.1).
         if name.elementsEqual("UNKNOWN".utf8) { return .success(.unknown) }
@@ -92,11 +92,11 @@ extension ProxyHeader {
         return .success(.client(source, port: port))
     }
 
-    private enum Parsed {
+    private enum HeaderOrFault {
         case success(ProxyHeader)
         case fault(Fault)
 
-        func map(_ outcome: (ProxyHeader) -> Outcome) -> Outcome {
+        func map(_ outcome: (ProxyHeader) -> ParseResult) -> ParseResult {
             switch self {
             case .success(let header): outcome(header)
             case .fault(let fault): .malformed(fault)
@@ -108,15 +108,16 @@ extension ProxyHeader {
 // MARK: Version 2
 
 extension ProxyHeader {
-    private static let fixedLength = 16
+    private static let version2FixedLength = 16
 
-    private static func parseBinary(_ bytes: UnsafeRawBufferPointer) -> Outcome {
-        guard bytes.count >= fixedLength else { return .incomplete }
+    private static func parseBinary(_ bytes: UnsafeRawBufferPointer) -> ParseResult {
+        guard bytes.count >= version2FixedLength else { return .incomplete }
         guard bytes[12] >> 4 == 2 else { return .malformed(.version) }
-        let length = fixedLength + Int(UInt16(bigEndian: bytes.loadUnaligned(fromByteOffset: 14, as: UInt16.self)))
+        let length =
+            version2FixedLength + Int(UInt16(bigEndian: bytes.loadUnaligned(fromByteOffset: 14, as: UInt16.self)))
         guard length <= maximumLength else { return .malformed(.long) }
         guard bytes.count >= length else { return .incomplete }
-        let block = UnsafeRawBufferPointer(rebasing: bytes[fixedLength..<length])
+        let block = UnsafeRawBufferPointer(rebasing: bytes[version2FixedLength..<length])
         switch bytes[12] & 0x0f {
         // For the LOCAL command, the address family and the addresses must be ignored (§2.2).
         case 0: return .header(.local, length: length)
@@ -126,7 +127,7 @@ extension ProxyHeader {
     }
 
     /// Reads the client's address. The extensions (TLVs) after the addresses are ignored.
-    private static func source(family: UInt8, in block: UnsafeRawBufferPointer) -> Parsed {
+    private static func source(family: UInt8, in block: UnsafeRawBufferPointer) -> HeaderOrFault {
         guard family & 0x0f <= 2 else { return .fault(.family) }
         let needed: Int
         switch family >> 4 {

@@ -7,16 +7,18 @@ extension ServerSession {
     }
 
     mutating func authenticate(_ command: ServerCommand) -> Action {
-        guard let authentication = policy.authentication else { return fail(.notImplemented) }
-        guard user == nil else { return fail(.alreadyAuthenticated) }
+        guard let authentication = policy.authentication else { return rejectAndCountError(.notImplemented) }
+        guard user == nil else { return rejectAndCountError(.alreadyAuthenticated) }
         // RFC 4954 requires EHLO, but some clients log in after HELO.
-        guard hello != nil else { return fail(.helloRequired) }
-        if case .transaction = stage { return fail(.nestedMail) }
-        guard isAuthenticationOffered else { return fail(.authenticationNeedsTLS) }
+        guard hello != nil else { return rejectAndCountError(.helloRequired) }
+        if case .transaction = stage { return rejectAndCountError(.nestedMail) }
+        guard isAuthenticationOffered else { return rejectAndCountError(.authenticationNeedsTLS) }
         let words = command.line[command.argumentStart...].split(separator: 0x20)
-        guard let asked = words.first, words.count <= 2 else { return fail(.authenticationSyntax) }
+        guard let asked = words.first, words.count <= 2 else { return rejectAndCountError(.authenticationSyntax) }
         let name = String(decoding: asked, as: UTF8.self).uppercased()
-        guard authentication.mechanisms(isTLS: client.isTLS).contains(name) else { return fail(.unknownMechanism) }
+        guard authentication.mechanisms(isTLS: client.isTLS).contains(name) else {
+            return rejectAndCountError(.unknownMechanism)
+        }
         stage = .authenticating
         // A lone '=' is an initial response without content.
         let initial = words.count == 2 ? String(decoding: words[1], as: UTF8.self) : nil
@@ -26,7 +28,7 @@ extension ServerSession {
     mutating func handleSASLResponse(_ line: UnsafeRawBufferPointer) -> Action {
         guard line.count != 1 || line[0] != 0x2a else {
             stage = .ready
-            return fail(.authenticationCancelled)
+            return rejectAndCountError(.authenticationCancelled)
         }
         return .respond(String(decoding: line, as: UTF8.self))
     }
@@ -49,7 +51,7 @@ extension ServerSession {
     package mutating func authenticationFailed(_ reply: Reply) -> Action {
         assert(stage == .authenticating)
         stage = .ready
-        return reply.code == 421 ? close(reply) : fail(reply)
+        return reply.code == 421 ? close(reply) : rejectAndCountError(reply)
     }
 
     /// The message size limit in bytes: the server's, or the logged-in user's if that is lower.
@@ -70,8 +72,8 @@ extension ServerSession {
     }
 
     /// Whether this envelope is addressed to the report domain, so that its message is a bounce or a complaint.
-    package func isForReports(_ envelope: Envelope) -> Bool {
-        policy.reportDomain != nil && policy.isForReports(envelope)
+    package func isForReportDomain(_ envelope: Envelope) -> Bool {
+        policy.reportDomain != nil && policy.isForReportDomain(envelope)
     }
 
     var relayRefusal: Reply { policy.authentication == nil ? .relayDenied : .authenticationRequired }

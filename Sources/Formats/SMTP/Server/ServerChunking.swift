@@ -1,6 +1,6 @@
 /// The size and LAST flag of a BDAT command, which is followed by that many octets of the message (RFC 3030 §2).
-package struct Chunk: Hashable, Sendable {
-    package var count: UInt64
+package struct ChunkHeader: Hashable, Sendable {
+    package var byteCount: UInt64
     /// This chunk ends the message. It may be empty.
     package var isLast: Bool
 }
@@ -14,18 +14,19 @@ extension ServerSession {
         guard command.malformedLineReply == nil, let chunk = command.parseChunk() else { return close(.malformedChunk) }
         switch stage {
         case .chunks(let refusal):
-            if chunk.count == 0, !chunk.isLast { return replyToIdleCommand(refusal ?? .chunkOk(0)) }
+            if chunk.byteCount == 0, !chunk.isLast { return replyToNonMailCommand(refusal ?? .chunkOk(0)) }
             guard let refusal else { return .collectChunk(envelope, chunk) }
             if chunk.isLast { endTransaction() }
             return skip(chunk, .reply(refusal, mayWait: false))
         case .transaction where !envelope.recipients.isEmpty:
-            endRecipients()
+            resetRecipientState()
             stage = .chunks(refusal: nil)
             return .collectChunk(envelope, chunk)
-        case .transaction: return skip(chunk, replyToIdleCommand(.noRecipients))
+        case .transaction: return skip(chunk, replyToNonMailCommand(.noRecipients))
         default:
             let isInClear = policy.requiresTLS && !client.isTLS
-            return skip(chunk, isInClear ? fail(.startTLSFirst) : failWithoutMail(mayWait: false))
+            return skip(
+                chunk, isInClear ? rejectAndCountError(.startTLSFirst) : rejectForMissingMailFrom(mayWait: false))
         }
     }
 
@@ -43,18 +44,18 @@ extension ServerSession {
 
     /// Discards a rejected chunk. The session closes once rejected chunks exceed the message size limit in total, because otherwise
     /// any client could keep the server reading for hours.
-    private mutating func skip(_ chunk: Chunk, _ action: Action) -> Action {
+    private mutating func skip(_ chunk: ChunkHeader, _ action: Action) -> Action {
         guard case .reply(let reply, _) = action else { return action }
-        let (sum, isOverflow) = skippedChunkBytes.addingReportingOverflow(chunk.count)
+        let (sum, isOverflow) = skippedChunkBytes.addingReportingOverflow(chunk.byteCount)
         guard !isOverflow, sum <= policy.maximumMessageSize else { return close(reply) }
         skippedChunkBytes = sum
-        return .skipChunk(chunk.count, reply)
+        return .skipChunk(chunk.byteCount, reply)
     }
 }
 
 extension ServerCommand {
     /// `BDAT chunk-size [LAST]`
-    func parseChunk() -> Chunk? {
+    func parseChunk() -> ChunkHeader? {
         guard end > 4, line[4] == 0x20 else { return nil }
         var position = argumentStart
         var count: UInt64 = 0
@@ -66,11 +67,11 @@ extension ServerCommand {
             position += 1
         }
         guard position > argumentStart else { return nil }
-        if position == end { return Chunk(count: count, isLast: false) }
+        if position == end { return ChunkHeader(byteCount: count, isLast: false) }
         let word = position
         while position < end, line[position] == 0x20 { position += 1 }
         guard position > word, end - position == 4, hasWord("LAST", in: line, at: position) else { return nil }
-        return Chunk(count: count, isLast: true)
+        return ChunkHeader(byteCount: count, isLast: true)
     }
 }
 

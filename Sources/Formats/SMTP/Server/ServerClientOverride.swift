@@ -25,13 +25,13 @@ package struct ClientOverride: Hashable, Sendable {
     package var port = AttributeState<UInt16>.absent
     /// The name in the client's EHLO or HELO.
     package var hello = AttributeState<[UInt8]>.absent
-    package var isExtended = AttributeState<Bool>.absent
+    package var usesESMTP = AttributeState<Bool>.absent
     /// The user name with which the client authenticated at the proxy.
     package var login = AttributeState<[UInt8]>.absent
     package var destinationAddress = AttributeState<IPAddress>.absent
     package var destinationPort = AttributeState<UInt16>.absent
 
-    static let attributes = "NAME ADDR PORT PROTO HELO LOGIN DESTADDR DESTPORT"
+    static let supportedAttributeNames = "NAME ADDR PORT PROTO HELO LOGIN DESTADDR DESTPORT"
 
     /// Sets one attribute. Returns false if its name is unknown or its value is malformed.
     mutating func apply(_ name: Slice<UnsafeRawBufferPointer>, _ value: [UInt8]) -> Bool {
@@ -43,7 +43,7 @@ package struct ClientOverride: Hashable, Sendable {
             Self.set(&hello, value) {
                 $0.allSatisfy { $0 > 0x20 && $0 < 0x7f } && $0.count <= Address.Limit.domain ? $0 : nil
             }
-        case "PROTO": Self.set(&isExtended, value) { ["SMTP": false, "ESMTP": true][Self.uppercasedText($0)] }
+        case "PROTO": Self.set(&usesESMTP, value) { ["SMTP": false, "ESMTP": true][Self.uppercasedText($0)] }
         case "LOGIN": Self.set(&login, value) { $0.count <= 255 ? $0 : nil }
         case "DESTADDR": Self.set(&destinationAddress, value, Self.address)
         case "DESTPORT": Self.set(&destinationPort, value, Self.port)
@@ -82,22 +82,22 @@ package struct ClientOverride: Hashable, Sendable {
 
 extension ServerSession {
     mutating func overrideClient(_ command: ServerCommand) -> Action {
-        guard policy.allowsXClient else { return fail(.mayNotOverride) }
-        if isInTransaction { return fail(.nestedMail) }
+        guard policy.allowsXClient else { return rejectAndCountError(.mayNotOverride) }
+        if isInTransaction { return rejectAndCountError(.nestedMail) }
         var override = self.override
-        guard command.parse(&override) else { return fail(.malformedOverride) }
+        guard command.parse(&override) else { return rejectAndCountError(.malformedOverride) }
         self.override = override
         return .startOver(override)
     }
 
     /// Resets the session as if the named client had just connected, but keeps TLS and the HELO name from XCLIENT. The
     /// caller then sends the greeting.
-    package mutating func startOver(_ policy: ServerPolicy, _ client: ClientInfo) {
+    package mutating func resetForProxiedClient(_ policy: ServerPolicy, _ client: ClientInfo) {
         endTransaction()
         self.policy = policy
         user = nil
         self.client = client
-        hello = override.hello.value.map { ClientHello(name: $0, isExtended: override.isExtended.value ?? true) }
+        hello = override.hello.value.map { ClientHello(name: $0, isExtended: override.usesESMTP.value ?? true) }
         stage = hello == nil ? .connected : .ready
     }
 }
@@ -109,7 +109,7 @@ extension ServerCommand {
         while position < end {
             let word = line[position..<end].prefix { $0 != 0x20 }
             guard let equals = word.firstIndex(of: 0x3d), let value = XText.decode(word[(equals + 1)...]),
-                !value.isEmpty, ServerCommand.isText(value), override.apply(word[..<equals], value)
+                !value.isEmpty, ServerCommand.isValidXClientValue(value), override.apply(word[..<equals], value)
             else { return false }
             position = word.endIndex
             while position < end, line[position] == 0x20 { position += 1 }
@@ -118,8 +118,8 @@ extension ServerCommand {
     }
 
     /// Whether a decoded xtext value is free of spaces, control characters and invalid UTF-8, which no XCLIENT value may contain.
-    private static func isText(_ bytes: [UInt8]) -> Bool {
-        bytes.allSatisfy { $0 > 0x20 && $0 != 0x7f } && bytes.withUnsafeBytes { isCleanUTF8($0[...]) }
+    private static func isValidXClientValue(_ bytes: [UInt8]) -> Bool {
+        bytes.allSatisfy { $0 > 0x20 && $0 != 0x7f } && bytes.withUnsafeBytes { isUTF8WithoutC1Controls($0[...]) }
     }
 }
 

@@ -55,13 +55,15 @@ struct ServerCommand {
     /// The rejection for a line that is invalid for any command; nil if there is none.
     var malformedLineReply: Reply? {
         // No command may contain a control character other than TAB. That includes CR and LF.
-        if line.hasControl, line.contains(where: { $0 < 0x20 && $0 != 0x09 || $0 == 0x7f }) { return .malformedLine }
+        if line.hasControlCharacter, line.contains(where: { $0 < 0x20 && $0 != 0x09 || $0 == 0x7f }) {
+            return .malformedLine
+        }
         if end > maximumLength { return .overlongLine }
         return nil
     }
 
     /// The argument, if it is one word of printable ASCII.
-    var singleWord: Range<Int>? {
+    var singleWordArgument: Range<Int>? {
         guard hasArgument else { return nil }
         for index in argumentStart..<end where line[index] <= 0x20 || line[index] >= 0x7f { return nil }
         return argumentStart..<end
@@ -117,7 +119,7 @@ extension ServerCommand {
     /// `MAIL FROM:<reverse-path>` with the parameters of `MailParameter`.
     func parseMail(_ policy: ServerPolicy, isTLS: Bool) -> Result<Envelope, Refused> {
         guard hasWord("FROM:", in: line, at: argumentStart) else { return refused(.mailSyntax) }
-        var path = PathScanner(line: line, from: afterSpaces(argumentStart + 5), isLenient: policy.mayRelay)
+        var path = PathScanner(line: line, from: indexAfterSpaces(argumentStart + 5), isLenient: policy.mayRelay)
         var mailbox: PathScanner.Mailbox?
         do throws(PathError) {
             if case .mailbox(let found) = try path.scanCommandPath() { mailbox = found }
@@ -125,8 +127,8 @@ extension ServerCommand {
             return refused(.malformedSender(error))
         }
         let repairs = policy.mayRelay && policy.malformed == .repair
-        let domain = repairs && policy.domain.isEmpty ? policy.hostname : policy.domain
-        let sender = mailbox.map { Address($0, in: line).completed(by: domain) }
+        let domain = repairs && policy.defaultAddressDomain.isEmpty ? policy.hostname : policy.defaultAddressDomain
+        let sender = mailbox.map { Address($0, in: line).qualified(by: domain) }
         // `<postmaster>` without a domain is valid only as a recipient, not as a sender (RFC 5321 §4.1.1.3).
         if let sender, !sender.hasDomain {
             return refused(policy.mayRelay ? .senderNeedsDomain : .malformedSender(.missingDomain))
@@ -153,7 +155,7 @@ extension ServerCommand {
     /// `RCPT TO:<forward-path>` with the parameters of DSN.
     func parseRecipient(_ policy: ServerPolicy, mayRelay: Bool, smtputf8: Bool) -> Result<RecipientCommand, Refused> {
         guard hasWord("TO:", in: line, at: argumentStart) else { return refused(.recipientSyntax) }
-        var path = PathScanner(line: line, from: afterSpaces(argumentStart + 3), isLenient: mayRelay)
+        var path = PathScanner(line: line, from: indexAfterSpaces(argumentStart + 3), isLenient: mayRelay)
         let found: PathScanner.Path
         do throws(PathError) { found = try path.scanCommandPath() } catch { return refused(.malformedRecipient(error)) }
         guard case .mailbox(let mailbox) = found else { return refused(.malformedRecipient(.nullPath)) }
@@ -170,7 +172,7 @@ extension ServerCommand {
         }
         var address = Address(mailbox, in: line)
         if !address.hasDomain, !address.isBarePostmaster {
-            address = address.completed(by: policy.domain)
+            address = address.qualified(by: policy.defaultAddressDomain)
             if !address.hasDomain { return refused(.recipientNeedsDomain) }
         }
         return .success(RecipientCommand(address: address, options: options))
@@ -179,7 +181,7 @@ extension ServerCommand {
     private func refused<Value>(_ reply: Reply) -> Result<Value, Refused> { .failure(Refused(reply: reply)) }
 
     /// Skips spaces after the colon in MAIL and RCPT. They are forbidden (§4.1.1.2), but so common that all servers accept them.
-    private func afterSpaces(_ position: Int) -> Int {
+    private func indexAfterSpaces(_ position: Int) -> Int {
         var position = position
         while position < end, line[position] == 0x20 { position += 1 }
         return position
@@ -188,7 +190,7 @@ extension ServerCommand {
 
 extension Address {
     /// Appends `domain` to an address that has none: `ann` becomes `ann@example.com`. An empty `domain` changes nothing.
-    fileprivate func completed(by domain: [UInt8]) -> Address {
+    fileprivate func qualified(by domain: [UInt8]) -> Address {
         guard !hasDomain, !domain.isEmpty else { return self }
         return Address(parsed: bytes + [0x40] + domain)
     }

@@ -5,7 +5,7 @@ internal import Glibc
 ///
 /// A line that contains a bare CR or LF is returned like any other, and the session rejects it as a whole.
 package struct CommandLineScanner: Hashable, Sendable {
-    package enum Found: Hashable, Sendable {
+    package enum LineScanResult: Hashable, Sendable {
         /// A command without its CRLF; the next one begins at `next`.
         case line(Range<Int>, next: Int)
         /// A line longer than `maximumLength` ended before `next`. Call `ServerSession.refuse(.overlong)`.
@@ -30,7 +30,7 @@ package struct CommandLineScanner: Hashable, Sendable {
     package init(maximumLength: Int = CommandLineScanner.maximumLength) { self.maximumLength = maximumLength }
 
     /// Looks for the first line of `buffer[start...]`.
-    package mutating func next(in buffer: UnsafeRawBufferPointer, from start: Int) -> Found {
+    package mutating func next(in buffer: UnsafeRawBufferPointer, from start: Int) -> LineScanResult {
         var index = start
         while let lineFeed = firstLineFeed(in: buffer, from: index) {
             index = lineFeed + 1

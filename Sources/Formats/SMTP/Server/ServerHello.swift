@@ -8,17 +8,17 @@ extension ServerSession {
         // configured.
         let isLenient = policy.authentication != nil || mayRelay
         let name =
-            if let word = command.singleWord, word.count <= Address.Limit.domain {
+            if let word = command.singleWordArgument, word.count <= Address.Limit.domain {
                 Array(command.line[word])
             } else {
                 isLenient ? command.sanitizedHelloName : nil
             }
-        guard let name else { return fail(.helloNeedsName) }
+        guard let name else { return rejectAndCountError(.helloNeedsName) }
         endTransaction()
         let isExtended = command.verb == .ehlo
         hello = ClientHello(name: name, isExtended: isExtended)
         stage = .ready
-        return replyToIdleCommand(isExtended ? ehloReply : Reply(250, text: policy.hostname))
+        return replyToNonMailCommand(isExtended ? ehloReply : Reply(250, text: policy.hostname))
     }
 
     /// The reply to EHLO (§4.1.1.1). Its lines carry no enhanced codes.
@@ -36,8 +36,9 @@ extension ServerSession {
         }
         if policy.offersDSN { text.append("\nDSN") }
         // FUTURERELEASE is only for message submission (RFC 4865 §4.2).
-        if mayRelay, let hold = policy.hold {
-            text.append(contentsOf: "\nFUTURERELEASE \(hold.seconds) \(hold.latest.rfc3339)".utf8)
+        if mayRelay, let hold = policy.futureReleaseLimit {
+            text.append(
+                contentsOf: "\nFUTURERELEASE \(hold.maximumDelaySeconds) \(hold.latestReleaseTime.rfc3339)".utf8)
         }
         if policy.offersStartTLS, !client.isTLS { text.append("\nSTARTTLS") }
         // Only inside TLS (RFC 8689 §2).
@@ -49,17 +50,17 @@ extension ServerSession {
                 text.append(contentsOf: mechanism.utf8)
             }
         }
-        if policy.allowsXClient { text.append(contentsOf: "\nXCLIENT \(ClientOverride.attributes)".utf8) }
+        if policy.allowsXClient { text.append(contentsOf: "\nXCLIENT \(ClientOverride.supportedAttributeNames)".utf8) }
         text.append("\nHELP")
         return Reply(250, text: text)
     }
 
     mutating func startTLS(_ command: ServerCommand) -> Action {
-        guard policy.offersStartTLS else { return fail(.notImplemented) }
-        guard !client.isTLS else { return fail(.alreadyTLS) }
-        guard !command.hasArgument else { return fail(.takesNoArgument) }
+        guard policy.offersStartTLS else { return rejectAndCountError(.notImplemented) }
+        guard !client.isTLS else { return rejectAndCountError(.alreadyTLS) }
+        guard !command.hasArgument else { return rejectAndCountError(.takesNoArgument) }
         // STARTTLS needs no EHLO first: the `gsasl` client sends none, and starting TLS discards the EHLO anyway (RFC 3207 §4.2).
-        if isInTransaction { return fail(.nestedMail) }
+        if isInTransaction { return rejectAndCountError(.nestedMail) }
         stage = .handshake
         return .startTLS(.readyForTLS)
     }

@@ -59,7 +59,7 @@ struct MailParameterReader {
         switch parameter {
         case .returned, .envelopeID: policy.offersDSN
         case .requireTLS: isTLS && policy.offersRequireTLS
-        case .holdFor, .holdUntil: policy.mayRelay && policy.hold != nil
+        case .holdFor, .holdUntil: policy.mayRelay && policy.futureReleaseLimit != nil
         default: true
         }
     }
@@ -86,8 +86,10 @@ struct MailParameterReader {
                 return .malformedParameter
             }
         case .returned:
-            guard scanner.isValue(value, "FULL") || scanner.isValue(value, "HDRS") else { return .malformedReturn }
-            envelope.options.returned = scanner.isValue(value, "FULL") ? .whole : .header
+            guard scanner.isValue(value, "FULL") || scanner.isValue(value, "HDRS") else {
+                return .malformedRETParameter
+            }
+            envelope.options.returnedContent = scanner.isValue(value, "FULL") ? .whole : .header
         case .envelopeID:
             guard value.count <= 100, let text = XText.decode(scanner.line[value]), text.allSatisfy(isPrintable)
             else { return .malformedEnvelopeID }
@@ -109,15 +111,15 @@ struct MailParameterReader {
 
     private func readHold(_ parameter: MailParameter, _ value: Range<Int>, _ envelope: inout Envelope) -> Reply? {
         // HOLDFOR and HOLDUNTIL exclude each other (RFC 4865 §4.2).
-        guard envelope.options.hold == nil, let limit = policy.hold else { return .malformedHold }
+        guard envelope.options.hold == nil, let limit = policy.futureReleaseLimit else { return .malformedHold }
         if parameter == .holdFor {
             guard value.count <= 9, let seconds = scanner.decimal(value), seconds > 0 else { return .malformedHold }
             envelope.options.hold = .interval(UInt32(seconds))
-            return seconds > limit.seconds ? .heldTooLong(limit) : nil
+            return seconds > limit.maximumDelaySeconds ? .holdExceedsLimit(limit) : nil
         }
         guard let time = WallTime(rfc3339: scanner.line[value]) else { return .malformedHold }
         envelope.options.hold = .until(time)
-        return time > limit.latest ? .heldTooLong(limit) : nil
+        return time > limit.latestReleaseTime ? .holdExceedsLimit(limit) : nil
     }
 }
 

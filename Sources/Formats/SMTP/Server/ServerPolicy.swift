@@ -15,7 +15,7 @@ package struct ServerPolicy: Hashable, Sendable {
     /// Whether this client may send mail anywhere (`relayFrom`).
     package var mayRelay: Bool
     /// Appended to addresses without a domain from clients that may relay; empty for none.
-    package var domain: [UInt8] = []
+    package var defaultAddressDomain: [UInt8] = []
     /// How to handle malformed mail from clients that may relay. Malformed mail from other clients is always rejected.
     package var malformed = ContentCollector.MalformedMailPolicy.reject
     /// Nil: AUTH is not offered.
@@ -30,7 +30,7 @@ package struct ServerPolicy: Hashable, Sendable {
     /// Whether REQUIRETLS is offered inside TLS, with which senders demand verified TLS for delivery (RFC 8689).
     package var offersRequireTLS = true
     /// How long clients that may relay can postpone delivery (FUTURERELEASE, RFC 4865); nil if that is not offered.
-    package var hold: HoldLimit?
+    package var futureReleaseLimit: FutureReleaseLimit?
     /// The recipient limit for mail from the null sender without a login. A genuine report has only one recipient.
     package var maximumNullSenderRecipients: Int
     /// Whether mail is rejected from a client that sends commands before it has received the required replies (RFC 5321 §4.3.1).
@@ -38,13 +38,13 @@ package struct ServerPolicy: Hashable, Sendable {
     /// The session ends at this many client errors since the last accepted message.
     package var maximumErrors: Int
     /// The session ends at this many commands that transfer no mail, such as NOOP, since the last accepted message.
-    package var maximumIdleCommands: Int
+    package var maximumNonMailCommands: Int
 
     package init(
         hostname: String, maximumMessageSize: UInt64, maximumRecipients: Int = 1000,
         maximumMessagesPerSession: Int = .max, offersStartTLS: Bool = false, requiresTLS: Bool = false,
         mayRelay: Bool = false, reportDomain: String? = nil, maximumNullSenderRecipients: Int = .max,
-        refusesEarlyTalkers: Bool = false, maximumErrors: Int = 20, maximumIdleCommands: Int = 100
+        refusesEarlyTalkers: Bool = false, maximumErrors: Int = 20, maximumNonMailCommands: Int = 100
     ) {
         self.hostname = Array(hostname.utf8)
         self.maximumMessageSize = maximumMessageSize
@@ -57,19 +57,19 @@ package struct ServerPolicy: Hashable, Sendable {
         self.maximumNullSenderRecipients = maximumNullSenderRecipients
         self.refusesEarlyTalkers = refusesEarlyTalkers
         self.maximumErrors = maximumErrors
-        self.maximumIdleCommands = maximumIdleCommands
+        self.maximumNonMailCommands = maximumNonMailCommands
     }
 }
 
-package struct HoldLimit: Hashable, Sendable {
+package struct FutureReleaseLimit: Hashable, Sendable {
     /// The maximum FUTURERELEASE delay, counted from the message's acceptance.
-    package var seconds: UInt32
+    package var maximumDelaySeconds: UInt32
     /// The latest release time, as EHLO announces it for the whole session.
-    package var latest: WallTime
+    package var latestReleaseTime: WallTime
 
     package init(_ longest: Duration, now: WallTime) {
-        seconds = UInt32(clamping: longest.components.seconds)
-        latest = now + longest
+        maximumDelaySeconds = UInt32(clamping: longest.components.seconds)
+        latestReleaseTime = now + longest
     }
 }
 
@@ -98,13 +98,13 @@ extension ServerPolicy {
         func mechanisms(isTLS: Bool) -> [String] { isTLS ? mechanisms : mechanisms.filter { !$0.hasSuffix("-PLUS") } }
     }
 
-    package func isForReports(_ address: Address) -> Bool {
+    package func isForReportDomain(_ address: Address) -> Bool {
         guard let reportDomain else { return false }
         return address.domain.count == reportDomain.utf8.count && address.domainKey == reportDomain
     }
 
-    package func isForReports(_ envelope: Envelope) -> Bool {
-        envelope.recipients.first.map { isForReports($0) } ?? false
+    package func isForReportDomain(_ envelope: Envelope) -> Bool {
+        envelope.recipients.first.map { isForReportDomain($0) } ?? false
     }
 }
 

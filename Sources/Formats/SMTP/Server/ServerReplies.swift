@@ -7,7 +7,7 @@ extension Reply {
     static let recipientOk = Reply(250, 2, 1, 5, "Ok")
     static let resetOk = Reply(250, 2, 0, 0, "Ok")
     /// Replies of class 3 carry no enhanced code (RFC 2034 §4).
-    static let startMail = Reply(354, text: Array("send the message, then a line with only a dot".utf8))
+    static let startMailInput = Reply(354, text: Array("send the message, then a line with only a dot".utf8))
     static let readyForTLS = Reply(220, 2, 0, 0, "Ready to start TLS")
     static let cannotVerify = Reply(
         252, 2, 0, 0, "Cannot verify addresses; send the message and delivery will be attempted")
@@ -35,7 +35,7 @@ extension Reply {
     static let recipientNeedsDomain = Reply(
         501, 5, 1, 3, "Recipient: the address has no domain: <user@example.com>; smtp.domain completes such addresses")
     static let malformedParameter = Reply(501, 5, 5, 4, "A parameter is malformed or given twice")
-    static let malformedReturn = Reply(501, 5, 5, 4, "Syntax: RET=FULL or RET=HDRS, at most once")
+    static let malformedRETParameter = Reply(501, 5, 5, 4, "Syntax: RET=FULL or RET=HDRS, at most once")
     static let malformedEnvelopeID = Reply(501, 5, 5, 4, "ENVID takes at most 100 characters of xtext (RFC 3461)")
     static let malformedNotify = Reply(
         501, 5, 5, 4, "Syntax: NOTIFY=NEVER, or any of SUCCESS,FAILURE,DELAY, at most once")
@@ -52,7 +52,8 @@ extension Reply {
     /// For a report address that this cluster never issued, or that has expired.
     package static let noSuchReportAddress = Reply(
         550, 5, 1, 1, "No such address: reports are accepted only for senders of mail relayed here in the last 14 days")
-    package static let onlyReports = Reply(550, 5, 7, 1, "Only delivery reports and complaints are allowed here")
+    package static let onlyReportsAccepted = Reply(
+        550, 5, 7, 1, "Only delivery reports and complaints are allowed here")
     static let tooManyForReport = Reply(
         452, 4, 5, 3, "Only one recipient per report; finish this message and send it again for the next recipient")
     static let earlyTalker = Reply(
@@ -76,9 +77,9 @@ extension Reply {
         504, 5, 5, 4, "Unsupported authentication mechanism; EHLO lists the supported ones")
 
     static let tooManyErrors = Reply(421, 4, 7, 0, "Too many errors; closing")
-    static let tooManyIdleCommands = Reply(421, 4, 7, 0, "Too many commands without a message; closing")
+    static let tooManyNonMailCommands = Reply(421, 4, 7, 0, "Too many commands without a message; closing")
     package static let tooManyMessages = Reply(421, 4, 5, 3, "Message limit for one session reached; connect again")
-    static let speaksHTTP = Reply(421, 4, 7, 0, "This is an SMTP server, not HTTP; closing")
+    static let httpRequestRejected = Reply(421, 4, 7, 0, "This is an SMTP server, not HTTP; closing")
     static let bareLineFeed = Reply(
         500, 5, 5, 2, "A bare LF does not end a command; end lines with CRLF; closing")
 
@@ -86,8 +87,11 @@ extension Reply {
         Reply(552, 5, 3, 4, "The message exceeds the size limit of \(limit) bytes")
     }
 
-    static func heldTooLong(_ limit: HoldLimit) -> Reply {
-        Reply(501, 5, 5, 4, "Mail can be held for at most \(limit.seconds) seconds, until \(limit.latest.rfc3339)")
+    static func holdExceedsLimit(_ limit: FutureReleaseLimit) -> Reply {
+        Reply(
+            501, 5, 5, 4,
+            "Mail can be held for at most \(limit.maximumDelaySeconds) seconds, until \(limit.latestReleaseTime.rfc3339)"
+        )
     }
 
     static func malformedSender(_ error: PathError) -> Reply {

@@ -2,9 +2,9 @@ internal import Primitives
 
 extension Reply {
     /// The length limit for a reply line in octets, including the code and CRLF (RFC 5321 §4.5.3.1.5).
-    private static let maximumLine = 512
+    private static let maximumLineLength = 512
     /// The most octets of a reply line that are not text: `250-`, the longest enhanced code (`5.999.999 `) and CRLF.
-    private static let overhead = 16
+    private static let maximumLineOverhead = 16
 
     package func append(to output: inout [UInt8]) { writeLines { output += $0 } }
 
@@ -12,13 +12,13 @@ extension Reply {
     /// the text become `?`, so that no text can forge a reply.
     package func writeLines(_ write: (UnsafeRawBufferPointer) -> Void) {
         text.withUnsafeBytes { text in
-            let hasControl = text.hasControl
+            let hasControl = text.hasControlCharacter
             var position = 0
             repeat {
-                let isOneLine = !hasControl && text.count <= Reply.maximumLine - Reply.overhead
+                let isOneLine = !hasControl && text.count <= Reply.maximumLineLength - Reply.maximumLineOverhead
                 let end = isOneLine ? text.count : Reply.endOfLine(in: text, from: position)
                 let next = end < text.count && text[end] == 0x0a ? end + 1 : end
-                withUnsafeTemporaryAllocation(of: UInt8.self, capacity: 2 * Reply.maximumLine) { room in
+                withUnsafeTemporaryAllocation(of: UInt8.self, capacity: 2 * Reply.maximumLineLength) { room in
                     var output = TextSink(room)
                     appendCode(isLast: next >= text.count, hasText: end > position, to: &output)
                     let line = UnsafeRawBufferPointer(rebasing: text[position..<end])
@@ -54,7 +54,7 @@ extension Reply {
     /// limit.
     private static func endOfLine(in text: UnsafeRawBufferPointer, from start: Int) -> Int {
         let rest = text[start...]
-        let room = maximumLine - overhead
+        let room = maximumLineLength - maximumLineOverhead
         return rest.prefix(room + 1).firstIndex(of: 0x0a) ?? rest.characterSafePrefix(room).endIndex
     }
 }

@@ -30,7 +30,7 @@ package struct ServerSession: ~Copyable, Sendable {
         indirect case startOver(ClientOverride)
         case collectMessage(Envelope, Reply)
         /// Read this BDAT chunk. The reply is sent only afterwards.
-        case collectChunk(Envelope, Chunk)
+        case collectChunk(Envelope, ChunkHeader)
         /// Read and discard this many bytes, then send the reply.
         case skipChunk(UInt64, Reply)
         case close(Reply)
@@ -65,7 +65,7 @@ package struct ServerSession: ~Copyable, Sendable {
     package internal(set) var envelope = Envelope(reversePath: nil)
     /// The client's errors since its last accepted message.
     package private(set) var errorCount = 0
-    private var idleCommandCount = 0
+    private var nonMailCommandCount = 0
     /// The octets of rejected chunks since the last accepted message.
     var skippedChunkBytes: UInt64 = 0
     /// How many more rejections in this transaction do not count as client errors: RCPT and DATA pipelined after a
@@ -78,7 +78,7 @@ package struct ServerSession: ~Copyable, Sendable {
     var recipientKeys: Set<[UInt8]> = []
     /// The number of RCPT commands in the open transaction that repeated an already accepted recipient.
     var duplicateRecipientCount = 0
-    private let layout = AddressOnly()
+    private let addressOnlyMarker = InPlaceAccessMarker()
 
     package init(policy: ServerPolicy, client: ClientInfo) {
         self.policy = policy
@@ -116,35 +116,38 @@ package struct ServerSession: ~Copyable, Sendable {
         let command = ServerCommand(line)
         if command.verb == .bdat { return handleBDAT(command) }
         if isFollowed, hello?.isExtended != true { isEarlyTalker = true }
-        if let refusal = command.malformedLineReply { return fail(refusal) }
-        if hello == nil, command.verb == .http { return close(.speaksHTTP) }
-        if policy.requiresTLS, !client.isTLS, !command.verb.isAllowedBeforeTLS { return fail(.startTLSFirst) }
+        if let refusal = command.malformedLineReply { return rejectAndCountError(refusal) }
+        if hello == nil, command.verb == .http { return close(.httpRequestRejected) }
+        if policy.requiresTLS, !client.isTLS, !command.verb.isAllowedBeforeTLS {
+            return rejectAndCountError(.startTLSFirst)
+        }
         switch command.verb {
         case .mail: return handleMail(command, refusal: mailRefusal)
         case .rcpt: return handleRecipient(command, refusal: recipientRefusal, reportRefusal)
         case .data: return handleData(command)
         case .ehlo, .helo: return handleHello(command)
         case .rset:
-            guard !command.hasArgument else { return fail(.takesNoArgument) }
+            guard !command.hasArgument else { return rejectAndCountError(.takesNoArgument) }
             endTransaction()
-            return replyToIdleCommand(.resetOk, mayWait: true)
-        case .noop: return replyToIdleCommand(.resetOk)
-        case .help: return replyToIdleCommand(.help)
-        case .vrfy: return command.hasArgument ? replyToIdleCommand(.cannotVerify) : fail(.needsArgument)
+            return replyToNonMailCommand(.resetOk, mayWait: true)
+        case .noop: return replyToNonMailCommand(.resetOk)
+        case .help: return replyToNonMailCommand(.help)
+        case .vrfy:
+            return command.hasArgument ? replyToNonMailCommand(.cannotVerify) : rejectAndCountError(.needsArgument)
         case .quit:
-            return command.hasArgument ? fail(.takesNoArgument) : close(Reply(221, 2, 0, 0, "Bye"))
+            return command.hasArgument ? rejectAndCountError(.takesNoArgument) : close(Reply(221, 2, 0, 0, "Bye"))
         case .startTLS: return startTLS(command)
         case .auth: return authenticate(command)
         case .xclient: return overrideClient(command)
-        case .notOffered, .bdat: return fail(.notImplemented)
-        case .http, .unknown: return fail(.unknownCommand)
+        case .notOffered, .bdat: return rejectAndCountError(.notImplemented)
+        case .http, .unknown: return rejectAndCountError(.unknownCommand)
         }
     }
 
     package mutating func refuse(_ line: BadLine) -> Action {
         if stage == .authenticating { stage = .ready }
         return switch line {
-        case .overlong: fail(.overlongLine)
+        case .overlong: rejectAndCountError(.overlongLine)
         case .bareLineFeed: close(.bareLineFeed)
         }
     }
@@ -157,7 +160,7 @@ package struct ServerSession: ~Copyable, Sendable {
         if reply.isPositive {
             acceptedMessageCount += 1
             errorCount = 0
-            idleCommandCount = 0
+            nonMailCommandCount = 0
             skippedChunkBytes = 0
         }
     }
@@ -186,22 +189,22 @@ package struct ServerSession: ~Copyable, Sendable {
 
 extension ServerSession {
     /// Sends a rejection that counts as a client error, and closes the session at `maximumErrors`.
-    mutating func fail(_ reply: Reply) -> Action {
+    mutating func rejectAndCountError(_ reply: Reply) -> Action {
         errorCount += 1
         return errorCount >= policy.maximumErrors ? close(.tooManyErrors) : .reply(reply, mayWait: false)
     }
 
     /// Sends a rejection without counting it as a client error, until `uncountedRejectionsLeft` is used up.
-    mutating func rejectUncounted(_ reply: Reply, mayWait: Bool = true) -> Action {
-        guard uncountedRejectionsLeft > 0 else { return fail(reply) }
+    mutating func rejectWithoutCountingError(_ reply: Reply, mayWait: Bool = true) -> Action {
+        guard uncountedRejectionsLeft > 0 else { return rejectAndCountError(reply) }
         uncountedRejectionsLeft -= 1
         return .reply(reply, mayWait: mayWait)
     }
 
-    /// Replies to a command that transfers no mail, such as NOOP, and closes the session at `maximumIdleCommands`.
-    mutating func replyToIdleCommand(_ reply: Reply, mayWait: Bool = false) -> Action {
-        idleCommandCount += 1
-        guard idleCommandCount < policy.maximumIdleCommands else { return close(.tooManyIdleCommands) }
+    /// Replies to a command that transfers no mail, such as NOOP, and closes the session at `maximumNonMailCommands`.
+    mutating func replyToNonMailCommand(_ reply: Reply, mayWait: Bool = false) -> Action {
+        nonMailCommandCount += 1
+        guard nonMailCommandCount < policy.maximumNonMailCommands else { return close(.tooManyNonMailCommands) }
         return .reply(reply, mayWait: mayWait)
     }
 

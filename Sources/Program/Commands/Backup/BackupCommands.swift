@@ -63,7 +63,7 @@ private func backUp(_ arguments: Arguments) async throws -> Int32 {
         try run.run()
         return BackupResult(file: path, bytes: try run.file.finish(run.manifest), manifest: run.manifest)
     }
-    warn(of: result.manifest)
+    printWarnings(of: result.manifest)
     try arguments.printResult(result) {
         Output.writeLine("wrote \(path) (\(ByteCount(bytes: result.bytes))) from \(formatList(result.manifest.nodes))")
         printContents(of: result.manifest)
@@ -74,7 +74,7 @@ private func backUp(_ arguments: Arguments) async throws -> Int32 {
 private func restore(_ arguments: Arguments) async throws -> Int32 {
     let (path, client) = (try backupPath(arguments), try AdminClient(arguments))
     let backup = try withErrorSuffix("nothing was restored") { try BackupReader(path) }
-    warn(of: backup.manifest)
+    printWarnings(of: backup.manifest)
     var request = RestoreRequest(backup.manifest)
     (request.merge, request.dryRun) = (arguments.has("merge"), arguments.has("dry-run"))
     (request.by, request.reason) = (operatorName, arguments.text("reason"))
@@ -92,7 +92,7 @@ private func restore(_ arguments: Arguments) async throws -> Int32 {
     return result.failed == 0 ? 0 : 1
 }
 
-private func warn(of manifest: BackupManifest) {
+private func printWarnings(of manifest: BackupManifest) {
     for gap in manifest.gaps { Output.writeError("warning: the backup may be incomplete: \(gap)") }
 }
 
@@ -105,7 +105,7 @@ private func printContents(of manifest: BackupManifest) {
         countWithNoun(contents.auditEntries, "audit entry", "audit entries"),
         contents.messages.map { countWithNoun($0, "queued message") } ?? "without the queue",
     ]
-    for line in wrapped(parts, lead: "  ", indent: "  ") { Output.writeLine(line) }
+    for line in joinedAndWrapped(parts, lead: "  ", indent: "  ") { Output.writeLine(line) }
 }
 
 private func print(_ result: RestoreResult) {

@@ -17,16 +17,16 @@ enum BackupFile {
     /// The bytes "Btnb", stored in SQLite's `application_id`.
     static let applicationID: UInt32 = 0x4274_6e62
     /// The version of the backup format, stored in SQLite's `user_version`.
-    static let version: UInt32 = 1
+    static let formatVersion: UInt32 = 1
 
     static let schema = """
-        PRAGMA application_id = \(applicationID); PRAGMA user_version = \(version);
+        PRAGMA application_id = \(applicationID); PRAGMA user_version = \(formatVersion);
         CREATE TABLE parts (number INTEGER PRIMARY KEY, kind TEXT NOT NULL, day INTEGER, body BLOB NOT NULL);
         CREATE TABLE manifest (json TEXT NOT NULL, sha256 TEXT NOT NULL);
         """
 
     /// The format version; nil if the file is not a backup. Reads the header directly, because SQLite refuses a truncated file.
-    static func version(of file: OpenFile) throws(FileError) -> UInt32? {
+    static func formatVersion(of file: OpenFile) throws(FileError) -> UInt32? {
         let header = try file.read(at: 0, count: 100)
         func number(at offset: Int) -> UInt32 { header[offset..<offset + 4].reduce(0) { $0 << 8 | UInt32($1) } }
         guard header.count == 100, header.starts(with: "SQLite format 3".utf8), number(at: 68) == applicationID else {
@@ -36,7 +36,7 @@ enum BackupFile {
     }
 
     /// Whether the path is a regular file; nil if it does not exist.
-    static func isRegular(_ path: String) -> Bool? {
+    static func isRegularFile(_ path: String) -> Bool? {
         var status = stat()
         return stat(path, &status) == 0 ? status.st_mode & S_IFMT == S_IFREG : nil
     }
@@ -72,9 +72,9 @@ final class BackupWriter {
 
     init(_ path: String) throws {
         self.path = path
-        if let isRegular = BackupFile.isRegular(path) {
+        if let isRegular = BackupFile.isRegularFile(path) {
             let old = isRegular ? try OpenFile(path, .read) : nil
-            guard let old, try old.size == 0 || BackupFile.version(of: old) != nil else {
+            guard let old, try old.size == 0 || BackupFile.formatVersion(of: old) != nil else {
                 throw CommandFailure("\(path) exists and is not a backup; give the name of a new file")
             }
         }
@@ -93,7 +93,7 @@ final class BackupWriter {
             guard errno == EWOULDBLOCK else { throw FileError("lock", path) }
             throw CommandFailure("another backup is writing \(path)")
         }
-        if BackupFile.isRegular(path) == true {
+        if BackupFile.isRegularFile(path) == true {
             try withExtendedLifetime(lock(OpenFile(path, .readWrite))) {
                 guard unlink(path) == 0 else { throw FileError("remove", path) }
             }
@@ -133,13 +133,14 @@ struct BackupReader {
 
     /// Reads the whole file to verify its checksum.
     init(_ path: String) throws {
-        guard BackupFile.isRegular(path) != false, let version = try BackupFile.version(of: OpenFile(path, .read))
+        guard BackupFile.isRegularFile(path) != false,
+            let version = try BackupFile.formatVersion(of: OpenFile(path, .read))
         else {
             throw CommandFailure("\(path) is not a file that baton backup wrote")
         }
-        guard version <= BackupFile.version else {
+        guard version <= BackupFile.formatVersion else {
             throw CommandFailure(
-                "\(path) has backup format \(version), but this version reads up to \(BackupFile.version); upgrade Baton"
+                "\(path) has backup format \(version), but this version reads up to \(BackupFile.formatVersion); upgrade Baton"
             )
         }
         do {

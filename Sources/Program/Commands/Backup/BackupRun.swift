@@ -12,7 +12,7 @@ struct BackupRun {
     private static let recordsPerPart = 2000
     private static let auditEntriesPerPart = 500
     /// The number of history segments whose rows a node finds in one pass over its file.
-    private static let segmentsPerPass = 64
+    private static let historySegmentsPerScan = 64
 
     let client: AdminClient
     let file: BackupWriter
@@ -61,7 +61,7 @@ struct BackupRun {
         -> [UInt8]
     {
         let endpoint = source.endpoint.query(query).query(.node, node)
-        return try repeatingAfterTimeout { try client.bytes(from: endpoint) }
+        return try repeatingAfterTimeout { try client.responseBody(from: endpoint) }
     }
 
     /// Saves the items as one part, or as several parts if they are too large for one.
@@ -107,7 +107,7 @@ struct BackupRun {
     }
 
     private mutating func saveHistory() throws {
-        let days = try historyDays()
+        let days = try historyDaysByNode()
         let all = Set(days.values.joined()).sorted()
         for (index, day) in all.enumerated() {
             let inventories = try manifest.nodes.filter { days[$0]?.contains(day) == true }.map { node in
@@ -118,15 +118,17 @@ struct BackupRun {
             let plan = CopyPlan(
                 day: day, me: "", inventories: inventories + [CopyPlan.Inventory(node: "", segments: [:])],
                 copies: inventories.count + 1)
-            for (node, journals) in plan.journalsToCopyBySource { try save(journals, of: day, from: node) }
+            for (node, journals) in plan.journalsToCopyBySource {
+                try saveHistorySegments(journals, of: day, from: node)
+            }
             manifest.contents.historyDays += plan.journalsToCopyBySource.isEmpty ? 0 : 1
             Output.showProgress(index + 1, of: all.count)
         }
         // Check for gaps again: a history file that turned out to be damaged during the backup was read as empty.
-        _ = try historyDays()
+        _ = try historyDaysByNode()
     }
 
-    private mutating func historyDays() throws -> [String: [Int]] {
+    private mutating func historyDaysByNode() throws -> [String: [Int]] {
         var days: [String: [Int]] = [:]
         for node in manifest.nodes {
             let found: BackupHistoryDays = try fetchPage(BackupSources.days, of: node)
@@ -138,11 +140,11 @@ struct BackupRun {
 
     /// Saves the journals' history segments of one day. As in a copy between nodes, totals are read before their rows
     /// and stored after them.
-    private mutating func save(_ journals: [String], of day: Int, from node: String) throws {
+    private mutating func saveHistorySegments(_ journals: [String], of day: Int, from node: String) throws {
         var rest = journals[...]
         while !rest.isEmpty {
             var query: Query<BackupParameter> = [
-                .day: "\(day)", .journals: rest.prefix(BackupRun.segmentsPerPass).joined(separator: ","),
+                .day: "\(day)", .journals: rest.prefix(BackupRun.historySegmentsPerScan).joined(separator: ","),
             ]
             let totals: [SegmentTotals] = try fetchPage(BackupSources.totals, of: node, query)
             guard !totals.isEmpty, rest.starts(with: totals.map(\.journal)) else {

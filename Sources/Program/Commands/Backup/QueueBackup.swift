@@ -9,13 +9,13 @@ internal import Primitives
 extension BackupRun {
     private static let idsPerRequest = 100
     /// How long to retry a range that has unreadable messages or ownerless journals. This is long enough for a takeover.
-    private static let retryPeriod = Duration.seconds(20)
+    private static let rangeRetryTimeout = Duration.seconds(20)
 
-    private struct Listing {
+    private struct QueueRangeListing {
         /// The ids of the listed messages, by owning node.
         var idsByNode: [String: [String]] = [:]
         var endID: String
-        var journalsWithoutOwner = 0
+        var ownerlessJournalCount = 0
     }
 
     /// Returns the number of messages.
@@ -40,24 +40,24 @@ extension BackupRun {
             end = listing.endID
             let unread = try save(listing, &saved)
             var gaps = unread > 0 ? ["\(countWithNoun(unread, "queued message")) cannot be read"] : []
-            if listing.journalsWithoutOwner > 0 {
-                gaps.append("no node owns \(countWithNoun(listing.journalsWithoutOwner, "journal")) with queued mail")
+            if listing.ownerlessJournalCount > 0 {
+                gaps.append("no node owns \(countWithNoun(listing.ownerlessJournalCount, "journal")) with queued mail")
             }
             if gaps.isEmpty || deadline.map({ Clock.instant() >= $0 }) == true {
                 try report(gaps: gaps)
                 return end
             }
             // The first retry is immediate: unread messages have usually just finished, and the next listing omits them.
-            if deadline == nil { deadline = Clock.instant() + BackupRun.retryPeriod } else { usleep(200_000) }
+            if deadline == nil { deadline = Clock.instant() + BackupRun.rangeRetryTimeout } else { usleep(200_000) }
         }
     }
 
-    private func list(after: String, through: String, except saved: Set<String>) throws -> Listing {
+    private func list(after: String, through: String, except saved: Set<String>) throws -> QueueRangeListing {
         let pages = try manifest.nodes.map { node -> BackupQueuePage in
             try fetchPage(BackupSources.queue, of: node, [.after: after, .through: through])
         }
-        var listing = Listing(endID: pages.compactMap(\.end).min() ?? through)
-        listing.journalsWithoutOwner = Set(pages.flatMap(\.held)).subtracting(pages.flatMap(\.owned)).count
+        var listing = QueueRangeListing(endID: pages.compactMap(\.end).min() ?? through)
+        listing.ownerlessJournalCount = Set(pages.flatMap(\.held)).subtracting(pages.flatMap(\.owned)).count
         var known = saved
         for (node, page) in zip(manifest.nodes, pages) {
             listing.idsByNode[node] = page.ids.filter { $0 <= listing.endID && known.insert($0).inserted }
@@ -66,7 +66,7 @@ extension BackupRun {
     }
 
     /// Fetches and saves the listed messages. Returns how many of them their owning nodes did not return.
-    private func save(_ listing: Listing, _ saved: inout Set<String>) throws -> Int {
+    private func save(_ listing: QueueRangeListing, _ saved: inout Set<String>) throws -> Int {
         var unread = 0
         for (node, ids) in listing.idsByNode {
             var rest = ids[...]

@@ -20,7 +20,7 @@ struct RestoreRun {
     private(set) var rejectedMessageCount = 0
     /// The ids that the restored messages had in the backup. The queue's size limit bounds this set.
     private var requeuedIDs: Set<ULID> = []
-    private var daysLackingRows: Set<Int?> = []
+    private var daysLackingHistoryRows: Set<Int?> = []
 
     init(_ file: BackupReader, _ client: AdminClient) {
         self.client = client
@@ -30,7 +30,7 @@ struct RestoreRun {
     mutating func run() throws {
         let file = file
         var done = 0
-        try file.forEach([.records]) { try restoreCrashes(in: $0) }
+        try file.forEach([.records]) { try restoreCrashRecords(in: $0) }
         for kinds in RestoreRun.partOrder {
             try file.forEach(kinds) { part in
                 try restore(part)
@@ -41,7 +41,7 @@ struct RestoreRun {
     }
 
     /// Restores crash records before any message, so that the node can quarantine the affected messages under their new ids.
-    private func restoreCrashes(in part: BackupFile.Part) throws {
+    private func restoreCrashRecords(in part: BackupFile.Part) throws {
         let crashes = try JSONDecoder().decode([BackupRecord].self, from: Data(part.body))
             .filter { $0.key.hasPrefix(bytes: Quarantine.prefix) }
         guard !crashes.isEmpty else { return }
@@ -62,10 +62,10 @@ struct RestoreRun {
             request.messages = try JSONDecoder().decode([BackupMessage].self, from: request.body)
             request.body = Data()
         }
-        if part.kind == .totals { request.lacksRows = daysLackingRows.contains(part.day) }
+        if part.kind == .totals { request.lacksRows = daysLackingHistoryRows.contains(part.day) }
         let answer: RestorePartAnswer = try repeatingAfterTimeout { try client.call(Endpoints.restorePart, request) }
         counts.add(answer.counts)
-        if answer.counts.skippedRows > 0 { daysLackingRows.insert(part.day) }
+        if answer.counts.skippedRows > 0 { daysLackingHistoryRows.insert(part.day) }
         for message in request.messages ?? [] {
             if let reason = answer.rejected[message.id] {
                 Output.writeError("\(message.id) was not restored: \(reason)")

@@ -24,7 +24,7 @@ let alertCommands = [
 ]
 
 private func add(_ arguments: Arguments) async throws -> Int32 {
-    var request = AlertRequest()
+    var request = AddAlertChannelRequest()
     request.name = try arguments.positionals(1...1, "one name")[0]
     request.url = arguments.text("url")
     request.format = arguments.text("format")
@@ -58,6 +58,6 @@ private func alertActionCommand(_ verb: String, _ endpoint: Endpoint<Attribution
         examples: ["baton alert \(verb) chat"]
     ) { arguments in
         let name = try arguments.positionals(1...1, "one name")[0]
-        return try AdminClient(arguments).perform(endpoint[name], Attribution(by: operatorName), arguments)
+        return try AdminClient(arguments).postAndPrintOutcome(endpoint[name], Attribution(by: operatorName), arguments)
     }
 }

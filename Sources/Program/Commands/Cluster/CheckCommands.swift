@@ -33,12 +33,13 @@ private func check(_ arguments: Arguments) async throws -> Int32 {
     guard ["text", "nagios", "json", "prometheus"].contains(format) else {
         throw UsageError("--format: expected text, nagios, json or prometheus, got \(format)")
     }
-    let names = arguments.positionals.isEmpty ? Checks.names : arguments.positionals
-    for name in names where !Checks.names.contains(name) {
-        let hint = nearest(name, of: Checks.names).map { "; did you mean \($0)?" } ?? ""
-        throw UsageError("unknown check \(name)\(hint); the checks are: \(Checks.names.joined(separator: ", "))")
+    let names = arguments.positionals.isEmpty ? MonitoringChecks.names : arguments.positionals
+    for name in names where !MonitoringChecks.names.contains(name) {
+        let hint = closestMatch(name, of: MonitoringChecks.names).map { "; did you mean \($0)?" } ?? ""
+        throw UsageError(
+            "unknown check \(name)\(hint); the checks are: \(MonitoringChecks.names.joined(separator: ", "))")
     }
-    var limits = Checks.Limits()
+    var limits = MonitoringChecks.Thresholds()
     if let warning = try arguments.duration("warning") { limits.queueAgeWarningSeconds = warning.inSeconds }
     if let critical = try arguments.duration("critical") { limits.queueAgeCriticalSeconds = critical.inSeconds }
     let status: StatusAnswer
@@ -48,7 +49,7 @@ private func check(_ arguments: Arguments) async throws -> Int32 {
         Output.writeLine("BATON CRITICAL - \(failure.text)")
         return 2
     }
-    let checks = Checks(status: status, limits: limits)
+    let checks = MonitoringChecks(status: status, limits: limits)
     let results = names.map(checks.result)
     let worst = results.map(\.state).max() ?? .ok
     switch format {
@@ -94,7 +95,7 @@ enum WaitGoal: String, CaseIterable {
             if copies.mayFail > 0, status.ready {
                 // Even a journal without queued mail needs a majority, to retire and to drop the mail that it has finished.
                 let exposed = status.journals.count {
-                    $0.isLackingCopy && $0.copies.count { !$0.lost } == $0.copies.count / 2 + 1
+                    $0.hasLostCopy && $0.copies.count { !$0.lost } == $0.copies.count / 2 + 1
                 }
                 if exposed > 0 { return "a lost copy of \(countWithNoun(exposed, "journal")) is not replaced yet" }
                 let pending = status.nodes.compactMap(StatusText.historyCopyProgress)
@@ -140,7 +141,7 @@ private func wait(_ arguments: Arguments) async throws -> Int32 {
         do {
             let status = try client.call(Endpoints.status)
             guard let missing = goal.unmetReason(status) else {
-                return try reportWait(arguments, reached: true, "\(name): \(status.summary)", since: began)
+                return try printWaitResult(arguments, reached: true, "\(name): \(status.summary)", since: began)
             }
             text = missing
         } catch let failure as CommandFailure where failure.exitStatus == 3 {
@@ -148,7 +149,8 @@ private func wait(_ arguments: Arguments) async throws -> Int32 {
             isSilent = true
         }
         guard Clock.instant() < end else {
-            let code = try reportWait(arguments, reached: false, "timed out waiting for \(name): \(text)", since: began)
+            let code = try printWaitResult(
+                arguments, reached: false, "timed out waiting for \(name): \(text)", since: began)
             return isSilent ? 3 : code
         }
         if text != last, isatty(STDERR_FILENO) == 1 { Output.writeError("waiting: \(text)") }
@@ -158,7 +160,7 @@ private func wait(_ arguments: Arguments) async throws -> Int32 {
     }
 }
 
-private func reportWait(_ arguments: Arguments, reached: Bool, _ text: String, since: Instant) throws -> Int32 {
+private func printWaitResult(_ arguments: Arguments, reached: Bool, _ text: String, since: Instant) throws -> Int32 {
     let waited = (Clock.instant() - since).inSeconds
     try arguments.printResult(WaitAnswer(reached: reached, text: text, waitedSeconds: waited)) {
         Output.writeLine(text)
@@ -176,6 +178,6 @@ private func doctor(_ arguments: Arguments) async throws -> Int32 {
 
 enum DoctorText {
     static func text(_ answer: ExaminationAnswer) -> String {
-        Finding.text(answer.lines.map { Finding(result: $0.result, columns: [$0.node, $0.check], text: $0.text) })
+        Finding.text(answer.lines.map { Finding(result: $0.result, labelCells: [$0.node, $0.check], text: $0.text) })
     }
 }

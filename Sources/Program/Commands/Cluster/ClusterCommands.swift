@@ -36,7 +36,7 @@ private func listNodes(_ arguments: Arguments) async throws -> Int32 {
 private func listLeases(_ arguments: Arguments) async throws -> Int32 {
     _ = try arguments.positionals(0...0, "no arguments")
     let answer = try AdminClient(arguments).callAndPrint(Endpoints.leases, arguments) {
-        Output.write(JournalsText.leases($0) + silentNodesLine($0.silent))
+        Output.write(JournalsText.leases($0) + unresponsiveNodesLine($0.silent))
     }
     return answer.leases.contains { $0.owner == nil && $0.unfinished > 0 } ? 1 : 0
 }
@@ -51,7 +51,7 @@ private func listJournals(_ arguments: Arguments) async throws -> Int32 {
     }
     if arguments.has("lacking") { answer.journals = lacking }
     try arguments.printResult(answer) {
-        Output.write(JournalsText.table(answer.journals, wanted: wanted) + silentNodesLine(answer.silent))
+        Output.write(JournalsText.table(answer.journals, wanted: wanted) + unresponsiveNodesLine(answer.silent))
     }
     return lacking.isEmpty ? 0 : 1
 }
@@ -72,7 +72,7 @@ private func listEvents(_ arguments: Arguments) async throws -> Int32 {
         } else {
             Output.write(answer.events.map(EventText.line).joined())
         }
-        guard Output.staysOpen(forMilliseconds: 500) else { return 0 }
+        guard Output.sleepUnlessClosed(forMilliseconds: 500) else { return 0 }
         do {
             answer = try client.call(Endpoints.clusterEvents.query(.after, answer.cursor))
         } catch let failure as CommandFailure where failure.exitStatus == 3 {
@@ -84,19 +84,19 @@ private func listEvents(_ arguments: Arguments) async throws -> Int32 {
     }
 }
 
-private func show(_ answer: EventsAnswer) {
+private func show(_ answer: ClusterEventsAnswer) {
     Output.write(answer.events.isEmpty ? "no events since the nodes started\n" : EventText.text(answer.events))
-    Output.write(silentNodesLine(answer.silent))
+    Output.write(unresponsiveNodesLine(answer.silent))
 }
 
 enum EventText {
-    static func text(_ events: [EventsAnswer.Event]) -> String { events.map(line).joined() }
+    static func text(_ events: [ClusterEventsAnswer.Event]) -> String { events.map(line).joined() }
 
     /// `2026-11-24 12:06:56.118Z  b  takeover     …`
-    static func line(_ event: EventsAnswer.Event) -> String {
+    static func line(_ event: ClusterEventsAnswer.Event) -> String {
         let stamp = event.time.replacing("T", with: " ")
         let left = "\(stamp)  \(padded(event.node, 4))  \(padded(event.name, 13))  "
-        let parts = wordWrapped(event.text, max(20, TextTable.width - left.count))
+        let parts = wordWrapped(event.text, max(20, TextTable.textWrapWidth - left.count))
         return parts.enumerated().map { index, part in
             printable((index == 0 ? left : String(repeating: " ", count: left.count)) + part) + "\n"
         }.joined()

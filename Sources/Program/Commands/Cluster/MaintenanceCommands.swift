@@ -29,18 +29,18 @@ let maintenanceCommands = [
             OptionSpec("timeout", "1h", "the maximum time to wait; run the command again to continue"),
             OptionSpec("yes", nil, "skips the confirmation"), changeReasonOption,
         ] + AdminClient.options,
-        examples: ["baton node remove a b"], run: remove),
+        examples: ["baton node remove a b"], run: removeNodes),
     CommandSpec(
         ["node", "forget"], "removes a lost node from the cluster permanently", arguments: "NODE",
         options: [
             OptionSpec("accept-loss", nil, "also without a majority, or if mail needs the node's disk"),
             OptionSpec("yes", nil, "skips the confirmation"),
         ] + AdminClient.options,
-        examples: ["baton node forget c"], run: forget),
+        examples: ["baton node forget c"], run: forgetNode),
     CommandSpec(
         ["cluster", "finalize"], "completes an upgrade by enabling newer data formats",
         arguments: "[VERSION]", options: [OptionSpec("yes", nil, "skips the confirmation")] + AdminClient.options,
-        examples: ["baton cluster finalize", "baton cluster finalize 4"], run: finalize),
+        examples: ["baton cluster finalize", "baton cluster finalize 4"], run: finalizeUpgrade),
 ]
 
 /// The node given as an argument, or else the responding node.
@@ -68,7 +68,7 @@ private func drain(_ arguments: Arguments) async throws -> Int32 {
         }
     }
     let request = DrainRequest(timeout: arguments.text("timeout"), by: operatorName, reason: arguments.text("reason"))
-    _ = try client.perform(Endpoints.drainNode[node], request, arguments)
+    _ = try client.postAndPrintOutcome(Endpoints.drainNode[node], request, arguments)
     guard !arguments.has("no-wait") else { return 0 }
     return try followDrain(node, client, isQuiet: arguments.has("json"))
 }
@@ -98,7 +98,7 @@ enum DrainText {
                 ? "safe: \(check.node) can be drained, \(countWithNoun(check.liveNodesAfter, "node")) would remain, "
                     + "\(check.needed) needed" : "not safe to drain \(check.node)"
         ]
-        for reason in check.reasons { lines += wordWrapped(reason, TextTable.width - 2).map { "  \($0)" } }
+        for reason in check.reasons { lines += wordWrapped(reason, TextTable.textWrapWidth - 2).map { "  \($0)" } }
         lines.append("current work: \(progress(check))")
         return (lines + waitingForLines(check)).joined(separator: "\n") + "\n"
     }
@@ -140,7 +140,7 @@ private func confirm(_ question: String, _ arguments: Arguments) throws {
     guard Output.confirm(question) else { throw CommandFailure("nothing was done") }
 }
 
-private func remove(_ arguments: Arguments) async throws -> Int32 {
+private func removeNodes(_ arguments: Arguments) async throws -> Int32 {
     let names = Set(try arguments.positionals(1...64, "the names of the nodes")).sorted()
     let deadline = Clock.instant() + (try arguments.duration("timeout") ?? .hours(1))
     let client = try AdminClient(arguments)
@@ -149,8 +149,8 @@ private func remove(_ arguments: Arguments) async throws -> Int32 {
         var body = NodeRemovalRequest(by: operatorName, reason: arguments.text("reason"))
         body.with = Array(names[(index + 1)...])
         do {
-            try remove(name, body, client, until: deadline, isQuiet: arguments.has("json"))
-        } catch let answer as AbsentAnswer {
+            try removeNodeAndWait(name, body, client, until: deadline, isQuiet: arguments.has("json"))
+        } catch let answer as AlreadyAbsentAnswer {
             if !arguments.has("json") { Output.writeLine(answer.absent) }
         }
     }
@@ -161,7 +161,7 @@ private func remove(_ arguments: Arguments) async throws -> Int32 {
 }
 
 /// Repeats the request and shows its progress, until the node is forgotten.
-private func remove(
+private func removeNodeAndWait(
     _ name: String, _ body: NodeRemovalRequest, _ client: AdminClient, until deadline: Instant, isQuiet: Bool
 )
     throws
@@ -181,23 +181,23 @@ private func remove(
     }
 }
 
-private func forget(_ arguments: Arguments) async throws -> Int32 {
+private func forgetNode(_ arguments: Arguments) async throws -> Int32 {
     let node = try arguments.positionals(1...1, "the name of one node")[0]
     let client = try AdminClient(arguments)
     try confirm("remove \(node) permanently, and lose any mail that is only on its disk?", arguments)
-    let request = ForgetRequest(
+    let request = ForgetNodeRequest(
         acceptLoss: arguments.has("accept-loss") ? true : nil, by: operatorName, reason: arguments.text("reason"))
     return try performAndReport(client, Endpoints.forgetNode[node], request, arguments)
 }
 
-private func finalize(_ arguments: Arguments) async throws -> Int32 {
+private func finalizeUpgrade(_ arguments: Arguments) async throws -> Int32 {
     let client = try AdminClient(arguments)
     guard let text = try arguments.positionals(0...1, "a version").first else {
         return try showVersion(client, arguments)
     }
     guard let version = Int(text), version > 0 else { throw UsageError("expected a version such as 3, got \(text)") }
     try confirm("switch to version \(version)? Older binaries will no longer start on this data", arguments)
-    let request = FinalizeRequest(version: version, by: operatorName, reason: arguments.text("reason"))
+    let request = FinalizeVersionRequest(version: version, by: operatorName, reason: arguments.text("reason"))
     return try performAndReport(client, Endpoints.finalize, request, arguments)
 }
 
@@ -234,7 +234,7 @@ private func performAndReport<Request: Encodable>(
     _ client: AdminClient, _ endpoint: Endpoint<Request, DoneAnswer>, _ body: Request, _ arguments: Arguments
 ) throws -> Int32 {
     let answer = try client.callAndPrint(endpoint, posting: body, arguments) {
-        Output.write($0.text + "\n" + silentNodesLine($0.silent))
+        Output.write($0.text + "\n" + unresponsiveNodesLine($0.silent))
     }
     return answer.done ? 0 : 1
 }

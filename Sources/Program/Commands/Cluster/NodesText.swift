@@ -73,7 +73,7 @@ enum TakeoverText {
         if messages > 0, status.isAllMailAccountedFor { text += ", none lost" }
         if let first { text += ", first delivery after \(formatSeconds(first))" }
         let uncertain = takeovers.reduce(0) { $0 + $1.uncertain }
-        var lines = wordWrapped(text, TextTable.width - 10)
+        var lines = wordWrapped(text, TextTable.textWrapWidth - 10)
         if uncertain > 0 {
             let command = status.version?.active ?? 1 >= 4 ? "find" : "queue list"
             let were = uncertain == 1 ? "1 was" : "\(groupedDigits(uncertain)) were"

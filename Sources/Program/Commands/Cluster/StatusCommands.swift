@@ -11,7 +11,7 @@ let statusCommands = [
     CommandSpec(
         ["explain"], "explains a problem that baton status reports, and its remedy", arguments: "PROBLEM",
         options: [OptionSpec("json", nil, "prints JSON: name, title, text")],
-        examples: ["baton explain upstream-down"], run: explain),
+        examples: ["baton explain upstream-down"], run: explainProblem),
 ]
 
 private func status(_ arguments: Arguments) async throws -> Int32 {
@@ -27,7 +27,7 @@ private func status(_ arguments: Arguments) async throws -> Int32 {
             Output.writeLine(failure.text)
         }
         if !Output.isTerminal { Output.writeLine("") }
-        guard Output.staysOpen(forMilliseconds: 2000) else { return 0 }
+        guard Output.sleepUnlessClosed(forMilliseconds: 2000) else { return 0 }
     }
 }
 
@@ -36,7 +36,7 @@ private func show(_ client: AdminClient, _ arguments: Arguments) throws -> Int32
     return answer.verdict == .healthy ? 0 : 1
 }
 
-private func explain(_ arguments: Arguments) async throws -> Int32 {
+private func explainProblem(_ arguments: Arguments) async throws -> Int32 {
     let names = Runbook.entries.map(\.name).joined(separator: ", ")
     guard let name = arguments.positionals.first, arguments.positionals.count == 1 else {
         throw UsageError("expected the name of a problem: \(names)")

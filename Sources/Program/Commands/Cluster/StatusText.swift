@@ -16,7 +16,7 @@ struct StatusText {
     var text: String {
         let blocks = [
             [verdictLine], nodeLines + zoneLines,
-            queueSectionLines + [recentActivityLine] + uncountedNodeLines + mailFlowLines,
+            queueSectionLines + [recentActivityLine] + missingNodeStatisticsLines + mailFlowLines,
             takeoverLines, historyCopyProgress, upstreamLines, untestedUpstreamLines, banLines, problemLines,
         ]
         return blocks.filter { !$0.isEmpty }.map { $0.joined(separator: "\n") }.joined(separator: "\n\n") + "\n"
@@ -26,7 +26,7 @@ struct StatusText {
     private var verdictLine: String {
         let right = "\(status.time.dropFirst(11).prefix(8))Z from \(status.from)"
         let left = headline
-        let room = TextTable.width - left.count - right.count
+        let room = TextTable.textWrapWidth - left.count - right.count
         let padding = room >= 2 ? String(repeating: " ", count: room) : "\n"
         let tone: Output.Tone =
             switch status.verdict {
@@ -48,14 +48,14 @@ struct StatusText {
     private var nodeLines: [String] { highlightingFirstLine(NodesText.statusTable(status.nodes)) }
 
     private var zoneLines: [String] {
-        status.zones.map { wordWrapped(printable("ZONES  \($0.summary)"), TextTable.width) } ?? []
+        status.zones.map { wordWrapped(printable("ZONES  \($0.summary)"), TextTable.textWrapWidth) } ?? []
     }
 
     /// A line for each node that is copying history. Omits nodes that are only comparing their history with their peers', which
     /// happens briefly after every change of the cluster.
     private var historyCopyProgress: [String] {
         status.nodes.filter { $0.history?.state == .copying }.compactMap(StatusText.historyCopyProgress)
-            .flatMap { wordWrapped(printable("HISTORY  \($0)"), TextTable.width) }
+            .flatMap { wordWrapped(printable("HISTORY  \($0)"), TextTable.textWrapWidth) }
     }
 
     /// Describes the node's progress in copying history; nil if the node has all the history that it should have.
@@ -96,14 +96,14 @@ struct StatusText {
         if queue.scheduled > 0 { parts.append("\(groupedDigits(queue.scheduled)) scheduled") }
         if queue.uncertain > 0 { parts.append("\(groupedDigits(queue.uncertain)) uncertain") }
         let lead = "QUEUE  \(countWithNoun(queue.messages, "message")), \(ByteCount(bytes: queue.bytes)): "
-        var lines = wrapped(parts, lead: lead, indent: "       ")
+        var lines = joinedAndWrapped(parts, lead: lead, indent: "       ")
         var ages: [String] = []
         if let due = queue.oldestDueSeconds { ages.append("oldest due \(formatSeconds(due))") }
         if let oldest = queue.oldest {
             var why = "\(oldest.id), \(countWithNoun(oldest.tries, "try", "tries")), \(oldest.to)"
             if !oldest.lastReply.isEmpty { why += ": \(oldest.lastReply)" }
             let head = (ages + ["oldest \(formatSeconds(oldest.ageSeconds)) ("]).joined(separator: " · ")
-            lines += wordWrapped(head + why + ")", TextTable.width - 7).map { "       " + $0 }
+            lines += wordWrapped(head + why + ")", TextTable.textWrapWidth - 7).map { "       " + $0 }
         } else if !ages.isEmpty {
             lines.append("       " + ages.joined(separator: " · "))
         }
@@ -117,7 +117,7 @@ struct StatusText {
     }
 
     /// Each node counts its own recent mail, so the sums fall when one dies. That must not look like lost mail.
-    private var uncountedNodeLines: [String] {
+    private var missingNodeStatisticsLines: [String] {
         let names = status.nodes.filter { !$0.alive || status.silent.contains($0.name) }.map(\.name)
         return names.isEmpty ? [] : ["       without the counts of \(printable(names.joined(separator: ", ")))"]
     }
@@ -135,7 +135,7 @@ struct StatusText {
         let parts = status.upstreams.filter { $0.state != .disabled && $0.untested?.isEmpty == false }.map {
             "\($0.name): \(formatList($0.untested ?? []))"
         }
-        return parts.isEmpty ? [] : wrapped(parts, lead: "UNTESTED  ", indent: "          ")
+        return parts.isEmpty ? [] : joinedAndWrapped(parts, lead: "UNTESTED  ", indent: "          ")
     }
 
     /// The takeovers of the last 15 minutes, with a paragraph for each former owner.
@@ -160,7 +160,7 @@ struct StatusText {
         let parts = status.upstreams.map { upstream in
             "\(upstream.name) \(upstream.stateWord)\(upstream.share.map { " \(percentage($0))" } ?? "")"
         }
-        return wrapped(parts, lead: "UPSTREAM  ", indent: "          ")
+        return joinedAndWrapped(parts, lead: "UPSTREAM  ", indent: "          ")
     }
 
     private var problemLines: [String] {
@@ -169,14 +169,14 @@ struct StatusText {
         for problem in status.problems {
             let tone: Output.Tone = problem.severity == "degraded" ? .bad : .warning
             let head = Output.coloured(problem.name, tone, colour: usesColour)
-            let summary = wordWrapped(problem.summary, TextTable.width - problem.name.count - 3)
+            let summary = wordWrapped(problem.summary, TextTable.textWrapWidth - problem.name.count - 3)
             lines.append(" \(head)  \(summary.first ?? "")")
             lines += summary.dropFirst().map { "   \($0)" }
             var parts = [("it says", problem.says ?? ""), ("effect ", problem.effect)]
             parts += (problem.includes ?? []).compactMap(\.effectDescription).map { ("       ", $0) }
             parts += [("baton  ", problem.automaticAction), ("you    ", problem.remedy)]
             for (label, text) in parts where !text.isEmpty {
-                for (index, part) in wordWrapped(text, TextTable.width - 12).enumerated() {
+                for (index, part) in wordWrapped(text, TextTable.textWrapWidth - 12).enumerated() {
                     lines.append("   \(index == 0 ? label : "       ")  \(printable(part))")
                 }
             }

@@ -34,7 +34,7 @@ struct AdminClient: Sendable {
     func call<Request: Encodable, Response: Decodable>(_ endpoint: Endpoint<Request, Response>, _ body: Request? = nil)
         throws -> Response
     {
-        try decode(bytes(from: endpoint, body))
+        try decode(responseBody(from: endpoint, body))
     }
 
     /// Prints the response: unchanged with `--json`, otherwise through `text`. Returns the exit status 0.
@@ -42,7 +42,7 @@ struct AdminClient: Sendable {
         _ endpoint: Endpoint<Request, Response>, posting body: Request? = nil, _ arguments: Arguments,
         text: (Response) throws -> Void
     ) throws -> Int32 {
-        let bytes = try bytes(from: endpoint, body)
+        let bytes = try responseBody(from: endpoint, body)
         if arguments.has("json") { arguments.printResult(json: bytes) } else { try text(try decode(bytes)) }
         return 0
     }
@@ -53,14 +53,16 @@ struct AdminClient: Sendable {
         _ endpoint: Endpoint<Request, Response>, posting body: Request? = nil, _ arguments: Arguments,
         text: (Response) -> Void
     ) throws -> Response {
-        let bytes = try bytes(from: endpoint, body)
+        let bytes = try responseBody(from: endpoint, body)
         let response: Response = try decode(bytes)
         if arguments.has("json") { arguments.printResult(json: bytes) } else { text(response) }
         return response
     }
 
     /// Posts a command and prints its outcome. Returns the exit status.
-    func perform<Request: Encodable>(_ endpoint: Endpoint<Request, DoneAnswer>, _ body: Request, _ arguments: Arguments)
+    func postAndPrintOutcome<Request: Encodable>(
+        _ endpoint: Endpoint<Request, DoneAnswer>, _ body: Request, _ arguments: Arguments
+    )
         throws -> Int32
     {
         try callAndPrint(endpoint, posting: body, arguments) { Output.writeLine($0.text) }.done ? 0 : 1
@@ -72,7 +74,8 @@ struct AdminClient: Sendable {
     }
 
     /// The response's body, not decoded.
-    func bytes<Request: Encodable, Response>(from endpoint: Endpoint<Request, Response>, _ body: Request? = nil) throws
+    func responseBody<Request: Encodable, Response>(from endpoint: Endpoint<Request, Response>, _ body: Request? = nil)
+        throws
         -> [UInt8]
     {
         try send(endpoint.description.method, endpoint.relativeURL, body: body.map { try JSONText.bytes($0) } ?? [])
@@ -89,7 +92,7 @@ struct AdminClient: Sendable {
     /// Returns the body of a 2xx response. Any other response is thrown with the node's error text.
     private func send(_ method: String, _ relativeURL: String, body: [UInt8]) throws -> [UInt8] {
         let ensure = method == "POST" ? ensureTracker : nil
-        let path = (ensure == nil ? Endpoints.prefix : EnsureMode.prefix) + relativeURL
+        let path = (ensure == nil ? Endpoints.prefix : EnsureMode.pathPrefix) + relativeURL
         // Reject an empty path segment: the server would skip it, and match a different route.
         guard
             !path.prefix(while: { $0 != "?" }).split(separator: "/", omittingEmptySubsequences: false).dropFirst()
@@ -125,7 +128,7 @@ struct AdminClient: Sendable {
                 exitStatus: [400, 401, 403].contains(response.status) ? 2 : 1)
         }
         guard let ensure else { return response.body }
-        guard let result = ensure.unwrap(response.body) else { throw try decode(response.body) as AbsentAnswer }
+        guard let result = ensure.unwrap(response.body) else { throw try decode(response.body) as AlreadyAbsentAnswer }
         return result
     }
 

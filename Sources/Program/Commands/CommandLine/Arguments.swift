@@ -43,7 +43,7 @@ struct Arguments: Sendable {
             let parts = word.split(bytes: "=", maxSplits: 1, omittingEmptySubsequences: false)
             let name = String(parts[0].drop { $0 == "-" })
             guard word.hasPrefix("--"), let option = options.first(where: { $0.name == name }) else {
-                let hint = nearest(name, of: options.map(\.name)).map { "; did you mean --\($0)?" } ?? ""
+                let hint = closestMatch(name, of: options.map(\.name)).map { "; did you mean --\($0)?" } ?? ""
                 throw UsageError("unknown option \(word)\(hint)")
             }
             if option.valuePlaceholder == nil {

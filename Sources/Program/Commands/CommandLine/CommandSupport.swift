@@ -10,7 +10,7 @@ extension Output {
     }
 
     /// Sleeps between two updates. Returns false as soon as the reader of standard output, such as `head`, has gone.
-    static func staysOpen(forMilliseconds timeout: Int32) -> Bool {
+    static func sleepUnlessClosed(forMilliseconds timeout: Int32) -> Bool {
         // poll(2) reports a closed pipe or terminal without being asked for any event.
         var output = pollfd(fd: STDOUT_FILENO, events: 0, revents: 0)
         return poll(&output, 1, timeout) <= 0

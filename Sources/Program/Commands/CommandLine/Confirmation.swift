@@ -1,6 +1,6 @@
 extension CommandSpec {
     /// What each command destroys permanently; its arguments follow. Commands that show a preview ask by themselves.
-    private static let destructiveActions = [
+    private static let confirmationPhrasesByCommand = [
         "domain remove": "delete the DKIM keys of",
         "key remove": "revoke the API key",
         "user remove": "remove the SMTP user",
@@ -18,16 +18,17 @@ extension CommandSpec {
 
     /// Makes a destructive command ask first. It asks only on a terminal, because released scripts run it without `--yes`.
     var withConfirmation: CommandSpec {
-        guard case .parsed(let run) = action, let destruction = Self.destructiveActions[name] else { return self }
+        guard case .withParsedArguments(let run) = action, let destruction = Self.confirmationPhrasesByCommand[name]
+        else { return self }
         var command = self
         if !options.contains(where: { $0.name == "yes" }) {
             command.options.insert(
                 OptionSpec("yes", nil, "skips the confirmation on a terminal"),
                 at: options.firstIndex(where: AdminClient.options.contains) ?? options.endIndex)
         }
-        command.action = .parsed { arguments in
+        command.action = .withParsedArguments { arguments in
             guard needsConfirmation(arguments) else { return try await run(arguments) }
-            let question = "permanently \(destruction) \(printable(subject(of: arguments.positionals)))?"
+            let question = "permanently \(destruction) \(printable(confirmationSubject(of: arguments.positionals)))?"
             return Output.confirmChange(question) ? try await run(arguments) : 1
         }
         return command
@@ -41,8 +42,8 @@ extension CommandSpec {
         return name != "queue cancel" || arguments.has("now") || arguments.text("state") == "unconfirmed"
     }
 
-    private func subject(of words: [String]) -> String {
-        let beginsWithList = ["list", "segment"].contains(path[0]) && words.count > 1
+    private func confirmationSubject(of words: [String]) -> String {
+        let beginsWithList = ["list", "segment"].contains(nameWords[0]) && words.count > 1
         return beginsWithList ? "\(words[0]): \(formatList(Array(words.dropFirst())))" : formatList(words)
     }
 }

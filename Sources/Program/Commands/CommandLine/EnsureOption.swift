@@ -7,15 +7,15 @@ extension CommandSpec {
 
     /// Adds `--ensure`, the idempotent form for scripts, to a command that adds or removes something other than mail.
     var withEnsureOption: CommandSpec {
-        guard case .parsed(let run) = action, name != "journal import",
-            Self.verbsSupportingEnsure.contains(path.last ?? "")
+        guard case .withParsedArguments(let run) = action, name != "journal import",
+            Self.verbsSupportingEnsure.contains(nameWords.last ?? "")
                 || (Self.destinationRuleCommands + ["queue suspend", "queue resume"]).contains(name)
         else { return self }
         var command = self
         command.options.insert(
             OptionSpec("ensure", nil, "for scripts: safe to repeat, and says whether anything changed"),
             at: options.firstIndex(where: AdminClient.options.contains) ?? options.endIndex)
-        command.action = .parsed { arguments in
+        command.action = .withParsedArguments { arguments in
             guard let ensure = arguments.ensureTracker else { return try await run(arguments) }
             if let other = ["dry-run", "new-password", "new-secret"].first(where: arguments.has) {
                 throw UsageError("--ensure and --\(other) exclude each other")
@@ -24,7 +24,7 @@ extension CommandSpec {
                 throw UsageError("--ensure requires --to-domain")
             }
             var status: Int32 = 0
-            do { status = try await run(arguments) } catch let answer as AbsentAnswer {
+            do { status = try await run(arguments) } catch let answer as AlreadyAbsentAnswer {
                 if arguments.has("json") {
                     Output.write(try JSONText.bytes(answer))
                 } else {

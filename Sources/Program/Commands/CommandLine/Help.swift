@@ -34,7 +34,7 @@ enum Help {
     }
 
     /// `baton --help` into a pipe or file: one line per command, which scripts parse.
-    static var overview: String {
+    static var pipedOverview: String {
         """
         baton: a highly available SMTP relay
 
@@ -53,7 +53,8 @@ enum Help {
 
     static func list(of commands: [CommandSpec]) -> String {
         let names = commands.map {
-            "baton " + ($0.path + ($0.arguments.isEmpty ? [] : [$0.arguments])).joined(separator: " ")
+            "baton "
+                + ($0.nameWords + ($0.positionalsUsage.isEmpty ? [] : [$0.positionalsUsage])).joined(separator: " ")
         }
         let width = min(names.map(\.count).max() ?? 0, 30)
         return zip(names, commands).map { name, command in
@@ -63,7 +64,7 @@ enum Help {
     }
 
     static func aliases(of noun: String) -> String {
-        CommandAliases.verbs(of: noun).map { "  baton \(noun) \($0.verb) is the same as baton \($0.command)\n" }
+        CommandAliases.aliasVerbs(of: noun).map { "  baton \(noun) \($0.verb) is the same as baton \($0.command)\n" }
             .joined()
     }
 
@@ -82,7 +83,7 @@ enum Help {
         }
         let section = HelpPage.groups.flatMap(\.sections).first { $0.commandNames.contains(command.name) }
         for paragraph in section?.paragraphs ?? [] { text += "\n\(paragraph)\n" }
-        let subcommands = Baton.commands.filter { $0.path.count > 1 && [$0.path[0]] == command.path }
+        let subcommands = Baton.commands.filter { $0.nameWords.count > 1 && [$0.nameWords[0]] == command.nameWords }
         return subcommands.isEmpty ? text : text + "\n" + list(of: subcommands)
     }
 
@@ -93,21 +94,24 @@ enum Help {
             "    \(pattern)) words=\"\(words.joined(separator: " "))\" ;;\n"
         }
         var firsts: [String] = []
-        for command in Baton.commands where !firsts.contains(command.path[0]) { firsts.append(command.path[0]) }
+        for command in Baton.commands where !firsts.contains(command.nameWords[0]) {
+            firsts.append(command.nameWords[0])
+        }
         var cases = ""
         for first in firsts {
-            let group = Baton.commands.filter { $0.path[0] == first }
-            let verbs = group.compactMap { $0.path.count > 1 ? $0.path[1] : nil }
+            let group = Baton.commands.filter { $0.nameWords[0] == first }
+            let verbs = group.compactMap { $0.nameWords.count > 1 ? $0.nameWords[1] : nil }
             // A command such as `bans` has both verbs and options of its own.
-            let own = group.first { $0.path.count == 1 }
+            let own = group.first { $0.nameWords.count == 1 }
             let pattern = verbs.isEmpty ? "'\(first) '*|\(first)" : first
-            cases += branch(pattern, verbs + CommandAliases.verbs(of: first).map(\.verb) + (own.map(options) ?? []))
-            for (verb, name) in CommandAliases.verbs(of: first) where !verbs.isEmpty {
+            cases += branch(
+                pattern, verbs + CommandAliases.aliasVerbs(of: first).map(\.verb) + (own.map(options) ?? []))
+            for (verb, name) in CommandAliases.aliasVerbs(of: first) where !verbs.isEmpty {
                 guard let command = Baton.commands.first(where: { $0.name == name }) else { continue }
                 cases += branch("'\(first) \(verb)'", options(of: command))
             }
-            for command in group where command.path.count > 1 {
-                cases += branch("'\(command.path.joined(separator: " "))'", options(of: command))
+            for command in group where command.nameWords.count > 1 {
+                cases += branch("'\(command.nameWords.joined(separator: " "))'", options(of: command))
             }
         }
         return """

@@ -28,11 +28,13 @@ enum HelpPage {
             return prose.replacing(/\[([^\[\]]+)\]\([^)]+\)/) { $0.output.1 }.replacing(/`|\*\*/, with: "")
                 .split(bytes: "\n\n").map { $0.split(bytes: "\n") }.filter { !$0.isEmpty }.map { lines in
                     guard lines[0].hasPrefix("|") else {
-                        return wordWrapped(lines.joined(separator: " "), TextTable.width).joined(separator: "\n")
+                        return wordWrapped(lines.joined(separator: " "), TextTable.textWrapWidth).joined(
+                            separator: "\n")
                     }
                     return lines.dropFirst(2).map { row in
                         let text = row.dropFirst(2).dropLast(2).replacing(" | ", with: ": ")
-                        return "  " + wordWrapped(String(text), TextTable.width - 6).joined(separator: "\n      ")
+                        return "  "
+                            + wordWrapped(String(text), TextTable.textWrapWidth - 6).joined(separator: "\n      ")
                     }.joined(separator: "\n")
                 }
         }

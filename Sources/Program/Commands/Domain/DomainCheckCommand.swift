@@ -39,7 +39,8 @@ private func checkDomain(_ arguments: Arguments) async throws -> Int32 {
         let worker = WorkThread("mta-sts")
         defer { worker.stop() }
         var check = DomainCheck(
-            domain, sending, fetch: { address in await worker.run { STSPolicyFile.fetch(domain, at: address) } },
+            domain, sending,
+            fetchSTSPolicy: { address in await worker.run { STSPolicyFile.fetch(domain, at: address) } },
             lookUp: { (name, type) async throws(DNSError) in try await resolver.lookUp(name, type) })
         return await check.run()
     }
@@ -47,11 +48,12 @@ private func checkDomain(_ arguments: Arguments) async throws -> Int32 {
     return answer.lines.contains { $0.result == .fail } ? 1 : 0
 }
 
-extension DomainAnswer {
+extension DomainCheckAnswer {
     var text: String {
         Finding.text(
             lines.map {
-                Finding(result: $0.result, columns: [$0.check], text: $0.text, copyableLine: $0.record?.zoneLine ?? "")
+                Finding(
+                    result: $0.result, labelCells: [$0.check], text: $0.text, copyableLine: $0.record?.zoneLine ?? "")
             })
     }
 }

@@ -46,7 +46,7 @@ private func addDomain(_ arguments: Arguments) async throws -> Int32 {
         printNewKey(of: domain)
         let sending = try client.call(Endpoints.sendingSetup.withLocalScope.query(.domain, domain.name))
         let terms = sending.nodes.flatMap(\.upstreams).map(\.spfTerms)
-        var records = [ZoneRecord.monitoringPolicy(for: domain.name)]
+        var records = [ZoneRecord.monitorOnlyDMARCRecord(for: domain.name)]
         if !terms.isEmpty, !terms.contains([]) {
             records.insert(ZoneRecord(name: domain.name, value: SPFText.adding(terms.flatMap(\.self), to: nil)), at: 0)
         }
@@ -71,7 +71,8 @@ private func rotateDomain(_ arguments: Arguments) async throws -> Int32 {
 
 private func performDomainAction(_ endpoint: Endpoint<Attribution, DoneAnswer>, _ arguments: Arguments) throws -> Int32
 {
-    try AdminClient(arguments).perform(endpoint[domainName(arguments)], Attribution(by: operatorName), arguments)
+    try AdminClient(arguments).postAndPrintOutcome(
+        endpoint[domainName(arguments)], Attribution(by: operatorName), arguments)
 }
 
 private func domainName(_ arguments: Arguments) throws -> String {

@@ -4,23 +4,25 @@ internal import AdminTypes
 struct Finding {
     var result: ExaminationAnswer.Result
     /// The columns that identify the check, such as its node and name.
-    var columns: [String]
+    var labelCells: [String]
     var text: String
     /// A line for the operator to copy, which is never wrapped.
     var copyableLine = ""
 
     static func text(_ findings: [Finding]) -> String {
-        let widths = (findings.first?.columns.indices ?? 0..<0).map { column in
-            findings.map(\.columns[column].count).max() ?? 0
+        let widths = (findings.first?.labelCells.indices ?? 0..<0).map { column in
+            findings.map(\.labelCells[column].count).max() ?? 0
         }
         var text = ""
         for finding in findings {
-            let columns = zip(finding.columns, widths).map { $0 + String(repeating: " ", count: $1 - $0.count + 2) }
+            let columns = zip(finding.labelCells, widths).map { $0 + String(repeating: " ", count: $1 - $0.count + 2) }
             let lead = "  " + columns.joined()
             let indent = String(repeating: " ", count: 4 + lead.count)
             let tone: Output.Tone = finding.result == .pass ? .good : finding.result == .warn ? .warning : .bad
             text += Output.coloured(finding.result.rawValue.uppercased(), tone) + lead
-            text += wordWrapped(finding.text, TextTable.width - indent.count).joined(separator: "\n" + indent) + "\n"
+            text +=
+                wordWrapped(finding.text, TextTable.textWrapWidth - indent.count).joined(separator: "\n" + indent)
+                + "\n"
             if !finding.copyableLine.isEmpty { text += "\n  \(finding.copyableLine)\n\n" }
         }
         let failed = findings.count { $0.result == .fail }

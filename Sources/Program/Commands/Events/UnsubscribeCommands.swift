@@ -34,7 +34,7 @@ let unsubscribeCommands = [
     CommandSpec(
         ["unsubscribes", "import"], "adds unsubscribes from a file", arguments: "FILE",
         options: changeOptions + [skipPromptsOption] + importFileOptions + AdminClient.options,
-        examples: ["baton unsubscribes import sendgrid.csv --user shop --list '*'"], run: importTable),
+        examples: ["baton unsubscribes import sendgrid.csv --user shop --list '*'"], run: importUnsubscribes),
     CommandSpec(
         ["unsubscribes", "export"], "prints the unsubscribes as CSV",
         options: filterOptions + AdminClient.options.filter { $0.name != "json" },
@@ -92,7 +92,8 @@ private func export(_ arguments: Arguments) async throws -> Int32 {
     var lines = ["address,user,list,at,origin"]
     try forEachPage(arguments, first: 10_000) { page in
         lines += page.unsubscribes.map {
-            [$0.address, $0.user, $0.list, $0.at ?? "", $0.origin ?? "unknown"].map(CSV.field).joined(separator: ",")
+            [$0.address, $0.user, $0.list, $0.at ?? "", $0.origin ?? "unknown"].map(CSV.encodeField).joined(
+                separator: ",")
         }
         Output.writeExportData(Array(lines.map { $0 + "\n" }.joined().utf8))
         lines = []
@@ -103,8 +104,8 @@ private func export(_ arguments: Arguments) async throws -> Int32 {
 
 // MARK: Changing
 
-private struct Summary: Encodable {
-    struct Refused: Encodable {
+private struct UnsubscribeChangeSummary: Encodable {
+    struct RejectedRow: Encodable {
         var line: Int
         var text: String
     }
@@ -112,13 +113,13 @@ private struct Summary: Encodable {
     var dryRun: Bool
     var changed = 0
     var unchanged = 0
-    var refused: [Refused] = []
+    var refused: [RejectedRow] = []
     /// Only for imports: the number of rows skipped for lack of an opt-out, and how the file was interpreted.
     var leftOut: Int?
-    var columns: [ImportFile.Mapping]?
+    var columns: [ImportFile.ColumnInterpretation]?
 
     mutating func send(
-        _ rows: [(line: Int, entry: Entry)], to endpoint: Endpoint<UnsubscribesRequest, UnsubscribesChange>,
+        _ rows: [(line: Int, entry: Entry)], to endpoint: Endpoint<UnsubscribesRequest, UnsubscribesChangeAnswer>,
         _ client: AdminClient
     ) throws {
         guard !rows.isEmpty else { return }
@@ -126,7 +127,7 @@ private struct Summary: Encodable {
             endpoint, UnsubscribesRequest(rows.map(\.entry), dryRun: dryRun, by: operatorName))
         changed += change.changed
         unchanged += change.unchanged
-        refused += change.refused.map { Refused(line: rows[$0.index].line, text: $0.text) }
+        refused += change.refused.map { RejectedRow(line: rows[$0.index].line, text: $0.text) }
     }
 
     func report(_ verb: String, withLines: Bool, _ arguments: Arguments) throws -> Int32 {
@@ -143,30 +144,32 @@ private struct Summary: Encodable {
 }
 
 private func changeUnsubscribes(
-    _ endpoint: Endpoint<UnsubscribesRequest, UnsubscribesChange>, _ outcome: String, _ arguments: Arguments
+    _ endpoint: Endpoint<UnsubscribesRequest, UnsubscribesChangeAnswer>, _ outcome: String, _ arguments: Arguments
 ) throws -> Int32 {
-    let addresses = try arguments.positionals(1...UnsubscribesRequest.maximumCount, "addresses")
+    let addresses = try arguments.positionals(1...UnsubscribesRequest.maximumEntries, "addresses")
     guard let user = arguments.text("user"), let list = arguments.text("list") else {
         throw UsageError("expected --user and --list; --list '*' stands for all lists of the user")
     }
-    var summary = Summary(dryRun: arguments.has("dry-run"))
+    var summary = UnsubscribeChangeSummary(dryRun: arguments.has("dry-run"))
     let rows = addresses.enumerated().map { ($0 + 1, Entry(address: $1, user: user, list: list)) }
     let client = try AdminClient(arguments)
     try summary.send(rows, to: endpoint, client)
-    warnIfMisspelt(user: user, list: list, client)
+    warnIfListIsUnknown(user: user, list: list, client)
     return try summary.report(outcome, withLines: false, arguments)
 }
 
 /// Warns if there is no such contact list. That is not an error, because an application may use a list name in its requests without
 /// creating a contact list.
-private func warnIfMisspelt(user: String, list: String, _ client: AdminClient) {
+private func warnIfListIsUnknown(user: String, list: String, _ client: AdminClient) {
     let lists = contactLists(client)
     guard !lists.contains(where: { $0.key == user && ($0.name == list || list == "*") }) else { return }
-    let key = nearest(user, of: lists.map(\.key)) ?? lists.first { $0.name == list }?.key
+    let key = closestMatch(user, of: lists.map(\.key)) ?? lists.first { $0.name == list }?.key
     let names = lists.filter { $0.key == key }.map(\.name)
     guard let key = key ?? (list == "*" ? lists.first?.key : nil) else { return }
     let hint =
-        (list == "*" ? list : nearest(list, of: names)).map { "did you mean --user \(key) --list \($0.shellQuoted)?" }
+        (list == "*" ? list : closestMatch(list, of: names)).map {
+            "did you mean --user \(key) --list \($0.shellQuoted)?"
+        }
         ?? "\(key) has the lists \(names.prefix(10).joined(separator: ", "))"
     Output.error("warning: \(printable("\(user) has no contacts in \(list); \(hint)"))", level: .warning)
 }
@@ -177,19 +180,20 @@ private func contactLists(_ client: AdminClient) -> [ListAnswer] {
 }
 
 /// Fetches the subscribers of the lists that `--user` and `--list` select, but only if the file may withdraw their consent.
-private func subscribers(for file: ImportFile, _ client: AdminClient, _ arguments: Arguments) throws -> Subscribers {
-    var subscribers = Subscribers(readLike: file)
+private func subscribers(for file: ImportFile, _ client: AdminClient, _ arguments: Arguments) throws -> OptedInContacts
+{
+    var subscribers = OptedInContacts(readLike: file)
     guard file.containsConsent(.neverSubscribed) else { return subscribers }
     let (user, name) = (arguments.text("user"), arguments.text("list") ?? "*")
     for list in contactLists(client) where list.key == user ?? list.key && [list.name, "*"].contains(name) {
         try forEachContact(of: list.name, key: list.key, client) {
-            if $0.unsubscribed == nil { subscribers.add($0.email, $0.attributes) }
+            if $0.unsubscribed == nil { subscribers.addIfOptedIn($0.email, $0.attributes) }
         }
     }
     return subscribers
 }
 
-private func importTable(_ arguments: Arguments) async throws -> Int32 {
+private func importUnsubscribes(_ arguments: Arguments) async throws -> Int32 {
     let path = try arguments.positionals(1...1, "one file, or - for standard input")[0]
     let (file, client) = (try ImportFile(path: path, of: .unsubscribes, arguments), try AdminClient(arguments))
     for field in [ImportFile.Field.user, .list] {
@@ -197,7 +201,7 @@ private func importTable(_ arguments: Arguments) async throws -> Int32 {
             if file.has(field) { continue }
             throw UsageError("\(path) has no column named \(field): add --\(field)")
         }
-        guard let heading = file.column(field, contradicting: value) else { continue }
+        guard let heading = file.columnHeading(field, contradicting: value) else { continue }
         ImportFile.warn(
             "--\(field) \(value.shellQuoted) applies to all rows, although the column \(heading) has other values")
     }
@@ -206,18 +210,18 @@ private func importTable(_ arguments: Arguments) async throws -> Int32 {
             "the file does not say who opted out; unsubscribe all of its \(countWithNoun(file.rowCount, "address", "addresses"))?"
         guard Output.confirmChange(question) else { return 1 }
     }
-    var summary = Summary(dryRun: arguments.has("dry-run"), columns: file.mapping)
+    var summary = UnsubscribeChangeSummary(dryRun: arguments.has("dry-run"), columns: file.columnInterpretations)
     var (rows, leftOut) = ([(line: Int, entry: Entry)](), 0)
     let subscribers = try subscribers(for: file, client, arguments)
     try file.forEachRow { row in
-        if let defect = row.defect { return summary.refused.append(.init(line: row.line, text: defect)) }
+        if let defect = row.skipReason { return summary.refused.append(.init(line: row.line, text: defect)) }
         guard row.consent ?? .unsubscribed >= .neverSubscribed else { return leftOut += 1 }
         let entry = Entry(
             address: row.address, user: arguments.text("user") ?? row.fields[.user] ?? "",
             list: arguments.text("list") ?? row.fields[.list] ?? "", at: row.fields[.at],
-            origin: subscribers.isWithdrawal(row) ? "import" : row.origin)
+            origin: subscribers.withdrawsConsent(row) ? "import" : row.optOutOrigin)
         rows.append((row.line, entry))
-        guard rows.count == UnsubscribesRequest.maximumCount else { return }
+        guard rows.count == UnsubscribesRequest.maximumEntries else { return }
         try summary.send(rows, to: Endpoints.addUnsubscribes, client)
         rows = []
     }
@@ -228,7 +232,7 @@ private func importTable(_ arguments: Arguments) async throws -> Int32 {
         ImportFile.warn("opt-outs in skipped rows were not recorded, so correct them and import again before sending")
     }
     if let user = arguments.text("user"), let list = arguments.text("list") {
-        warnIfMisspelt(user: user, list: list, client)
+        warnIfListIsUnknown(user: user, list: list, client)
     }
     return try summary.report("added", withLines: true, arguments)
 }

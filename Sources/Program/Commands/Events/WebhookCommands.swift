@@ -48,7 +48,8 @@ let webhookCommands = [
         examples: ["baton tracking rotate"]
     ) { arguments in
         _ = try arguments.positionals(0...0, "no arguments")
-        return try AdminClient(arguments).perform(Endpoints.rotateTrackingKey, Attribution(by: operatorName), arguments)
+        return try AdminClient(arguments).postAndPrintOutcome(
+            Endpoints.rotateTrackingKey, Attribution(by: operatorName), arguments)
     },
 ]
 
@@ -100,13 +101,13 @@ private func printWebhooks(_ answer: WebhooksAnswer) {
     Output.writeLine((table.lines + remarks).joined(separator: "\n"))
 }
 
-private func performWebhookAction(_ endpoint: Endpoint<WebhookAction, DoneAnswer>, _ arguments: Arguments) throws
+private func performWebhookAction(_ endpoint: Endpoint<WebhookActionRequest, DoneAnswer>, _ arguments: Arguments) throws
     -> Int32
 {
     let name = try arguments.positionals(1...1, "one name")[0]
-    var action = WebhookAction(by: operatorName)
+    var action = WebhookActionRequest(by: operatorName)
     (action.event, action.since, action.until) = (
         arguments.text("event"), arguments.text("since"), arguments.text("until")
     )
-    return try AdminClient(arguments).perform(endpoint[name], action, arguments)
+    return try AdminClient(arguments).postAndPrintOutcome(endpoint[name], action, arguments)
 }

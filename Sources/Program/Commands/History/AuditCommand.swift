@@ -33,5 +33,5 @@ private func printEntries(_ answer: AuditAnswer) {
             entry.subject + (entry.reason.isEmpty ? "" : ": \(entry.reason)"),
         ])
     }
-    Output.write((table.isEmpty ? "no audit entry matches\n" : table.text) + silentNodesLine(answer.silent))
+    Output.write((table.isEmpty ? "no audit entry matches\n" : table.text) + unresponsiveNodesLine(answer.silent))
 }

@@ -22,7 +22,7 @@ private func erase(_ arguments: Arguments) async throws -> Int32 {
     let question = "permanently remove \(address) from the history of all nodes?"
     guard arguments.has("yes") || Output.confirmChange(question) else { return 1 }
     let request = EraseRequest(address, by: operatorName, reason: arguments.text("reason"))
-    let bytes = try client.bytes(from: Endpoints.erase, request)
+    let bytes = try client.responseBody(from: Endpoints.erase, request)
     var answer: EraseAnswer = try client.decode(bytes)
     let isJSON = arguments.has("json")
     if !isJSON {
@@ -33,7 +33,7 @@ private func erase(_ arguments: Arguments) async throws -> Int32 {
     guard arguments.has("wait") else {
         let remark =
             answer.id == nil ? "" : "the nodes are now removing the address from their files; --wait follows this\n"
-        Output.write(isJSON ? bytes : Array((remark + silentNodesLine(answer.silent)).utf8))
+        Output.write(isJSON ? bytes : Array((remark + unresponsiveNodesLine(answer.silent)).utf8))
         return answer.silent.isEmpty ? 0 : 1
     }
     guard let id = answer.id else {
@@ -55,9 +55,9 @@ private func erase(_ arguments: Arguments) async throws -> Int32 {
 /// Waits for the erasure, and returns the nodes that have not finished it within `timeout`.
 private func waitForErasure(
     _ id: String, _ client: AdminClient, for timeout: Duration, isQuiet: Bool
-) throws -> [ErasureAnswer.Node] {
+) throws -> [ErasureProgressAnswer.Node] {
     let end = Clock.instant() + timeout
-    var last: [ErasureAnswer.Node] = []
+    var last: [ErasureProgressAnswer.Node] = []
     while true {
         let waiting = try client.call(Endpoints.erasureProgress[id]).waitingFor
         guard !waiting.isEmpty, Clock.instant() < end else { return waiting }
@@ -67,6 +67,6 @@ private func waitForErasure(
     }
 }
 
-private func describePendingNodes(_ nodes: [ErasureAnswer.Node]) -> String {
+private func describePendingNodes(_ nodes: [ErasureProgressAnswer.Node]) -> String {
     nodes.map { "\($0.node) (\($0.reason))" }.joined(separator: ", ")
 }

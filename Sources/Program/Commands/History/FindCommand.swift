@@ -75,7 +75,7 @@ enum FindText {
 
         """
 
-    static func text(_ answer: FindAnswer) -> String {
+    static func text(_ answer: MailSearchAnswer) -> String {
         guard !answer.mail.isEmpty else {
             let since = answer.since.map { "; the history begins at \($0.prefix(10))" } ?? "; the history is empty"
             return "no message matches\(since)\n" + warnings(answer)
@@ -106,9 +106,9 @@ enum FindText {
         return table.text + warnings(answer)
     }
 
-    static func csv(_ answer: FindAnswer) -> String {
+    static func csv(_ answer: MailSearchAnswer) -> String {
         func text(_ value: (some CustomStringConvertible)?) -> String { value?.description ?? "" }
-        let columns: KeyValuePairs<String, (FindAnswer.Mail) -> String> = [
+        let columns: KeyValuePairs<String, (MailSearchAnswer.Mail) -> String> = [
             "id": { $0.id }, "accepted": { $0.accepted }, "sender": { $0.sender }, "recipient": { $0.recipient },
             "index": { text($0.index) }, "user": { text($0.user) }, "state": { $0.state }, "changed": { $0.changed },
             "delaySeconds": { text($0.delaySeconds) }, "upstream": { text($0.upstream) }, "code": { text($0.code) },
@@ -119,19 +119,19 @@ enum FindText {
             "resentFrom": { text($0.resentFrom?.joined(separator: ",")) },
             "tags": { text($0.tags?.joined(separator: ",")) }, "uncertain": { text($0.uncertain) },
         ]
-        let rows = answer.mail.map { mail in columns.map { CSV.field($0.value(mail)) } }
+        let rows = answer.mail.map { mail in columns.map { CSV.encodeField($0.value(mail)) } }
         return ([columns.map(\.key)] + rows).map { $0.joined(separator: ",") + "\r\n" }.joined()
     }
 
     /// Why the result may be incomplete.
-    static func warnings(_ answer: FindAnswer) -> String {
+    static func warnings(_ answer: MailSearchAnswer) -> String {
         let end =
             answer.endedAt.map { "the search timed out at \($0.prefix(10)); narrow it with --to, --from or --since\n" }
             ?? ""
-        return end + damageWarning(answer.damaged) + silentNodesLine(answer.silent)
+        return end + damagedHistoryWarning(answer.damaged) + unresponsiveNodesLine(answer.silent)
     }
 
-    static func damageWarning(_ dates: [String]?) -> String {
+    static func damagedHistoryWarning(_ dates: [String]?) -> String {
         dates.map { "may be incomplete for \(formatList($0)): baton explain history-damaged\n" } ?? ""
     }
 }

@@ -41,13 +41,13 @@ enum RatesText {
             }
             lines += [""] + top.lines
         }
-        return lines.joined(separator: "\n") + "\n" + ReportText.confirmations(answer, limit: limit)
+        return lines.joined(separator: "\n") + "\n" + ReportText.confirmationsTable(answer, limit: limit)
             + ReportText.warnings(answer)
     }
 
     static func csv(_ answer: ReportAnswer) -> String {
         let rows = answer.rows.map {
-            [CSV.field($0.key), String($0.delivered)] + rates($0).map { $0.map { "\($0)" } ?? "" }
+            [CSV.encodeField($0.key), String($0.delivered)] + rates($0).map { $0.map { "\($0)" } ?? "" }
         }
         let header =
             [answer.by, "delivered"]

@@ -2,7 +2,7 @@ internal import History
 internal import Primitives
 internal import Submission
 
-extension WithRefusals<FindAnswer> {
+extension WithRefusals<MailSearchAnswer> {
     var text: String {
         guard refusals.refused != nil else { return FindText.text(accepted) + refusals.rowsText }
         return accepted.mail.isEmpty
@@ -13,7 +13,7 @@ extension WithRefusals<FindAnswer> {
 }
 
 /// Refused mail, as `find` and `report` print it after the accepted mail.
-extension RefusalAnswer {
+extension RefusedMailAnswer {
     private var warningLines: String { (warnings ?? []).map { printable($0) + "\n" }.joined() }
 
     var rowsText: String {
@@ -21,7 +21,7 @@ extension RefusalAnswer {
         var table = TextTable([("REFUSED (UTC)", .left), ("USER", .left), ("TIMES", .right), ("TO", .left)])
         for mail in refused {
             table.add([
-                "\(mail.at.prefix(10)) \(mail.at.dropFirst(11).prefix(8))", printable(mail.name),
+                "\(mail.at.prefix(10)) \(mail.at.dropFirst(11).prefix(8))", printable(mail.userOrClient),
                 groupedDigits(mail.count),
                 printable("\(mail.recipient ?? "-"): \(mail.reply)"),
             ])
@@ -34,7 +34,7 @@ extension RefusalAnswer {
             [mail.at, mail.user, mail.client, mail.sender, mail.recipient, "\(mail.count)", "\(mail.code)", mail.reply]
         }
         return "at,user,client,sender,recipient,count,code,reply\r\n"
-            + rows.map { $0.map { CSV.field($0 ?? "") }.joined(separator: ",") + "\r\n" }.joined()
+            + rows.map { $0.map { CSV.encodeField($0 ?? "") }.joined(separator: ",") + "\r\n" }.joined()
     }
 
     /// The notes to print on standard error when accepted mail is written as CSV.
@@ -43,7 +43,7 @@ extension RefusalAnswer {
     func totalsText(limit: Int) -> String {
         guard let refused else { return warningLines }
         var table = TextTable([("USER OR CLIENT", .left), ("REFUSED", .right)])
-        for total in refused.prefix(limit) { table.add([printable(total.name), groupedDigits(total.count)]) }
+        for total in refused.prefix(limit) { table.add([printable(total.userOrClient), groupedDigits(total.count)]) }
         return "\n" + table.text + "for the reasons: baton find --state refused\n"
     }
 }

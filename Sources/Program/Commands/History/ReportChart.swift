@@ -4,7 +4,7 @@ internal import Primitives
 /// A report as a self-contained SVG chart, with one stacked bar per row.
 struct ReportChart {
     private static let maximumRows = 62
-    private static let (leftMargin, width, height) = (190, 640, 22)
+    private static let (leftMargin, maximumBarWidth, rowHeight) = (190, 640, 22)
 
     private let answer: ReportAnswer
 
@@ -13,7 +13,7 @@ struct ReportChart {
     var svg: String {
         let rows = answer.rows.prefix(ReportChart.maximumRows)
         let most = max(1, rows.map { barSegments($0).reduce(0) { $0 + $1.count } }.max() ?? 1)
-        let height = 74 + rows.count * ReportChart.height
+        let height = 74 + rows.count * ReportChart.rowHeight
         var title = "Recipients\(answer.provider.map { " at \($0)" } ?? "") by \(answer.by), "
         title += "\(answer.since.prefix(10)) to \(answer.until.prefix(10))"
         if rows.count < answer.rows.count {
@@ -36,13 +36,13 @@ struct ReportChart {
             x += 30 + label.count * 7
         }
         for (index, row) in rows.enumerated() {
-            let y = 62 + index * ReportChart.height
+            let y = 62 + index * ReportChart.rowHeight
             let name = row.key.isEmpty ? "(none)" : row.key
             text += "<text x=\"\(ReportChart.leftMargin - 8)\" y=\"\(y + 12)\" text-anchor=\"end\">"
             text += "\(truncatedLine(printable(name), 26).xmlEscaped)</text>"
             var x = Double(ReportChart.leftMargin)
             for part in barSegments(row) where part.count > 0 {
-                let width = Double(part.count) / Double(most) * Double(ReportChart.width)
+                let width = Double(part.count) / Double(most) * Double(ReportChart.maximumBarWidth)
                 text +=
                     "<rect class=\"\(part.name)\" x=\"\(formatOneDecimal(x))\" y=\"\(y)\" width=\"\(formatOneDecimal(max(width, 0.5)))\" height=\"16\"/>"
                 x += width

@@ -34,7 +34,7 @@ private func report(_ arguments: Arguments) async throws -> Int32 {
     let endpoint = Endpoints.report.query(arguments.query(.since, .until, .upstream, .user, .tag))
         .query(.provider, arguments.text("at")).query(.by, arguments.text("by") ?? "provider")
         .query(.compare, arguments.has("compare") ? "1" : nil)
-    let bytes = try client.bytes(from: endpoint)
+    let bytes = try client.responseBody(from: endpoint)
     let report: WithRefusals<ReportAnswer> = try client.decode(bytes)
     let answer = report.accepted
     if let file = arguments.text("picture") {

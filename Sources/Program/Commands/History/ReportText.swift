@@ -21,7 +21,7 @@ enum ReportText {
             ]
         }
         if answer.total.before != nil {
-            columns.append(("BEFORE", { comparison($0, isByCause: isByCause) }))
+            columns.append(("BEFORE", { previousPeriodComparison($0, isByCause: isByCause) }))
         } else if !isByCause {
             columns.append(("P50", { formatSeconds($0.p50Seconds) }))
             columns.append(("P95", { formatSeconds($0.p95Seconds) }))
@@ -40,20 +40,20 @@ enum ReportText {
         if let count = answer.total.uncertain {
             text += "\(countWithNoun(count, "recipient")) may have got a message twice: baton find --uncertain\n"
         }
-        text += confirmations(answer, limit: limit)
+        text += confirmationsTable(answer, limit: limit)
         if !answer.causes.isEmpty { text += "\nWHY\n" }
         for cause in answer.causes.prefix(5) {
             let counts =
                 "\(groupedDigits(cause.bounced)) bounced, \(groupedDigits(cause.deferred)) deferred"
                 + (cause.resent.map { ", \(groupedDigits($0)) resent" } ?? "")
-            text += wordWrapped("\(cause.cause): \(counts)", TextTable.width).joined(separator: "\n") + "\n"
+            text += wordWrapped("\(cause.cause): \(counts)", TextTable.textWrapWidth).joined(separator: "\n") + "\n"
             if !cause.example.isEmpty { text += "  " + printable(cause.example) + "\n" }
         }
         return text + warnings(answer)
     }
 
     /// A table of the confirmations and resends that followed an upstream's `250` reply; empty if there were none.
-    static func confirmations(_ answer: ReportAnswer, limit: Int) -> String {
+    static func confirmationsTable(_ answer: ReportAnswer, limit: Int) -> String {
         let rows = namedRows(answer, limit: limit).filter { $0.row.confirmation != nil || $0.row.resent != nil }
         guard !rows.isEmpty, answer.by != "cause" else { return "" }
         var table = TextTable(
@@ -87,16 +87,16 @@ enum ReportText {
     /// Why the report may be incomplete.
     static func warnings(_ answer: ReportAnswer) -> String {
         var warnings = ""
-        if ReportQuery.Grouping(rawValue: answer.by)?.needsRows == true, let start = answer.remembered,
+        if ReportQuery.Grouping(rawValue: answer.by)?.needsRowScan == true, let start = answer.remembered,
             answer.since < start
         {
             warnings = "reports by \(answer.by) go back only to \(start.prefix(10)), where the message history begins\n"
         }
-        return warnings + FindText.damageWarning(answer.damaged) + silentNodesLine(answer.silent)
+        return warnings + FindText.damagedHistoryWarning(answer.damaged) + unresponsiveNodesLine(answer.silent)
     }
 
     /// The previous period's count, and the change from it in percent. Counts failures if `isByCause`, and otherwise accepted mail.
-    private static func comparison(_ row: ReportAnswer.Row, isByCause: Bool) -> String {
+    private static func previousPeriodComparison(_ row: ReportAnswer.Row, isByCause: Bool) -> String {
         guard let before = row.before else { return "-" }
         let (now, then) =
             isByCause ? (row.deferred + row.bounced, before.deferred + before.bounced) : (row.accepted, before.accepted)
@@ -116,7 +116,7 @@ enum ReportText {
                 row.accepted, row.delivered, row.deferred, row.bounced, row.complained, row.suppressed, row.waiting,
             ]
             let seconds = [row.p50Seconds, row.p95Seconds].map { $0.map { "\($0)" } ?? "" }
-            var fields: [String] = [CSV.field(row.key)] + counts.map(String.init) + seconds + ["\(row.cancelled)"]
+            var fields: [String] = [CSV.encodeField(row.key)] + counts.map(String.init) + seconds + ["\(row.cancelled)"]
             let found = row.confirmation
             fields += [row.resent ?? 0, found?.confirmed ?? 0].map(String.init)
             fields += [found?.share, found?.p50Seconds, found?.p95Seconds].map { $0.map { "\($0)" } ?? "" }

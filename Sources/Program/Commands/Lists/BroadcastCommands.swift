@@ -25,7 +25,7 @@ let broadcastCommands = [
             OptionSpec("dry-run", nil, "checks everything and shows the count, without sending"),
             OptionSpec("yes", nil, "does not ask for confirmation"),
             OptionSpec("again", nil, "repeats a recent broadcast with the same audience and template"),
-            excludeUnsubscribedOption, waitOption, listKeyOption,
+            excludeUnsubscribedOption, waitOption, listAPIKeyOption,
         ] + AdminClient.options,
         examples: [
             "baton broadcast send --list news --template may --from me@example.com --test me@example.com",
@@ -110,7 +110,7 @@ private func export(_ arguments: Arguments) async throws -> Int32 {
         let page = try client.call(endpoint)
         for one in page.recipients {
             let flags = [one.opened, one.clicked, one.unsubscribed, one.complained].map(\.description)
-            text += ([one.email, one.id, one.state] + flags).map(CSV.field).joined(separator: ",") + "\n"
+            text += ([one.email, one.id, one.state] + flags).map(CSV.encodeField).joined(separator: ",") + "\n"
         }
         Output.writeExportData(Array(text.utf8))
         (text, next, lacking) = (
@@ -209,13 +209,13 @@ private func show(_ first: BroadcastAnswer, _ client: AdminClient, _ arguments: 
         Output.error(
             "waiting for the broadcast \(first.id ?? ""); it continues if this command is interrupted", level: .info)
         while [.scheduled, .sending].contains(broadcast.state) {
-            if broadcast.progress.position < broadcast.contacts {
-                Output.showProgress(broadcast.progress.position, of: broadcast.contacts)
+            if broadcast.progress.processedContactCount < broadcast.contacts {
+                Output.showProgress(broadcast.progress.processedContactCount, of: broadcast.contacts)
             }
             usleep(250_000)
             broadcast = try client.call(Endpoints.broadcast[first.id ?? ""])
         }
-        Output.showProgress(broadcast.progress.position, of: broadcast.progress.position)
+        Output.showProgress(broadcast.progress.processedContactCount, of: broadcast.progress.processedContactCount)
     }
     try arguments.printResult(broadcast) { Output.writeLine(BroadcastText.details(broadcast)) }
     if !arguments.has("json"), let id = broadcast.id { client.printQuarantineHint(of: id) }

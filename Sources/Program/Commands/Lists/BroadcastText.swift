@@ -56,7 +56,8 @@ enum BroadcastText {
             ),
             ("skipped", skipped.isEmpty ? nil : skipped.joined(separator: " · ")),
         ]
-        return lines(rows + (one.failures ?? []).map { ("failed", "\($0.email ?? "a removed contact"): \($0.reason)") })
+        return labelledLines(
+            rows + (one.failures ?? []).map { ("failed", "\($0.email ?? "a removed contact"): \($0.reason)") })
     }
 
     static func report(_ report: BroadcastReport) -> String {
@@ -88,11 +89,12 @@ enum BroadcastText {
         var links = TextTable([("RECIPIENTS", .right), ("CLICKS", .right), ("LINK", .left)])
         for link in report.links { links.add([groupedDigits(link.clicked), groupedDigits(link.clicks), link.url]) }
         return
-            ([details(report.broadcast), lines(rows)] + (links.isEmpty ? [] : [links.lines.joined(separator: "\n")]))
+            ([details(report.broadcast), labelledLines(rows)]
+            + (links.isEmpty ? [] : [links.lines.joined(separator: "\n")]))
             .joined(separator: "\n\n")
     }
 
-    private static func lines(_ rows: [(String, String?)]) -> String {
+    private static func labelledLines(_ rows: [(String, String?)]) -> String {
         rows.compactMap { name, value in
             value.map { name + String(repeating: " ", count: 14 - name.count) + printable($0) }
         }

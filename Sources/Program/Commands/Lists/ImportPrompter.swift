@@ -3,7 +3,7 @@ internal import ListFiles
 
 /// Asks an import's open questions on the terminal, and returns the answers as options.
 enum ImportPrompter {
-    static func ask(_ open: OpenQuestions) throws(CommandFailure) -> [ImportOption] {
+    static func ask(_ open: UnansweredImportQuestions) throws(CommandFailure) -> [ImportOption] {
         guard open.tables.count == 1 else {
             let index = try choose("Which table?", open.tables.map(\.summary))
             return [open.tables[index].choice].compactMap(\.self)
@@ -11,7 +11,7 @@ enum ImportPrompter {
         var answers: [ImportOption] = []
         for question in open.tables[0].questions {
             Output.writeError(printable(question.text))
-            switch question.form {
+            switch question.answerKind {
             case .consent(let column, let values): answers += try askConsent(column, values)
             case .choice(let choices): answers.append(choices[try choose("Which?", choices.map(\.description))])
             case .text(let option):

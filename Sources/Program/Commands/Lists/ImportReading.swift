@@ -29,18 +29,18 @@ extension Arguments {
 
 extension ImportFile {
     /// Reads the file, and prints how each column is interpreted.
-    init(path: String, of content: Content, _ arguments: Arguments) throws {
+    init(path: String, of content: RecordKind, _ arguments: Arguments) throws {
         do {
             self = try Self.read(path, of: content, arguments)
         } catch let error as Malformed {
             throw CommandFailure(in: path, "line \(error.line): \(error.text)", error.advice)
         } catch let error as UnreadableFile {
             throw CommandFailure(in: path, error.text)
-        } catch let open as OpenQuestions {
+        } catch let open as UnansweredImportQuestions {
             throw CommandFailure(in: path, "questions are open", open.lines(for: content))
         }
         var table = TextTable([("COLUMN", .left), ("VALUES", .right), ("READ AS", .left)])
-        for column in mapping where column.values > 0 || column.use != "ignored" {
+        for column in columnInterpretations where column.values > 0 || column.use != "ignored" {
             let counts = Consent.allCases.compactMap { state in
                 column.consent?[state.name].map { "\(groupedDigits($0)) \(state.name)" }
             }
@@ -53,7 +53,7 @@ extension ImportFile {
         for text in warnings { Self.warn(text) }
     }
 
-    private static func read(_ path: String, of content: Content, _ arguments: Arguments) throws -> ImportFile {
+    private static func read(_ path: String, of content: RecordKind, _ arguments: Arguments) throws -> ImportFile {
         let given = (importFileOptions + contactFileOptions).flatMap { option in
             arguments.texts(option.name).map { ImportOption(option.name, $0) }
         }
@@ -67,7 +67,7 @@ extension ImportFile {
                     Output.error(printable("next time, add \(answers.commandLineText)"), level: .info)
                 }
                 return file
-            } catch let open as OpenQuestions where arguments.isInteractive {
+            } catch let open as UnansweredImportQuestions where arguments.isInteractive {
                 answers += try ImportPrompter.ask(open)
                 options = try ImportOptions(given + answers)
             }

@@ -8,8 +8,8 @@ internal import Platform
 internal import Primitives
 
 /// Sends changes to one list, and adds up their results.
-private struct ListChange: Encodable {
-    struct Refused: Encodable {
+private struct ListChangeTotals: Encodable {
+    struct RejectedRow: Encodable {
         var line: Int
         var text: String
     }
@@ -19,9 +19,9 @@ private struct ListChange: Encodable {
     var created = false
     var added = 0, updated = 0, removed = 0, unchanged = 0, unsubscribed = 0
     var neverSubscribed = 0, optedIn = 0, stillUnsubscribed = 0
-    var refused: [Refused] = []
+    var refused: [RejectedRow] = []
     var unsubscribedElsewhere, leftOut: Int?
-    var columns: [ImportFile.Mapping]?
+    var columns: [ImportFile.ColumnInterpretation]?
 
     init(_ arguments: Arguments) { (dryRun, key) = (arguments.has("dry-run"), arguments.text("key")) }
 
@@ -37,7 +37,7 @@ private struct ListChange: Encodable {
     }
 
     /// Sends an empty dry run to learn the list's API key, and whether the list exists.
-    func probe(_ list: String, _ client: AdminClient) throws -> (key: String, exists: Bool) {
+    func lookUpList(_ list: String, _ client: AdminClient) throws -> (key: String, exists: Bool) {
         var request = self
         request.dryRun = true
         let response = try request.post(.list([]), to: list, client)
@@ -55,7 +55,7 @@ private struct ListChange: Encodable {
         neverSubscribed += change.neverSubscribed ?? 0
         optedIn += change.optedIn ?? 0
         stillUnsubscribed += change.stillUnsubscribed ?? 0
-        refused += change.refused.map { Refused(line: lines[$0.index], text: $0.text) }
+        refused += change.refused.map { RejectedRow(line: lines[$0.index], text: $0.text) }
     }
 
     func report(_ name: String, counts: [(Int, String)], withLines: Bool, _ arguments: Arguments) throws -> Int32 {
@@ -84,18 +84,18 @@ private struct ListChange: Encodable {
 
 func importContacts(_ arguments: Arguments) async throws -> Int32 {
     let words = try arguments.positionals(2...2, "the list's name and a file")
-    let (list, client) = (try listName(words[0]), try AdminClient(arguments))
-    var change = ListChange(arguments)
-    let (key, exists) = try change.probe(list, client)
+    let (list, client) = (try validatedListName(words[0]), try AdminClient(arguments))
+    var change = ListChangeTotals(arguments)
+    let (key, exists) = try change.lookUpList(list, client)
     let file = try ImportFile(path: words[1], of: .contacts, arguments)
-    var subscribers = Subscribers(readLike: file)
+    var subscribers = OptedInContacts(readLike: file)
     if exists, file.containsConsent(.neverSubscribed) {
         try forEachContact(of: words[0], key: key, client) {
-            if $0.unsubscribed == nil { subscribers.add($0.email, $0.attributes) }
+            if $0.unsubscribed == nil { subscribers.addIfOptedIn($0.email, $0.attributes) }
         }
     }
     var table = try ContactTable(file, key: key, subscribers: subscribers)
-    change.columns = file.mapping
+    change.columns = file.columnInterpretations
     guard !table.rows.isEmpty || !table.rejectedRows.isEmpty else {
         throw CommandFailure("\(words[1]) has no contacts")
     }
@@ -111,10 +111,10 @@ func importContacts(_ arguments: Arguments) async throws -> Int32 {
                 "nobody in this file would get mail; record that for \(countWithNoun(table.rows.count, "contact"))?")
         else { return 1 }
     }
-    if mayAsk, file.hasDisagreeingColumns, !Output.confirmChange("exclude those rows despite their opt-in?") {
+    if mayAsk, file.hasConflictingConsentColumns, !Output.confirmChange("exclude those rows despite their opt-in?") {
         return 1
     }
-    let others = try unsubscribedElsewhere(among: table, list: words[0], key: key, client)
+    let others = try idsUnsubscribedElsewhere(among: table, list: words[0], key: key, client)
     var isExcluding = arguments.has("exclude-unsubscribed")
     if !isExcluding, !others.isEmpty {
         ImportFile.warn(ContactsChange.warning(unsubscribedElsewhere: others.count, key: key))
@@ -130,8 +130,8 @@ func importContacts(_ arguments: Arguments) async throws -> Int32 {
     try await upload(table, to: list, client, &change)
     let status = try change.report(
         words[0], counts: change.labelledImportCounts, withLines: true, arguments)
-    if !arguments.has("json"), !table.attributes.isEmpty {
-        Output.writeLine("attributes: " + table.attributes.joined(separator: ", "))
+    if !arguments.has("json"), !table.attributeNames.isEmpty {
+        Output.writeLine("attributes: " + table.attributeNames.joined(separator: ", "))
     }
     return status
 }
@@ -149,7 +149,8 @@ private func warn(ofRemaining ids: Set<String>, in list: String, key: String, _ 
 }
 
 /// The ids of the contacts who would get this list's mail, although they have left another list of its key.
-private func unsubscribedElsewhere(among table: ContactTable, list: String, key: String, _ client: AdminClient) throws
+private func idsUnsubscribedElsewhere(among table: ContactTable, list: String, key: String, _ client: AdminClient)
+    throws
     -> Set<String>
 {
     var (elsewhere, here) = (Set<String>(), Set<String>())
@@ -168,7 +169,7 @@ private func unsubscribedElsewhere(among table: ContactTable, list: String, key:
 }
 
 /// Uploads the contacts in batches. Keeps several requests in flight, so that the node parses one while it stores another.
-private func upload(_ table: ContactTable, to list: String, _ client: AdminClient, _ total: inout ListChange)
+private func upload(_ table: ContactTable, to list: String, _ client: AdminClient, _ total: inout ListChangeTotals)
     async throws
 {
     let (threads, request) = ((0..<3).map { _ in WorkThread("import") }, total)
@@ -206,17 +207,17 @@ func addContact(_ arguments: Arguments) async throws -> Int32 {
         }
         return (name, value)
     }
-    var change = ListChange(arguments)
+    var change = ListChangeTotals(arguments)
     var contact = try ContactRequest(words[1], attributes)
-    let (list, client) = (try listName(words[0]), try AdminClient(arguments))
-    if try change.probe(list, client).exists, contact.isRefusal {
+    let (list, client) = (try validatedListName(words[0]), try AdminClient(arguments))
+    if try change.lookUpList(list, client).exists, contact.hasExplicitNo {
         let found = try client.call(
-            Endpoints.contacts[listName(words[0])].query(.email, words[1]).query(.key, arguments.text("key")))
-        var subscribers = Subscribers()
+            Endpoints.contacts[validatedListName(words[0])].query(.email, words[1]).query(.key, arguments.text("key")))
+        var subscribers = OptedInContacts()
         for stored in found.contacts where stored.unsubscribed == nil {
-            subscribers.add(stored.email, stored.attributes)
+            subscribers.addIfOptedIn(stored.email, stored.attributes)
         }
-        subscribers.markWithdrawal(&contact, origin: "operator")
+        subscribers.unsubscribeIfWithdrawn(&contact, origin: "operator")
     }
     change.add(try change.post(.list([contact.json]), to: list, client), lines: [1])
     return try change.report(
@@ -227,8 +228,8 @@ func removeContacts(_ arguments: Arguments) async throws -> Int32 {
     let words = try arguments.positionals(
         2...ContactsChange.maximumContactsPerRequest, "the list's name and addresses (baton list delete removes a list)"
     )
-    var change = ListChange(arguments)
-    let (list, client) = (try listName(words[0]), try AdminClient(arguments))
+    var change = ListChangeTotals(arguments)
+    let (list, client) = (try validatedListName(words[0]), try AdminClient(arguments))
     let request = ContactRemovalRequest(
         emails: Array(words.dropFirst()), dryRun: change.dryRun, key: change.key, by: operatorName)
     change.add(try client.call(Endpoints.removeContacts[list], request), lines: Array(1..<words.count))

@@ -4,8 +4,8 @@ internal import ListFiles
 internal import NodeServices
 internal import Primitives
 
-let listKeyOption = OptionSpec("key", "NAME", "the list's API key, if the name alone is ambiguous")
-private let newListKeyOption = OptionSpec(
+let listAPIKeyOption = OptionSpec("key", "NAME", "the list's API key, if the name alone is ambiguous")
+private let newListAPIKeyOption = OptionSpec(
     "key", "NAME", "the API key that sends the list's mail (default: the only one)")
 private let dryRunOption = OptionSpec("dry-run", nil, "shows the result without changing anything")
 let excludeUnsubscribedOption = OptionSpec(
@@ -15,43 +15,43 @@ let skipPromptsOption = OptionSpec("yes", nil, "asks nothing on a terminal")
 let listCommands = [
     CommandSpec(
         ["list", "import"], "adds contacts from a file to a list", arguments: "NAME FILE",
-        options: [newListKeyOption, dryRunOption, excludeUnsubscribedOption, skipPromptsOption] + contactFileOptions
+        options: [newListAPIKeyOption, dryRunOption, excludeUnsubscribedOption, skipPromptsOption] + contactFileOptions
             + importFileOptions + AdminClient.options,
         examples: ["baton list import news contacts.csv --key shop"], run: importContacts),
     CommandSpec(
         ["list", "add"], "adds a contact, or changes its attributes",
         arguments: "NAME ADDRESS [ATTRIBUTE=VALUE...]",
-        options: [newListKeyOption, dryRunOption] + AdminClient.options,
+        options: [newListAPIKeyOption, dryRunOption] + AdminClient.options,
         examples: ["baton list add news ann@example.net name=Ann country=DE"], run: addContact),
     CommandSpec(
         ["list", "remove"], "removes contacts from a list", arguments: "NAME ADDRESS...",
-        options: [listKeyOption, dryRunOption] + AdminClient.options,
+        options: [listAPIKeyOption, dryRunOption] + AdminClient.options,
         examples: ["baton list remove news ann@example.net"], run: removeContacts),
     CommandSpec(
         ["list", "show"], "shows all lists, one list, or one contact", arguments: "[NAME [ADDRESS]]",
-        options: [listKeyOption] + AdminClient.options,
+        options: [listAPIKeyOption] + AdminClient.options,
         examples: ["baton list show", "baton list show news ann@example.net"], run: show),
     CommandSpec(
         ["list", "export"], "prints the contacts of a list as CSV", arguments: "NAME",
-        options: [listKeyOption] + AdminClient.options.filter { $0.name != "json" },
+        options: [listAPIKeyOption] + AdminClient.options.filter { $0.name != "json" },
         examples: ["baton list export news > news.csv"], run: export),
     CommandSpec(
         ["list", "title"], "sets the title that a list's unsubscribe page shows", arguments: "NAME TITLE",
-        options: [listKeyOption] + AdminClient.options, examples: ["baton list title news 'Weekly offers'"]
+        options: [listAPIKeyOption] + AdminClient.options, examples: ["baton list title news 'Weekly offers'"]
     ) { arguments in
         let words = try arguments.positionals(2...2, "the list's name and its title in quotes")
-        return try AdminClient(arguments).perform(
-            Endpoints.setListTitle[listName(words[0])],
+        return try AdminClient(arguments).postAndPrintOutcome(
+            Endpoints.setListTitle[validatedListName(words[0])],
             ListTitleRequest(title: words[1], key: arguments.text("key"), by: operatorName), arguments)
     },
     CommandSpec(
         ["list", "delete"], "deletes a list with its contacts and segments", arguments: "NAME",
-        options: [listKeyOption, OptionSpec("yes", nil, "does not ask for confirmation")] + AdminClient.options,
+        options: [listAPIKeyOption, OptionSpec("yes", nil, "does not ask for confirmation")] + AdminClient.options,
         examples: ["baton list delete news"], run: delete),
 ]
 
 /// Returns the name if it can be a segment of a path.
-func listName(_ name: String) throws(UsageError) -> String {
+func validatedListName(_ name: String) throws(UsageError) -> String {
     guard !name.contains(bytes: "/"), name != ".", name != ".." else {
         throw UsageError("\(name) cannot be the name of a list; the name comes before the other arguments")
     }
@@ -61,12 +61,12 @@ func listName(_ name: String) throws(UsageError) -> String {
 private func delete(_ arguments: Arguments) async throws -> Int32 {
     let (name, client) = (try arguments.positionals(1...1, "the list's name")[0], try AdminClient(arguments))
     if !arguments.has("yes") {
-        let list = try client.call(Endpoints.list[listName(name)].query(.key, arguments.text("key")))
+        let list = try client.call(Endpoints.list[validatedListName(name)].query(.key, arguments.text("key")))
         guard try askForConfirmation("delete \(name) with \(countWithNoun(list.contacts, "contact"))?", arguments)
         else { return 1 }
     }
-    return try client.perform(
-        Endpoints.removeList[listName(name)], ListRemovalRequest(key: arguments.text("key"), by: operatorName),
+    return try client.postAndPrintOutcome(
+        Endpoints.removeList[validatedListName(name)], ListRemovalRequest(key: arguments.text("key"), by: operatorName),
         arguments)
 }
 
@@ -84,7 +84,7 @@ private func show(_ arguments: Arguments) async throws -> Int32 {
     if words.count == 1 { return try previewSegment(nil, of: words[0], limit: 10, arguments) }
     guard words.isEmpty else {
         let answer = try client.call(
-            Endpoints.contacts[listName(words[0])].query(.email, words[1]).query(.key, arguments.text("key")))
+            Endpoints.contacts[validatedListName(words[0])].query(.email, words[1]).query(.key, arguments.text("key")))
         guard let contact = answer.contacts.first else {
             throw CommandFailure("\(words[1]) is not on the list \(words[0])")
         }
@@ -119,7 +119,7 @@ private func show(_ arguments: Arguments) async throws -> Int32 {
 func forEachContact(of list: String, key: String?, _ client: AdminClient, _ visit: (ContactAnswer) -> Void) throws {
     var next: String? = ""
     while let after = next {
-        let endpoint = try Endpoints.contacts[listName(list)].query(.after, after).query(.key, key)
+        let endpoint = try Endpoints.contacts[validatedListName(list)].query(.after, after).query(.key, key)
             .query(.limit, "2000")
         let page = try client.call(endpoint)
         page.contacts.forEach(visit)

@@ -5,7 +5,8 @@ internal import Primitives
 let segmentCommands = [
     CommandSpec(
         ["segment", "preview"], "counts the contacts that match a filter, and shows some", arguments: "LIST SEGMENT",
-        options: [listKeyOption, OptionSpec("limit", "10", "the size of the sample (up to 100)")] + AdminClient.options,
+        options: [listAPIKeyOption, OptionSpec("limit", "10", "the size of the sample (up to 100)")]
+            + AdminClient.options,
         examples: [#"baton segment preview news 'country = "DE" and clicked within 90d'"#]
     ) { arguments in
         let words = try arguments.positionals(2...2, "the list's name, and a segment or a filter in quotes")
@@ -14,19 +15,19 @@ let segmentCommands = [
     },
     CommandSpec(
         ["segment", "add"], "saves a filter under a name", arguments: "LIST NAME FILTER",
-        options: [listKeyOption] + AdminClient.options,
+        options: [listAPIKeyOption] + AdminClient.options,
         examples: [#"baton segment add news germany 'country = "DE"'"#]
     ) { arguments in
         let words = try arguments.positionals(3...3, "the list's name, the segment's name, and a filter in quotes")
-        return try AdminClient(arguments).perform(
-            Endpoints.addSegment[listName(words[0])],
+        return try AdminClient(arguments).postAndPrintOutcome(
+            Endpoints.addSegment[validatedListName(words[0])],
             SegmentRequest(name: words[1], filter: words[2], key: arguments.text("key"), by: operatorName), arguments)
     },
     CommandSpec(
         ["segment", "list"], "lists the saved segments of a list", arguments: "LIST",
-        options: [listKeyOption] + AdminClient.options, examples: ["baton segment list news"]
+        options: [listAPIKeyOption] + AdminClient.options, examples: ["baton segment list news"]
     ) { arguments in
-        let endpoint = try Endpoints.list[listName(arguments.positionals(1...1, "the list's name")[0])].query(
+        let endpoint = try Endpoints.list[validatedListName(arguments.positionals(1...1, "the list's name")[0])].query(
             .key, arguments.text("key"))
         return try AdminClient(arguments).show(endpoint, arguments) { list in
             var table = TextTable([("NAME", .left), ("FILTER", .left)])
@@ -39,18 +40,18 @@ let segmentCommands = [
     },
     CommandSpec(
         ["segment", "remove"], "removes a saved segment", arguments: "LIST NAME",
-        options: [listKeyOption] + AdminClient.options, examples: ["baton segment remove news germany"]
+        options: [listAPIKeyOption] + AdminClient.options, examples: ["baton segment remove news germany"]
     ) { arguments in
         let words = try arguments.positionals(2...2, "the list's name and the segment's name")
-        return try AdminClient(arguments).perform(
-            Endpoints.removeSegment[listName(words[0])],
+        return try AdminClient(arguments).postAndPrintOutcome(
+            Endpoints.removeSegment[validatedListName(words[0])],
             SegmentRemovalRequest(name: words[1], key: arguments.text("key"), by: operatorName), arguments)
     },
 ]
 
 /// - Parameter segment: Nil for the whole list.
 func previewSegment(_ segment: String?, of list: String, limit: Int, _ arguments: Arguments) throws -> Int32 {
-    let endpoint = try Endpoints.previewSegment[listName(list)].query(.key, arguments.text("key"))
+    let endpoint = try Endpoints.previewSegment[validatedListName(list)].query(.key, arguments.text("key"))
         .query(
             .limit, "\(limit)"
         ).query(.segment, segment)

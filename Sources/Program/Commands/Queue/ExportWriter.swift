@@ -29,7 +29,7 @@ struct ExportedMessage: Codable {
 /// Writes each message into a directory as two files: `ID.json` with the envelope and its state, and `ID.eml` with the content.
 final class ExportWriter {
     /// The output of `--json`.
-    private struct Answer: Codable {
+    private struct ExportSummary: Codable {
         var directory: String
         var remaining: Int
         var skipped: Int
@@ -39,7 +39,7 @@ final class ExportWriter {
     private let directory: String
     private(set) var writtenCount = 0
     var skippedCount = 0
-    private var incompleteCount = 0
+    private var missingStoredStateCount = 0
     private var auditQuery: Query<ContentAuditParameter> = [.by: operatorName]
     private let encoder = JSONEncoder()
 
@@ -52,7 +52,7 @@ final class ExportWriter {
     }
 
     /// Has the node audit the export of these messages in one entry.
-    func reportExport(_ messages: [MessageAnswer], to client: AdminClient) {
+    func submitExportAudit(_ messages: [MessageAnswer], to client: AdminClient) {
         guard !messages.isEmpty else { return }
         let request = ExportRequest(ids: messages.map(\.id), by: operatorName)
         // Older nodes lack the route. The export also works without a ticket.
@@ -65,11 +65,11 @@ final class ExportWriter {
         let stored = try? client.call(Endpoints.storedMessage[message.id].appending(auditQuery))
         try write(
             message, stored: stored,
-            content: client.bytes(from: Endpoints.messageContent[message.id].appending(auditQuery)))
+            content: client.responseBody(from: Endpoints.messageContent[message.id].appending(auditQuery)))
     }
 
     func write(_ message: MessageAnswer, stored: BackupMessage?, content: [UInt8]) throws {
-        if stored == nil { incompleteCount += 1 }
+        if stored == nil { missingStoredStateCount += 1 }
         // Write the content first, so that an envelope file implies a complete message.
         try writeExportFile("\(message.id).eml", content)
         try writeExportFile(
@@ -89,13 +89,13 @@ final class ExportWriter {
     }
 
     func finish(json: Bool, remaining: Int = 0) {
-        if incompleteCount > 0 {
+        if missingStoredStateCount > 0 {
             Output.writeError(
-                "warning: the list, tags and options of \(countWithNoun(incompleteCount, "message")) could not be read, as from a node "
+                "warning: the list, tags and options of \(countWithNoun(missingStoredStateCount, "message")) could not be read, as from a node "
                     + "before 0.3.0; after an import, unsubscribes will not apply to that mail")
         }
         if json {
-            let answer = Answer(
+            let answer = ExportSummary(
                 directory: directory, remaining: remaining, skipped: skippedCount, written: writtenCount)
             if let data = try? encoder.encode(answer) { Output.write(Array(data) + [0x0a]) }
             return

@@ -13,7 +13,7 @@ let salvageCommand = CommandSpec(
 private func salvage(_ arguments: Arguments) async throws -> Int32 {
     _ = try arguments.positionals(0...0, "no arguments")
     let client = try AdminClient(arguments)
-    let json = try client.bytes(from: Endpoints.salvagePlan)
+    let json = try client.responseBody(from: Endpoints.salvagePlan)
     let plan: SalvageAnswer = try client.decode(json)
     let isAccepted = arguments.has("accept-loss")
     let isJSON = arguments.has("json")
@@ -82,7 +82,8 @@ enum SalvageText {
         paragraphs.append(
             "Never start nodes from the disks of \(names) again: they could deliver the queue a second time. "
                 + "If only the machines are down, start them instead of salvaging.")
-        return paragraphs.map { wordWrapped($0, TextTable.width).joined(separator: "\n") }.joined(separator: "\n")
+        return paragraphs.map { wordWrapped($0, TextTable.textWrapWidth).joined(separator: "\n") }.joined(
+            separator: "\n")
             + "\n"
     }
 }

@@ -24,7 +24,7 @@ let quarantineCommands = [
     ) { try submitDecision(Endpoints.cancelQuarantined, $0) },
 ]
 
-private func validated(_ id: String) throws(UsageError) -> String {
+private func validatedIDPrefix(_ id: String) throws(UsageError) -> String {
     guard ULID.range(prefix: id) != nil, !id.isEmpty else {
         throw UsageError("expected an id from baton quarantine list, got \"\(id.prefix(100))\"")
     }
@@ -46,7 +46,7 @@ private func list(_ arguments: Arguments) async throws -> Int32 {
 }
 
 private func show(_ arguments: Arguments) async throws -> Int32 {
-    let id = try validated(arguments.positionals(1...1, "one id")[0])
+    let id = try validatedIDPrefix(arguments.positionals(1...1, "one id")[0])
     return try AdminClient(arguments).show(Endpoints.quarantinedItem[id], arguments) { item in
         let name = item.kind == "none" ? "crash" : item.kind
         var lines = ["\(name) \(item.id)\(item.client.map { " from \($0)" } ?? ""): \(item.state)"]
@@ -65,11 +65,12 @@ private func show(_ arguments: Arguments) async throws -> Int32 {
     }
 }
 
-private func submitDecision(_ endpoint: Endpoint<QuarantineDecision, DoneAnswer>, _ arguments: Arguments) throws
+private func submitDecision(_ endpoint: Endpoint<QuarantineActionRequest, DoneAnswer>, _ arguments: Arguments) throws
     -> Int32
 {
-    let id = try validated(arguments.positionals(1...1, "one id")[0])
-    return try AdminClient(arguments).perform(endpoint[id], QuarantineDecision(by: operatorName), arguments)
+    let id = try validatedIDPrefix(arguments.positionals(1...1, "one id")[0])
+    return try AdminClient(arguments).postAndPrintOutcome(
+        endpoint[id], QuarantineActionRequest(by: operatorName), arguments)
 }
 
 private func export(_ arguments: Arguments) async throws -> Int32 {
@@ -79,13 +80,13 @@ private func export(_ arguments: Arguments) async throws -> Int32 {
     }
     let words = try arguments.positionals(2...2, "an id and an output directory")
     let client = try AdminClient(arguments)
-    let record = try client.bytes(from: Endpoints.quarantinedItem[validated(words[0])])
+    let record = try client.responseBody(from: Endpoints.quarantinedItem[validatedIDPrefix(words[0])])
     let item: QuarantineAnswer.Item = try client.decode(record)
     let writer = try ExportWriter(words[1])
     var answer = Answer(directory: words[1], files: ["\(item.id).crash.json"])
     if item.kind == "broadcast" {
         answer.files.append("\(item.id).broadcast.json")
-        try writer.writeExportFile(answer.files[1], client.bytes(from: Endpoints.broadcast[item.id]))
+        try writer.writeExportFile(answer.files[1], client.responseBody(from: Endpoints.broadcast[item.id]))
     } else if item.kind == "message" {
         let queued = try client.call(Endpoints.queue.query(.id, item.id))
         for message in queued.messages {

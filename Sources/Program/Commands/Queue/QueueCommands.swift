@@ -116,7 +116,8 @@ private func show(_ arguments: Arguments) async throws -> Int32 {
     let client = try AdminClient(arguments)
     guard !arguments.has("raw") else {
         Output.write(
-            try client.bytes(from: Endpoints.messageContent[id].appending([ContentAuditParameter.by: operatorName])))
+            try client.responseBody(
+                from: Endpoints.messageContent[id].appending([ContentAuditParameter.by: operatorName])))
         return 0
     }
     return try client.show(Endpoints.message[id], arguments) { message in
@@ -137,7 +138,7 @@ private func summary(_ arguments: Arguments) async throws -> Int32 {
 
 private func performQueueAction(_ verb: String, _ arguments: Arguments) async throws -> Int32 {
     if let result = try changeDestinationRule(verb, arguments) { return result }
-    if verb == "release", let result = try releaseSender(arguments) { return result }
+    if verb == "release", let result = try releaseSenderHoldIfRequested(arguments) { return result }
     var request = try actionRequest(verb, arguments)
     let client = try AdminClient(arguments)
     let isBulk = request.ids == nil
@@ -172,14 +173,14 @@ private func warnOfBroadcasts(of user: String, _ client: AdminClient) {
             + "the sender's mail: baton reputation hold --user \(printable(user.shellQuoted))", level: .warning)
 }
 
-private func report(_ answer: ActionAnswer, _ arguments: Arguments, _ text: String) throws -> Int32 {
+private func report(_ answer: QueueActionAnswer, _ arguments: Arguments, _ text: String) throws -> Int32 {
     try arguments.printResult(answer) { Output.write(text) }
     return answer.matched > 0 && answer.outcomes.keys.allSatisfy { $0 == "done" } ? 0 : 1
 }
 
-private func actionRequest(_ verb: String, _ arguments: Arguments) throws -> ActionRequest {
-    var request = ActionRequest(verb: verb)
-    var filter = ActionRequest.Filter()
+private func actionRequest(_ verb: String, _ arguments: Arguments) throws -> QueueActionRequest {
+    var request = QueueActionRequest(verb: verb)
+    var filter = QueueActionRequest.Filter()
     filter.to = arguments.text("to")
     filter.from = arguments.text("from")
     filter.messageId = arguments.text("message-id")
@@ -221,7 +222,7 @@ private func export(_ arguments: Arguments) async throws -> Int32 {
     var page = try client.call(endpoint)
     let (writer, total) = (try ExportWriter(directory), page.matched)
     while true {
-        writer.reportExport(page.messages, to: client)
+        writer.submitExportAudit(page.messages, to: client)
         for message in page.messages {
             do {
                 try writer.write(message, from: client)

@@ -3,7 +3,7 @@ internal import QueueControl
 
 enum QueueText {
     static func list(_ answer: QueueListAnswer) -> String {
-        guard answer.matched > 0 else { return "no message matches\n" + silentNodesLine(answer.silent) }
+        guard answer.matched > 0 else { return "no message matches\n" + unresponsiveNodesLine(answer.silent) }
         // Never shorten ids: operators copy them, and the ids of messages accepted together differ only at the end.
         var table = TextTable([
             ("ID", .left), ("AGE", .right), ("SIZE", .right), ("TRIES", .right), ("STATE", .left), ("TO", .left),
@@ -27,7 +27,7 @@ enum QueueText {
         let remedy =
             answer.next.map { "add a filter, or continue with --after \($0)" } ?? "raise --limit, or add a filter"
         let tail = rest > 0 ? "and \(groupedDigits(rest)) more: \(remedy)\n" : ""
-        return table.text + tail + silentNodesLine(answer.silent)
+        return table.text + tail + unresponsiveNodesLine(answer.silent)
     }
 
     static func message(_ message: MessageAnswer) -> String {
@@ -57,13 +57,13 @@ enum QueueText {
         let replies = message.recipients.filter { !$0.lastReply.isEmpty }
         if !replies.isEmpty { lines.append("") }
         for recipient in replies {
-            lines += wordWrapped("\(recipient.address): \(recipient.lastReply)", TextTable.width)
+            lines += wordWrapped("\(recipient.address): \(recipient.lastReply)", TextTable.textWrapWidth)
         }
         return lines.joined(separator: "\n") + "\n"
     }
 
     static func summary(_ answer: QueueSummaryAnswer, limit: Int) -> String {
-        guard !answer.rows.isEmpty else { return "no message matches\n" + silentNodesLine(answer.silent) }
+        guard !answer.rows.isEmpty else { return "no message matches\n" + unresponsiveNodesLine(answer.silent) }
         var table = TextTable([
             ("MESSAGES", .right), ("RECIPIENTS", .right), ("SIZE", .right), ("OLDEST", .right),
             (answer.by.uppercased(), .left),
@@ -81,11 +81,11 @@ enum QueueText {
             text +=
                 "counted only the oldest \(groupedDigits(answer.counted)) of \(groupedDigits(answer.matched)) messages\n"
         }
-        return text + silentNodesLine(answer.silent)
+        return text + unresponsiveNodesLine(answer.silent)
     }
 
     /// Previews a bulk action with the number of matches and three samples.
-    static func bulkActionPreview(_ answer: ActionAnswer) -> String {
+    static func bulkActionPreview(_ answer: QueueActionAnswer) -> String {
         var text =
             "\(answer.verb): \(countWithNoun(answer.matched, "message"))\(answer.matched > 0 ? ", such as" : "")\n"
         for sample in answer.samples {
@@ -99,10 +99,10 @@ enum QueueText {
         if answer.verb == "resend", answer.matched > 0 {
             text += "If the upstream has delivered them without reporting it, they will arrive twice.\n"
         }
-        return text + silentNodesLine(answer.silent)
+        return text + unresponsiveNodesLine(answer.silent)
     }
 
-    static func outcomes(_ answer: ActionAnswer) -> String {
+    static func outcomes(_ answer: QueueActionAnswer) -> String {
         let words = [
             "done": "done", "sent": "too late, already delivered",
             "unanswered": "done, but may have arrived: the upstream did not reply",
@@ -121,7 +121,7 @@ enum QueueText {
             text += "mail that was held when it was cancelled is held again: baton queue release sends it\n"
         }
         if answer.remaining > 0 { text += "\(groupedDigits(answer.remaining)) more match: run the command again\n" }
-        return text + silentNodesLine(answer.silent)
+        return text + unresponsiveNodesLine(answer.silent)
     }
 
     static func sender(_ message: MessageAnswer) -> String { message.sender.isEmpty ? "<>" : message.sender }

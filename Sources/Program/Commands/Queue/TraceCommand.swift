@@ -23,12 +23,12 @@ private func trace(_ arguments: Arguments) async throws -> Int32 {
 
 enum TraceText {
     static func text(_ trace: TraceAnswer) -> String {
-        let isPiped = Output.columns == nil
-        var lines = wordWrapped(headline(trace), isPiped ? .max : TextTable.width)
+        let isPiped = Output.widthLimit == nil
+        var lines = wordWrapped(headline(trace), isPiped ? .max : TextTable.textWrapWidth)
         lines +=
             isPiped
             ? [outcomeSummaryParts(trace).joined(separator: " · ")]
-            : wrapped(outcomeSummaryParts(trace), lead: "", indent: "")
+            : joinedAndWrapped(outcomeSummaryParts(trace), lead: "", indent: "")
         let nodeWidth = trace.events.map(\.node.count).reduce("NODE".count, max)
         func padded(_ node: String) -> String { node + String(repeating: " ", count: nodeWidth - node.count) }
         lines += ["", "TIME (UTC)    \(padded("NODE"))  WHAT"]
@@ -41,7 +41,7 @@ enum TraceText {
             let node = padded(event.node)
             let mark = event.mark.map { "[\(MailStateNames.displayName(forQueue: $0))]" } ?? ""
             let left = "\(event.time.dropFirst(11).dropLast())  \(node)  "
-            let room = TextTable.width - left.count - (mark.isEmpty ? 0 : mark.count + 2)
+            let room = TextTable.textWrapWidth - left.count - (mark.isEmpty ? 0 : mark.count + 2)
             let what = wordWrapped(event.text, isPiped ? .max : room)
             for (index, part) in what.enumerated() {
                 let lead = index == 0 ? left : String(repeating: " ", count: left.count)
@@ -114,6 +114,6 @@ enum TraceText {
         guard let time = trace.events.last(where: { $0.mark == "delivered" }).flatMap({ WallTime(rfc3339: $0.time) }),
             let accepted = WallTime(rfc3339: trace.accepted)
         else { return nil }
-        return (time - accepted).short
+        return (time - accepted).shortDescription
     }
 }

@@ -29,6 +29,6 @@ private func liftBans(_ arguments: Arguments) async throws -> Int32 {
         try arguments.printResult(answer) { Output.writeLine(answer.text) }
         return 0
     }
-    _ = try client.perform(Endpoints.liftBans, BansRequest(addresses, by: operatorName), arguments)
+    _ = try client.postAndPrintOutcome(Endpoints.liftBans, LiftBansRequest(addresses, by: operatorName), arguments)
     return 0
 }

@@ -59,12 +59,12 @@ enum CredentialCommands: String {
             var lines = [
                 "senders   " + found.senders.joined(separator: ", "),
                 "networks  " + (found.networks?.joined(separator: ", ") ?? "any"),
-                "an hour   " + hourlyLimits(found.messagesPerHour, found.recipientsPerHour),
+                "an hour   " + formatHourlyLimits(found.messagesPerHour, found.recipientsPerHour),
                 "priority  \(found.priority ?? "default")", "tracking  \(found.tracking ?? "default")",
                 "SMTP      \(self == .user || found.smtp == true ? "on" : "off")",
             ]
             if let word = found.bounceMail { lines.append("bounces   by mail \(word)") }
-            for line in lines + [""] + Self.table(found.secrets ?? []) { Output.writeLine(printable(line)) }
+            for line in lines + [""] + Self.secretsTable(found.secrets ?? []) { Output.writeLine(printable(line)) }
         }
         return 0
     }
@@ -75,7 +75,7 @@ enum CredentialCommands: String {
         let request = try request(arguments)
         return try AdminClient(arguments).show(endpoint, posting: request, arguments) { saved in
             if let warning = saved.warning { Output.writeError("warning: \(warning)") }
-            for line in saved.secrets.map(Self.table) ?? [] { Output.writeError(line) }
+            for line in saved.secrets.map(Self.secretsTable) ?? [] { Output.writeError(line) }
             if arguments.has("ensure"), saved.key ?? saved.password == nil { return }
             guard let id = saved.accessKeyId, let key = saved.key else {
                 return Output.writeLine(saved.key ?? saved.password ?? "the \(self) \(saved.name) is saved")
@@ -85,7 +85,7 @@ enum CredentialCommands: String {
         }
     }
 
-    private static func table(_ secrets: [CredentialAnswer.Secret]) -> [String] {
+    private static func secretsTable(_ secrets: [CredentialAnswer.Secret]) -> [String] {
         func time(_ text: String?) -> String { text.map { "\($0.prefix(10)) \($0.dropFirst(11).prefix(8))" } ?? "-" }
         var table = TextTable([
             ("SECRET", .left), ("EXPIRES (UTC)", .left), ("LAST USED (UTC)", .left), ("FROM", .left),

@@ -51,7 +51,7 @@ private func printKeys(_ answer: KeysAnswer) {
     for key in answer.keys {
         table.add([
             printable(key.name), printable(key.senders.joined(separator: ", ")), key.accessKeyId ?? "-",
-            hourlyLimits(key.messagesPerHour, key.recipientsPerHour), String(key.at?.prefix(10) ?? "-"),
+            formatHourlyLimits(key.messagesPerHour, key.recipientsPerHour), String(key.at?.prefix(10) ?? "-"),
             printable(key.priority ?? "-"),
         ])
     }
@@ -59,7 +59,7 @@ private func printKeys(_ answer: KeysAnswer) {
 }
 
 /// A table cell: `100, 500 recipients`.
-func hourlyLimits(_ messages: Int?, _ recipients: Int?) -> String {
+func formatHourlyLimits(_ messages: Int?, _ recipients: Int?) -> String {
     let limits = [messages.map { "\($0)" }, recipients.map { "\($0) recipients" }].compactMap(\.self)
     return limits.isEmpty ? "-" : limits.joined(separator: ", ")
 }

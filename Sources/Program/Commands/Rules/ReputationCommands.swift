@@ -20,8 +20,8 @@ let reputationCommands =
             ["reputation", "hold"], "holds a sender's queued and new mail", options: scopeOptions + AdminClient.options,
             examples: ["baton reputation hold --user shop --reason 'leaked key'"]
         ) { arguments in
-            let request = try SenderRequest(arguments)
-            return try AdminClient(arguments).perform(Endpoints.holdSender, request, arguments)
+            let request = try SenderHoldRequest(arguments)
+            return try AdminClient(arguments).postAndPrintOutcome(Endpoints.holdSender, request, arguments)
         }
     ]
     + ["release", "cancel"].map { verb in
@@ -34,7 +34,7 @@ let reputationCommands =
             examples: ["baton reputation \(verb) --user shop --to ann@example.com"], run: { try endHold(verb, $0) })
     }
 
-extension SenderRequest {
+extension SenderHoldRequest {
     fileprivate init(_ arguments: Arguments) throws {
         self.init()
         by = operatorName
@@ -52,7 +52,7 @@ extension SenderRequest {
 }
 
 private func endHold(_ verb: String, _ arguments: Arguments) throws -> Int32 {
-    let (request, client) = try (SenderRequest(arguments), AdminClient(arguments))
+    let (request, client) = try (SenderHoldRequest(arguments), AdminClient(arguments))
     let endpoint = verb == "cancel" ? Endpoints.cancelSender : Endpoints.releaseSender
     if arguments.has("dry-run") || !arguments.has("yes") {
         var question = request
@@ -70,7 +70,7 @@ private func endHold(_ verb: String, _ arguments: Arguments) throws -> Int32 {
         try requireTerminal()
         guard Output.confirmChange("\(verb)?") else { return 1 }
     }
-    var (answer, left): (ReputationAnswer, Int) = (try client.call(endpoint, request), .max)
+    var (answer, left): (EndSenderHoldsAnswer, Int) = (try client.call(endpoint, request), .max)
     while (1..<left).contains(answer.remaining) {
         (left, answer) = (answer.remaining, try client.call(endpoint, request))
     }

@@ -60,8 +60,8 @@ private func ruleRequest(_ arguments: Arguments, action: String) throws -> RuleR
 }
 
 /// The filter for queued messages that the rule matches.
-private func filter(_ rule: RuleRequest) -> ActionRequest.Filter {
-    var filter = ActionRequest.Filter()
+private func queueFilter(_ rule: RuleRequest) -> QueueActionRequest.Filter {
+    var filter = QueueActionRequest.Filter()
     filter.provider = rule.provider
     let value = rule.value
     switch rule.mail {
@@ -104,7 +104,7 @@ private func resume(_ arguments: Arguments) async throws -> Int32 {
 
 /// Handles `queue release --user shop --at google`: removes the rule that holds this sender's mail to the provider, and
 /// releases the mail. Returns nil if there is no such rule.
-func releaseSender(_ arguments: Arguments) throws -> Int32? {
+func releaseSenderHoldIfRequested(_ arguments: Arguments) throws -> Int32? {
     // If a further filter is given, the command releases only the matching messages and keeps the rule.
     let filters = ["to", "from", "message-id", "upstream", "older-than", "uncertain"]
     guard arguments.positionals.isEmpty, !filters.contains(where: arguments.has), let provider = arguments.text("at"),
@@ -118,7 +118,7 @@ func releaseSender(_ arguments: Arguments) throws -> Int32? {
     var rule = RuleRequest(mail: mail, value: value, action: "hold")
     rule.provider = provider
     rule.reason = arguments.text("reason") ?? ""
-    return try release(rule, client, arguments)
+    return try removeRuleAndReleaseMail(rule, client, arguments)
 }
 
 /// Handles `queue hold|release|redirect --to-domain`: changes the rule, and applies it to queued mail. Returns nil
@@ -149,15 +149,17 @@ func changeDestinationRule(_ verb: String, _ arguments: Arguments) throws -> Int
         rule.upstream = upstream
         return try setRule(
             rule, "redirect", client, arguments, consequence: "will be redirected from their next attempt on")
-    case "release": return try release(rule, client, arguments)
+    case "release": return try removeRuleAndReleaseMail(rule, client, arguments)
     default: return nil
     }
 }
 
 /// Removes a rule and releases what it held.
-private func release(_ rule: RuleRequest, _ client: AdminClient, _ arguments: Arguments) throws -> Int32 {
-    var action = ActionRequest(verb: "release")
-    action.filter = filter(rule)
+private func removeRuleAndReleaseMail(_ rule: RuleRequest, _ client: AdminClient, _ arguments: Arguments) throws
+    -> Int32
+{
+    var action = QueueActionRequest(verb: "release")
+    action.filter = queueFilter(rule)
     action.filter?.state = "held"
     action.by = operatorName
     action.reason = rule.reason
@@ -183,33 +185,33 @@ private func release(_ rule: RuleRequest, _ client: AdminClient, _ arguments: Ar
 private func setRule(
     _ rule: RuleRequest, _ verb: String, _ client: AdminClient, _ arguments: Arguments, consequence: String
 ) throws -> Int32 {
-    var queued = ActionRequest(verb: "retry")
-    queued.filter = filter(rule)
+    var queued = QueueActionRequest(verb: "retry")
+    queued.filter = queueFilter(rule)
     guard try confirmChange(verb, queued, client, arguments, consequence: consequence) else {
         return arguments.has("dry-run") ? 0 : 1
     }
     var rule = rule
     rule.by = operatorName
-    _ = try client.perform(Endpoints.setRule, rule, arguments)
+    _ = try client.postAndPrintOutcome(Endpoints.setRule, rule, arguments)
     return 0
 }
 
 private func remove(_ rule: RuleRequest, _ client: AdminClient, _ arguments: Arguments) throws -> Int32 {
     if arguments.has("dry-run") {
-        var queued = ActionRequest(verb: "retry")
-        queued.filter = filter(rule)
+        var queued = QueueActionRequest(verb: "retry")
+        queued.filter = queueFilter(rule)
         _ = try confirmChange("remove", queued, client, arguments, consequence: "would use their route again")
         return 0
     }
     var rule = rule
     rule.by = operatorName
-    _ = try client.perform(Endpoints.removeRule, rule, arguments)
+    _ = try client.postAndPrintOutcome(Endpoints.removeRule, rule, arguments)
     return 0
 }
 
 /// Prints the count and three samples of the affected messages, and asks for confirmation.
 private func confirmChange(
-    _ verb: String, _ queued: ActionRequest, _ client: AdminClient, _ arguments: Arguments, consequence: String
+    _ verb: String, _ queued: QueueActionRequest, _ client: AdminClient, _ arguments: Arguments, consequence: String
 ) throws -> Bool {
     if arguments.has("yes"), !arguments.has("dry-run") { return true }
     if !arguments.has("dry-run") { try requireTerminal() }
@@ -245,7 +247,7 @@ enum RuleText {
         return table.text
     }
 
-    static func affectedMailSummary(_ answer: ActionAnswer, _ consequence: String) -> String {
+    static func affectedMailSummary(_ answer: QueueActionAnswer, _ consequence: String) -> String {
         guard answer.matched > 0 else { return "queued now: no message\n" }
         let samples = QueueText.bulkActionPreview(answer).split(separator: "\n").dropFirst().map { "\($0)\n" }.joined()
         return "queued now: \(countWithNoun(answer.matched, "message")), which \(consequence), such as\n" + samples

@@ -155,7 +155,8 @@ private func remove(_ arguments: Arguments) async throws -> Int32 {
     if !query.items.isEmpty || arguments.has("dry-run") {
         guard try confirmChange("remove", addresses.count, addresses, arguments) else { return 1 }
     }
-    var batches = SuppressionBatchSender(Endpoints.removeSuppressions, client, arguments, total: addresses.count)
+    var batches = SuppressionBatchSender(
+        Endpoints.removeSuppressions, client, arguments, totalEntryCount: addresses.count)
     try batches.send(addresses.lazy.map { .init(address: $0) })
     return try batches.report(withLines: false)
 }
@@ -164,7 +165,8 @@ private func importList(_ arguments: Arguments) async throws -> Int32 {
     let path = try arguments.positionals(1...1, "one file, or - for standard input")[0]
     let file = try ImportFile(path: path, of: .suppressions, arguments)
     for field in [ImportFile.Field.reason, .until] {
-        guard let value = arguments.text(field.rawValue), let heading = file.column(field, contradicting: value) else {
+        guard let value = arguments.text(field.rawValue), let heading = file.columnHeading(field, contradicting: value)
+        else {
             continue
         }
         let hint = ImportOption.column(heading, "ignore")
@@ -172,7 +174,7 @@ private func importList(_ arguments: Arguments) async throws -> Int32 {
     }
     var (total, leftOut, samples, hasComplaints) = (0, 0, [String](), false)
     try file.forEachRow { row in
-        guard row.defect == nil else { return }
+        guard row.skipReason == nil else { return }
         guard let entry = SuppressionEntry(row) else { return leftOut += 1 }
         if entry.cause == "complaint" { hasComplaints = true }
         total += 1
@@ -185,8 +187,8 @@ private func importList(_ arguments: Arguments) async throws -> Int32 {
     }
     let client = try AdminClient(arguments)
     guard try confirmChange("import", total, samples, arguments) else { return 1 }
-    var batches = SuppressionBatchSender(Endpoints.addSuppressions, client, arguments, total: total)
-    (batches.result.leftOut, batches.result.columns) = (leftOut, file.mapping)
+    var batches = SuppressionBatchSender(Endpoints.addSuppressions, client, arguments, totalEntryCount: total)
+    (batches.result.leftOut, batches.result.columns) = (leftOut, file.columnInterpretations)
     var run: [SuppressionEntry] = []
     func sendRun() throws {
         run = SuppressionEntry.sorted(run)
@@ -194,7 +196,7 @@ private func importList(_ arguments: Arguments) async throws -> Int32 {
         run = []
     }
     try file.forEachRow { row in
-        if let defect = row.defect {
+        if let defect = row.skipReason {
             batches.result.refused.append(.init(line: row.line, address: row.address, text: defect))
         } else if let entry = SuppressionEntry(row) {
             run.append(entry)
@@ -228,7 +230,7 @@ private func confirmChange(_ verb: String, _ count: Int, _ samples: [String], _ 
 }
 
 private struct ChangeTotals: Codable {
-    struct Refused: Codable {
+    struct RejectedRow: Codable {
         var line: Int
         var address: String
         var text: String
@@ -238,29 +240,30 @@ private struct ChangeTotals: Codable {
     var added = 0
     var changed = 0
     var removed = 0
-    var refused: [Refused] = []
+    var refused: [RejectedRow] = []
     /// Only for imports: the number of rows skipped for lack of an opt-out, and how the file was interpreted.
     var leftOut: Int?
-    var columns: [ImportFile.Mapping]?
+    var columns: [ImportFile.ColumnInterpretation]?
 }
 
 /// Sends a long list in several requests, each committed by a majority of nodes. If one fails, the earlier ones stay in effect.
 private struct SuppressionBatchSender {
-    private let endpoint: Endpoint<SuppressionsRequest, SuppressionsChange>
+    private let endpoint: Endpoint<SuppressionsRequest, SuppressionsChangeAnswer>
     private let client: AdminClient
     private let arguments: Arguments
-    private let total: Int
+    private let totalEntryCount: Int
     private var sentCount = 0
     var result: ChangeTotals
 
     init(
-        _ endpoint: Endpoint<SuppressionsRequest, SuppressionsChange>, _ client: AdminClient, _ arguments: Arguments,
-        total: Int
+        _ endpoint: Endpoint<SuppressionsRequest, SuppressionsChangeAnswer>, _ client: AdminClient,
+        _ arguments: Arguments,
+        totalEntryCount: Int
     ) {
         self.endpoint = endpoint
         self.client = client
         self.arguments = arguments
-        self.total = total
+        self.totalEntryCount = totalEntryCount
         result = ChangeTotals(dryRun: arguments.has("dry-run"))
     }
 
@@ -296,7 +299,9 @@ private struct SuppressionBatchSender {
             }
             begin += request.suppressions.count
             sentCount += request.suppressions.count
-            if total > SuppressionText.maximumBatchSize { Output.showProgress(sentCount, of: total) }
+            if totalEntryCount > SuppressionText.maximumBatchSize {
+                Output.showProgress(sentCount, of: totalEntryCount)
+            }
         }
     }
 
@@ -344,7 +349,7 @@ enum SuppressionText {
     static func csv(_ entry: SuppressionAnswer) -> String {
         [
             entry.address, entry.cause, entry.reason, entry.by, entry.upstream ?? "", entry.at, entry.until ?? "",
-        ].map(CSV.field).joined(separator: ",")
+        ].map(CSV.encodeField).joined(separator: ",")
     }
 
     static func changeSummary(_ added: Int, _ changed: Int, _ removed: Int, _ refused: Int) -> String {

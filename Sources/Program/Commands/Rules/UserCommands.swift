@@ -55,7 +55,7 @@ private func listUsers(_ arguments: Arguments) async throws -> Int32 {
         for user in answer.users {
             table.add([
                 printable(user.name), user.source?.rawValue ?? "-",
-                hourlyLimits(user.messagesPerHour, user.recipientsPerHour),
+                formatHourlyLimits(user.messagesPerHour, user.recipientsPerHour),
                 user.at.map { String($0.prefix(10)) } ?? "-", printable(user.senders.joined(separator: ", ")),
             ])
         }

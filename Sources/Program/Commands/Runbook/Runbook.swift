@@ -42,7 +42,7 @@ struct Runbook: Codable, Equatable, Sendable {
             // No-break spaces keep a command on one line, so that it can be copied.
             let plain = text.replacing(/\[([^\[\]]+)\]\([^)]+\)/) { $0.output.1 }
                 .replacing(/`[^`]+`/) { $0.output.replacing(" ", with: "\u{a0}") }
-            let lines = wordWrapped(plain, TextTable.width - marker.count)
+            let lines = wordWrapped(plain, TextTable.textWrapWidth - marker.count)
             return marker + lines.joined(separator: "\n" + indent).replacing("\u{a0}", with: " ")
         }.joined(separator: "\n")
     }

@@ -9,29 +9,29 @@ struct ClusterPlan {
     /// The cluster's hosts by name or address. An entry includes a port only if the port is not the default.
     var hosts: [String] = []
     /// Nil for a standalone node.
-    var host: String?
+    var ownHost: String?
 
     /// Makes the node a member. One that is a member already keeps its name, addresses and secrets.
     func write(to file: inout ConfigurationEditor, directory: String) throws {
-        guard let host else { return }
+        guard let ownHost else { return }
         let former = ClusterPlan(file)
-        if former.host == nil {
-            try file.set("node.name", to: Self.nodeName(host))
-            try file.set("cluster.listen", to: "0.0.0.0:\(HostPort(text: host)?.port ?? Self.defaultPort)")
-            try file.set("cluster.advertise", to: Self.address(host))
+        if former.ownHost == nil {
+            try file.set("node.name", to: Self.nodeName(ownHost))
+            try file.set("cluster.listen", to: "0.0.0.0:\(HostPort(text: ownHost)?.port ?? Self.defaultPort)")
+            try file.set("cluster.advertise", to: Self.addressWithPort(ownHost))
         }
-        if hosts != former.hosts { try file.setStrings("cluster.peers", to: hosts.map(Self.address)) }
-        if former.host == nil, !file.has("cluster.secretFiles") {
+        if hosts != former.hosts { try file.setStrings("cluster.peers", to: hosts.map(Self.addressWithPort)) }
+        if former.ownHost == nil, !file.has("cluster.secretFiles") {
             try file.set("cluster.secretFiles", to: [directory + "/cluster.secret"])
         }
     }
 
-    static func address(_ host: String) -> String {
+    static func addressWithPort(_ host: String) -> String {
         (HostPort(text: host) ?? HostPort(host: host, port: defaultPort)).description
     }
 
     /// Converts a peer's address to an entry of `hosts` by removing the default port.
-    static func hostEntry(_ address: String) -> String {
+    static func removingDefaultPort(_ address: String) -> String {
         address.hasSuffix(":\(defaultPort)") ? host(of: address) : address
     }
 
@@ -50,7 +50,7 @@ struct ClusterPlan {
 
 extension ClusterPlan {
     init(_ file: ConfigurationEditor) {
-        hosts = file.strings("cluster.peers").map(Self.hostEntry)
-        host = (file.string("cluster.advertise") ?? file.string("cluster.listen")).map(Self.hostEntry)
+        hosts = file.strings("cluster.peers").map(Self.removingDefaultPort)
+        ownHost = (file.string("cluster.advertise") ?? file.string("cluster.listen")).map(Self.removingDefaultPort)
     }
 }

@@ -25,13 +25,13 @@ struct ExistingConfiguration {
 
     /// Appends the operator's comments to a new file that lacks them.
     func copyComments(to new: inout ConfigurationEditor) throws {
-        let publicName = ConfigurationEditor.publicNameLabel + (file.publicName ?? "")
+        let publicName = ConfigurationEditor.publicNameCommentPrefix + (file.publicHostname ?? "")
         let known = Set(new.comments + (Self.generatedComments + [publicName]).map { Array($0.utf8) })
         for comment in file.comments where !known.contains(comment) { try new.addComment(comment) }
     }
 
     /// The settings that no option of setup writes, and that a new file drops or changes.
-    func edits(lostIn new: ConfigurationEditor) -> [String] {
+    func operatorSettings(lostIn new: ConfigurationEditor) -> [String] {
         file.text.difference(to: new.text).compactMap { $0.removing(prefix: "- ")?.split(atFirst: ":")?.before }
             .filter { !Self.isWrittenBySetup($0) }
     }
@@ -41,7 +41,7 @@ struct ExistingConfiguration {
         guard steps.count > 1 else { return true }
         let provider = path.prefixMatch(of: /upstreams\[([^\]]*)\]/).flatMap { MailProvider(upstream: String($0.1)) }
         let keys = ["listen", "certificateFile", "privateKeyFile"] + keysWrittenBySetup[steps[0], default: []]
-        return provider?.settings[steps[1]] != nil || keys.contains(steps[1])
+        return provider?.upstreamPresets[steps[1]] != nil || keys.contains(steps[1])
             || keys.contains(steps.dropFirst().joined(separator: "."))
     }
 
@@ -61,9 +61,9 @@ struct ExistingConfiguration {
         "// until an upstream is configured, the node refuses SMTP connections",
         "// until there is one, each message is refused with 451",
     ]
-    static let healthComments = ["// for the load balancer's health checks", "// what the balancer asks"]
+    static let healthListenerComments = ["// for the load balancer's health checks", "// what the balancer asks"]
     private static let generatedComments =
-        noUpstreamComments + healthComments + [SetupTemplate.heading] + packageComments.split(bytes: "\n")
+        noUpstreamComments + healthListenerComments + [SetupTemplate.headerComment] + packageComments.split(bytes: "\n")
     private static let packageComments = """
         // After a change, run: baton config check /etc/baton/baton.json5, then systemctl restart baton
         // After a change: baton config check /etc/baton/baton.json5, then systemctl restart baton

@@ -27,17 +27,17 @@ struct Invitation: Codable, Equatable {
     }
 
     // The invitation as base64-encoded JSON. The encoding cannot fail, because all values are strings.
-    var text: String { ((try? JSONEncoder().encode(self)) ?? Data()).base64EncodedString() }
+    var base64Encoded: String { ((try? JSONEncoder().encode(self)) ?? Data()).base64EncodedString() }
 
     /// False if the settings must be fetched from a running node.
     var hasSettings: Bool { upstream != nil }
 
-    var loginFiles: [String] {
+    var upstreamSecretFiles: [String] {
         [passwordFile, oauth?.clientSecretFile, oauth?.refreshTokenFile].compactMap(\.self).filter { !$0.isEmpty }
     }
 
     /// Includes the file's settings, but only if an invitation can represent all of them.
-    mutating func includeSettings(of options: SetupOptions) throws {
+    mutating func includeSettings(of options: SetupOptionApplier) throws {
         let file = options.file
         var full = self
         full.upstream = file.strings("upstreams.0.address").first ?? ""
@@ -47,7 +47,7 @@ struct Invitation: Codable, Equatable {
         full.oauth = try file["upstreams.0.oauth"].map {
             try JSONDecoder().decode(MailProvider.OAuth.self, from: Data($0.bytes))
         }
-        (full.relayFrom, full.balancer) = (options.relayNetworks, options.balancers.joined(separator: ","))
+        (full.relayFrom, full.balancer) = (options.relayNetworks, options.loadBalancerNetworks.joined(separator: ","))
         full.senderPolicy = file.string("senderReputation.policy")
         guard Set(file.keys("cluster")) == ["listen", "advertise", "peers", "secretFiles"],
             try full.configuration(for: options).text.difference(to: file.text).isEmpty
@@ -56,17 +56,17 @@ struct Invitation: Codable, Equatable {
     }
 
     /// A new file with the invitation's settings, for the host that `own` describes.
-    func configuration(for own: SetupOptions) throws -> ConfigurationEditor {
+    func configuration(for own: SetupOptionApplier) throws -> ConfigurationEditor {
         var options = own
-        options.file = try SetupTemplate.relay(for: own.file)
+        options.file = try SetupTemplate.relayConfiguration(for: own.file)
         if let upstream, !upstream.isEmpty {
             let path = try options.addUpstream(provider?.rawValue ?? "first", at: upstream, provider)
-            try options.file.update("\(path).user", user)
-            if user != "" { try options.file.update("\(path).passwordFile", passwordFile) }
+            try options.file.applyOptionValue("\(path).user", user)
+            if user != "" { try options.file.applyOptionValue("\(path).passwordFile", passwordFile) }
             if let oauth { try options.file.setMembers("\(path).oauth", oauth.settings) }
         }
         try options.applyAccess(relayFrom: relayFrom, balancers: balancer?.listItems)
-        try options.file.update("senderReputation.policy", senderPolicy ?? "")
+        try options.file.applyOptionValue("senderReputation.policy", senderPolicy ?? "")
         return options.file
     }
 }

@@ -16,7 +16,7 @@ package struct JoinSettings: Codable, Sendable {
         await services.process.answerJoiningHosts { client in
             let thread = WorkThread("join")
             defer { thread.stop() }
-            let caller = Caller(name: "invitation", reason: "", origin: client, action: "setup")
+            let caller = Caller(name: "invitation", reason: "", clientAddress: client, auditAction: "setup")
             await services.audit(AuditedChange("copy of the configuration and its secrets"), by: caller)
             // Encoding strings and bytes cannot fail.
             return await thread.run { Array((try? JSONEncoder().encode(JoinSettings(path))) ?? Data()) }
@@ -25,7 +25,7 @@ package struct JoinSettings: Codable, Sendable {
 
     private init(_ path: String) {
         // Use only half of the size limit, to leave room for base64 encoding and JSON escaping.
-        var room = JoinProtocol.maximumSize / 2
+        var room = JoinProtocol.maximumResponseSize / 2
         func read(_ path: String) throws -> Data {
             let file = try OpenFile(path, .read)
             let size = Int(clamping: try file.size)
@@ -36,7 +36,9 @@ package struct JoinSettings: Codable, Sendable {
         let directory = path.split(atLast: "/")?.before ?? "."
         do {
             text = try read(path)
-            for name in Set(try ConfigurationText(Array(text)).namedFiles.compactMap { $0.name(in: directory) }) {
+            for name in Set(
+                try ConfigurationText(Array(text)).referencedFiles.compactMap { $0.relativePath(in: directory) })
+            {
                 files[name] = try read("\(directory)/\(name)")
             }
         } catch {
@@ -52,7 +54,7 @@ package struct JoinSettings: Codable, Sendable {
     {
         let secrets = try ClusterSecrets([Array(invitation.secret.utf8)], cluster: invitation.cluster ?? "baton")
         var failures: [String] = []
-        for node in invitation.hosts.compactMap({ HostPort(text: ClusterPlan.address($0)) }) {
+        for node in invitation.hosts.compactMap({ HostPort(text: ClusterPlan.addressWithPort($0)) }) {
             do {
                 let (bytes, local) = try await JoinProtocol.fetch(from: node, secrets: secrets)
                 let offer = try? JSONDecoder().decode(Self.self, from: Data(bytes))
@@ -61,11 +63,13 @@ package struct JoinSettings: Codable, Sendable {
                     continue
                 }
                 let theirs = try ConfigurationText(Array(offer.text))
-                let ours = try SetupTemplate.file(for: own, sections: offer.localSections(own.hostname, local)).text
+                let ours = try SetupTemplate.makeConfiguration(
+                    for: own, sections: offer.hostSpecificSections(own.hostname, local)
+                ).text
                 var files: [String: [UInt8]] = [:]
-                for file in theirs.namedFiles {
-                    guard let name = file.name(in: directory) else { continue }
-                    if file.isLocal, unreadableReason("\(directory)/\(name)") == nil { continue }
+                for file in theirs.referencedFiles {
+                    guard let name = file.relativePath(in: directory) else { continue }
+                    if file.isNodeLocal, unreadableReason("\(directory)/\(name)") == nil { continue }
                     files[name] = offer.files[name].map(Array.init)
                 }
                 return (try ours.adoptingSharedSettings(of: theirs).bytes, files)
@@ -80,7 +84,7 @@ package struct JoinSettings: Codable, Sendable {
     }
 
     /// Builds this host's local settings. A listener that the other node binds to its own address is bound to `address`.
-    private func localSections(_ hostname: String, _ address: String) -> [String] {
+    private func hostSpecificSections(_ hostname: String, _ address: String) -> [String] {
         func moved(_ theirs: HostPort) -> HostPort {
             theirs.isUnspecified || theirs.isLoopback ? theirs : HostPort(host: address, port: theirs.port)
         }

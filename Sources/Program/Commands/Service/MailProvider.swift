@@ -27,7 +27,7 @@ enum MailProvider: String, CaseIterable, Codable {
     static let oauthOptions = ["tenant", "client-id", "client-secret-file", "refresh-token-file"]
 
     /// The provider's SMTP address. Every provider offers STARTTLS on port 587.
-    func address(region: String?) throws(UsageError) -> String {
+    func smtpAddress(region: String?) throws(UsageError) -> String {
         switch (self, region) {
         case (.ses, let region?) where region.wholeMatch(of: /[a-z]{2}(-[a-z]+)+-[0-9]+/) != nil:
             return "email-smtp.\(region).amazonaws.com:587"
@@ -45,7 +45,7 @@ enum MailProvider: String, CaseIterable, Codable {
     }
 
     /// Settings of the upstream. Rates that depend on the customer's plan are left to the operator.
-    var settings: JSON { JSON.object(["tls": .text("verify")]).merging(limits) }
+    var upstreamPresets: JSON { JSON.object(["tls": .text("verify")]).merging(limits) }
 
     private var limits: JSON {
         switch self {
@@ -65,7 +65,7 @@ enum MailProvider: String, CaseIterable, Codable {
     }
 
     /// The settings that an earlier version wrote, if they differ.
-    var formerSettings: JSON? {
+    var legacyUpstreamPresets: JSON? {
         switch self {
         case .postmark: ["tls": "verify", "maximumMessageSize": "10MB", "maximumRecipients": 50]
         case .microsoft365:
@@ -76,7 +76,7 @@ enum MailProvider: String, CaseIterable, Codable {
     }
 
     /// The setting that authenticates the provider's feedback; nil if it sends none.
-    var feedbackKey: String? {
+    var feedbackAuthSettingName: String? {
         [
             .ses: "topic", .sendgrid: "publicKeyFile", .mailgun: "secretFile", .postmark: "secretFile",
             .resend: "secretFile",
@@ -87,13 +87,13 @@ enum MailProvider: String, CaseIterable, Codable {
     var alternativePort: Int? { [.ses: 2587, .resend: 2587, .sendgrid: 2525, .mailgun: 2525, .postmark: 2525][self] }
 
     /// The user name that all customers share.
-    var fixedUser: String? { [.sendgrid: "apikey", .resend: "resend"][self] }
+    var fixedSMTPUsername: String? { [.sendgrid: "apikey", .resend: "resend"][self] }
 
     /// What `--user` is at this provider.
-    var userDescription: String {
+    var smtpUsernameHint: String {
         switch self {
         case .ses: "the SMTP user name"
-        case .sendgrid, .resend: fixedUser ?? ""
+        case .sendgrid, .resend: fixedSMTPUsername ?? ""
         case .mailgun: "the domain's SMTP login"
         case .postmark: "the access key of an SMTP token"
         case .microsoft365, .google: "the address of the mailbox"
@@ -101,10 +101,10 @@ enum MailProvider: String, CaseIterable, Codable {
     }
 
     func check(user: String) throws(UsageError) {
-        if user.isEmpty { throw UsageError("--provider \(rawValue) needs --user with \(userDescription)") }
-        if let fixedUser, user != fixedUser {
+        if user.isEmpty { throw UsageError("--provider \(rawValue) needs --user with \(smtpUsernameHint)") }
+        if let fixedSMTPUsername, user != fixedSMTPUsername {
             throw UsageError(
-                "--user: at \(rawValue), the user name is always \(fixedUser), got \(user); omit the option")
+                "--user: at \(rawValue), the user name is always \(fixedSMTPUsername), got \(user); omit the option")
         }
     }
 

@@ -5,7 +5,7 @@ internal import NodeServices
 
 let serveCommands = [
     CommandSpec(
-        path: ["serve"], summary: "runs a node",
+        nameWords: ["serve"], summary: "runs a node",
         options: [OptionSpec("config", "FILE", "the configuration file (see baton config example)")],
         examples: ["baton serve --config /etc/baton/baton.json5"],
         action: .serve),
@@ -16,7 +16,7 @@ let serveCommands = [
             OptionSpec("json", nil, "prints JSON: errors[] and warnings[], each {path, line, text}"),
         ],
         examples: ["baton config check /etc/baton/baton.json5"],
-        run: check),
+        run: checkConfiguration),
     CommandSpec(
         ["config", "example"], "prints an example configuration with comments",
         examples: ["baton config example > baton.json5"]
@@ -28,7 +28,7 @@ let serveCommands = [
 ]
 
 /// Whether a zone may fail. The file has only this node's zone, so the running node is asked for the others.
-private func zoneVerdict(_ configuration: Configuration) -> (text: String, isWarning: Bool)? {
+private func zoneFailureTolerance(_ configuration: Configuration) -> (text: String, isWarning: Bool)? {
     guard let zone = configuration.node.zone, configuration.cluster.listen != nil else { return nil }
     var client = AdminClient(.unix(configuration.node.dataDirectory + "/admin.sock"))
     client.timeout = .seconds(3)
@@ -39,11 +39,11 @@ private func zoneVerdict(_ configuration: Configuration) -> (text: String, isWar
     return (zones.summary, !zones.mayFail)
 }
 
-private func check(_ arguments: Arguments) async throws -> Int32 {
+private func checkConfiguration(_ arguments: Arguments) async throws -> Int32 {
     let path =
-        try arguments.positionals(0...1, "one configuration file").first ?? DefaultConfiguration.require(or: "FILE")
-    var reading = try ServiceCheck.load(path, user: arguments.text("user"))
-    let zones = reading.configuration.flatMap(zoneVerdict)
+        try arguments.positionals(0...1, "one configuration file").first ?? DefaultConfiguration.requirePath(or: "FILE")
+    var reading = try ServiceConfigurationCheck.loadAsServiceUser(path, user: arguments.text("user"))
+    let zones = reading.configuration.flatMap(zoneFailureTolerance)
     if let zones, zones.isWarning {
         reading.warnings.append(ConfigurationProblem(path: "node.zone", line: 0, text: zones.text))
     }

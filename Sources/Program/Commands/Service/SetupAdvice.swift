@@ -6,25 +6,26 @@ struct SetupAdvice {
     let draft: SetupDraft
     let files: SetupFiles
     /// The deployment before the change; nil if there was none, or it was invalid.
-    let previousDeployment: Deployment?
-    let newDeployment: Deployment
+    let previousDeployment: DeploymentRequirements?
+    let newDeployment: DeploymentRequirements
     /// The node that the data directory belonged to before the change.
     let dataDirectoryNodeName: String?
 
     private var arguments: Arguments { draft.options.arguments }
     private var plan: ClusterPlan { ClusterPlan(draft.options.file) }
     private var dataDirectory: String { newDeployment.configuration.node.dataDirectory }
-    private var nodeOption: String {
-        files.isServiceDirectory ? "" : " --config \(files.configurationPath.shellQuoted)"
+    private var configOptionSuffix: String {
+        files.isUsedBySystemdService ? "" : " --config \(files.configurationPath.shellQuoted)"
     }
 
     /// The owner of the data directory if it has another name, as the standalone node that the package started has.
-    var formerNode: String? {
-        plan.host == nil || dataDirectoryNodeName == newDeployment.configuration.node.name ? nil : dataDirectoryNodeName
+    var replacedNodeName: String? {
+        plan.ownHost == nil || dataDirectoryNodeName == newDeployment.configuration.node.name
+            ? nil : dataDirectoryNodeName
     }
 
     private var needsInvitation: Bool {
-        plan.host != nil && (dataDirectoryNodeName == nil || formerNode != nil || arguments.has("hosts"))
+        plan.ownHost != nil && (dataDirectoryNodeName == nil || replacedNodeName != nil || arguments.has("hosts"))
     }
 
     /// Whether `config apply` brings the whole change to the other hosts. It keeps their certificates and addresses.
@@ -40,32 +41,32 @@ struct SetupAdvice {
 
     /// How to put the change into effect on this host; nil if the step for the other hosts does that too.
     func stepForThisHost(isJoining: Bool) throws -> String? {
-        if let formerNode, !files.isServiceDirectory {
+        if let replacedNodeName, !files.isUsedBySystemdService {
             return
-                "\(dataDirectory) has the queue of the node \(formerNode); give the new node its own directory with --data"
+                "\(dataDirectory) has the queue of the node \(replacedNodeName); give the new node its own directory with --data"
         }
         if arguments.has("from-postfix") {
-            let start = formerNode == nil ? "" : "; start the node with: baton setup --start"
+            let start = replacedNodeName == nil ? "" : "; start the node with: baton setup --start"
             return "for the cut-over, see postfix.md in the manual" + start
         }
-        guard formerNode == nil, AdminClient.local(dataDirectory).isAnswering,
+        guard replacedNodeName == nil, AdminClient.local(dataDirectory).isAnswering,
             previousDeployment?.configuration.changesRequiringRestart(to: newDeployment.configuration).isEmpty == true
         else {
             return "to start the node, run: "
-                + (files.isServiceDirectory ? "baton setup --start" : "baton serve" + nodeOption)
+                + (files.isUsedBySystemdService ? "baton setup --start" : "baton serve" + configOptionSuffix)
         }
-        if plan.host != nil, !needsInvitation, !isJoining, try isCoveredByConfigApply { return nil }
-        return "to apply the change, run: baton reload" + nodeOption
+        if plan.ownHost != nil, !needsInvitation, !isJoining, try isCoveredByConfigApply { return nil }
+        return "to apply the change, run: baton reload" + configOptionSuffix
     }
 
     func stepsForOtherHosts() throws -> [String] {
-        guard plan.host != nil else { return [] }
+        guard plan.ownHost != nil else { return [] }
         var steps: [String] = []
         if needsInvitation {
             steps.append(try invitation())
         } else if try isCoveredByConfigApply {
             let path = files.configurationPath.shellQuoted
-            steps.append("to apply the change on all hosts, run: baton config apply \(path)\(nodeOption)")
+            steps.append("to apply the change on all hosts, run: baton config apply \(path)\(configOptionSuffix)")
         } else {
             steps.append("each host has its own name, addresses and certificate: run setup on the others too")
         }
@@ -83,15 +84,15 @@ struct SetupAdvice {
             return "configure the other hosts with the same secret"
         }
         let starts = arguments.has("start")
-        if !starts { try invitation.includeSettings(of: draft.optionsBeforeConversion ?? draft.options) }
-        let others = plan.hosts.filter { $0 != plan.host }.joined(separator: ", ")
+        if !starts { try invitation.includeSettings(of: draft.stateBeforePostfixImport ?? draft.options) }
+        let others = plan.hosts.filter { $0 != plan.ownHost }.joined(separator: ", ")
         let zone = newDeployment.configuration.node.zone == nil ? "" : " --zone ITS-ZONE"
         let more =
             arguments.text("from-postfix").map { " --from-postfix \($0.shellQuoted)" } ?? (starts ? " --start" : "")
         return """
             once this node runs, run this on \(others) (keep it private: it contains the cluster's secret):
 
-                baton setup \(invitation.text)\(zone)\(more)
+                baton setup \(invitation.base64Encoded)\(zone)\(more)
 
             mail is accepted once \(min(3, plan.hosts.count)) nodes are connected; to wait for all nodes, run: baton wait
             """

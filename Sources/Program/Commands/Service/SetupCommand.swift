@@ -62,19 +62,19 @@ private func setUp(_ arguments: Arguments) async throws -> Int32 {
         directory: arguments.text("directory").map { $0 == "." ? $0 : SetupFiles.absolute($0) } ?? "/etc/baton")
     let path = files.configurationPath
     if let topic = arguments.text("print") {
-        if let other = arguments.setupOption(besides: ["print", "directory"]) {
+        if let other = arguments.firstGivenSetupOption(besides: ["print", "directory"]) {
             throw UsageError("--print changes nothing: run setup with --\(other) first")
         }
-        Output.write(try Deployment(path).text(of: topic))
+        Output.write(try DeploymentRequirements(path).text(of: topic))
         return 0
     }
     if arguments.has("certificate-file"), invitation == nil,
-        arguments.setupOption(besides: ["certificate-file", "key-file", "directory"]) == nil,
+        arguments.firstGivenSetupOption(besides: ["certificate-file", "key-file", "directory"]) == nil,
         try renewCertificate(files, arguments)
     {
         return 0
     }
-    if arguments.has("start"), arguments.has("from-postfix") || !files.isServiceDirectory {
+    if arguments.has("start"), arguments.has("from-postfix") || !files.isUsedBySystemdService {
         throw UsageError("--start conflicts with --from-postfix and --directory; start the node yourself")
     }
     let draft: SetupDraft
@@ -85,7 +85,7 @@ private func setUp(_ arguments: Arguments) async throws -> Int32 {
     }
     if arguments.has("dry-run") {
         Output.write(draft.options.file.bytes)
-        Output.write(draft.conversionReport, to: STDERR_FILENO)
+        Output.write(draft.postfixDifferencesReport, to: STDERR_FILENO)
         printNotes(of: draft)
     } else {
         try install(draft, in: files, isJoining: invitation != nil)
@@ -96,36 +96,36 @@ private func setUp(_ arguments: Arguments) async throws -> Int32 {
 private func install(_ draft: SetupDraft, in files: SetupFiles, isJoining: Bool) throws {
     let (path, file, starts) = (files.configurationPath, draft.options.file, draft.options.arguments.has("start"))
     // The options may be about to repair an invalid file.
-    let before = draft.previousConfiguration == nil ? nil : try? Deployment(path)
+    let before = draft.previousConfiguration == nil ? nil : try? DeploymentRequirements(path)
     let changes = try draft.previousConfiguration?.changes(to: file) ?? []
-    Output.write(draft.conversionReport)
+    Output.write(draft.postfixDifferencesReport)
     let isChanged = try files.install(file.bytes, files: draft.options.filesToWrite)
     Output.writeLine(isChanged ? "wrote \(path)" : "\(path) is unchanged")
     for change in changes { Output.writeLine("    " + printable(change)) }
     printNotes(of: draft)
     warnOfCertificateNames(file, in: files.directory)
-    let after = try Deployment(path)
+    let after = try DeploymentRequirements(path)
     let data = after.configuration.node.dataDirectory
     let advice = SetupAdvice(
         draft: draft, files: files, previousDeployment: before, newDeployment: after,
         dataDirectoryNodeName: owningNodeName(of: data))
-    if !isJoining { Output.write(after.summary(since: before)) }
+    if !isJoining { Output.write(after.newPortsAndURLs(since: before)) }
     if starts {
-        try startNode(files, replacing: advice.formerNode)
+        try restartNodeService(files, replacing: advice.replacedNodeName)
     } else if let step = try advice.stepForThisHost(isJoining: isJoining) {
         Output.writeLine(step)
     }
     for step in isJoining ? [] : try advice.stepsForOtherHosts() { Output.writeLine(step) }
-    if starts { examineNewNode(at: data) }
+    if starts { runDoctorOnNewNode(at: data) }
 }
 
 private func printNotes(of draft: SetupDraft) {
     for warning in draft.options.warnings { Output.writeError("warning: " + printable(warning)) }
-    for note in draft.options.notes { Output.writeError("note: " + printable(note)) }
+    for note in draft.options.operatorNotes { Output.writeError("note: " + printable(note)) }
 }
 
 extension Arguments {
-    func setupOption(besides allowed: Set<String>) -> String? {
+    func firstGivenSetupOption(besides allowed: Set<String>) -> String? {
         setupCommands.flatMap(\.options).map(\.name).first { has($0) && !allowed.contains($0) }
     }
 }
@@ -134,7 +134,7 @@ extension Arguments {
 private func renewCertificate(_ files: SetupFiles, _ arguments: Arguments) throws -> Bool {
     // A file with a syntax error is reported by the full setup.
     guard let file = try? files.existingConfiguration()?.file,
-        file.text.namedFiles.contains(where: { $0.name(in: files.directory) == "tls.pem" })
+        file.text.referencedFiles.contains(where: { $0.relativePath(in: files.directory) == "tls.pem" })
     else { return false }
     let given = ["tls.pem": arguments.text("certificate-file"), "tls.key": arguments.text("key-file")]
     _ = try files.install(file.bytes, files: given.compactMapValues { try $0.map(FileContent.readOrThrow) })
@@ -145,9 +145,9 @@ private func renewCertificate(_ files: SetupFiles, _ arguments: Arguments) throw
 }
 
 private func warnOfCertificateNames(_ file: ConfigurationEditor, in directory: String) {
-    guard file.string("smtp.certificateFile") == "tls.pem", let name = file.publicName?.lowercased(),
+    guard file.string("smtp.certificateFile") == "tls.pem", let name = file.publicHostname?.lowercased(),
         IPAddress(name) == nil,
-        let names = TLSCertificate(file: directory + "/tls.pem")?.names,
+        let names = TLSCertificate(file: directory + "/tls.pem")?.dnsNames,
         !names.contains(name), !names.contains("*." + (name.split(atFirst: ".")?.after ?? ""))
     else { return }
     Output.writeError(

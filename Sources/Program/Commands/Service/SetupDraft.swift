@@ -8,13 +8,13 @@ internal import Primitives
 struct SetupDraft {
     /// The existing file, unless it is a placeholder or is replaced.
     let previousConfiguration: ConfigurationEditor?
-    private(set) var options: SetupOptions
+    private(set) var options: SetupOptionApplier
     /// The settings before a conversion from Postfix, which each invited host repeats by itself.
-    private(set) var optionsBeforeConversion: SetupOptions?
+    private(set) var stateBeforePostfixImport: SetupOptionApplier?
     /// The differences from Postfix.
-    private(set) var conversionReport = ""
+    private(set) var postfixDifferencesReport = ""
 
-    private static let hostOptions: Set = [
+    private static let hostSpecificOptionNames: Set = [
         "hosts", "node", "zone", "hostname", "directory", "data", "replace", "start", "dry-run",
     ]
 
@@ -29,16 +29,17 @@ struct SetupDraft {
         let plan = try Self.plan(
             arguments, invitation, previousConfiguration.map(ClusterPlan.init) ?? ClusterPlan(), isAsking)
         let start =
-            try previousConfiguration ?? SetupTemplate.relay(isMember: plan.host != nil, hostname: ownHostName())
-        options = SetupOptions(
+            try previousConfiguration
+            ?? SetupTemplate.relayConfiguration(isMember: plan.ownHost != nil, hostname: ownHostName())
+        options = SetupOptionApplier(
             arguments: arguments, directory: files.directory, promptsForMissingOptions: isAsking, file: start)
         try plan.write(to: &options.file, directory: files.directory)
         try applyHostOptions()
-        if plan.host != nil { try chooseSecret(invitation?.secret) }
-        if let invitation { try await accept(invitation) } else { try options.apply() }
+        if plan.ownHost != nil { try chooseClusterSecret(invitation?.secret) }
+        if let invitation { try await applyInvitation(invitation) } else { try options.apply() }
         if let postfix { try importPostfixConfiguration(postfix) }
         guard let existing, previousConfiguration == nil || invitation != nil || postfix != nil else { return }
-        let lost = existing.edits(lostIn: options.file)
+        let lost = existing.operatorSettings(lostIn: options.file)
         guard lost.isEmpty else {
             throw CommandFailure(
                 "\(files.configurationPath) was not changed: the settings of \(postfix ?? "the cluster") would replace "
@@ -55,18 +56,20 @@ struct SetupDraft {
         _ arguments: Arguments, _ invitation: Invitation?, _ former: ClusterPlan, _ isAsking: Bool
     ) throws -> ClusterPlan {
         let question = "All hosts of the cluster, separated by commas (empty: only this one)"
-        let answer = arguments.text("hosts") ?? (isAsking ? SetupOptions.ask(question) : nil)
+        let answer = arguments.text("hosts") ?? (isAsking ? SetupOptionApplier.ask(question) : nil)
         let node = arguments.text("node")
-        if let member = former.host, let node, node != member { throw leavingClusterError }
-        guard let hosts = answer?.listItems.map(ClusterPlan.hostEntry) ?? invitation?.hosts else { return former }
+        if let member = former.ownHost, let node, node != member { throw leavingClusterError }
+        guard let hosts = answer?.listItems.map(ClusterPlan.removingDefaultPort) ?? invitation?.hosts else {
+            return former
+        }
         guard hosts.count != 1, Set(hosts).count == hosts.count else {
             throw UsageError("--hosts: expected three or more different hosts; for a single node, omit the option")
         }
-        guard let member = former.host else {
-            return ClusterPlan(hosts: hosts, host: hosts.isEmpty ? nil : try thisHost(of: hosts, node))
+        guard let member = former.ownHost else {
+            return ClusterPlan(hosts: hosts, ownHost: hosts.isEmpty ? nil : try thisHost(of: hosts, node))
         }
         if hosts.isEmpty || former.hosts.contains(member) && !hosts.contains(member) { throw leavingClusterError }
-        return ClusterPlan(hosts: hosts, host: member)
+        return ClusterPlan(hosts: hosts, ownHost: member)
     }
 
     private mutating func applyHostOptions() throws {
@@ -77,12 +80,12 @@ struct SetupDraft {
         if let data = arguments.text("data") {
             try options.file.set("node.dataDirectory", to: SetupFiles.absolute(data))
         }
-        try options.file.update("node.zone", arguments.text("zone"))
-        try options.file.update("smtp.hostname", arguments.text("hostname"))
+        try options.file.applyOptionValue("node.zone", arguments.text("zone"))
+        try options.file.applyOptionValue("smtp.hostname", arguments.text("hostname"))
     }
 
     /// A member's secret never changes. A new member gets the invitation's, or else an existing or a new one.
-    private mutating func chooseSecret(_ invited: String?) throws {
+    private mutating func chooseClusterSecret(_ invited: String?) throws {
         let known = options.file.strings("cluster.secretFiles").compactMap { name in
             FileContent.read(name.hasPrefix(bytes: "/") ? name : "\(options.directory)/\(name)")
                 .flatMap {
@@ -91,16 +94,20 @@ struct SetupDraft {
         }
         if invited.map(known.contains) ?? !known.isEmpty { return }
         if previousConfiguration?.has("cluster.secretFiles") != true {
-            options.filesToWrite["cluster.secret"] = Array(((invited ?? SetupOptions.newSecret()) + "\n").utf8)
+            options.filesToWrite["cluster.secret"] = Array(((invited ?? SetupOptionApplier.newSecret()) + "\n").utf8)
         } else if invited != nil {
             throw Self.leavingClusterError
         }
     }
 
     /// Takes the shared settings from the invitation, or from a running node.
-    private mutating func accept(_ invitation: Invitation) async throws {
-        let (own, sharedOption) = (options.file, options.arguments.setupOption(besides: Self.hostOptions))
-        if invitation.hasSettings, sharedOption != nil || invitation.loginFiles.allSatisfy(options.exists) {
+    private mutating func applyInvitation(_ invitation: Invitation) async throws {
+        let (own, sharedOption) = (
+            options.file, options.arguments.firstGivenSetupOption(besides: Self.hostSpecificOptionNames)
+        )
+        if invitation.hasSettings,
+            sharedOption != nil || invitation.upstreamSecretFiles.allSatisfy(options.fileExistsOrIsStaged)
+        {
             options.file = try invitation.configuration(for: options)
             return try options.apply()
         }
@@ -110,7 +117,7 @@ struct SetupDraft {
         let (text, files) = try await JoinSettings.fetch(invitation, for: own, directory: options.directory)
         options.file = try ConfigurationEditor(text)
         options.filesToWrite.merge(files) { secret, _ in secret }
-        if !options.arguments.has("hostname") { try options.file.adoptPublicName() }
+        if !options.arguments.has("hostname") { try options.file.usePublicNameAsHostname() }
     }
 
     private mutating func importPostfixConfiguration(_ directory: String) throws {
@@ -130,7 +137,7 @@ struct SetupDraft {
             }
             return range
         }
-        let (postfix, balancer) = (try PostfixDirectory(directory), options.balancers.joined(separator: ","))
+        let (postfix, balancer) = (try PostfixDirectory(directory), options.loadBalancerNetworks.joined(separator: ","))
         let conversion: PostfixConversion
         do throws(ImportFailure) {
             conversion = try PostfixConversion(
@@ -138,20 +145,22 @@ struct SetupDraft {
         } catch {
             throw CommandFailure("cannot convert \(directory): \(error.text)")
         }
-        (optionsBeforeConversion, conversionReport) = (options, conversion.report)
-        options.file = try SetupTemplate.file(for: own, sections: conversion.configurationLines)
+        (stateBeforePostfixImport, postfixDifferencesReport) = (options, conversion.report)
+        options.file = try SetupTemplate.makeConfiguration(for: own, sections: conversion.configurationLines)
         for section in ["senderReputation", "health", "admin", "api", "tracking"] {
             try options.file.setMembers(section, own[section] ?? [:])
         }
         try applyHostOptions()
-        options.filesToWrite.merge(conversion.files) { $1 }
-        options.filesToWrite["postfix-differences.txt"] = Array(conversionReport.utf8)
+        options.filesToWrite.merge(conversion.generatedFiles) { $1 }
+        options.filesToWrite["postfix-differences.txt"] = Array(postfixDifferencesReport.utf8)
     }
 }
 
 extension PostfixConversion {
     fileprivate var report: String {
-        var lines = differences.isEmpty ? [] : ["Differences from Postfix:"] + differences.map { "- " + printable($0) }
+        var lines =
+            behaviourDifferences.isEmpty
+            ? [] : ["Differences from Postfix:"] + behaviourDifferences.map { "- " + printable($0) }
         if !ignoredSettings.isEmpty {
             lines.append("Not needed in Baton: " + printable(ignoredSettings.joined(separator: ", ")))
         }

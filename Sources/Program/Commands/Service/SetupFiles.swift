@@ -11,7 +11,7 @@ struct SetupFiles {
     var configurationPath: String { directory + "/baton.json5" }
 
     /// Whether `baton.service` reads these files.
-    var isServiceDirectory: Bool { FileAccess.resolved(directory) == FileAccess.resolved("/etc/baton") }
+    var isUsedBySystemdService: Bool { FileAccess.resolved(directory) == FileAccess.resolved("/etc/baton") }
 
     /// The node resolves a relative path against the configuration's directory, and not the working directory.
     static func absolute(_ path: String) -> String {
@@ -21,7 +21,7 @@ struct SetupFiles {
     func existingConfiguration() throws -> ExistingConfiguration? {
         guard let bytes = FileContent.read(configurationPath) else {
             if errno == ENOENT { return nil }
-            throw Self.failure(configurationPath)
+            throw Self.errnoFailure(configurationPath)
         }
         return try ExistingConfiguration(bytes)
     }
@@ -49,7 +49,7 @@ struct SetupFiles {
             guard FileContent.read(path) != text else { return !written.isEmpty }
             let target = FileAccess.resolved(path)
             _ = try backUpExistingFile(path)
-            guard rename(draft, path) == 0 else { throw Self.failure(path) }
+            guard rename(draft, path) == 0 else { throw Self.errnoFailure(path) }
             if FileAccess.resolved(path) != target {
                 Output.writeError("note: \(path) is no longer a link to \(target), which was not changed")
             }
@@ -71,7 +71,7 @@ struct SetupFiles {
     private func backUpExistingFile(_ path: String) throws -> Bool {
         guard access(path, F_OK) == 0 else { return false }
         unlink(path + ".before")
-        guard link(path, path + ".before") == 0 else { throw Self.failure(path) }
+        guard link(path, path + ".before") == 0 else { throw Self.errnoFailure(path) }
         return true
     }
 
@@ -83,7 +83,7 @@ struct SetupFiles {
         let draft = path + ".part"
         unlink(draft)
         guard FileContent.create(bytes, at: draft), chownToServiceUser(draft), rename(draft, path) == 0 else {
-            throw Self.failure(path)
+            throw Self.errnoFailure(path)
         }
     }
 
@@ -92,7 +92,7 @@ struct SetupFiles {
         if access(parent, F_OK) != 0 {
             if parent != directory { try makeParent(of: parent) }
             do throws(FileError) { try makeDirectory(parent) } catch { throw CommandFailure(error.description) }
-            guard chownToServiceUser(parent) else { throw Self.failure(parent) }
+            guard chownToServiceUser(parent) else { throw Self.errnoFailure(parent) }
         }
         guard FileAccess.isInside(FileAccess.resolved(parent), FileAccess.resolved(directory)) else {
             throw CommandFailure("\(parent) leads out of \(directory); copy \(path) yourself")
@@ -104,7 +104,7 @@ struct SetupFiles {
         return lchown(path, user.pointee.pw_uid, user.pointee.pw_gid) == 0
     }
 
-    static func failure(_ path: String) -> CommandFailure {
+    static func errnoFailure(_ path: String) -> CommandFailure {
         let remedy = errno == EACCES ? "; run setup as root, or choose another --directory" : ""
         return CommandFailure("\(path): \(String(cString: strerror(errno)))\(remedy)")
     }

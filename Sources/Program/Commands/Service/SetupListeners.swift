@@ -3,10 +3,10 @@ internal import EventLoop
 internal import Primitives
 
 /// The SMTP listeners, and who may use them. `listener` is a path, such as `smtp.listeners.0`.
-extension SetupOptions {
+extension SetupOptionApplier {
     private static let defaultHealthSettings: JSON = ["listen": "0.0.0.0:7481"]
 
-    var listeners: [String] { file.itemPaths("smtp.listeners") }
+    var listenerPaths: [String] { file.itemPaths("smtp.listeners") }
 
     func address(ofListener listener: String) -> HostPort? {
         file.string("\(listener).address").flatMap(HostPort.init(text:))
@@ -14,17 +14,20 @@ extension SetupOptions {
 
     /// The listeners that setup maintains: the first that needs no login, preferably one that other hosts can reach, and
     /// those that differ from it only in their port.
-    var relayListeners: [String] {
-        let plain = listeners.filter {
+    var relayListenerPaths: [String] {
+        let plain = listenerPaths.filter {
             file.string("\($0).authentication") != "required" && file.string("\($0).tls") != "implicit"
         }
         guard let first = plain.first(where: { address(ofListener: $0)?.isLoopback == false }) ?? plain.first else {
             return []
         }
-        return plain.filter { copy(of: $0, port: 0).sortedBytes == copy(of: first, port: 0).sortedBytes }
+        return plain.filter {
+            copiedListenerSettings(of: $0, port: 0).sortedBytes
+                == copiedListenerSettings(of: first, port: 0).sortedBytes
+        }
     }
 
-    private func copy(of listener: String?, port: UInt16) -> JSON {
+    private func copiedListenerSettings(of listener: String?, port: UInt16) -> JSON {
         let host = listener.flatMap(address(ofListener:))?.host ?? "127.0.0.1"
         let others = listener.flatMap { file[$0] }?.entries.filter { $0.name != "address" } ?? []
         return .members([("address", .text(HostPort(host: host, port: port).description))] + others)
@@ -32,33 +35,36 @@ extension SetupOptions {
 
     /// The networks that may relay, besides this machine.
     var relayNetworks: [String] {
-        let own = SetupTemplate.loopback + ["127.0.0.1", "127.0.0.1/32", "::1/128"]
+        let own = SetupTemplate.loopbackNetworks + ["127.0.0.1", "127.0.0.1/32", "::1/128"]
         return file.strings("smtp.relayFrom").filter { !own.contains($0) }
     }
 
-    var balancers: [String] { listeners.map { file.strings("\($0).proxyProtocol") }.first { !$0.isEmpty } ?? [] }
+    var loadBalancerNetworks: [String] {
+        listenerPaths.map { file.strings("\($0).proxyProtocol") }.first { !$0.isEmpty } ?? []
+    }
 
-    private var servesOtherHosts: Bool { !relayNetworks.isEmpty || !balancers.isEmpty }
+    private var servesOtherHosts: Bool { !relayNetworks.isEmpty || !loadBalancerNetworks.isEmpty }
 
     /// Replaces the lists that are not nil. The listeners leave loopback when the first other host needs them.
     mutating func applyAccess(relayFrom: [String]?, balancers: [String]?) throws {
         guard relayFrom != nil || balancers != nil else { return }
         let servedOthers = servesOtherHosts
-        if let balancers { try setBalancers(balancers) }
+        if let balancers { try setLoadBalancerNetworks(balancers) }
         if let relayFrom { try setRelayNetworks(relayFrom) }
-        if servesOtherHosts, !servedOthers { try moveListeners(from: "127.0.0.1", to: "0.0.0.0") }
+        if servesOtherHosts, !servedOthers { try changeListenerHost(from: "127.0.0.1", to: "0.0.0.0") }
         // Logins, client certificates and reports by mail also come from other hosts.
-        let isPlain = relayListeners.allSatisfy { Set(file.keys($0)).isSubset(of: ["address", "tls"]) }
+        let isPlain = relayListenerPaths.allSatisfy { Set(file.keys($0)).isSubset(of: ["address", "tls"]) }
         if servedOthers, !servesOtherHosts, isPlain, !file.has("feedback.domain") {
-            try moveListeners(from: "0.0.0.0", to: "127.0.0.1")
+            try changeListenerHost(from: "0.0.0.0", to: "127.0.0.1")
         }
-        if servesOtherHosts, relayListeners.allSatisfy({ address(ofListener: $0)?.isLoopback == true }) {
-            notes.append("other hosts cannot relay yet: in smtp.listeners, give a listener an address that they reach")
+        if servesOtherHosts, relayListenerPaths.allSatisfy({ address(ofListener: $0)?.isLoopback == true }) {
+            operatorNotes.append(
+                "other hosts cannot relay yet: in smtp.listeners, give a listener an address that they reach")
         }
     }
 
-    private mutating func moveListeners(from former: String, to host: String) throws {
-        for listener in relayListeners {
+    private mutating func changeListenerHost(from former: String, to host: String) throws {
+        for listener in relayListenerPaths {
             guard let address = address(ofListener: listener), address.host == former else { continue }
             try file.set("\(listener).address", to: "\(host):\(address.port)")
         }
@@ -69,30 +75,31 @@ extension SetupOptions {
         try file.setStrings("smtp.relayFrom", to: all.filter { !former.contains($0) } + networks)
         let (removed, added) = (former.filter { !networks.contains($0) }, networks.filter { !all.contains($0) })
         if !removed.isEmpty {
-            notes.append("--relay-from replaces the list, so \(formatList(removed)) may no longer relay")
+            operatorNotes.append("--relay-from replaces the list, so \(formatList(removed)) may no longer relay")
         }
-        if !added.isEmpty, balancers.isEmpty {
-            notes.append(
+        if !added.isEmpty, loadBalancerNetworks.isEmpty {
+            operatorNotes.append(
                 "\(formatList(added)) may send without a login, as may anyone behind a NAT gateway or balancer there; "
                     + "name a balancer with --balancer")
         }
     }
 
-    private mutating func setBalancers(_ new: [String]) throws {
-        let former = balancers
+    private mutating func setLoadBalancerNetworks(_ new: [String]) throws {
+        let former = loadBalancerNetworks
         let balanced =
             former.isEmpty
-            ? relayListeners + submissionListeners : listeners.filter { file.strings("\($0).proxyProtocol") == former }
+            ? relayListenerPaths + submissionListenerPaths
+            : listenerPaths.filter { file.strings("\($0).proxyProtocol") == former }
         for path in balanced.map({ "\($0).proxyProtocol" }) {
             if new.isEmpty { try file.remove(path) } else { try file.setStrings(path, to: new) }
         }
         if new.isEmpty {
             guard !former.isEmpty, file.has("health", Self.defaultHealthSettings) else { return }
-            for comment in ExistingConfiguration.healthComments { try file.removeComment(comment) }
+            for comment in ExistingConfiguration.healthListenerComments { try file.removeComment(comment) }
             try file.remove("health")
         } else if let listen = file.string("health.listen") {
             guard HostPort(text: listen)?.isLoopback == true else { return }
-            notes.append(
+            operatorNotes.append(
                 "health.listen stays on \(listen); a balancer on another host needs an address that it reaches")
         } else {
             try file.setMembers("health", Self.defaultHealthSettings)
@@ -101,32 +108,34 @@ extension SetupOptions {
 
     mutating func applyPorts() throws {
         for port in try ports("port") {
-            if listeners(on: port).isEmpty { try addListener(on: port) }
-            if servesOtherHosts, listeners(on: port).allSatisfy({ address(ofListener: $0)?.isLoopback == true }) {
-                notes.append("port \(port) stays on loopback; for other hosts, change its address in smtp.listeners")
+            if listenerPaths(on: port).isEmpty { try addListener(on: port) }
+            if servesOtherHosts, listenerPaths(on: port).allSatisfy({ address(ofListener: $0)?.isLoopback == true }) {
+                operatorNotes.append(
+                    "port \(port) stays on loopback; for other hosts, change its address in smtp.listeners")
             }
         }
         for port in try ports("remove-port") {
-            let found = listeners(on: port)
+            let found = listenerPaths(on: port)
             for listener in found.reversed() { try file.remove(listener) }
             if found.isEmpty {
-                notes.append("no SMTP listener has port \(port)")
+                operatorNotes.append("no SMTP listener has port \(port)")
             } else if port == 2525 {
-                notes.append("baton sendmail uses port 2525, unless /etc/baton-sendmail.conf names another server")
+                operatorNotes.append(
+                    "baton sendmail uses port 2525, unless /etc/baton-sendmail.conf names another server")
             }
         }
     }
 
     private mutating func addListener(on port: UInt16) throws {
-        try file.insert(copy(of: relayListeners.first, port: port), into: "smtp.listeners")
+        try file.insert(copiedListenerSettings(of: relayListenerPaths.first, port: port), into: "smtp.listeners")
         guard port == 465 || port == 587 else { return }
         let expected = port == 465 ? "implicit TLS" : "a required login"
-        notes.append(
+        operatorNotes.append(
             "port \(port) is an ordinary relay port, without \(expected); for TLS and logins on port 587, "
                 + "use --remove-port \(port) --services submission")
     }
 
-    func listeners(on port: UInt16) -> [String] { listeners.filter { address(ofListener: $0)?.port == port } }
+    func listenerPaths(on port: UInt16) -> [String] { listenerPaths.filter { address(ofListener: $0)?.port == port } }
 
     private func ports(_ option: String) throws -> [UInt16] {
         try arguments.texts(option).flatMap(\.listItems).map { text in

@@ -4,10 +4,10 @@ internal import Routing
 internal import SMTP
 
 /// The forced sender, and the sender of bounces.
-extension SetupOptions {
-    private static let bounceSenderPath = "delivery.bounces.from"
+extension SetupOptionApplier {
+    private static let bounceSenderSettingPath = "delivery.bounces.from"
 
-    mutating func applySenders() throws {
+    mutating func applySenderOptions() throws {
         let clients = arguments.texts("client").flatMap(\.listItems)
         if arguments.has("client"), clients.isEmpty || !arguments.has("force-sender") {
             throw UsageError("--client needs an address or network, and --force-sender")
@@ -17,33 +17,35 @@ extension SetupOptions {
         }
         if let sender = arguments.text("force-sender") {
             // Each network gets its own rule, because lists of networks cannot be ordered from wide to narrow.
-            let groups = clients.isEmpty || senderRule(for: clients) != nil ? [clients] : clients.map { [$0] }
+            let groups = clients.isEmpty || forcedSenderRulePath(for: clients) != nil ? [clients] : clients.map { [$0] }
             for group in groups {
                 if sender.isEmpty { try stopForcingSender(on: group) } else { try forceSender(sender, on: group) }
             }
             if !sender.isEmpty { explainEffects(of: sender, on: clients) }
         }
-        try file.update(Self.bounceSenderPath, arguments.text("bounce-from"))
+        try file.applyOptionValue(Self.bounceSenderSettingPath, arguments.text("bounce-from"))
     }
 
     /// The rewrite rules that only force a sender.
-    private var senderRules: [String] {
+    private var forcedSenderRulePaths: [String] {
         file.itemPaths("rewrite").filter {
             Set(file.keys($0)).subtracting(["client", "continue"]) == ["envelopeSender", "fromAddress"]
         }
     }
 
-    private var continuingSenderRules: [String] { senderRules.filter { file.has("\($0).continue", .flag(true)) } }
+    private var senderRulePathsWithContinue: [String] {
+        forcedSenderRulePaths.filter { file.has("\($0).continue", .bool(true)) }
+    }
 
-    private func senderRule(for clients: [String]) -> String? {
-        senderRules.first { Set(file.strings("\($0).client").networks) == Set(clients.networks) }
+    private func forcedSenderRulePath(for clients: [String]) -> String? {
+        forcedSenderRulePaths.first { Set(file.strings("\($0).client").networks) == Set(clients.networks) }
     }
 
     private mutating func forceSender(_ sender: String, on clients: [String]) throws {
         guard let address = Address(addressOrDomain: sender) else {
             throw UsageError("--force-sender: expected a mail address or @DOMAIN, got \(sender)")
         }
-        let rule = senderRule(for: clients)
+        let rule = forcedSenderRulePath(for: clients)
         let former = rule.flatMap { file.string("\($0).envelopeSender") }
         let senders: JSON = ["envelopeSender": sender, "fromAddress": sender]
         if let rule {
@@ -54,14 +56,16 @@ extension SetupOptions {
             try file.insert(condition.merging(senders).adding("continue", true), into: "rewrite", at: index)
         }
         // A provider that accepts only this sender would reject bounces from any other.
-        if clients.isEmpty, !address.localPart.isEmpty, [nil, former].contains(file.string(Self.bounceSenderPath)) {
-            try file.set(Self.bounceSenderPath, to: sender)
+        if clients.isEmpty, !address.localPart.isEmpty,
+            [nil, former].contains(file.string(Self.bounceSenderSettingPath))
+        {
+            try file.set(Self.bounceSenderSettingPath, to: sender)
         }
     }
 
     /// Later rules win, so a rule directly follows the wider ones, and precedes narrower ones and the operator's.
     private func indexOfNewRule(for network: AddressRange) -> Int {
-        let wider = continuingSenderRules.filter { rule in
+        let wider = senderRulePathsWithContinue.filter { rule in
             let networks = file.strings("\(rule).client").networks
             return networks.isEmpty || networks.contains { $0.covers(network) }
         }
@@ -69,20 +73,21 @@ extension SetupOptions {
     }
 
     private mutating func stopForcingSender(on clients: [String]) throws {
-        guard let rule = senderRule(for: clients) else {
-            let others = senderRules.map { file.strings("\($0).client").joined(separator: ",") }
+        guard let rule = forcedSenderRulePath(for: clients) else {
+            let others = forcedSenderRulePaths.map { file.strings("\($0).client").joined(separator: ",") }
                 .map { $0.isEmpty ? "no --client" : "--client \($0)" }
-            let remedy = others.isEmpty ? "see rewrite in the file" : "to remove another, give \(others.listed("or"))"
-            return notes.append(
+            let remedy =
+                others.isEmpty ? "see rewrite in the file" : "to remove another, give \(others.joinedAsList("or"))"
+            return operatorNotes.append(
                 "no rule forces a sender for \(clients.isEmpty ? "all clients" : formatList(clients)); \(remedy)")
         }
         // The operator may have chosen the same address with --bounce-from, so it stays.
-        if clients.isEmpty, !arguments.has("bounce-from"), let sender = file.string(Self.bounceSenderPath),
+        if clients.isEmpty, !arguments.has("bounce-from"), let sender = file.string(Self.bounceSenderSettingPath),
             sender == file.string("\(rule).envelopeSender")
         {
-            notes.append("bounces are still sent from \(sender); to undo that too, use --bounce-from ''")
+            operatorNotes.append("bounces are still sent from \(sender); to undo that too, use --bounce-from ''")
         }
-        try file.prune(rule)
+        try file.removeWithEmptyParents(rule)
     }
 
     private mutating func explainEffects(of sender: String, on clients: [String]) {
@@ -95,17 +100,17 @@ extension SetupOptions {
                     + "which may leave by another upstream. Route by client or user, or narrow the rule with --client")
         }
         let mailbox = sender.hasPrefix("@") ? "the same name \(sender)" : sender
-        notes.append("replies and bounces for \(mail) now go to \(mailbox); use a mailbox that somebody reads")
+        operatorNotes.append("replies and bounces for \(mail) now go to \(mailbox); use a mailbox that somebody reads")
         let own = file.itemPaths("rewrite").filter {
-            $0 != senderRule(for: clients) && !continuingSenderRules.contains($0)
+            $0 != forcedSenderRulePath(for: clients) && !senderRulePathsWithContinue.contains($0)
         }
         if own.flatMap(file.keys).contains(where: ["envelopeSender", "fromAddress", "from"].contains) {
-            notes.append("your own rules in rewrite still set the sender of the mail that they match")
+            operatorNotes.append("your own rules in rewrite still set the sender of the mail that they match")
         }
         let relaying = file.strings("smtp.relayFrom").networks
         for (client, network) in zip(clients, clients.networks)
         where !relaying.contains(where: { $0.covers(network) || network.covers($0) }) {
-            notes.append("\(client) is not in smtp.relayFrom; unless it logs in, add it to --relay-from")
+            operatorNotes.append("\(client) is not in smtp.relayFrom; unless it logs in, add it to --relay-from")
         }
     }
 

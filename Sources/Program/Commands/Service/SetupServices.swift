@@ -2,11 +2,11 @@ internal import Configuration
 internal import Primitives
 
 /// The certificate, the submission port, and the HTTP listeners.
-extension SetupOptions {
-    private enum Service: String, CaseIterable {
+extension SetupOptionApplier {
+    private enum HTTPListenerKind: String, CaseIterable {
         case api, tracking, dashboard, feedback
 
-        var section: String { self == .dashboard ? "admin" : rawValue }
+        var configurationSection: String { self == .dashboard ? "admin" : rawValue }
         var worksOnLoopback: Bool { self == .api || self == .dashboard }
         var port: Int {
             switch self {
@@ -22,7 +22,7 @@ extension SetupOptions {
 
     mutating func applyServices() throws {
         let wanted = arguments.text("services")?.listItems
-        let optional: [Service] = [.api, .tracking, .dashboard]
+        let optional: [HTTPListenerKind] = [.api, .tracking, .dashboard]
         if let unknown = wanted?.first(where: { $0 != "submission" && !optional.map(\.rawValue).contains($0) }) {
             throw UsageError("--services: expected submission, api, tracking or dashboard, got \(unknown)")
         }
@@ -31,13 +31,15 @@ extension SetupOptions {
         if wanted?.contains("submission") == false { try disableSubmission() }
         try applyCertificate()
         if wanted?.contains("submission") == true { try enableSubmission() }
-        if hasFeedback, ["feedback-topic", "feedback-file"].contains(where: arguments.has) { try enable(.feedback) }
+        if hasUpstreamWithFeedback, ["feedback-topic", "feedback-file"].contains(where: arguments.has) {
+            try enable(.feedback)
+        }
         for service in optional where wanted?.contains(service.rawValue) == true { try enable(service) }
     }
 
     // MARK: The certificate
 
-    private func certificate(of section: String = "smtp") -> JSON? {
+    private func certificateSettings(of section: String = "smtp") -> JSON? {
         file["\(section).certificateFile"].map {
             ["certificateFile": $0, "privateKeyFile": file["\(section).privateKeyFile"]]
         }
@@ -55,46 +57,54 @@ extension SetupOptions {
         // Copy the certificate and key, because the node's user usually cannot read the originals.
         filesToWrite["tls.pem"] = try arguments.text("certificate-file").map(FileContent.readOrThrow)
         filesToWrite["tls.key"] = try arguments.text("key-file").map(FileContent.readOrThrow)
-        let (former, isGiven) = (certificate(), filesToWrite["tls.pem"] != nil || filesToWrite["tls.key"] != nil)
+        let (former, isGiven) = (
+            certificateSettings(), filesToWrite["tls.pem"] != nil || filesToWrite["tls.key"] != nil
+        )
         if name == "", !isGiven { return try removeCertificate() }
         if isGiven || name != nil && former == nil {
-            guard exists("tls.pem"), exists("tls.key"), name != "", name != nil || former != nil else {
+            guard fileExistsOrIsStaged("tls.pem"), fileExistsOrIsStaged("tls.key"), name != "",
+                name != nil || former != nil
+            else {
                 throw missingCertificate(for: "TLS")
             }
-            let sharing = Service.allCases.map(\.section).filter { former != nil && certificate(of: $0) == former }
+            let sharing = HTTPListenerKind.allCases.map(\.configurationSection).filter {
+                former != nil && certificateSettings(of: $0) == former
+            }
             for section in ["smtp"] + sharing { try file.setMembers(section, Self.copiedCertificateSettings) }
             if former == nil { try changeTLS(from: "off", to: "optional") }
         }
-        if let name, name != file.publicName { try setPublicName(name) }
+        if let name, name != file.publicHostname { try setPublicName(name) }
     }
 
     private mutating func changeTLS(from former: String, to mode: String) throws {
-        for listener in relayListeners where file.string("\(listener).tls") ?? "off" == former {
+        for listener in relayListenerPaths where file.string("\(listener).tls") ?? "off" == former {
             try file.set("\(listener).tls", to: mode)
         }
     }
 
     private mutating func setPublicName(_ name: String) throws {
-        let label = ConfigurationEditor.publicNameLabel
-        if let former = file.publicName {
+        let label = ConfigurationEditor.publicNameCommentPrefix
+        if let former = file.publicHostname {
             try file.replaceInComment(label + former, with: label + name)
             if file.string("tracking.url") == "https://\(former)" {
                 try file.set("tracking.url", to: "https://\(name)")
             }
             if file.hostname == former, !arguments.has("hostname") {
-                notes.append("the host name is still \(former); to change it, use --hostname")
+                operatorNotes.append("the host name is still \(former); to change it, use --hostname")
             }
         } else {
             try file.addComment(Array((label + name).utf8), after: "smtp.privateKeyFile")
         }
-        if !arguments.has("hostname") { try file.adoptPublicName() }
+        if !arguments.has("hostname") { try file.usePublicNameAsHostname() }
     }
 
     private mutating func removeCertificate() throws {
-        guard let name = file.publicName else { return }
-        try file.removeComment(ConfigurationEditor.publicNameLabel + name)
-        guard certificate() == Self.copiedCertificateSettings else { return }
-        if let service = Service.allCases.first(where: { certificate(of: $0.section) == certificate() }) {
+        guard let name = file.publicHostname else { return }
+        try file.removeComment(ConfigurationEditor.publicNameCommentPrefix + name)
+        guard certificateSettings() == Self.copiedCertificateSettings else { return }
+        if let service = HTTPListenerKind.allCases.first(where: {
+            certificateSettings(of: $0.configurationSection) == certificateSettings()
+        }) {
             throw missingCertificate(for: service.rawValue)
         }
         for (key, _) in Self.copiedCertificateSettings.entries { try file.remove("smtp.\(key)") }
@@ -103,74 +113,80 @@ extension SetupOptions {
 
     // MARK: Submission
 
-    var submissionListeners: [String] { listeners.filter { file.string("\($0).authentication") == "required" } }
+    var submissionListenerPaths: [String] { listenerPaths.filter { file.string("\($0).authentication") == "required" } }
 
     private var submissionListenerSettings: JSON {
         let listener: JSON = ["address": "0.0.0.0:587", "tls": "required", "authentication": "required"]
-        return balancers.isEmpty ? listener : listener.adding("proxyProtocol", balancers)
+        return loadBalancerNetworks.isEmpty ? listener : listener.adding("proxyProtocol", loadBalancerNetworks)
     }
 
     private mutating func enableSubmission() throws {
-        let present = listeners(on: 587) + submissionListeners.filter { file.string("\($0).tls") != "implicit" }
+        let present = listenerPaths(on: 587) + submissionListenerPaths.filter { file.string("\($0).tls") != "implicit" }
         if let listener = present.first {
             guard !file.has(listener, submissionListenerSettings) else { return }
-            return notes.append("the listener on \(file.string("\(listener).address") ?? "") keeps its own settings")
+            return operatorNotes.append(
+                "the listener on \(file.string("\(listener).address") ?? "") keeps its own settings")
         }
-        guard certificate() != nil || file.has("smtp.certificates") else { throw missingCertificate(for: "submission") }
+        guard certificateSettings() != nil || file.has("smtp.certificates") else {
+            throw missingCertificate(for: "submission")
+        }
         try file.insert(submissionListenerSettings, into: "smtp.listeners")
     }
 
     private mutating func disableSubmission() throws {
-        for listener in submissionListeners.reversed() {
+        for listener in submissionListenerPaths.reversed() {
             try disable("submission", at: listener, isUnedited: file.has(listener, submissionListenerSettings))
         }
     }
 
     // MARK: HTTP
 
-    private var hasFeedback: Bool { file.itemPaths("upstreams").contains { file.has("\($0).feedback") } }
+    private var hasUpstreamWithFeedback: Bool { file.itemPaths("upstreams").contains { file.has("\($0).feedback") } }
 
     mutating func removeUnusedFeedbackListener() throws {
-        if !hasFeedback, isUnedited(.feedback) { try file.remove("feedback") }
+        if !hasUpstreamWithFeedback, hasGeneratedSettings(.feedback) { try file.remove("feedback") }
     }
 
     /// Without a certificate, a service listens only on loopback, so that no token crosses the network in the clear.
-    private func settings(of service: Service, _ certificate: JSON?) -> JSON {
+    private func settings(of service: HTTPListenerKind, _ certificate: JSON?) -> JSON {
         var settings: JSON = ["listen": "\(certificate == nil ? "127.0.0.1" : "0.0.0.0"):\(service.port)"]
-        if service == .tracking { settings = settings.adding("url", "https://\(file.publicName ?? "")") }
+        if service == .tracking { settings = settings.adding("url", "https://\(file.publicHostname ?? "")") }
         if service == .dashboard, !file.has("admin.users") { settings = settings.adding("tokenFile", "admin.token") }
         return settings.merging(certificate ?? [:])
     }
 
-    private func isUnedited(_ service: Service) -> Bool {
-        [nil, certificate()].contains { file.has(service.section, settings(of: service, $0)) }
+    private func hasGeneratedSettings(_ service: HTTPListenerKind) -> Bool {
+        [nil, certificateSettings()].contains { file.has(service.configurationSection, settings(of: service, $0)) }
     }
 
-    private mutating func enable(_ service: Service) throws {
-        let (section, new) = (service.section, settings(of: service, certificate()))
+    private mutating func enable(_ service: HTTPListenerKind) throws {
+        let (section, new) = (service.configurationSection, settings(of: service, certificateSettings()))
         if file.has("\(section).listen") {
             // A service leaves loopback only if the command names both the service and a certificate.
-            if arguments.has("certificate-file"), isUnedited(service) { try file.setMembers(section, new) }
+            if arguments.has("certificate-file"), hasGeneratedSettings(service) { try file.setMembers(section, new) }
             return
         }
-        guard certificate() != nil || service.worksOnLoopback else { throw missingCertificate(for: service.rawValue) }
-        if service == .tracking, file.publicName == nil { throw UsageError("tracking needs --public-name") }
+        guard certificateSettings() != nil || service.worksOnLoopback else {
+            throw missingCertificate(for: service.rawValue)
+        }
+        if service == .tracking, file.publicHostname == nil { throw UsageError("tracking needs --public-name") }
         try file.setMembers(section, .members(new.entries.filter { !file.has("\(section).\($0.name)") }))
-        if file.string("\(section).tokenFile") == "admin.token", !exists("admin.token") {
+        if file.string("\(section).tokenFile") == "admin.token", !fileExistsOrIsStaged("admin.token") {
             filesToWrite["admin.token"] = Array((Self.newSecret() + "\n").utf8)
         }
     }
 
-    private mutating func disable(_ service: Service) throws {
-        guard file.has("\(service.section).listen") else { return }
-        try disable(service.rawValue, at: service.section, isUnedited: isUnedited(service))
+    private mutating func disable(_ service: HTTPListenerKind) throws {
+        guard file.has("\(service.configurationSection).listen") else { return }
+        try disable(service.rawValue, at: service.configurationSection, isUnedited: hasGeneratedSettings(service))
     }
 
     private mutating func disable(_ name: String, at path: String, isUnedited: Bool) throws {
         guard isUnedited else {
-            return notes.append("\(name) stays on, because it has your own settings; to turn it off, edit the file")
+            return operatorNotes.append(
+                "\(name) stays on, because it has your own settings; to turn it off, edit the file")
         }
         try file.remove(path)
-        notes.append("--services replaces the list, so \(name) is now off")
+        operatorNotes.append("--services replaces the list, so \(name) is now off")
     }
 }

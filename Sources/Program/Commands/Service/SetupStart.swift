@@ -9,7 +9,7 @@ internal import Primitives
 internal import Relay
 
 /// Restarts the service. The data of a `former` node is set aside, provided that it holds no mail.
-func startNode(_ files: SetupFiles, replacing former: String?) throws {
+func restartNodeService(_ files: SetupFiles, replacing former: String?) throws {
     func systemctl(_ action: String) throws {
         guard system("systemctl \(action) baton") == 0 else {
             throw CommandFailure(
@@ -17,7 +17,7 @@ func startNode(_ files: SetupFiles, replacing former: String?) throws {
                     + "Once the node runs, continue with: baton setup --print ports (or urls, invitation)")
         }
     }
-    let reading = try ServiceCheck.load(files.configurationPath)
+    let reading = try ServiceConfigurationCheck.loadAsServiceUser(files.configurationPath)
     let data = try files.requireValid(reading, or: "the node was not started").node.dataDirectory
     if let former {
         if let obstacle = AdminClient.local(data).waitForEmptyQueue() {
@@ -30,9 +30,11 @@ func startNode(_ files: SetupFiles, replacing former: String?) throws {
         // Move the files into a subdirectory, because the data directory may be a mount point. Move `node.json` last, because it
         // identifies the owner of any files that remain after an interruption.
         let (entries, kept) = (try directoryEntries(data), "\(data)/before-\(time(nil))")
-        guard mkdir(kept, 0o700) == 0 else { throw SetupFiles.failure(kept) }
+        guard mkdir(kept, 0o700) == 0 else { throw SetupFiles.errnoFailure(kept) }
         for name in entries.filter({ !["lost+found", "node.json"].contains($0) }) + ["node.json"] {
-            guard rename("\(data)/\(name)", "\(kept)/\(name)") == 0 else { throw SetupFiles.failure("\(data)/\(name)") }
+            guard rename("\(data)/\(name)", "\(kept)/\(name)") == 0 else {
+                throw SetupFiles.errnoFailure("\(data)/\(name)")
+            }
         }
         Output.writeLine(
             "the former node \(former) had no mail; its data, with any keys, users and history, is kept in \(kept)")
@@ -42,7 +44,7 @@ func startNode(_ files: SetupFiles, replacing former: String?) throws {
 }
 
 /// Prints the result of `baton doctor` for each upstream, and whatever else needs attention on this node.
-func examineNewNode(at data: String) {
+func runDoctorOnNewNode(at data: String) {
     do {
         var answer = try AdminClient.local(data).call(Endpoints.examination.withLocalScope)
         let hasUnknownName = answer.lines.contains { $0.check == "name" && $0.result == .warn }

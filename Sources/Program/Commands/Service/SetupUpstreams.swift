@@ -3,20 +3,20 @@ internal import EventLoop
 internal import Primitives
 
 /// Adds, changes and removes upstreams. `upstream` is a path, such as `upstreams.0`.
-extension SetupOptions {
+extension SetupOptionApplier {
     /// Settings that would fail at another host, or reveal something to it.
-    private static let hostBoundKeys = [
+    private static let hostSpecificSettingNames = [
         "type", "caFile", "serverName", "publicKeyPins", "certificateFile", "tokenFile", "authenticationWithoutTls",
         "defaultHeaders", "feedback", "spf",
     ]
 
     mutating func applyUpstream() throws {
-        let (provider, address) = try destination()
-        let role = try arguments.text("role").map(Role.init(text:))
+        let (provider, address) = try requestedProviderAndAddress()
+        let role = try arguments.text("role").map(UpstreamRole.init(text:))
         let details = ["role", "ca-file", "server-name", "user", "password-file", "feedback-topic", "feedback-file"]
         let detail = details.first(where: arguments.has)
         guard address != nil || detail != nil else { return }
-        var found = try findUpstream(address, role)
+        var found = try findUpstreamPath(address, role)
         if let upstream = found {
             if role == .removed || address == "" { return try removeUpstream(upstream) }
             if let address, role == .fallback, mainUpstreams == [name(of: upstream)],
@@ -33,14 +33,14 @@ extension SetupOptions {
             throw UsageError("--\(detail) requires --upstream")
         }
         guard let upstream = found else { return }
-        if let role { try route(name(of: upstream), as: role) }
+        if let role { try assignUpstream(name(of: upstream), as: role) }
         let known = provider ?? MailProvider(upstream: name(of: upstream))
         try applyLogin(to: upstream, known)
         try applyCertificateAuthorities(to: upstream)
-        try applyFeedback(to: upstream, known)
+        try applyFeedbackOptions(to: upstream, known)
         if let port = provider?.alternativePort, let address, addresses(of: upstream) == [address] {
             let other = "\(ClusterPlan.host(of: address)):\(port)"
-            notes.append("if this host blocks port 587, run: baton setup --upstream \(other)")
+            operatorNotes.append("if this host blocks port 587, run: baton setup --upstream \(other)")
         }
     }
 
@@ -54,7 +54,7 @@ extension SetupOptions {
     }
 
     /// The provider and address that the options name.
-    private func destination() throws -> (MailProvider?, String?) {
+    private func requestedProviderAndAddress() throws -> (MailProvider?, String?) {
         guard arguments.texts("provider").count + (arguments.has("upstream") ? 1 : 0) <= 1 else {
             throw UsageError("give only one --provider or --upstream; to add another, run setup again with --role")
         }
@@ -68,11 +68,11 @@ extension SetupOptions {
         guard let provider = MailProvider(rawValue: name) else {
             throw UsageError("--provider: expected one of \(MailProvider.names), got \(name)")
         }
-        return (provider, try provider.address(region: arguments.text("region")))
+        return (provider, try provider.smtpAddress(region: arguments.text("region")))
     }
 
     /// The upstream that the options mean; nil for a new one. Without a role, any address means the only upstream.
-    private func findUpstream(_ given: String?, _ role: Role?) throws -> String? {
+    private func findUpstreamPath(_ given: String?, _ role: UpstreamRole?) throws -> String? {
         let all = file.itemPaths("upstreams")
         if role == nil, all.count <= 1 { return all.first }
         var matches = all.filter { addresses(of: $0).contains(given ?? "") }
@@ -82,7 +82,7 @@ extension SetupOptions {
         }
         guard matches.count <= 1 else {
             throw UsageError(
-                "\(given ?? "") could mean \(matches.map(name).listed("or")); make this change in the file")
+                "\(given ?? "") could mean \(matches.map(name).joinedAsList("or")); make this change in the file")
         }
         if matches.isEmpty, given == nil || role == nil || role == .removed {
             throw UsageError(
@@ -106,7 +106,7 @@ extension SetupOptions {
     private mutating func removeUpstream(_ upstream: String) throws {
         let (name, hadFeedback) = (name(of: upstream), file.has("\(upstream).feedback"))
         try file.remove(upstream)
-        try route(name, as: .removed)
+        try assignUpstream(name, as: .removed)
         if hadFeedback { try removeUnusedFeedbackListener() }
     }
 
@@ -118,7 +118,7 @@ extension SetupOptions {
         if let provider {
             let isPreset = onSameHost != nil && MailProvider(upstream: name(of: upstream)) == provider
             if isPreset {
-                try renewPresets(of: provider, in: upstream)
+                try upgradeLegacyPresets(of: provider, in: upstream)
             } else {
                 try rename(upstream, after: provider)
                 try addPresets(of: provider, to: upstream)
@@ -133,8 +133,8 @@ extension SetupOptions {
         } else if beganWithTLS {
             try file.remove("\(upstream).implicitTls")
         }
-        if file.has("\(upstream).implicitTls", .flag(!usesImplicitTLS(new, at: upstream))) {
-            notes.append("\(name(of: upstream)) keeps its implicitTls; check that this suits \(new)")
+        if file.has("\(upstream).implicitTls", .bool(!usesImplicitTLS(new, at: upstream))) {
+            operatorNotes.append("\(name(of: upstream)) keeps its implicitTls; check that this suits \(new)")
         }
     }
 
@@ -152,14 +152,16 @@ extension SetupOptions {
                     + "give --user and --password-file, or --user '' for no login")
         }
         if let preset = MailProvider(upstream: name(of: upstream)) {
-            for (key, value) in preset.settings.entries + (preset.formerSettings?.entries ?? [])
+            for (key, value) in preset.upstreamPresets.entries + (preset.legacyUpstreamPresets?.entries ?? [])
             where file.has("\(upstream).\(key)", value) {
                 try file.remove("\(upstream).\(key)")
             }
-            if file.keys("\(upstream).feedback") == ["type", preset.feedbackKey] { try removeFeedback(of: upstream) }
+            if file.keys("\(upstream).feedback") == ["type", preset.feedbackAuthSettingName] {
+                try removeFeedbackSettings(of: upstream)
+            }
         }
         let given = ["caFile": "ca-file", "serverName": "server-name"].filter { arguments.has($0.value) }
-        var bound = Self.hostBoundKeys.filter { file.has("\(upstream).\($0)") && given[$0] == nil }
+        var bound = Self.hostSpecificSettingNames.filter { file.has("\(upstream).\($0)") && given[$0] == nil }
         if file.string("\(upstream).type") == "smtp" { bound.removeAll { $0 == "type" } }
         if former.count > 1 { bound.append("several addresses") }
         guard bound.isEmpty else {
@@ -180,14 +182,15 @@ extension SetupOptions {
             return
         }
         let new = Self.uniqueName(provider?.rawValue ?? "first", among: upstreamNames.filter { $0 != former })
-        for path in ["\(upstream).name"] + references(to: former) { try file.set(path, to: new) }
+        for path in ["\(upstream).name"] + settingPathsReferring(to: former) { try file.set(path, to: new) }
     }
 
     private mutating func addPresets(of provider: MailProvider, to upstream: String) throws {
-        for (key, value) in provider.settings.entries where !file.has("\(upstream).\(key)", value) {
+        for (key, value) in provider.upstreamPresets.entries where !file.has("\(upstream).\(key)", value) {
             if file.has("\(upstream).\(key)") {
                 let preset = String(decoding: value.bytes, as: UTF8.self)
-                notes.append("\(name(of: upstream)) keeps its own \(key); the preset for \(provider) is \(preset)")
+                operatorNotes.append(
+                    "\(name(of: upstream)) keeps its own \(key); the preset for \(provider) is \(preset)")
             } else {
                 try file.set("\(upstream).\(key)", to: value)
             }
@@ -195,10 +198,10 @@ extension SetupOptions {
     }
 
     /// Replaces the presets of an earlier version, unless the operator has changed any of them.
-    private mutating func renewPresets(of provider: MailProvider, in upstream: String) throws {
-        guard let former = provider.formerSettings,
-            provider.settings.entries.allSatisfy({ file["\(upstream).\($0.name)"] == former[$0.name] })
+    private mutating func upgradeLegacyPresets(of provider: MailProvider, in upstream: String) throws {
+        guard let former = provider.legacyUpstreamPresets,
+            provider.upstreamPresets.entries.allSatisfy({ file["\(upstream).\($0.name)"] == former[$0.name] })
         else { return }
-        try file.setMembers(upstream, provider.settings)
+        try file.setMembers(upstream, provider.upstreamPresets)
     }
 }

@@ -26,7 +26,7 @@ struct UpgradeAnswer: Codable, Equatable {
         lines.append(Line(check: check, result: result, text: text))
     }
 
-    mutating func examine(_ path: String, _ reading: Configuration.LoadResult) {
+    mutating func checkConfiguration(_ path: String, _ reading: Configuration.LoadResult) {
         for error in reading.errors { addFinding("configuration", .fail, "\(path): \(error)") }
         for warning in reading.warnings { addFinding("configuration", .warn, "\(path): \(warning)") }
         if reading.errors.isEmpty, reading.warnings.isEmpty {
@@ -34,12 +34,12 @@ struct UpgradeAnswer: Codable, Equatable {
         }
     }
 
-    mutating func examine(_ status: StatusAnswer, readable: ClosedRange<UInt32>, version: String) {
+    mutating func checkCluster(_ status: StatusAnswer, readable: ClosedRange<UInt32>, version: String) {
         let old = status.nodes.filter { $0.version != version }.map { "\($0.name) (\($0.version ?? "unknown"))" }
         addFinding(
             "version", .pass,
             old.isEmpty ? "all nodes run \(version)" : "\(version) would replace the version on \(formatList(old))")
-        examineProtocols(of: status.nodes, readable: readable)
+        checkProtocolVersions(of: status.nodes, readable: readable)
         reportAutomaticFinalization(of: status.nodes)
         if status.nodes.count == 1 {
             addFinding("copies", .warn, "this is a single node: clients get 421 while it restarts, and try again later")
@@ -55,24 +55,25 @@ struct UpgradeAnswer: Codable, Equatable {
         let ranges = nodes.compactMap { VersionGate.parseAnnouncedRange($0.protocols) }
         guard !ranges.contains(where: VersionGate.isTooOld),
             ranges.contains(where: {
-                $0.lowerBound < VersionGate.autoFinalizeVersion && $0.upperBound == VersionGate.oldestPeer.version
+                $0.lowerBound < VersionGate.autoFinalizeVersion
+                    && $0.upperBound == VersionGate.oldestSupportedPeer.version
             })
         else { return }
         addFinding(
             "finalize", .warn,
             "once all nodes are upgraded and up, the cluster finalizes itself to version \(VersionGate.autoFinalizeVersion). That turns on "
-                + "resending, holds on senders and alerts. You can then return to \(VersionGate.oldestPeer.release), but to no "
+                + "resending, holds on senders and alerts. You can then return to \(VersionGate.oldestSupportedPeer.release), but to no "
                 + "earlier release")
     }
 
-    private mutating func examineProtocols(of nodes: [StatusAnswer.NodeAnswer], readable: ClosedRange<UInt32>) {
+    private mutating func checkProtocolVersions(of nodes: [StatusAnswer.NodeAnswer], readable: ClosedRange<UInt32>) {
         func names(where matches: (ClosedRange<UInt32>) -> Bool) -> String? {
             let found = nodes.filter { VersionGate.parseAnnouncedRange($0.protocols).map(matches) == true }
             return found.isEmpty ? nil : formatList(found.map { "\($0.name) (\($0.protocols))" })
         }
         // A single node can skip releases, because the data of every release opens.
         let hasPeers = nodes.count > 1
-        let oldest = VersionGate.oldestPeer.release
+        let oldest = VersionGate.oldestSupportedPeer.release
         let unknown = nodes.filter { VersionGate.parseAnnouncedRange($0.protocols) == nil }.map(\.name)
         if hasPeers, let old = names(where: VersionGate.isTooOld) {
             addFinding(
@@ -100,20 +101,21 @@ private func upgrade(_ arguments: Arguments) async throws -> Int32 {
     }
     var answer = UpgradeAnswer()
     let isElsewhere = ["data", "socket", "node"].contains(where: arguments.has)
-    let path = arguments.text("config") ?? (isElsewhere ? nil : DefaultConfiguration.find())
+    let path = arguments.text("config") ?? (isElsewhere ? nil : DefaultConfiguration.findPath())
     var client: AdminClient?
     if let path {
-        let reading = try ServiceCheck.load(path)
-        answer.examine(path, reading)
+        let reading = try ServiceConfigurationCheck.loadAsServiceUser(path)
+        answer.checkConfiguration(path, reading)
         client = reading.configuration.map { AdminClient(.unix($0.adminSocketPath)) }
     }
     if isElsewhere || path == nil { client = try AdminClient(arguments) }
     if let client {
-        answer.examine(
-            try client.call(Endpoints.status), readable: VersionGate.readable, version: BatonVersion.current)
+        answer.checkCluster(
+            try client.call(Endpoints.status), readable: VersionGate.readableVersions, version: BatonVersion.current)
     }
     try arguments.printResult(answer) {
-        Output.write(Finding.text(answer.lines.map { Finding(result: $0.result, columns: [$0.check], text: $0.text) }))
+        Output.write(
+            Finding.text(answer.lines.map { Finding(result: $0.result, labelCells: [$0.check], text: $0.text) }))
     }
     return answer.lines.contains { $0.result == .fail } ? 1 : 0
 }

@@ -6,7 +6,7 @@ internal import Platform
 internal import Primitives
 internal import Templates
 
-private let keyOption = OptionSpec("key", "NAME", "the API key that owns the template (default: shared by all keys)")
+private let apiKeyOption = OptionSpec("key", "NAME", "the API key that owns the template (default: shared by all keys)")
 private let versionOption = OptionSpec("version", "N", "a version's number or tag (default: the newest)")
 private let partOption = OptionSpec("part", "PART", "prints only the subject, text or html, unchanged")
 private let contentOptions = [
@@ -22,7 +22,7 @@ let templateCommands = [
     CommandSpec(
         ["template", "add"], "saves a template, or its next version, on all nodes", arguments: "NAME",
         options: contentOptions + [
-            keyOption, OptionSpec("id", "ID", "another name, such as its ID at a provider; may be repeated"),
+            apiKeyOption, OptionSpec("id", "ID", "another name, such as its ID at a provider; may be repeated"),
             OptionSpec("tag", "TAG", "a name for this version"),
             OptionSpec("replace", nil, "keeps nothing of the previous version's content"),
         ] + AdminClient.options,
@@ -35,13 +35,13 @@ let templateCommands = [
         run: listTemplates),
     CommandSpec(
         ["template", "show"], "prints a template's versions and its source", arguments: "NAME",
-        options: [keyOption, versionOption, partOption] + AdminClient.options,
+        options: [apiKeyOption, versionOption, partOption] + AdminClient.options,
         examples: ["baton template show welcome", "baton template show welcome --version 3 --part html > old.html"],
         run: showTemplate),
     CommandSpec(
         ["template", "preview"], "renders a stored or an unsaved template with sample data", arguments: "[NAME]",
         options: [
-            OptionSpec("data-file", "FILE", "a JSON object with the values"), keyOption, versionOption, partOption,
+            OptionSpec("data-file", "FILE", "a JSON object with the values"), apiKeyOption, versionOption, partOption,
         ]
             + contentOptions + AdminClient.options,
         examples: [
@@ -50,7 +50,7 @@ let templateCommands = [
         ], run: previewTemplate),
     CommandSpec(
         ["template", "remove"], "deletes a template with all its versions", arguments: "NAME",
-        options: [keyOption] + AdminClient.options, examples: ["baton template remove receipt --key shop"],
+        options: [apiKeyOption] + AdminClient.options, examples: ["baton template remove receipt --key shop"],
         run: removeTemplate),
 ]
 
@@ -94,7 +94,7 @@ private func listTemplates(_ arguments: Arguments) async throws -> Int32 {
 }
 
 private func showTemplate(_ arguments: Arguments) async throws -> Int32 {
-    let part = try part(arguments)
+    let part = try requestedPart(arguments)
     let endpoint = try Endpoints.template[templateName(arguments)].query(.key, arguments.text("key"))
         .query(.version, arguments.text("version"))
     return try AdminClient(arguments).show(endpoint, arguments) { answer in
@@ -126,7 +126,7 @@ private func previewTemplate(_ arguments: Arguments) async throws -> Int32 {
     request.name = try arguments.positionals(isUnsaved ? 0...0 : 1...1, "either a name, or --text or --html").first
     request.content = isUnsaved ? try content(arguments) : nil
     (request.version, request.data) = (arguments.text("version"), try json(ofFile: "data-file", arguments))
-    let part = try part(arguments)
+    let part = try requestedPart(arguments)
     let preview = try AdminClient(arguments).call(Endpoints.previewTemplate, request)
     try arguments.printResult(preview) {
         try printParts(
@@ -138,7 +138,7 @@ private func previewTemplate(_ arguments: Arguments) async throws -> Int32 {
 }
 
 private func removeTemplate(_ arguments: Arguments) async throws -> Int32 {
-    try AdminClient(arguments).perform(
+    try AdminClient(arguments).postAndPrintOutcome(
         Endpoints.removeTemplate[templateName(arguments)], templateRequest(arguments), arguments)
 }
 
@@ -188,7 +188,7 @@ private func json(ofFile option: String, _ arguments: Arguments) throws(CommandF
     return text
 }
 
-private func part(_ arguments: Arguments) throws(UsageError) -> TemplatePart? {
+private func requestedPart(_ arguments: Arguments) throws(UsageError) -> TemplatePart? {
     guard let name = arguments.text("part") else { return nil }
     guard let part = TemplatePart(rawValue: name) else {
         throw UsageError("--part: expected subject, text or html, got \(name)")

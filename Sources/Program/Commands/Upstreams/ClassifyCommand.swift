@@ -39,7 +39,7 @@ private func classify(_ arguments: Arguments) async throws -> Int32 {
         Output.write(try ClassifyAnswer.json(answers.map { ($0.line, $0.is) }))
     } else {
         let lines = answers.map {
-            "\($0.is.replyClass.rawValue)\t\($0.is.attribution.rawValue)\t\(printable($0.is.rule))\n"
+            "\($0.is.replyClass.rawValue)\t\($0.is.attribution.rawValue)\t\(printable($0.is.matchExplanation))\n"
         }
         Output.write(lines.joined())
     }
@@ -58,7 +58,9 @@ private struct ClassifyAnswer: Codable {
 
     static func json(_ answers: [(line: Int, is: Classification)]) throws -> [UInt8] {
         let items = answers.map {
-            Item(line: $0.line, class: $0.is.replyClass.rawValue, against: $0.is.attribution.rawValue, rule: $0.is.rule)
+            Item(
+                line: $0.line, class: $0.is.replyClass.rawValue, against: $0.is.attribution.rawValue,
+                rule: $0.is.matchExplanation)
         }
         return try JSONText.bytes(ClassifyAnswer(replies: items))
     }
@@ -85,11 +87,11 @@ struct ReplyTable {
         } catch {
             throw Self.failure(file, error.line, error.text)
         }
-        guard let header = table.header else {
-            let got = table.rows.first.map { ": " + $0.fields.joined(separator: ",").prefix(60) } ?? " nothing"
-            throw Self.failure(file, table.rows.first?.line ?? 1, Self.missingHeaderMessage + ", got" + got)
+        guard let header = table.normalizedHeader else {
+            let got = table.batchRows.first.map { ": " + $0.fields.joined(separator: ",").prefix(60) } ?? " nothing"
+            throw Self.failure(file, table.batchRows.first?.line ?? 1, Self.missingHeaderMessage + ", got" + got)
         }
-        for row in table.rows {
+        for row in table.batchRows {
             guard row.fields.count == header.fields.count else {
                 let wanted = "expected \(header.fields.count) fields as in line \(header.line)"
                 throw Self.failure(file, row.line, "\(wanted), got \(row.fields.count)")

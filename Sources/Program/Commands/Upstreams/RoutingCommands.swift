@@ -38,7 +38,7 @@ private func reset(_ arguments: Arguments) async throws -> Int32 {
     let names = try arguments.positionals(all ? 0...0 : 1...1, "the name of one upstream, or --all")
     let client = try AdminClient(arguments)
     let endpoint = names.first.map { Endpoints.resetTrust[$0] } ?? Endpoints.resetAllTrust
-    let bytes = try client.bytes(from: endpoint.appending([TrustParameter.at: arguments.text("at")]))
+    let bytes = try client.responseBody(from: endpoint.appending([TrustParameter.at: arguments.text("at")]))
     let answers: [TrustAnswer] = try client.decode(bytes)
     if arguments.has("json") {
         Output.write(bytes)

@@ -1,7 +1,7 @@
 internal import AdminTypes
 
 enum RoutingText {
-    static func explanation(_ answer: ExplainAnswer) -> String {
+    static func explanation(_ answer: RouteExplanationAnswer) -> String {
         let route = answer.route == "none" ? "no route matches, so any upstream may be used" : answer.route
         let next = answer.next.map { "next: \($0)" } ?? "no upstream can accept it now"
         var table = TextTable([
@@ -33,7 +33,7 @@ enum RoutingText {
         var remarks =
             answer.opensAt.map { ["outside the route's delivery window: the message waits until \($0)"] } ?? []
         if let rewrite = answer.rewrite {
-            remarks += wordWrapped("rewritten    \(printable(rewrite))", TextTable.width)
+            remarks += wordWrapped("rewritten    \(printable(rewrite))", TextTable.textWrapWidth)
         }
         return ([head] + remarks + [""] + table.lines + hosts).joined(separator: "\n") + "\n"
     }
@@ -59,7 +59,7 @@ enum RoutingText {
                 )
             }
             if !provider.lastReply.isEmpty {
-                lines += wordWrapped("  last reply \(printable(provider.lastReply))", TextTable.width)
+                lines += wordWrapped("  last reply \(printable(provider.lastReply))", TextTable.textWrapWidth)
             }
         }
         for limit in answer.limits {

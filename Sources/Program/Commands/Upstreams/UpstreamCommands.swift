@@ -31,7 +31,7 @@ private func list(_ arguments: Arguments) async throws -> Int32 {
     _ = try arguments.positionals(0...0, "no arguments")
     let answer = try AdminClient(arguments).callAndPrint(Endpoints.upstreams, arguments) { answer in
         Output.writeLine(UpstreamText.table(answer.upstreams).joined(separator: "\n"))
-        Output.write(silentNodesLine(answer.silent))
+        Output.write(unresponsiveNodesLine(answer.silent))
         for upstream in answer.upstreams where [.down, .partial].contains(upstream.state) {
             if let failure = upstream.failure {
                 Output.writeLine("\(upstream.name): \(printable(failure))")
@@ -68,7 +68,7 @@ private func changeUpstreamState(
     let client = try AdminClient(arguments)
     let by = Output.environment("SUDO_USER") ?? Output.environment("USER")
     let body = Attribution(by: by, reason: arguments.text("reason"))
-    let bytes = try client.bytes(from: endpoint[name], body)
+    let bytes = try client.responseBody(from: endpoint[name], body)
     if arguments.has("json") { Output.write(bytes) } else { Output.writeLine("\(name) is \(verb)d") }
     let answer: UpstreamsAnswer = try client.decode(bytes)
     if verb == "disable", answer.upstreams.allSatisfy({ $0.name == name || $0.state == .disabled }) {

@@ -29,7 +29,7 @@ enum UpstreamText {
         if isBrief, upstreams.allSatisfy({ $0.trust == 100 && $0.lowestAt?.trust ?? 100 == 100 }) {
             table.removeColumns(["TRUST", "LOWEST AT"])
         }
-        if Output.columns != nil, upstreams.allSatisfy({ $0.lowestAt == nil }) { table.removeColumns(["LOWEST AT"]) }
+        if Output.widthLimit != nil, upstreams.allSatisfy({ $0.lowestAt == nil }) { table.removeColumns(["LOWEST AT"]) }
         return table.lines
     }
 
@@ -86,19 +86,20 @@ enum UpstreamText {
             lines.append("down         for \(formatSeconds(down))\(next)")
         }
         if let failure = upstream.failure {
-            lines += wordWrapped("failure      \(printable(failure))", TextTable.width)
+            lines += wordWrapped("failure      \(printable(failure))", TextTable.textWrapWidth)
         }
-        if let trouble = upstream.trouble { lines += troubleLines(trouble) }
+        if let trouble = upstream.trouble { lines += failureDetailLines(trouble) }
         if let usual = upstream.confirmationSeconds {
             let silence = upstream.silentSeconds.map { "; silent for \(formatSeconds($0))" } ?? ""
             lines.append("confirms     usually within \(formatSeconds(usual))\(silence)")
         }
         if let reply = upstream.bounceStorm {
-            lines += wordWrapped(printable("bounce storm rejected mail is held; it says \(reply)"), TextTable.width)
+            lines += wordWrapped(
+                printable("bounce storm rejected mail is held; it says \(reply)"), TextTable.textWrapWidth)
         }
         if let failovers = upstream.failovers {
             let counts = failovers.sorted { $0.key < $1.key }.map { "\(groupedDigits($0.value)) to \($0.key)" }
-            lines += wordWrapped("failovers    \(counts.joined(separator: " · ")) since start", TextTable.width)
+            lines += wordWrapped("failovers    \(counts.joined(separator: " · ")) since start", TextTable.textWrapWidth)
         }
         if upstream.state == .disabled {
             lines.append("disabled     by an operator; to undo, run: baton upstreams enable \(upstream.name)")
@@ -123,7 +124,7 @@ enum UpstreamText {
         return table.lines
     }
 
-    private static func troubleLines(_ trouble: UpstreamStatus.Trouble) -> [String] {
+    private static func failureDetailLines(_ trouble: UpstreamStatus.Degradation) -> [String] {
         var lines: [String] = []
         if trouble.failureShare > 0 {
             lines.append("failing      \(percentage(trouble.failureShare)) of recent transactions")
@@ -140,6 +141,6 @@ enum UpstreamText {
             lines.append("ejected      for \(trouble.ejectedFor.joined(separator: ", ")); \(next)")
         }
         if !trouble.movedTo.isEmpty { lines.append("mail went to \(trouble.movedTo.joined(separator: ", "))") }
-        return lines.flatMap { wordWrapped(printable($0), TextTable.width) }
+        return lines.flatMap { wordWrapped(printable($0), TextTable.textWrapWidth) }
     }
 }

@@ -5,7 +5,7 @@ internal import Primitives
 enum CellFormat {
     case number, date, time, dateAndTime, boolean, percentage
     /// A number with leading zeros, such as a postal code.
-    case padded(digits: Int)
+    case zeroPadded(digits: Int)
 
     init(builtIn id: Int) {
         switch id {
@@ -29,18 +29,18 @@ enum CellFormat {
         } else if symbols.contains("%") {
             self = .percentage
         } else {
-            self = symbols.count > 1 && symbols.allSatisfy { $0 == "0" } ? .padded(digits: symbols.count) : .number
+            self = symbols.count > 1 && symbols.allSatisfy { $0 == "0" } ? .zeroPadded(digits: symbols.count) : .number
         }
     }
 
     func text(of stored: String, startsIn1904: Bool) -> String {
         guard let value = Double(stored), abs(value) < 1e15 else { return stored }
         switch self {
-        case .number: return Self.digits(of: value)
-        case .percentage: return Self.digits(of: value * 100) + "%"
+        case .number: return Self.displayedNumber(of: value)
+        case .percentage: return Self.displayedNumber(of: value * 100) + "%"
         case .boolean: return value == 0 ? "FALSE" : "TRUE"
-        case .padded(let width):
-            let digits = Self.digits(of: value)
+        case .zeroPadded(let width):
+            let digits = Self.displayedNumber(of: value)
             return String(repeating: "0", count: value < 0 ? 0 : max(0, width - digits.count)) + digits
         case .date, .time, .dateAndTime:
             // Days since 30 December 1899 or 1 January 1904, up to the year 9999.
@@ -58,7 +58,7 @@ enum CellFormat {
     }
 
     /// Spreadsheets store 17 significant digits, and show 15.
-    private static func digits(of value: Double) -> String {
+    private static func displayedNumber(of value: Double) -> String {
         if let whole = Int64(exactly: value) { return String(whole) }
         var buffer = [UInt8](repeating: 0, count: 32)
         let count = withVaList([value]) { vsnprintf(&buffer, 32, "%.15g", $0) }

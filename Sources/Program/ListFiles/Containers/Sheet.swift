@@ -29,7 +29,7 @@ final class UnpackingBudget {
 /// One table of an imported file: the file itself, a file of an archive, or a sheet of a workbook.
 package struct Sheet {
     /// Such as a compressed workbook in an archive.
-    private static let maximumNesting = 3
+    private static let maximumArchiveDepth = 3
     private static let tableFileExtensions = [
         ".csv", ".tsv", ".tab", ".txt", ".json", ".xlsx", ".xlsm", ".xls", ".ods", ".gz", ".zip",
     ]
@@ -38,11 +38,11 @@ package struct Sheet {
     let name: String
     let text: [UInt8]
     /// Whether `text` is a conversion to UTF-8.
-    var isConverted = false
+    var isConvertedToUTF8 = false
     /// Why it cannot be imported.
-    var defect: String?
+    var unreadableReason: String?
 
-    var hasAddresses: Bool { text.contains(0x40) }
+    var containsAtSign: Bool { text.contains(0x40) }
 
     /// Recognises the format by the content, so that it works in a pipe.
     package static func all(in bytes: [UInt8], limit: Int = 1 << 30) throws(UnreadableFile) -> [Sheet] {
@@ -53,7 +53,7 @@ package struct Sheet {
         throws(UnreadableFile) -> [Sheet]
     {
         func path(_ inner: String) -> String { name.isEmpty ? inner : "\(name)/\(inner)" }
-        guard depth <= maximumNesting,
+        guard depth <= maximumArchiveDepth,
             !bytes.dropFirst(257).starts(with: "ustar".utf8) || !bytes.prefix(100).contains(0)
         else {
             throw UnreadableFile("this is a tar archive, or has archives within archives; unpack it yourself")
@@ -69,7 +69,7 @@ package struct Sheet {
         }
         let archive = try ZipArchive(bytes, budget)
         var sheets: [Sheet] = []
-        if archive.has(Workbook.mainPart) {
+        if archive.has(Workbook.workbookXMLPath) {
             let workbook = try Workbook(archive, budget)
             for sheet in workbook.sheets { sheets.append(try workbook.sheet(path(sheet.name), at: sheet.path)) }
             return sheets

@@ -2,14 +2,14 @@ internal import Primitives
 
 /// Reads the cell values of an `.xlsx` file (ECMA-376 Part 1, §18).
 struct Workbook {
-    static let mainPart = "xl/workbook.xml"
+    static let workbookXMLPath = "xl/workbook.xml"
 
     private(set) var sheets: [(name: String, path: String)] = []
     private let archive: ZipArchive
     private let budget: UnpackingBudget
     private var sharedStrings: [String] = []
     private var formats: [CellFormat] = []
-    private var startsIn1904 = false
+    private var uses1904DateSystem = false
 
     init(_ archive: ZipArchive, _ budget: UnpackingBudget) throws(UnreadableFile) {
         self.archive = archive
@@ -23,22 +23,22 @@ struct Workbook {
                 attributes["Type"]?.split(atLast: "/")?.after ?? "", target.removing(prefix: "/") ?? "xl/" + target
             )
         }
-        try XMLReader.read(Self.mainPart, in: archive) { event in
+        try XMLReader.read(Self.workbookXMLPath, in: archive) { event in
             switch event {
             case .start("workbookPr", let attributes) where ["1", "true"].contains(attributes["date1904"]):
-                startsIn1904 = true
+                uses1904DateSystem = true
             case .start("sheet", let attributes):
                 guard let part = parts[attributes["id"] ?? ""], part.type == "worksheet" else { return }
                 sheets.append((attributes["name"] ?? "", part.path))
             default: break
             }
         }
-        if let part = parts.values.first(where: { $0.type == "sharedStrings" }) { try readStrings(part.path) }
+        if let part = parts.values.first(where: { $0.type == "sharedStrings" }) { try readSharedStrings(part.path) }
         if let part = parts.values.first(where: { $0.type == "styles" }) { try readFormats(part.path) }
     }
 
-    private mutating func readStrings(_ path: String) throws(UnreadableFile) {
-        var text = RichText()
+    private mutating func readSharedStrings(_ path: String) throws(UnreadableFile) {
+        var text = RichTextCollector()
         try XMLReader.read(path, in: archive) { event in
             if case .end("si", _) = event { sharedStrings.append(text.take()) } else { text.read(event) }
         }
@@ -59,7 +59,7 @@ struct Workbook {
 
     /// Converts a sheet to CSV, so that it is read exactly as its export would be.
     func sheet(_ name: String, at path: String) throws(UnreadableFile) -> Sheet {
-        var (grid, text) = (Grid(budget), RichText())
+        var (grid, text) = (SheetCSVBuilder(budget), RichTextCollector())
         var cell: (attributes: [String: String], value: String, hasFormula: Bool) = ([:], "", false)
         var defect: String?
         try XMLReader.read(path, in: archive) { event throws(UnreadableFile) in
@@ -75,14 +75,14 @@ struct Workbook {
                     defect =
                         "the formula in \(name)!\(place) has no result yet; open and save the workbook in a spreadsheet program"
                 }
-                try grid.add(cell.value.isEmpty ? "" : value(cell.value, cell.attributes), at: place)
+                try grid.add(cell.value.isEmpty ? "" : cellText(cell.value, cell.attributes), at: place)
             default: text.read(event)
             }
         }
-        return Sheet(name: name, text: try grid.csv(), isConverted: true, defect: defect)
+        return Sheet(name: name, text: try grid.csv(), isConvertedToUTF8: true, unreadableReason: defect)
     }
 
-    private func value(_ stored: String, _ attributes: [String: String]) throws(UnreadableFile) -> String {
+    private func cellText(_ stored: String, _ attributes: [String: String]) throws(UnreadableFile) -> String {
         switch attributes["t"] ?? "n" {
         case "s":
             guard let index = Int(stored), sharedStrings.indices.contains(index) else {
@@ -94,14 +94,14 @@ struct Workbook {
         case "n":
             let style = attributes["s"].flatMap { Int($0) } ?? 0
             return (formats.indices.contains(style) ? formats[style] : .number).text(
-                of: stored, startsIn1904: startsIn1904)
+                of: stored, startsIn1904: uses1904DateSystem)
         default: return stored
         }
     }
 }
 
 /// Joins the runs of a string, without its phonetic hints.
-private struct RichText {
+private struct RichTextCollector {
     private var text = ""
     private var isPhonetic = false
 
@@ -125,7 +125,7 @@ private struct RichText {
 }
 
 /// Collects the cells of a sheet, which omits the empty ones, as rows of equal width.
-private struct Grid {
+private struct SheetCSVBuilder {
     private static let maximumRows = 1 << 23
 
     private let budget: UnpackingBudget

@@ -6,7 +6,7 @@ struct AcceptReports: Sendable {
     private struct LostPeer: Sendable {
         /// New mail waits until this time for the other nodes' reports. Nil if mail need not wait, for example because only
         /// other nodes lost their connection to the peer.
-        var deadline: Instant?
+        var newMailWaitDeadline: Instant?
         /// When this entry expires.
         var expiresAt: Instant
         /// The nodes that have reported the lost peer's accepts to this node, and those that this node has reported to.
@@ -32,7 +32,7 @@ struct AcceptReports: Sendable {
     mutating func recordLoss(of peer: ReplicaID, isSudden: Bool, at now: Instant) {
         let end = now + Self.timeout
         lostPeers[peer, default: LostPeer(expiresAt: end)].expiresAt = end
-        if isSudden { lostPeers[peer]?.deadline = end }
+        if isSudden { lostPeers[peer]?.newMailWaitDeadline = end }
     }
 
     mutating func recordReturn(of peer: ReplicaID) { lostPeers[peer] = nil }
@@ -43,7 +43,7 @@ struct AcceptReports: Sendable {
 
     /// Returns each node once that needs a report on a lost peer. That includes any node that has sent a report itself, because a
     /// node that has just started may not yet have announced by gossip that it supports this exchange.
-    mutating func takeRecipients(ofReportOn peer: ReplicaID, among peers: [ReplicaID]) -> [ReplicaID] {
+    mutating func takePeerRecipients(ofReportOn peer: ReplicaID, among peers: [ReplicaID]) -> [ReplicaID] {
         guard let lost = lostPeers[peer] else { return [] }
         let others = lost.heardFrom.union(peers).subtracting(lost.reportedTo).subtracting([peer])
         lostPeers[peer]?.reportedTo.formUnion(others)
@@ -52,7 +52,7 @@ struct AcceptReports: Sendable {
 
     func awaitsReport(from peers: [ReplicaID], at now: Instant) -> Bool {
         lostPeers.contains { peer, lost in
-            guard let deadline = lost.deadline, now < deadline else { return false }
+            guard let deadline = lost.newMailWaitDeadline, now < deadline else { return false }
             return peers.contains { $0 != peer && !lost.heardFrom.contains($0) }
         }
     }

@@ -37,7 +37,7 @@ package struct ClientUsage: Sendable {
     /// for a period. Only an attack from 100,000 different networks reaches it.
     package static let maximumCounters = 100_000
     /// The most counters that are published to peers. Those closest to their limits are chosen.
-    package static let maximumPublished = 256
+    package static let maximumPublishedCounters = 256
     private static let maximumPublishedBytes = 16 << 10
 
     private struct Key: Hashable {
@@ -53,7 +53,7 @@ package struct ClientUsage: Sendable {
         }
     }
 
-    private struct Count: Hashable {
+    private struct WindowCounter: Hashable {
         /// The sequence number of the wall-clock period whose usage is in `currentUsage`. `previousUsage` holds the previous period's usage.
         var periodNumber: Int64 = 0
         var currentUsage: UInt32 = 0
@@ -61,7 +61,7 @@ package struct ClientUsage: Sendable {
 
         /// Advances to the period that contains `now`. If the clock went back, the counter stays in its period.
         mutating func advancePeriod(at now: WallTime, _ period: UInt32) {
-            let current = position(at: now, period).number
+            let current = periodPosition(at: now, period).number
             guard current > periodNumber else { return }
             previousUsage = current == periodNumber + 1 ? currentUsage : 0
             currentUsage = 0
@@ -70,28 +70,28 @@ package struct ClientUsage: Sendable {
 
         func used(at now: WallTime, _ period: UInt32) -> Double {
             guard period > 0 else { return Double(currentUsage) }
-            let (current, part) = position(at: now, period)
+            let (current, part) = periodPosition(at: now, period)
             if current <= periodNumber {
                 return Double(currentUsage) + Double(previousUsage) * (current == periodNumber ? 1 - part : 1)
             }
             return current == periodNumber + 1 ? Double(currentUsage) * (1 - part) : 0
         }
 
-        private func position(at now: WallTime, _ period: UInt32) -> (number: Int64, part: Double) {
+        private func periodPosition(at now: WallTime, _ period: UInt32) -> (number: Int64, part: Double) {
             let length = Int64(period) * 1000
             let number = now.milliseconds / length
             return (number, Double(now.milliseconds - number * length) / Double(length))
         }
     }
 
-    private var counts: [Key: Count] = [:]
+    private var counts: [Key: WindowCounter] = [:]
     /// When there are this many counters, the expired ones are dropped, at most once a second.
     private var sweepThreshold = 1024
     private var sweptAt = WallTime(milliseconds: 0)
     /// The counters to publish, each with the fraction of its limit that it had last reached.
-    private var sharesToPublish: [Key: Double] = [:]
+    private var limitFractionsToPublish: [Key: Double] = [:]
     /// The counters that live peers have published, by node name.
-    private var peerCounts: [String: [Key: Count]] = [:]
+    private var peerCounts: [String: [Key: WindowCounter]] = [:]
     /// The number of live nodes, including this one.
     private var liveNodeCount = 1
 
@@ -114,7 +114,7 @@ package struct ClientUsage: Sendable {
         for limit in limits {
             let key = Key(client, measure, per: limit.period)
             guard makeRoom(for: key, at: now) else { continue }
-            var count = counts[key] ?? Count()
+            var count = counts[key] ?? WindowCounter()
             count.advancePeriod(at: now, key.period)
             count.currentUsage = UInt32(clamping: Int(count.currentUsage) + amount)
             counts[key] = count
@@ -133,20 +133,20 @@ package struct ClientUsage: Sendable {
     // MARK: Open connections
 
     /// Counts a new connection. Returns false, without counting it, if the client has reached the limit.
-    package mutating func open(by client: Client, limit: Int) -> Bool {
+    package mutating func admitConnection(by client: Client, limit: Int) -> Bool {
         guard connectionCount(by: client) < limit else { return false }
         let key = Key(client, .openConnections)
         let open = (counts[key]?.currentUsage ?? 0) + 1
-        counts[key] = Count(currentUsage: open)
+        counts[key] = WindowCounter(currentUsage: open)
         publishIfSignificant(key, part: Double(open) / Double(limit))
         return true
     }
 
-    /// Call this once for each `open(by:limit:)` that returned true.
-    package mutating func close(by client: Client) {
+    /// Call this once for each `admitConnection(by:limit:)` that returned true.
+    package mutating func releaseConnection(by client: Client) {
         let key = Key(client, .openConnections)
         guard let open = counts[key]?.currentUsage else { return }
-        counts[key] = open > 1 ? Count(currentUsage: open - 1) : nil
+        counts[key] = open > 1 ? WindowCounter(currentUsage: open - 1) : nil
     }
 
     /// The client's open connections in the whole cluster.
@@ -170,8 +170,11 @@ package struct ClientUsage: Sendable {
     private mutating func publishIfSignificant(_ key: Key, part: Double) {
         // Assume at least three nodes: none are known before the first heartbeat, and early connections may stay open.
         guard part * Double(4 * max(liveNodeCount, 3)) >= 1 else { return }
-        guard sharesToPublish[key] != nil || sharesToPublish.count < 16 * ClientUsage.maximumPublished else { return }
-        sharesToPublish[key] = part
+        guard
+            limitFractionsToPublish[key] != nil
+                || limitFractionsToPublish.count < 16 * ClientUsage.maximumPublishedCounters
+        else { return }
+        limitFractionsToPublish[key] = part
     }
 }
 
@@ -188,16 +191,16 @@ extension ClientUsage {
     }
 
     /// Encodes the counters for gossip; nil if there are no live peers.
-    mutating func publish(at now: WallTime) -> [UInt8]? {
+    mutating func makeGossipValue(at now: WallTime) -> [UInt8]? {
         guard liveNodeCount > 1 else { return nil }
-        sharesToPublish = sharesToPublish.filter { key, _ in
+        limitFractionsToPublish = limitFractionsToPublish.filter { key, _ in
             counts[key].map { $0.used(at: now, key.period) > 0 } ?? false
         }
         var writer = ByteWriter()
         writer.write(ClientUsage.format)
         // A stable order keeps the record identical while the counts are, so gossip need not resend it.
-        let order = sharesToPublish.sorted { ($1.value, $0.key.client.name) < ($0.value, $1.key.client.name) }
-        for (key, _) in order.prefix(ClientUsage.maximumPublished) {
+        let order = limitFractionsToPublish.sorted { ($1.value, $0.key.client.name) < ($0.value, $1.key.client.name) }
+        for (key, _) in order.prefix(ClientUsage.maximumPublishedCounters) {
             guard let count = counts[key], writer.bytes.count < ClientUsage.maximumPublishedBytes else { continue }
             writer.write(key.client.kind)
             writer.writeString(key.client.name)
@@ -211,11 +214,11 @@ extension ClientUsage {
     }
 
     /// Replaces a peer's counters. If its record is malformed, the counters before the error are used.
-    mutating func absorb(from node: String, _ value: [UInt8]) {
-        var found: [Key: Count] = [:]
+    mutating func replacePeerCounts(from node: String, _ value: [UInt8]) {
+        var found: [Key: WindowCounter] = [:]
         var reader = ByteReader(value)
         if (try? reader.read(UInt8.self)) == ClientUsage.format {
-            while !reader.isAtEnd, found.count < ClientUsage.maximumPublished,
+            while !reader.isAtEnd, found.count < ClientUsage.maximumPublishedCounters,
                 let (key, count) = ClientUsage.readCounter(&reader)
             {
                 // Skip counters of kinds that only a newer version knows.
@@ -225,13 +228,13 @@ extension ClientUsage {
         peerCounts[node] = found.isEmpty ? nil : found
     }
 
-    private static func readCounter(_ reader: inout ByteReader) -> (Key?, Count)? {
+    private static func readCounter(_ reader: inout ByteReader) -> (Key?, WindowCounter)? {
         do throws(MalformedBytes) {
             let kind = try reader.read(UInt8.self)
             let client = Client(kind: kind, name: try reader.readText())
             let measure = Measure(rawValue: try reader.read())
             let period = Duration.seconds(Int64(clamping: min(try reader.readVarint(), 1 << 32)))
-            var count = Count()
+            var count = WindowCounter()
             count.periodNumber = Int64(clamping: try reader.readVarint())
             count.currentUsage = UInt32(clamping: try reader.readVarint())
             count.previousUsage = UInt32(clamping: try reader.readVarint())

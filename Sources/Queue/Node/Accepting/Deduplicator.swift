@@ -6,26 +6,26 @@ internal import SMTP
 /// Recognises messages that clients submit again, at this node or another (`protocol.md`, 'Repeated messages').
 struct Deduplicator: Sendable {
     var accepts = RecentAccepts()
-    var reports = AcceptReports()
-    var repeats: WaitingRepeats
+    var lostPeerReports = AcceptReports()
+    var waitingResubmissions: WaitingResubmissions
     var possibleDuplicates = PossibleDuplicates()
-    var keys: KeyLookups
+    var idempotencyKeyLookups: KeyLookups
     let startedAt: Instant
-    private let layout = AddressOnly()
+    private let layout = InPlaceAccessMarker()
 
     /// A peer that is silent for this many eighths of a lease may have left clients without a reply.
-    private static let silentEighthsOfLease = 3
+    private static let silenceThresholdInLeaseEighths = 3
 
     init(me: ReplicaID, at now: Instant) {
-        repeats = WaitingRepeats(at: now)
-        keys = KeyLookups(me: me)
+        waitingResubmissions = WaitingResubmissions(at: now)
+        idempotencyKeyLookups = KeyLookups(me: me)
         startedAt = now
     }
 
     var nextDeadline: Instant? {
-        var next = repeats.nextDeadline
-        next.bringForward(to: keys.nextDeadline)
-        next.bringForward(to: reports.nextDeadline)
+        var next = waitingResubmissions.nextDeadline
+        next.bringForward(to: idempotencyKeyLookups.nextDeadline)
+        next.bringForward(to: lostPeerReports.nextDeadline)
         return next
     }
 
@@ -35,7 +35,7 @@ struct Deduplicator: Sendable {
     /// - Returns: Whether the message is the twin of another.
     mutating func recordAccept(
         _ record: AcceptRecord, endingAt end: UInt64, in id: JournalID, isDoubted: Bool = false,
-        _ journals: inout JournalTable, _ versions: ClusterVersion, _ turn: Turn
+        _ journals: inout JournalTable, _ versions: ClusterVersionNegotiator, _ turn: Turn
     ) -> Bool {
         guard let fingerprint = record.fingerprint, let accepter = journals.recordAccept(endingAt: end, in: id) else {
             return false
@@ -44,8 +44,10 @@ struct Deduplicator: Sendable {
         let entry = RecentAccepts.Entry(
             fingerprint: fingerprint, id: record.id, journal: id, endOffset: end, at: turn.now.instant + (.zero - age))
         accepts.record(entry, by: accepter, isDoubted: isDoubted)
-        guard age < RecentAccepts.retention, versions.mayWrite(4), !turn.has(.twinUnlisted) else { return false }
-        return accepts.twins.add(entry, messageID: record.messageIDField)
+        guard age < RecentAccepts.retention, versions.mayWrite(4), !turn.isMutationEnabled(.twinUnlisted) else {
+            return false
+        }
+        return accepts.duplicateDetector.add(entry, messageID: record.messageIDField)
     }
 
     /// Forgets the accepts that were truncated from this node's copy of a journal.
@@ -58,13 +60,15 @@ struct Deduplicator: Sendable {
     /// Prepares for resubmissions of the mail that silent peers accepted. Such a peer may be dead, and its clients may have been
     /// redirected to other nodes.
     mutating func tick(_ journals: JournalTable, _ cluster: ClusterNode, _ turn: inout Turn) {
-        for peer in accepts.nodesWithUndoubtedAccepts where peer != cluster.settings.me {
-            let silence = cluster.gossip.silence(of: peer, at: turn.now.instant)
-            guard silence.map({ $0 > cluster.settings.lease / 8 * Self.silentEighthsOfLease }) ?? true else { continue }
+        for peer in accepts.nodesWithPresumedAnswers where peer != cluster.settings.me {
+            let silence = cluster.gossip.timeSinceLastUpdate(of: peer, at: turn.now.instant)
+            guard silence.map({ $0 > cluster.settings.lease / 8 * Self.silenceThresholdInLeaseEighths }) ?? true else {
+                continue
+            }
             accepts.expectResubmission(peer)
             reportAcceptsOfSilent(peer, journals, cluster, &turn)
         }
-        reports.tick(at: turn.now.instant)
+        lostPeerReports.tick(at: turn.now.instant)
     }
 
     /// Whether the original's accept is committed. True if its journal is gone, since only committed accepts outlive a journal.

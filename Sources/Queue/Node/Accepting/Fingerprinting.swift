@@ -2,7 +2,7 @@ internal import CCrypto
 package import Journal
 package import SMTP
 
-extension Fingerprint {
+extension MessageFingerprint {
     /// The fingerprint of a message whose client supplied Message-ID and Date. Without those fields, two identical messages, such
     /// as two alarms, cannot be told from one message that was sent twice.
     ///
@@ -45,12 +45,12 @@ private struct FingerprintInput {
         bytes.append(contentsOf: part)
     }
 
-    func fingerprint(_ kind: Fingerprint.Kind) -> Fingerprint {
+    func fingerprint(_ kind: MessageFingerprint.Kind) -> MessageFingerprint {
         var hash = (UInt64(0), UInt64(0), UInt64(0), UInt64(0))
         withUnsafeMutableBytes(of: &hash) { hash in
             let isDone = baton_sha256(bytes, bytes.count, hash.bindMemory(to: UInt8.self).baseAddress)
             precondition(isDone == 1, "libcrypto has no SHA-256")
         }
-        return Fingerprint(kind, high: hash.0, low: hash.1)
+        return MessageFingerprint(kind, high: hash.0, low: hash.1)
     }
 }

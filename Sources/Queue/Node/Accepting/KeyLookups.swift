@@ -15,12 +15,12 @@ struct KeyLookups: Sendable {
     /// process ends, because the node lacks the keys that it was not sent.
     private(set) var isEnabled = false
     /// Maps keys to home nodes. Its members are the reachable nodes that have enabled lookups.
-    private var directory = KeyDirectory()
+    private var directory = IdempotencyKeyDirectory()
     /// The reachable nodes that have not enabled lookups.
-    private(set) var subscribers: [ReplicaID] = []
-    private var pending: [Fingerprint: Lookup] = [:]
+    private(set) var peersWithoutLookups: [ReplicaID] = []
+    private var pending: [MessageFingerprint: Lookup] = [:]
     /// The lookups' deadlines, oldest first. The first entry always belongs to a pending lookup.
-    private var deadlines = Deque<(key: Fingerprint, at: Instant)>()
+    private var deadlines = Deque<(key: MessageFingerprint, at: Instant)>()
 
     /// How long to wait for the home nodes. The message is then accepted as new: a duplicate is better than a refusal.
     private static let timeout = Duration.milliseconds(500)
@@ -29,26 +29,29 @@ struct KeyLookups: Sendable {
 
     mutating func enable() { isEnabled = true }
 
-    func otherHomes(of key: Fingerprint) -> [ReplicaID] {
+    func otherHomes(of key: MessageFingerprint) -> [ReplicaID] {
         directory.homes(of: key).filter { $0 != me }
     }
 
     func holders(ofKeyWithHash hash: UInt64) -> KeyHolders? {
         guard isEnabled else { return nil }
         let homes = directory.homes(ofHash: hash).filter { $0 != me }
-        return KeyHolders(homes: homes, subscribers: subscribers)
+        return KeyHolders(homes: homes, subscribers: peersWithoutLookups)
     }
 
     // MARK: Lookups
 
     var nextDeadline: Instant? { deadlines.first?.at }
     /// The keys that may have a lookup, oldest first.
-    var pendingKeys: [Fingerprint] { (0..<deadlines.count).map { deadlines[$0].key } }
+    var pendingKeys: [MessageFingerprint] { (0..<deadlines.count).map { deadlines[$0].key } }
 
-    func firstExpired(at now: Instant) -> Fingerprint? { deadlines.first.flatMap { $0.at <= now ? $0.key : nil } }
+    func firstExpired(at now: Instant) -> MessageFingerprint? {
+        deadlines.first.flatMap { $0.at <= now ? $0.key : nil }
+    }
 
     /// Makes a submission wait, and returns the nodes that have yet to be asked. Nil if there is no node to wait for.
-    mutating func begin(_ key: Fingerprint, _ ticket: Ticket, _ submission: Submission, at now: Instant) -> [ReplicaID]?
+    mutating func begin(_ key: MessageFingerprint, _ ticket: Ticket, _ submission: Submission, at now: Instant)
+        -> [ReplicaID]?
     {
         assert(isEnabled)
         if pending[key]?.submissions.append((ticket, submission)) != nil { return [] }
@@ -61,13 +64,13 @@ struct KeyLookups: Sendable {
     }
 
     /// Returns true if no other home is awaited.
-    mutating func stopWaiting(for home: ReplicaID, about key: Fingerprint) -> Bool {
+    mutating func stopWaiting(for home: ReplicaID, about key: MessageFingerprint) -> Bool {
         pending[key]?.awaitedHomes.removeAll { $0 == home }
         return pending[key]?.awaitedHomes.isEmpty == true
     }
 
     /// Returns the submissions that have waited.
-    mutating func end(_ key: Fingerprint) -> [(ticket: Ticket, submission: Submission)] {
+    mutating func end(_ key: MessageFingerprint) -> [(ticket: Ticket, submission: Submission)] {
         guard let lookup = pending.removeValue(forKey: key) else { return [] }
         while let first = deadlines.first, pending[first.key]?.deadline != first.at {
             _ = deadlines.popFirst()
@@ -78,13 +81,14 @@ struct KeyLookups: Sendable {
     // MARK: Membership
 
     /// Returns the former directory if the members have changed.
-    mutating func update(members: [ReplicaID], subscribers: [ReplicaID]) -> KeyDirectory? {
-        self.subscribers = subscribers
-        return members == directory.members ? nil : exchange(&directory, with: KeyDirectory(members: members))
+    mutating func update(members: [ReplicaID], subscribers: [ReplicaID]) -> IdempotencyKeyDirectory? {
+        self.peersWithoutLookups = subscribers
+        return members == directory.members
+            ? nil : exchange(&directory, with: IdempotencyKeyDirectory(members: members))
     }
 
     /// The nodes to which this node must copy a key after a membership change.
-    func newHomes(of key: Fingerprint, since old: KeyDirectory) -> [ReplicaID] {
+    func newHomes(of key: MessageFingerprint, since old: IdempotencyKeyDirectory) -> [ReplicaID] {
         let before = old.homes(of: key)
         let after = directory.homes(of: key)
         guard before.contains(me) || after.contains(me) else { return [] }

@@ -9,37 +9,38 @@ internal import Primitives
 extension Deduplicator {
 
     /// The gossip key by which a node announces that it has enabled lookups.
-    private static let keyLookupsKey = "key-lookups"
+    private static let keyLookupsGossipKey = "key-lookups"
 
     /// Announces the key of a message whose accept has just been committed.
-    mutating func announce(
-        _ key: Fingerprint, of message: MessageKey, _ queue: borrowing MessageQueue, _ cluster: ClusterNode,
+    mutating func announceIdempotencyKey(
+        _ key: MessageFingerprint, of message: MessageKey, _ queue: borrowing MessageQueue, _ cluster: ClusterNode,
         _ turn: inout Turn
     ) {
         let (taken, journal) = (
             ConfirmedAccept(fingerprint: key, id: queue[message].id, age: .zero), queue[message].journal
         )
         accepts.recordCommit(taken.id, by: key)
-        guard keys.isEnabled else {
+        guard idempotencyKeyLookups.isEnabled else {
             return send([taken], takenIn: journal, to: acceptReportPeers(cluster), cluster, &turn)
         }
-        send([taken], takenIn: journal, to: keys.subscribers, cluster, &turn)
+        send([taken], takenIn: journal, to: idempotencyKeyLookups.peersWithoutLookups, cluster, &turn)
         // Include homes that have a copy of the journal: they may not know yet that the accept is committed.
-        for home in keys.otherHomes(of: key) { turn.send(.taken(journal, [taken]), to: home) }
+        for home in idempotencyKeyLookups.otherHomes(of: key) { turn.send(.taken(journal, [taken]), to: home) }
     }
 
     /// Returns true if the submission has to wait for its key's home nodes.
     mutating func beginKeyLookup(_ ticket: Ticket, _ submission: Submission, _ turn: inout Turn) -> Bool {
-        guard keys.isEnabled, let key = submission.fingerprint, key.kind == .key,
+        guard idempotencyKeyLookups.isEnabled, let key = submission.fingerprint, key.kind == .key,
             accepts.originalAccept(key, at: turn.now.instant) == nil,
-            let homes = keys.begin(key, ticket, submission, at: turn.now.instant)
+            let homes = idempotencyKeyLookups.begin(key, ticket, submission, at: turn.now.instant)
         else { return false }
         for home in homes { turn.send(.findKey(key), to: home) }
         return true
     }
 
     func findKey(
-        _ key: Fingerprint, for peer: ReplicaID, _ journals: JournalTable, _ cluster: ClusterNode, _ turn: inout Turn
+        _ key: MessageFingerprint, for peer: ReplicaID, _ journals: JournalTable, _ cluster: ClusterNode,
+        _ turn: inout Turn
     ) {
         guard let entry = accepts.originalAccept(key, at: turn.now.instant), isCommitted(entry, journals, cluster)
         else {
@@ -53,31 +54,33 @@ extension Deduplicator {
         _ journals: JournalTable, _ cluster: inout ClusterNode, _ peers: SeenPeers, _ configuration: NodeConfiguration,
         _ turn: inout Turn
     ) -> [ReplicaID] {
-        if !keys.isEnabled {
+        if !idempotencyKeyLookups.isEnabled {
             guard cluster.otherNodes.count >= configuration.largestClusterWithoutKeyLookups else { return [] }
-            keys.enable()
-            cluster.publishGossip(Self.keyLookupsKey, Array("1".utf8))
+            idempotencyKeyLookups.enable()
+            cluster.publishGossip(Self.keyLookupsGossipKey, Array("1".utf8))
         }
         let reachable = acceptReportPeers(cluster)
-        let subscribers = reachable.filter { cluster.gossip.value(Self.keyLookupsKey, of: $0) == nil }
+        let subscribers = reachable.filter { cluster.gossip.value(Self.keyLookupsGossipKey, of: $0) == nil }
         let members =
-            reachable.filter { peers.alive.contains($0) && cluster.gossip.value(Self.keyLookupsKey, of: $0) != nil }
+            reachable.filter {
+                peers.alive.contains($0) && cluster.gossip.value(Self.keyLookupsGossipKey, of: $0) != nil
+            }
             + [configuration.replica]
-        guard let old = keys.update(members: members, subscribers: subscribers) else { return [] }
+        guard let old = idempotencyKeyLookups.update(members: members, subscribers: subscribers) else { return [] }
         copyKeysToNewHomes(since: old, journals, cluster, &turn)
         return old.members.filter { !members.contains($0) }
     }
 
     /// Sends keys to their new home nodes after a membership change. Both old and new homes send the keys they have.
     private func copyKeysToNewHomes(
-        since old: KeyDirectory, _ journals: JournalTable, _ cluster: ClusterNode, _ turn: inout Turn
+        since old: IdempotencyKeyDirectory, _ journals: JournalTable, _ cluster: ClusterNode, _ turn: inout Turn
     ) {
         var copies: [ReplicaID: [JournalID: [ConfirmedAccept]]] = [:]
         let keys = accepts.deduplicationEntriesWithin(RecentAccepts.retention, at: turn.now.instant) {
             $0.fingerprint.kind == .key
         }
         for entry in keys {
-            for home in self.keys.newHomes(of: entry.fingerprint, since: old)
+            for home in self.idempotencyKeyLookups.newHomes(of: entry.fingerprint, since: old)
             where isCommitted(entry, journals, cluster) {
                 copies[home, default: [:]][entry.journal, default: []].append(
                     ConfirmedAccept(entry, at: turn.now.instant))

@@ -12,10 +12,10 @@ extension Deduplicator {
 
     /// Handles a peer's disconnect, after which its unanswered clients will resubmit to other nodes.
     mutating func lostConnection(
-        to peer: ReplicaID, _ end: ProcessWatch.End, _ journals: JournalTable, _ cluster: ClusterNode,
+        to peer: ReplicaID, _ end: PeerDeathDetector.DisconnectReason, _ journals: JournalTable, _ cluster: ClusterNode,
         _ turn: inout Turn
     ) {
-        reports.recordLoss(of: peer, isSudden: end == .endOfFile || end == .reset, at: turn.now.instant)
+        lostPeerReports.recordLoss(of: peer, isSudden: end == .endOfFile || end == .reset, at: turn.now.instant)
         reportAcceptsOfLost(peer, journals, cluster, &turn)
     }
 
@@ -24,7 +24,7 @@ extension Deduplicator {
         _ peer: ReplicaID, _ journals: JournalTable, _ cluster: ClusterNode, _ turn: inout Turn
     ) {
         guard !cluster.isConnected(peer) else { return }
-        let others = reports.takeRecipients(ofReportOn: peer, among: acceptReportPeers(cluster))
+        let others = lostPeerReports.takePeerRecipients(ofReportOn: peer, among: acceptReportPeers(cluster))
         send(others, of: lastAccepts(of: peer, journals, turn.now), by: peer, &turn)
     }
 
@@ -40,7 +40,7 @@ extension Deduplicator {
     /// Reports the last accepts of a journal that this node has lost. The clients get a 451 and will resubmit, although the
     /// journal's next owner may have their messages.
     func reportLastAccepts(in id: JournalID, _ cluster: ClusterNode, _ turn: inout Turn) {
-        let last = accepts.deduplicationEntriesWithin(RecentAccepts.replyWindow, at: turn.now.instant) {
+        let last = accepts.deduplicationEntriesWithin(RecentAccepts.maximumReplyDelay, at: turn.now.instant) {
             $0.journal == id
         }
         guard !last.isEmpty else { return }
@@ -73,46 +73,50 @@ extension Deduplicator {
     }
 
     mutating func acceptsReported(
-        _ fingerprints: [Fingerprint], by accepter: ReplicaID, from peer: ReplicaID, _ journals: JournalTable,
+        _ fingerprints: [MessageFingerprint], by accepter: ReplicaID, from peer: ReplicaID, _ journals: JournalTable,
         _ cluster: ClusterNode, _ turn: inout Turn
     ) {
         // Keep the fingerprints for two leases: by then another node has taken over the accepter's journals.
-        accepts.absorb(of: fingerprints, at: turn.now.instant, until: turn.now.instant + cluster.settings.lease * 2)
-        reports.recordReport(on: accepter, from: peer, at: turn.now.instant)
+        accepts.recordPeerReport(
+            of: fingerprints, at: turn.now.instant, until: turn.now.instant + cluster.settings.lease * 2)
+        lostPeerReports.recordReport(on: accepter, from: peer, at: turn.now.instant)
         reportAcceptsOfLost(accepter, journals, cluster, &turn)
     }
 
     private mutating func lastAccepts(of peer: ReplicaID, _ journals: JournalTable, _ now: Now) -> [RecentAccepts.Entry]
     {
         let accepter = accepts.accepterIndex(of: peer)
-        return accepts.deduplicationEntriesWithin(RecentAccepts.replyWindow, at: now.instant) { entry in
-            journals[entry.journal]?.accepterIndex == accepter
+        return accepts.deduplicationEntriesWithin(RecentAccepts.maximumReplyDelay, at: now.instant) { entry in
+            journals[entry.journal]?.acceptingNodeIndex == accepter
         }
     }
 
     /// The connected peers that support this exchange.
     func acceptReportPeers(_ cluster: ClusterNode) -> [ReplicaID] {
         cluster.otherNodes.filter {
-            cluster.isConnected($0) && cluster.gossip.value(Node.lastAcceptsKey, of: $0) != nil
+            cluster.isConnected($0) && cluster.gossip.value(Node.lastAcceptsGossipKey, of: $0) != nil
         }
     }
 
     /// Whether another node may still have to report accepts of a lost node to this one.
     mutating func awaitsAcceptReports(at now: Now, _ journals: JournalTable, _ cluster: ClusterNode) -> Bool {
-        if !reports.journalsAwaitingTakeover.isEmpty, reviewUnsettledJournals(journals, cluster, now) { return true }
-        return reports.hasLostPeers
-            && reports.awaitsReport(from: acceptReportPeers(cluster), at: now.instant)
+        if !lostPeerReports.journalsAwaitingTakeover.isEmpty, checkForPendingTakeovers(journals, cluster, now) {
+            return true
+        }
+        return lostPeerReports.hasLostPeers
+            && lostPeerReports.awaitsReport(from: acceptReportPeers(cluster), at: now.instant)
     }
 
-    /// Whether a journal in `unsettled` still awaits a takeover. After a full cluster outage, the last accepts of a node that
+    /// Whether a journal still awaits a takeover. After a full cluster outage, the last accepts of a node that
     /// starts late are only on its own disk. A takeover either copies them here or discards them.
-    private mutating func reviewUnsettledJournals(_ journals: JournalTable, _ cluster: ClusterNode, _ now: Now) -> Bool
+    private mutating func checkForPendingTakeovers(_ journals: JournalTable, _ cluster: ClusterNode, _ now: Now) -> Bool
     {
         let isOverdue = now.instant - startedAt > cluster.settings.lease * 2
-        for id in reports.journalsAwaitingTakeover {
-            let awaitsTakeover = journals[id]?.isSealed == false && cluster.journals[id]?.hasSameOwner == false
-            if isOverdue || !awaitsTakeover { reports.stopAwaitingTakeover(id) }
+        for id in lostPeerReports.journalsAwaitingTakeover {
+            let awaitsTakeover =
+                journals[id]?.isSealed == false && cluster.journals[id]?.isLastWriterStillOwner == false
+            if isOverdue || !awaitsTakeover { lostPeerReports.stopAwaitingTakeover(id) }
         }
-        return !reports.journalsAwaitingTakeover.isEmpty
+        return !lostPeerReports.journalsAwaitingTakeover.isEmpty
     }
 }

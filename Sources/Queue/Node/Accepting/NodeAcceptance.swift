@@ -14,7 +14,7 @@ extension Node {
     }
 
     /// Like `admissionRefusal`, for a message whose MAIL command was accepted. Such a message may finish during a drain.
-    private mutating func refusalOfContent() -> Reply? {
+    private mutating func admissionRefusalAfterMAIL() -> Reply? {
         state == .drained ? configuration.drainingReply : capacityRefusal()
     }
 
@@ -26,17 +26,19 @@ extension Node {
         if diskWatch.isStalled || state == .stalled {
             return Reply(451, 4, 3, 2, "The disk is not responding, try again later or another server")
         }
-        let isCutOff = isInMinority && mayWrite(4) && !has(.minorityAccepts)
-        guard !isCutOff, let current = journals.current, cluster.isActive(current) else {
+        let isCutOff = isInMinority && mayWrite(4) && !isMutationEnabled(.minorityAccepts)
+        guard !isCutOff, let current = journals.current, cluster.isActiveOwner(current) else {
             return Reply(451, 4, 3, 2, "Too few cluster nodes are reachable, try again later")
         }
         if !journals.replicasHaveSpace {
             return Reply(452, 4, 3, 1, "Disk space is low on other cluster nodes, try again later")
         }
-        if queue.count - kept.onlyKeptMessageCount >= configuration.maximumQueuedMessages {
+        if queue.count - kept.finishedButKeptCount >= configuration.maximumQueuedMessages {
             return Reply(452, 4, 3, 1, "Too many messages are queued, try again later")
         }
-        if journals.backlog(of: current, stored: cluster.storedEnd(of: current)) > configuration.maximumBacklog.bytes {
+        if journals.backlogBytes(of: current, stored: cluster.storedEnd(of: current))
+            > configuration.maximumBacklog.bytes
+        {
             return Reply(451, 4, 3, 2, "The disk is slow, try again later")
         }
         return nil
@@ -46,7 +48,7 @@ extension Node {
 
     /// Starts receiving a large message. Returns nil if no mail can be accepted now.
     package mutating func beginStream(at now: Now) -> StreamID? {
-        guard refusalOfContent() == nil, let current = journals.current else { return nil }
+        guard admissionRefusalAfterMAIL() == nil, let current = journals.current else { return nil }
         let stream = arrivals.begin(in: current)
         journals[current]?.beginStream()
         return stream
@@ -57,7 +59,8 @@ extension Node {
             turn.emit(.streamLost(stream))
             return
         }
-        let end = journals.append(.body(stream, bytes), to: journal, then: .piece(stream, bytes: UInt64(bytes.count)))
+        let end = journals.append(
+            .body(stream, bytes), to: journal, then: .streamPieceDurable(stream, bytes: UInt64(bytes.count)))
         if suppressions.mayBounceSuppressed(records, configuration) { arrivals.keepHeader(in: bytes, of: stream) }
         if watchesSenders { senders.sketch(bytes, of: stream, &arrivals) }
         arrivals.append(ContentPiece(ofLast: bytes.count, before: end), to: stream)
@@ -75,20 +78,20 @@ extension Node {
     }
 
     mutating func handleSubmission(_ ticket: Ticket, _ submission: Submission) {
-        if let refusal = refusalOfContent() ?? rules.suspensionReply(for: submission, now)
-            ?? submission.recipientCountReply
+        if let refusal = admissionRefusalAfterMAIL() ?? rules.suspensionReply(for: submission, now)
+            ?? submission.tooManyRecipientsReply
         {
             if case .streamed(let stream) = submission.content { streamAborted(stream) }
             turn.emit(.answer(ticket, .refused(refusal)))
             return
         }
         if duplicates.beginKeyLookup(ticket, submission, &turn) { return }
-        if !interceptRepeat(ticket, submission) { accept(ticket, submission) }
+        if !interceptResubmission(ticket, submission) { accept(ticket, submission) }
     }
 
     mutating func accept(_ ticket: Ticket, _ submission: Submission) {
         // Check again, because the node may have lost its journal while the submission waited.
-        if let refusal = refusalOfContent() {
+        if let refusal = admissionRefusalAfterMAIL() {
             if case .streamed(let stream) = submission.content { streamAborted(stream) }
             turn.emit(.answer(ticket, .refused(refusal)))
             return
@@ -96,7 +99,7 @@ extension Node {
         var record = AcceptRecord(submission, at: now.wall)
         let key: MessageKey
         let repetition = watchesSenders ? senders.findRepetition(in: submission, arrivals, configuration) : nil
-        if let repetition, mayWrite(4) { record.repeatedContentHash = repetition.content }
+        if let repetition, mayWrite(4) { record.repeatedContentHash = repetition.contentHash }
         do throws(EncodingTooLong) {
             switch submission.content {
             case .inline(let content):
@@ -125,7 +128,7 @@ extension Node {
         }
         if duplicates.possibleDuplicates.take(abandoned: record.id) { submitterGone(record.id) }
         arrivals.awaitCommit(of: key, until: now.instant + Node.acceptTimeout)
-        if has(.acceptBeforeCommit) { turn.emit(.answer(ticket, .queued(submission.id))) }
+        if isMutationEnabled(.acceptBeforeCommit) { turn.emit(.answer(ticket, .queued(submission.id))) }
         rollIfFull()
         if let repetition { count(repetition, of: key) }
     }
@@ -144,7 +147,7 @@ extension Node {
         throws(EncodingTooLong) -> MessageKey
     {
         let frame = record.headerFields.isEmpty ? nil : journals.end(of: id)
-        guard content.count <= Node.inlineLimit,
+        guard content.count <= Node.maximumInlineContentBytes,
             let end = try? journals.append(record, prefix: prefix, content: content, to: id)
         else { return try acceptInPieces(&record, prefix: prefix, content: content, in: id) }
         let run = ContentPiece(ofLast: prefix.count + content.count, before: end)
@@ -159,8 +162,8 @@ extension Node {
     ) throws(EncodingTooLong) -> MessageKey {
         try versions.checkLength(of: record)
         let stream = arrivals.begin(in: id)
-        for start in stride(from: 0, to: content.count, by: Node.inlineLimit) {
-            appendToStream(stream, Array(content[start...].prefix(Node.inlineLimit)))
+        for start in stride(from: 0, to: content.count, by: Node.maximumInlineContentBytes) {
+            appendToStream(stream, Array(content[start...].prefix(Node.maximumInlineContentBytes)))
         }
         guard let arriving = arrivals.end(stream) else { preconditionFailure("the stream has just begun") }
         return try acceptStream(&record, arriving, stream, prefix: prefix)
@@ -168,13 +171,13 @@ extension Node {
 
     /// Appends the `accept` frame of a streamed message. If that throws, the stream is aborted.
     private mutating func acceptStream(
-        _ record: inout AcceptRecord, _ arriving: Arrivals.Stream, _ stream: StreamID, prefix: [UInt8]
+        _ record: inout AcceptRecord, _ arriving: PendingAccepts.Stream, _ stream: StreamID, prefix: [UInt8]
     ) throws(EncodingTooLong) -> MessageKey {
         let id = arriving.journal
         // The added header fields are written last but form the start of the content. They get a frame even if there are none.
         var pieces: [ContentPiece] = []
-        for start in stride(from: 0, to: max(1, prefix.count), by: Node.inlineLimit) {
-            let bytes = Array(prefix[start...].prefix(Node.inlineLimit))
+        for start in stride(from: 0, to: max(1, prefix.count), by: Node.maximumInlineContentBytes) {
+            let bytes = Array(prefix[start...].prefix(Node.maximumInlineContentBytes))
             let end = journals.append(.body(stream, bytes), to: id, then: .nothing)
             pieces.append(ContentPiece(ofLast: bytes.count, before: end))
         }
@@ -194,11 +197,13 @@ extension Node {
     mutating func insert(_ message: consuming Message, _ record: AcceptRecord) -> MessageKey {
         let (journal, size) = (message.journal, message.size)
         let key = queue.insert(message)
-        if router.hasConditions { queue[key].match(routes: router.marks(for: RouteFacts(record))) }
+        if router.hasMessageConditions {
+            queue[key].match(routes: router.matchedConditions(for: MessageRoutingAttributes(record)))
+        }
         journals.add(key, size: size, to: journal, of: queue)
         guard !record.headerFields.isEmpty else { return key }
         if StoredField.events.occurs(in: record.headerFields) { journals[journal]?.events.recordMailWithEvents() }
-        if watchesSenders, !queue[key].categories.isEmpty { senders.learn(record.categoryNames) }
+        if watchesSenders, !queue[key].categories.isEmpty { senders.recordCategoryNames(record.categoryNames) }
         return key
     }
 
@@ -208,7 +213,7 @@ extension Node {
         defer { mark.end() }
         queue[key].markCommitted()
         // The accept timed out and was cancelled, so its client already got a 451.
-        guard queue[key].unfinishedRecipientCount > 0 || queue[key].ticket != nil else { return }
+        guard queue[key].unfinishedRecipientCount > 0 || queue[key].submissionTicket != nil else { return }
         statistics.countAccepted(since: since, at: now.instant)
         flow.count(of: key, queue, now) { $0.accepted += 1 }
         if let ticket = queue[key].takeTicket() {
@@ -216,13 +221,16 @@ extension Node {
         }
         let offset = queue[key].offset
         journals.withAnsweredOffsets(in: queue[key].journal) { $0.observe(upTo: offset + 1) }
-        if let name = logEvent.key { duplicates.announce(name, of: key, queue, cluster, &turn) }
+        if let name = logEvent.idempotencyKey {
+            duplicates.announceIdempotencyKey(name, of: key, queue, cluster, &turn)
+        }
         arrivals.dropCommitted(queue)
         turn.log(.accepted(logEvent, took: now.instant - since))
         // A message salvaged from a damaged journal may have been delivered by an attempt whose frame was lost.
         if queue[key].isUncertain {
             markOpenAttempts(of: key)
-            decideUncertain(key, queue[key].recipients.indices.filter { queue[key].recipients[$0].openAttempt != 0 })
+            decideUncertain(
+                key, queue[key].recipients.indices.filter { queue[key].recipients[$0].openAttemptNumber != 0 })
         }
         if state == .serving { beginTry(key) } else { queue.schedule(key) }
     }
@@ -246,7 +254,7 @@ extension Node {
 
 extension Submission {
     /// The rejection of a message with too many recipients. For imports, this is the only check of that limit.
-    fileprivate var recipientCountReply: Reply? {
+    fileprivate var tooManyRecipientsReply: Reply? {
         guard envelope.recipients.count > RecipientPolicy.maximumRecipients else { return nil }
         return Reply(550, 5, 5, 3, "A message can have at most \(RecipientPolicy.maximumRecipients) recipients")
     }
@@ -272,16 +280,16 @@ extension AcceptRecord {
             headerFields: submission.headerFields, clientAddress: submission.clientAddress, helo: submission.helo,
             user: submission.user, tls: submission.tls, options: submission.envelope.options)
         authorHash = submission.fromAddressHash
-        isUncertain = submission.hold?.isUncertain == true
+        mayHaveBeenDelivered = submission.hold?.isUncertain == true
     }
 }
 
 extension ContentPiece {
     /// The piece that consists of the last `count` bytes of the frame ending at `end`.
-    init(ofLast count: Int, before end: UInt64) { self.init(offset: end - UInt64(count), count: UInt32(count)) }
+    init(ofLast count: Int, before end: UInt64) { self.init(offset: end - UInt64(count), byteCount: UInt32(count)) }
 }
 
-extension RouteFacts {
+extension MessageRoutingAttributes {
     init(_ record: borrowing AcceptRecord) {
         self.init(user: record.user, client: record.clientAddress, size: record.size, headerFields: record.headerFields)
     }

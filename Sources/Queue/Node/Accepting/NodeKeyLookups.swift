@@ -6,24 +6,25 @@ extension Node {
 
     /// The nodes that must know an idempotency key of the sending API. Nil in a small cluster, where all nodes must.
     package func holders(ofKeyWithHash hash: UInt64) -> KeyHolders? {
-        duplicates.keys.holders(ofKeyWithHash: hash)
+        duplicates.idempotencyKeyLookups.holders(ofKeyWithHash: hash)
     }
 
     // MARK: Lookups
 
     /// Stops waiting for a home node that does not know the key, or can no longer answer.
-    mutating func keyNotFound(_ key: Fingerprint, at home: ReplicaID) {
-        if duplicates.keys.stopWaiting(for: home, about: key) { endKeyLookup(key) }
+    mutating func keyNotFound(_ key: MessageFingerprint, at home: ReplicaID) {
+        if duplicates.idempotencyKeyLookups.stopWaiting(for: home, about: key) { endKeyLookup(key) }
     }
 
-    mutating func endKeyLookup(_ key: Fingerprint) {
-        for (ticket, submission) in duplicates.keys.end(key) where !interceptRepeat(ticket, submission) {
+    mutating func endKeyLookup(_ key: MessageFingerprint) {
+        for (ticket, submission) in duplicates.idempotencyKeyLookups.end(key)
+        where !interceptResubmission(ticket, submission) {
             accept(ticket, submission)
         }
     }
 
     mutating func expireKeyLookups() {
-        while let key = duplicates.keys.firstExpired(at: now.instant) { endKeyLookup(key) }
+        while let key = duplicates.idempotencyKeyLookups.firstExpired(at: now.instant) { endKeyLookup(key) }
     }
 
     // MARK: Membership
@@ -31,7 +32,7 @@ extension Node {
     mutating func reviewKeyDirectory() {
         let lost = duplicates.updateKeyDirectory(journals, &cluster, peers, configuration, &turn)
         guard !lost.isEmpty else { return }
-        for key in duplicates.keys.pendingKeys {
+        for key in duplicates.idempotencyKeyLookups.pendingKeys {
             for home in lost { keyNotFound(key, at: home) }
         }
     }

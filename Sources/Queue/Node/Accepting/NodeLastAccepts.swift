@@ -4,7 +4,7 @@ internal import Primitives
 
 extension Node {
     /// The gossip key by which a node announces that it supports this exchange.
-    static let lastAcceptsKey = "last-accepts"
+    static let lastAcceptsGossipKey = "last-accepts"
     /// The most accepts in one report. The newest are chosen.
     static let maximumReportedAccepts = 20_000
 

@@ -6,9 +6,9 @@ internal import SMTP
 /// A producer's request. The node responds with `.recorded`: after the commit, or at once if it refuses the request.
 package enum ProducerRequest: Sendable {
     /// Opens the producer's journal. The id must be new.
-    case open(JournalID, CursorRecord)
+    case open(JournalID, ProducerCursorRecord)
     /// Appends the messages and then the `new` cursor, provided that the journal's cursor is still `old`.
-    case append(JournalID, old: CursorRecord, [ProducedMessage], new: CursorRecord)
+    case append(JournalID, old: ProducerCursorRecord, [ProducedMessage], new: ProducerCursorRecord)
 }
 
 package struct ProducedMessage: Sendable {
@@ -22,7 +22,7 @@ package struct ProducedMessage: Sendable {
 
 package struct ProducerStatus: Sendable {
     package let journal: JournalID
-    package let cursor: CursorRecord
+    package let cursor: ProducerCursorRecord
     package let unfinished: Int
     /// The messages that are being delivered or wait for an upstream, and have not been deferred or held yet.
     package let inFlight: Int
@@ -32,24 +32,24 @@ package struct ProducerStatus: Sendable {
     package let areEventsCollected: Bool
 }
 
-struct Producer: Sendable {
+struct JournalProducerState: Sendable {
     /// The producer's position according to the last cursor in this node's copy of the journal, committed or not.
-    private(set) var cursor = CursorRecord()
+    private(set) var cursor = ProducerCursorRecord()
     /// Whether the journal belongs to a producer. It stays true after the producer has cleared its cursor.
-    private(set) var isUsed = false
+    private(set) var isProducerJournal = false
     /// The initial cursor, which is appended once the journal is open.
-    private(set) var initialCursor: (ticket: Ticket, cursor: CursorRecord)?
+    private(set) var initialCursor: (ticket: Ticket, cursor: ProducerCursorRecord)?
     /// On the owner: requests whose frames are not committed yet.
     private(set) var uncommittedRequestCount = 0
     /// On the owner: the messages that were in flight at the last check, and those added since.
     private(set) var inFlightMessages: [MessageKey] = []
 
-    mutating func open(with cursor: CursorRecord, for ticket: Ticket) { initialCursor = (ticket, cursor) }
-    mutating func takeInitialCursor() -> (ticket: Ticket, cursor: CursorRecord)? { initialCursor.take() }
+    mutating func open(with cursor: ProducerCursorRecord, for ticket: Ticket) { initialCursor = (ticket, cursor) }
+    mutating func takeInitialCursor() -> (ticket: Ticket, cursor: ProducerCursorRecord)? { initialCursor.take() }
 
-    mutating func advance(to new: CursorRecord) {
+    mutating func advance(to new: ProducerCursorRecord) {
         cursor = new
-        isUsed = true
+        isProducerJournal = true
     }
 
     mutating func beginRequest() { uncommittedRequestCount += 1 }
@@ -88,7 +88,7 @@ extension Node {
 
     /// Requires a fully read journal, so that the cursor is known, and a committed takeover, so that the cursor is final.
     private func mayProduce(into id: JournalID) -> Bool {
-        state == .serving && journals.hasProducer(id) && cluster.isActive(id) && !journals.isBeingScanned(id)
+        state == .serving && journals.hasProducer(id) && cluster.isActiveOwner(id) && !journals.isBeingScanned(id)
             && !transfers.isPaused(id)
     }
 
@@ -96,11 +96,11 @@ extension Node {
     func isPaused(_ id: JournalID) -> Bool { transfers.isPaused(id) || journals.isPaused(id) }
 
     mutating func handle(_ request: ProducerRequest, _ ticket: Ticket) {
-        if let refusal = refusal(of: request) { return turn.emit(.recorded(ticket, refused: refusal)) }
+        if let refusal = refusal(of: request) { return turn.emit(.writeAnswer(ticket, refused: refusal)) }
         switch request {
         case .open(let id, let cursor):
             guard let replicas = replicasForNewJournal(now) else {
-                return turn.emit(.recorded(ticket, refused: "Too few cluster nodes are reachable"))
+                return turn.emit(.writeAnswer(ticket, refused: "Too few cluster nodes are reachable"))
             }
             journals.add(id)
             journals[id]?.producer.open(with: cursor, for: ticket)
@@ -112,7 +112,7 @@ extension Node {
                 } catch {
                     // The earlier messages stay accepted, and their frames carry the cursor reached so far.
                     journals.setCursor(reached, of: id)
-                    return turn.emit(.recorded(ticket, refused: "The envelope of a message is too large: \(error)"))
+                    return turn.emit(.writeAnswer(ticket, refused: "The envelope of a message is too large: \(error)"))
                 }
                 reached.value = message.cursor
             }
@@ -127,12 +127,13 @@ extension Node {
             if Frame.bodyLength(of: .cursor(cursor)) > FrameHeader.maximumBody { return "The cursor is too long" }
         }
         if case .append(let id, let old, let messages, _) = request {
-            guard mayProduce(into: id), journals[id]?.producer.cursor == old || has(.cursorUnchecked) else {
+            guard mayProduce(into: id), journals[id]?.producer.cursor == old || isMutationEnabled(.cursorUnchecked)
+            else {
                 return "The journal has changed its owner or its cursor"
             }
             // A producer can pause or finish even while no mail is accepted.
             if messages.isEmpty { return nil }
-            if journals.backlog(of: id, stored: cluster.storedEnd(of: id)) > configuration.maximumBacklog.bytes {
+            if journals.backlogBytes(of: id, stored: cluster.storedEnd(of: id)) > configuration.maximumBacklog.bytes {
                 return "The disk is slow"
             }
         }
@@ -145,7 +146,7 @@ extension Node {
         let submission = message.submission
         guard case .inline(let content) = submission.content else { preconditionFailure("a producer cannot stream") }
         var record = AcceptRecord(submission, at: now.wall)
-        record.cursor = message.cursor
+        record.producerCursor = message.cursor
         let key = try accept(&record, prefix: submission.addedHeaders, content: content, in: id)
         journals[id]?.producer.track(key)
         if suppressions.mayBounceSuppressed(records, configuration) {

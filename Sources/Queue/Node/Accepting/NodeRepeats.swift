@@ -10,11 +10,11 @@ extension Node {
 
     /// Returns true if the submission may repeat an accepted message. The submission is then answered with the original's id, or
     /// waits until it is known whether the original was committed.
-    mutating func interceptRepeat(_ ticket: Ticket, _ submission: Submission) -> Bool {
+    mutating func interceptResubmission(_ ticket: Ticket, _ submission: Submission) -> Bool {
         guard let fingerprint = submission.fingerprint else { return false }
         if let first = duplicates.accepts.originalAccept(fingerprint, at: now.instant) {
             if duplicates.isCommitted(first, journals, cluster) {
-                answerRepeated(ticket, submission, first.id)
+                answerResubmission(ticket, submission, first.id)
                 return true
             }
         } else if !duplicates.accepts.isReportedByPeer(fingerprint, at: now.instant),
@@ -22,28 +22,28 @@ extension Node {
         {
             return false
         }
-        duplicates.repeats.add(ticket, submission, fingerprint, at: now.instant)
+        duplicates.waitingResubmissions.add(ticket, submission, fingerprint, at: now.instant)
         return true
     }
 
-    private mutating func answerRepeated(_ ticket: Ticket, _ submission: Submission, _ first: MessageID) {
+    private mutating func answerResubmission(_ ticket: Ticket, _ submission: Submission, _ first: MessageID) {
         if case .streamed(let stream) = submission.content { streamAborted(stream) }
-        statistics.count(\.repeated)
+        statistics.count(\.resubmissions)
         turn.emit(.answer(ticket, .queued(first)))
-        turn.log(.repeated(first, client: submission.clientAddress))
+        turn.log(.resubmitted(first, client: submission.clientAddress))
     }
 
     /// Answers or accepts the waiting submissions that can be decided now.
-    mutating func reviewRepeats() {
+    mutating func resolveWaitingResubmissions() {
         if duplicates.awaitsAcceptReports(at: now, journals, cluster) { return }
-        for repeated in duplicates.repeats.takeAll() {
+        for repeated in duplicates.waitingResubmissions.takeAll() {
             let first = duplicates.accepts.originalAccept(repeated.fingerprint, at: now.instant)
             if let first, duplicates.isCommitted(first, journals, cluster) {
-                answerRepeated(repeated.ticket, repeated.submission, first.id)
+                answerResubmission(repeated.ticket, repeated.submission, first.id)
             } else if repeated.deadline > now.instant,
                 first != nil || duplicates.accepts.isReportedByPeer(repeated.fingerprint, at: now.instant)
             {
-                duplicates.repeats.putBack(repeated)
+                duplicates.waitingResubmissions.putBack(repeated)
             } else {
                 accept(repeated.ticket, repeated.submission)
             }

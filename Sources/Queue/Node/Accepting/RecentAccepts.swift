@@ -10,7 +10,7 @@ internal import Primitives
 /// is answered with the original id. Accepts with an idempotency key always count.
 struct RecentAccepts: Sendable {
     struct Entry: Sendable {
-        let fingerprint: Fingerprint
+        let fingerprint: MessageFingerprint
         let id: MessageID
         let journal: JournalID
         let endOffset: UInt64
@@ -20,28 +20,28 @@ struct RecentAccepts: Sendable {
     }
 
     /// A client receives its 250 within this time of the accept, or never.
-    static let replyWindow = Duration.seconds(10)
+    static let maximumReplyDelay = Duration.seconds(10)
     static let retention = Duration.minutes(15)
     /// The most entries in `deduplicationEntries`, and in each accepting node's list of undoubted accepts. The oldest are dropped first.
     static let maximumEntries = 100_000
 
-    private struct Accepter: Sendable {
+    private struct AcceptingNode: Sendable {
         let node: ReplicaID
-        var undoubtedAccepts = Deque<Entry>()
+        var presumedAnsweredAccepts = Deque<Entry>()
     }
 
-    private var accepters: [Accepter] = []
-    private var deduplicationEntries: [Fingerprint: Entry] = [:]
-    var twins = DuplicateAcceptDetector()
+    private var accepters: [AcceptingNode] = []
+    private var deduplicationEntries: [MessageFingerprint: Entry] = [:]
+    var duplicateDetector = DuplicateAcceptDetector()
     private var evictionOrder = Deque<Entry>()
     /// Fingerprints that peers reported as doubted, and whose commit is not confirmed yet.
-    private var peerReportedFingerprints: Set<Fingerprint> = []
+    private var peerReportedFingerprints: Set<MessageFingerprint> = []
     private var peerReportsExpiry = Instant(nanoseconds: .min)
 
     /// The index that identifies an accepting node here. It is assigned on first use.
     mutating func accepterIndex(of node: ReplicaID) -> Int {
         if let known = accepters.firstIndex(where: { $0.node == node }) { return known }
-        accepters.append(Accepter(node: node))
+        accepters.append(AcceptingNode(node: node))
         return accepters.count - 1
     }
 
@@ -49,17 +49,17 @@ struct RecentAccepts: Sendable {
         if isDoubted || entry.fingerprint.kind == .key || isReportedByPeer(entry.fingerprint, at: entry.at) {
             return addDeduplicationEntry(entry)
         }
-        while let first = accepters[accepter].undoubtedAccepts.first,
-            entry.at - first.at > RecentAccepts.replyWindow
-                || accepters[accepter].undoubtedAccepts.count >= RecentAccepts.maximumEntries
+        while let first = accepters[accepter].presumedAnsweredAccepts.first,
+            entry.at - first.at > RecentAccepts.maximumReplyDelay
+                || accepters[accepter].presumedAnsweredAccepts.count >= RecentAccepts.maximumEntries
         {
-            _ = accepters[accepter].undoubtedAccepts.popFirst()
+            _ = accepters[accepter].presumedAnsweredAccepts.popFirst()
         }
-        accepters[accepter].undoubtedAccepts.append(entry)
+        accepters[accepter].presumedAnsweredAccepts.append(entry)
     }
 
     /// The original accept with this fingerprint, if it still counts.
-    func originalAccept(_ fingerprint: Fingerprint, at now: Instant) -> Entry? {
+    func originalAccept(_ fingerprint: MessageFingerprint, at now: Instant) -> Entry? {
         guard let entry = deduplicationEntries[fingerprint], now - entry.at < RecentAccepts.retention else {
             return nil
         }
@@ -80,10 +80,10 @@ struct RecentAccepts: Sendable {
     /// The messages after this journal offset whose resubmissions are recognised now, or would be if their accepts became doubted.
     func recentMessageIDs(in journal: JournalID, after offset: UInt64, at now: Instant) -> [MessageID] {
         let last = accepters.flatMap { accepter in
-            (0..<accepter.undoubtedAccepts.count).map { accepter.undoubtedAccepts[$0] }
+            (0..<accepter.presumedAnsweredAccepts.count).map { accepter.presumedAnsweredAccepts[$0] }
         }
         let entries =
-            last.filter { now - $0.at <= RecentAccepts.replyWindow }
+            last.filter { now - $0.at <= RecentAccepts.maximumReplyDelay }
             + deduplicationEntriesWithin(RecentAccepts.retention, at: now) { $0.journal == journal }
         return entries.filter { $0.journal == journal && $0.endOffset > offset }.map(\.id)
     }
@@ -91,16 +91,18 @@ struct RecentAccepts: Sendable {
     /// The journal's doubted messages that were accepted again elsewhere.
     func duplicatedMessageIDs(in journal: JournalID, at now: Instant) -> Set<MessageID> {
         Set(
-            deduplicationEntriesWithin(RecentAccepts.retention, at: now) { $0.journal == journal && twins.hasTwin($0) }
-                .map(\.id))
+            deduplicationEntriesWithin(RecentAccepts.retention, at: now) {
+                $0.journal == journal && duplicateDetector.hasDuplicate($0)
+            }
+            .map(\.id))
     }
 
     /// Whether a peer has reported that a message with this fingerprint may have been accepted.
-    func isReportedByPeer(_ fingerprint: Fingerprint, at now: Instant) -> Bool {
+    func isReportedByPeer(_ fingerprint: MessageFingerprint, at now: Instant) -> Bool {
         now < peerReportsExpiry && peerReportedFingerprints.contains(fingerprint)
     }
 
-    mutating func absorb(of fingerprints: [Fingerprint], at now: Instant, until: Instant) {
+    mutating func recordPeerReport(of fingerprints: [MessageFingerprint], at now: Instant, until: Instant) {
         if fingerprints.isEmpty { return }
         if now >= peerReportsExpiry || peerReportedFingerprints.count > RecentAccepts.maximumEntries {
             peerReportedFingerprints = []
@@ -109,7 +111,7 @@ struct RecentAccepts: Sendable {
         peerReportsExpiry = until
         for number in accepters.indices {
             var known: [Entry] = []
-            accepters[number].undoubtedAccepts.removeAll { entry in
+            accepters[number].presumedAnsweredAccepts.removeAll { entry in
                 guard peerReportedFingerprints.contains(entry.fingerprint) else { return false }
                 known.append(entry)
                 return true
@@ -122,15 +124,15 @@ struct RecentAccepts: Sendable {
 
     mutating func expectResubmission(_ node: ReplicaID) {
         guard let number = accepters.firstIndex(where: { $0.node == node }) else { return }
-        for entry in accepters[number].undoubtedAccepts.drain() { addDeduplicationEntry(entry) }
+        for entry in accepters[number].presumedAnsweredAccepts.drain() { addDeduplicationEntry(entry) }
     }
 
     /// Doubts a single accept, searching from the newest. Returns nil if it is not among the undoubted ones.
     mutating func expectResubmission(_ id: MessageID, acceptedBy number: Int) -> Entry? {
-        var position = accepters[number].undoubtedAccepts.count
+        var position = accepters[number].presumedAnsweredAccepts.count
         while position > 0 {
             position -= 1
-            let entry = accepters[number].undoubtedAccepts[position]
+            let entry = accepters[number].presumedAnsweredAccepts[position]
             guard entry.id != id else {
                 addDeduplicationEntry(entry)
                 return entry
@@ -144,7 +146,7 @@ struct RecentAccepts: Sendable {
     }
 
     /// The nodes that have recent accepts which are not doubted.
-    var nodesWithUndoubtedAccepts: [ReplicaID] { accepters.filter { !$0.undoubtedAccepts.isEmpty }.map(\.node) }
+    var nodesWithPresumedAnswers: [ReplicaID] { accepters.filter { !$0.presumedAnsweredAccepts.isEmpty }.map(\.node) }
 
     // MARK: Forgetting
 
@@ -161,16 +163,16 @@ struct RecentAccepts: Sendable {
         var gone = deduplicationEntries.values.filter(isGone)
         for entry in gone { deduplicationEntries[entry.fingerprint] = nil }
         for number in accepters.indices {
-            accepters[number].undoubtedAccepts.removeAll { entry in
+            accepters[number].presumedAnsweredAccepts.removeAll { entry in
                 guard isGone(entry) else { return false }
                 gone.append(entry)
                 return true
             }
         }
-        for entry in gone { twins.forget(entry) }
+        for entry in gone { duplicateDetector.forget(entry) }
     }
 
-    mutating func recordCommit(_ id: MessageID, by fingerprint: Fingerprint) {
+    mutating func recordCommit(_ id: MessageID, by fingerprint: MessageFingerprint) {
         if deduplicationEntries[fingerprint]?.id == id { deduplicationEntries[fingerprint]?.isKnownCommitted = true }
     }
 

@@ -6,7 +6,7 @@ internal import SMTP
 extension Router {
     /// Counts the job's earlier failures against their upstreams, now that the upstream `witness` has accepted the same job.
     mutating func blameEarlierFailures(
-        of job: JobKey, witness: Int, _ queue: inout MessageQueue, _ waits: inout Waits, _ turn: inout Turn
+        of job: JobKey, witness: Int, _ queue: inout MessageQueue, _ waits: inout WaitingMail, _ turn: inout Turn
     ) {
         guard let failures = queue.jobs[job].failures else { return }
         queue.jobs[job].forgetFailures()
@@ -16,19 +16,22 @@ extension Router {
     }
 
     mutating func blame(
-        _ failure: Failure, _ job: JobKey, witness: Int? = nil, _ queue: inout MessageQueue, _ waits: inout Waits,
+        _ failure: TransactionFailure, _ job: JobKey, witness: Int? = nil, _ queue: inout MessageQueue,
+        _ waits: inout WaitingMail,
         _ turn: inout Turn
     ) {
         let names = senderAndDestinationNames(
             of: queue.jobs[job].message, queue.jobs[job].recipients[0], queue.jobs[job].provider, queue)
         let ejected = monitor.blame(
-            failure, for: queue.mail(of: job), names, witness: witness, alternatives: usableUpstreams(for: job, queue),
+            failure, for: queue.mailKey(of: job), names, witness: witness,
+            alternatives: usableUpstreams(for: job, queue),
             at: turn.now.instant)
         if let ejected { announceEjection(ejected, after: failure, &waits, &turn) }
     }
 
     func announceEjection(
-        _ ejected: UpstreamMonitor.Ejected, after failure: Failure, _ waits: inout Waits, _ turn: inout Turn
+        _ ejected: UpstreamMonitor.EjectionSummary, after failure: TransactionFailure, _ waits: inout WaitingMail,
+        _ turn: inout Turn
     ) {
         let name = upstreams[failure.upstream].name
         turn.log(.upstreamEjected(name, mail: ejected.label, period: ejected.period, reply: failure.reply.description))

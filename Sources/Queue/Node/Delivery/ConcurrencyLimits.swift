@@ -11,7 +11,7 @@ extension Outbound {
 
     /// Applies a concurrency limit that the results report, if any. Returns the recipients to retry within this try.
     mutating func applyConcurrencyLimit(
-        _ results: [SMTP.RecipientResult], _ assignment: LaneConnection.Assignment, on id: ConnectionID,
+        _ results: [SMTP.RecipientResult], _ assignment: LaneConnection.AssignedTransaction, on id: ConnectionID,
         _ source: LaneConnection.ResultOrigin, _ queue: inout MessageQueue, _ router: inout Router,
         _ configuration: NodeConfiguration, _ random: inout SeededRandom, _ turn: inout Turn
     ) -> [UInt32] {

@@ -10,36 +10,39 @@ extension Router {
     /// Includes upstreams that a reload has removed.
     func index(of upstream: String) -> Int? { upstreams.firstIndex { $0.name == upstream } }
 
-    func mask(of names: [String]) -> Mask { names.compactMap { index(of: $0) }.reduce(0) { $0 | Mask.only($1) } }
+    func mask(of names: [String]) -> UpstreamMask {
+        names.compactMap { index(of: $0) }.reduce(0) { $0 | UpstreamMask.only($1) }
+    }
 
     mutating func route(
         of recipient: Recipient, _ key: MessageKey, _ queue: borrowing MessageQueue, _ rules: MailRules, _ now: Now
     ) -> Int {
         let (sender, marks) = (queue[key].reversePath, queue[key].matchedRoutes)
-        return redirection(of: recipient, now, rules)
+        return redirectRouteIndex(of: recipient, now, rules)
             ?? route(sender: sender, recipient: recipient.address, marks: marks)
     }
 
     /// The route to the upstream that a command or rule has redirected this recipient to. Nil if there is none, or if
     /// this node's configuration lacks that upstream.
-    mutating func redirection(of recipient: Recipient, _ now: Now, _ rules: MailRules) -> Int? {
-        if recipient.redirect.isEmpty, rules.isEmpty { return nil }
+    mutating func redirectRouteIndex(of recipient: Recipient, _ now: Now, _ rules: MailRules) -> Int? {
+        if recipient.redirectUpstream.isEmpty, rules.isEmpty { return nil }
         let name =
-            recipient.redirect.isEmpty
-            ? rules.redirection(to: recipient.address, at: now.wall) : recipient.redirect
+            recipient.redirectUpstream.isEmpty
+            ? rules.redirection(to: recipient.address, at: now.wall) : recipient.redirectUpstream
         guard let name, let upstream = upstream(named: name) else { return nil }
         return route(by: upstream)
     }
 
-    func usableUpstreams(for job: JobKey, _ queue: borrowing MessageQueue) -> Router.Mask {
+    func usableUpstreams(for job: JobKey, _ queue: borrowing MessageQueue) -> Router.UpstreamMask {
         let isNullSender = queue[queue.jobs[job].message].reversePath == nil
-        return mask(route: queue.jobs[job].route, isNullSender: isNullSender) & ~queue.jobs[job].incapableUpstreams
+        return upstreamMask(route: queue.jobs[job].route, isNullSender: isNullSender) & ~queue.jobs[job]
+            .incapableUpstreams
             & monitor.usableUpstreams
     }
 
     func hasOtherUpstream(for key: JobKey, than lane: Int, _ queue: borrowing MessageQueue, _ now: Now) -> Bool {
         let job = queue.jobs[key]
-        return hasUsable(
+        return hasUsableUpstream(
             route: job.route, provider: job.provider, excluding: job.tried | job.incapableUpstreams | .only(lane),
             isNullSender: queue[job.message].reversePath == nil, at: now.instant)
     }
@@ -50,7 +53,7 @@ extension Router {
     ) -> Bool {
         let recipient = queue[key].recipients[position]
         let route = route(of: recipient, key, queue, rules, now)
-        return mask(route: route, isNullSender: false) & ~mask(
+        return upstreamMask(route: route, isNullSender: false) & ~mask(
             of: recipient.failedUpstreams + [recipient.upstream]) != 0
     }
 
@@ -59,13 +62,13 @@ extension Router {
     {
         let isNullSender = queue[queue.jobs[job].message].reversePath == nil
         let excluded = queue.jobs[job].tried | queue.jobs[job].incapableUpstreams
-        if hasUsable(
+        if hasUsableUpstream(
             route: queue.jobs[job].route, provider: queue.jobs[job].provider, excluding: excluded,
             isNullSender: isNullSender, at: now.instant)
         {
             return .usable
         }
-        let untried = mask(route: queue.jobs[job].route, isNullSender: isNullSender) & ~excluded
+        let untried = upstreamMask(route: queue.jobs[job].route, isNullSender: isNullSender) & ~excluded
         if untried == 0 { return .nothing }
         return untried & ~monitor.disabledUpstreams == 0 ? .disabled : .unavailable
     }
@@ -85,9 +88,9 @@ extension Router {
         return queue[key].recipients.contains {
             guard $0.state == .parked(entry) else { return false }
             let route = route(sender: sender, recipient: $0.address, marks: queue[key].matchedRoutes)
-            let upstreams = mask(route: route, isNullSender: sender == nil)
+            let upstreams = upstreamMask(route: route, isNullSender: sender == nil)
             return self.upstreams.indices.contains {
-                upstreams & (1 << Router.Mask($0)) != 0 && monitor.health[$0].isUsable
+                upstreams & (1 << Router.UpstreamMask($0)) != 0 && monitor.health[$0].isUsable
             }
         }
     }
@@ -95,7 +98,7 @@ extension Router {
     func senderAndDestinationNames(
         of key: MessageKey, _ recipient: UInt32, _ provider: ProviderID, _ queue: borrowing MessageQueue
     )
-        -> UpstreamMonitor.Names
+        -> UpstreamMonitor.MailDisplayNames
     {
         (queue[key].reversePath?.description ?? "<>", providerOrDomainName(of: key, recipient, provider, queue))
     }
@@ -111,7 +114,7 @@ extension Router {
     }
 
     /// Whose blocks apply to a job: its mailbox provider, or else its site, named by one host.
-    func receiver(of key: JobKey, _ mail: DirectTry, _ queue: borrowing MessageQueue) -> SourceWatch.Receiver {
+    func receiver(of key: JobKey, _ mail: DirectTry, _ queue: borrowing MessageQueue) -> SourceAddressMonitor.Receiver {
         let provider = queue.jobs[key].provider
         return provider == .other
             ? .site(String(mail.hosts.site.prefix { $0 != " " })) : .provider(providers.name(provider))
@@ -125,7 +128,7 @@ extension Router {
         let addresses = [queue[message].reversePath, queue[message].recipients[Int(recipient)].address]
         return classifier.classify(
             reply, at: stage, provider: provider == .other ? nil : providers.name(provider),
-            quoting: QuotedCommands(
+            quoting: EchoedCommandText(
                 addresses: addresses.compactMap { $0 },
                 names: [configuration.hostname] + configuration.upstreams.flatMap(\.heloNames)))
     }
@@ -144,23 +147,23 @@ extension Router {
             source.lane, to: queue.jobs[job].provider, at: now.instant)
         context.softBounce = configuration.softBounce
         context.hasPeers = cluster.journals[queue[key].journal]?.replicas.count ?? 1 > 1
-        if let first = queue[key].recipients[Int(recipient)].accessRefused {
-            context.graceUsed = now.instant - first
+        if let first = queue[key].recipients[Int(recipient)].accessRefusedSince {
+            context.elapsedGracePeriod = now.instant - first
             context.hasDeliveredInGrace = monitor.results[source.lane].hasDelivered(since: first)
         }
         return context
     }
 
     /// Records which sender was rejected, so that the resulting slowdown does not affect other senders.
-    mutating func recordRefusal(
-        _ assignment: LaneConnection.Assignment, by lane: Int, _ queue: borrowing MessageQueue, _ now: Now
+    mutating func recordSenderRefusal(
+        _ assignment: LaneConnection.AssignedTransaction, by lane: Int, _ queue: borrowing MessageQueue, _ now: Now
     ) {
         let key = queue.jobs[assignment.job].message
         let sender = queue[key].senderKey
         monitor.recordRefusal(of: sender, at: .upstream(lane), now.instant)
         for recipient in assignment.recipients {
             monitor.recordRefusal(
-                of: sender, at: queue.refusalPlace(of: key, recipient, assignment.provider), now.instant)
+                of: sender, at: queue.refusalSource(of: key, recipient, assignment.provider), now.instant)
         }
     }
 

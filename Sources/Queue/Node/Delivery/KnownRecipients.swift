@@ -17,9 +17,9 @@ struct KnownRecipients: Sendable {
         /// 0 in an empty slot.
         var fingerprint: UInt32 = 0
         /// In seconds since 1970.
-        var firstAccepted: UInt32 = 0
+        var firstAcceptedUnixSecond: UInt32 = 0
         /// In days since 1970.
-        var lastAccepted: UInt16 = 0
+        var lastAcceptedUnixDay: UInt16 = 0
         var state = State.accepted
     }
 
@@ -53,8 +53,8 @@ struct KnownRecipients: Sendable {
         let place = BucketLocation(address.bytes)
         guard let slot = find(place) else { return nil }
         let entry = pages[place.page][slot]
-        guard Duration.days(1) * (Int(now.day) - Int(entry.lastAccepted)) <= KnownRecipients.retention,
-            submitted.map({ entry.firstAccepted < $0.second }) ?? true
+        guard Duration.days(1) * (Int(now.daysSince1970) - Int(entry.lastAcceptedUnixDay)) <= KnownRecipients.retention,
+            submitted.map({ entry.firstAcceptedUnixSecond < $0.secondsSince1970 }) ?? true
         else {
             pages[place.page][slot] = Entry()
             return nil
@@ -85,21 +85,24 @@ struct KnownRecipients: Sendable {
     private mutating func insert(_ place: BucketLocation, at time: WallTime) -> (page: Int, slot: Int) {
         let page = place.page
         if let slot = find(place) {
-            pages[page][slot].firstAccepted = min(pages[page][slot].firstAccepted, time.second)
-            pages[page][slot].lastAccepted = max(pages[page][slot].lastAccepted, time.day)
+            pages[page][slot].firstAcceptedUnixSecond = min(
+                pages[page][slot].firstAcceptedUnixSecond, time.secondsSince1970)
+            pages[page][slot].lastAcceptedUnixDay = max(pages[page][slot].lastAcceptedUnixDay, time.daysSince1970)
             return (page, slot)
         }
         if pages[page].isEmpty { pages[page] = Array(repeating: Entry(), count: KnownRecipients.pageSize) }
         var oldest = place.slots.lowerBound
-        for slot in place.slots where pages[page][slot].lastAccepted < pages[page][oldest].lastAccepted {
+        for slot in place.slots where pages[page][slot].lastAcceptedUnixDay < pages[page][oldest].lastAcceptedUnixDay {
             oldest = slot
         }
-        pages[page][oldest] = Entry(fingerprint: place.fingerprint, firstAccepted: time.second, lastAccepted: time.day)
+        pages[page][oldest] = Entry(
+            fingerprint: place.fingerprint, firstAcceptedUnixSecond: time.secondsSince1970,
+            lastAcceptedUnixDay: time.daysSince1970)
         return (page, oldest)
     }
 }
 
 extension WallTime {
-    fileprivate var second: UInt32 { UInt32(clamping: milliseconds / 1000) }
-    fileprivate var day: UInt16 { UInt16(clamping: milliseconds / 86_400_000) }
+    fileprivate var secondsSince1970: UInt32 { UInt32(clamping: milliseconds / 1000) }
+    fileprivate var daysSince1970: UInt16 { UInt16(clamping: milliseconds / 86_400_000) }
 }

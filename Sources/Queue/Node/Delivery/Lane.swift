@@ -12,9 +12,9 @@ struct Lane: ~Copyable, Sendable {
         case firstTry(PriorityQueue<JobKey>.Handle)
         case retry(PriorityQueue<JobKey>.Handle)
         case awaitingNewConnection
-        case reserved
+        case awaitingReservedConnection
         case paced(ProviderID?, PriorityQueue<JobKey>.Handle)
-        case site(Sites.JobPosition)
+        case site(MXSites.JobPosition)
     }
 
     /// Jobs that wait for the same limits.
@@ -27,47 +27,47 @@ struct Lane: ~Copyable, Sendable {
     }
 
     /// The share of connections that retries may use while first tries are waiting.
-    private static let retryShare = 0.7
+    private static let maximumRetryConnectionShare = 0.7
 
     /// The upstream's index in the router.
     let index: Int
     private(set) var upstream: Upstream
     /// The recipients per transaction that the upstream announced on its latest connection (RFC 9422).
-    private var recipientLimit = Int.max
+    private var announcedRecipientLimit = Int.max
     /// Whether reports must be sent with a non-null MAIL FROM, because the upstream is configured or known to refuse the null
     /// reverse-path.
     private(set) var replacesNullSender: Bool
     /// The recipient count of the last transaction that the upstream rejected for having too many.
-    private var refusedRecipientCount = Int.max
+    private var recipientCountRefusedAsTooMany = Int.max
     /// The number of jobs that were dequeued since the last tick but could not be sent. When it reaches `QueueReview.slotsPerTurn`, the
     /// lane pauses until the next tick, because the rest of the queue may be just as unsendable.
     private var withdrawnSinceTick = 0
     /// When mail was last postponed because a daily limit at this upstream was reached, and that mail's mailbox provider.
     private(set) var lastQuotaExhaustion: (provider: ProviderID, at: Instant)?
-    var isPaused: Bool { withdrawnSinceTick >= QueueReview.slotsPerTurn }
+    var hasSpentWithdrawalBudget: Bool { withdrawnSinceTick >= QueueReview.slotsPerTurn }
     let isDirect: Bool
     /// With direct delivery, jobs wait here, and not in `first`, `retries`, `fresh` or `paced`.
-    var sites = Sites()
+    var sites = MXSites()
     private var firstTries = PriorityQueue<JobKey>()
     private var retries = PriorityQueue<JobKey>()
     /// Jobs whose reused connection turned out to be dead. They need a new connection.
     private var jobsNeedingNewConnection = Deque<JobKey>()
     /// Greylisted and direct jobs, each waiting for the connection that was opened for it.
-    private var reserved: [(job: JobKey, connection: ConnectionID)] = []
+    private var jobsWithReservedConnection: [(job: JobKey, connection: ConnectionID)] = []
     /// The greylisted job whose source address the next new connection should use.
     private var lastGreylisted: JobKey?
     /// Set while retries wait for a free slot at the upstream (`ConcurrencyLimits.swift`).
     private(set) var retriesPausedUntil: Instant?
     /// How often retries were paused since the last delivery.
-    private var retryPauses = 0
+    private var retryPauseCount = 0
     /// Whether the upstream was last marked down because it allowed no further connection.
     var isDownForConcurrency = false
     /// The non-empty queues of jobs that wait for limits, at most one per provider. The most recently served is last.
-    private var paced: [PacedQueue] = []
+    private var pacedQueues: [PacedQueue] = []
     private var pacedRotationCount = 0
     /// The number of queued jobs per provider, used to divide sending limits among the nodes. There are so few providers that a
     /// linear search beats hashing.
-    private(set) var demand: [(provider: ProviderID, count: Int)] = []
+    private(set) var jobCountsByProvider: [(provider: ProviderID, count: Int)] = []
     var pool = ConnectionPool()
     private var inFlightRetryCount = 0
     /// Delivery statistics: recent counts and totals.
@@ -75,7 +75,7 @@ struct Lane: ~Copyable, Sendable {
     private(set) var totals = ResultTotals()
     /// Counts dequeues, so that retries get at most 7 of 10 even with a single connection.
     private var dequeueCount = 0
-    private let layout = AddressOnly()
+    private let layout = InPlaceAccessMarker()
 
     init(_ upstream: Upstream, index: Int) {
         self.index = index
@@ -89,19 +89,23 @@ struct Lane: ~Copyable, Sendable {
     mutating func reconfigure(_ new: Upstream) {
         upstream = new
         replacesNullSender = !new.nullSender
-        recipientLimit = .max
-        refusedRecipientCount = .max
+        announcedRecipientLimit = .max
+        recipientCountRefusedAsTooMany = .max
     }
 
-    var maximumRecipients: Int { max(1, min(upstream.maximumRecipients, recipientLimit, refusedRecipientCount / 2)) }
+    var maximumRecipients: Int {
+        max(1, min(upstream.maximumRecipients, announcedRecipientLimit, recipientCountRefusedAsTooMany / 2))
+    }
     /// The number of jobs that a connection can take now.
     var readyCount: Int {
-        isDirect ? (isPaced ? 0 : sites.jobCount) : firstTries.count + retries.count + jobsNeedingNewConnection.count
+        isDirect
+            ? (hasRateLimitedJobs ? 0 : sites.jobCount)
+            : firstTries.count + retries.count + jobsNeedingNewConnection.count
     }
     /// The number of ready jobs plus those that wait for a limit.
     func countWaiting() -> Int {
         if isDirect { return sites.jobCount }
-        return paced.isEmpty ? readyCount : paced.reduce(readyCount) { $0 + $1.queue.count }
+        return pacedQueues.isEmpty ? readyCount : pacedQueues.reduce(readyCount) { $0 + $1.queue.count }
     }
     func hasReady() -> Bool { (isDirect ? sites.jobCount : readyCount) > 0 }
     var newConnectionJobCount: Int { jobsNeedingNewConnection.count }
@@ -109,15 +113,15 @@ struct Lane: ~Copyable, Sendable {
     var reusedConnectionJobCount: Int { firstTries.count + (retriesPausedUntil == nil ? retries.count : 0) }
 
     /// Whether an idle connection could take any message at once.
-    var isIdle: Bool { !isDirect && !pool.idle.isEmpty }
+    var hasIdleRelayConnection: Bool { !isDirect && !pool.idle.isEmpty }
     /// Whether a probe connection may be opened and, with direct delivery, has a domain to connect to.
     var mayProbe: Bool {
         pool.connectingCount == 0 && pool.openCount < upstream.maximumConnections
-            && (!isDirect || sites.network.hasProbeDomains)
+            && (!isDirect || sites.outageDetector.hasProbeDomains)
     }
 
-    func room(allowed: Int) -> ConnectionCapacity {
-        ConnectionCapacity(allowed: allowed, busy: pool.busyCount, slow: sites.slowCount)
+    func connectionCapacity(allowed: Int) -> ConnectionCapacity {
+        ConnectionCapacity(allowed: allowed, busy: pool.busyCount, slowOpeningCount: sites.slowOpeningCount)
     }
 
     /// Queues a job behind those of the same user and destination.
@@ -133,12 +137,14 @@ struct Lane: ~Copyable, Sendable {
     }
 
     mutating func reserve(_ connection: ConnectionID, for job: JobKey) -> QueuePosition {
-        reserved.append((job, connection))
-        return .reserved
+        jobsWithReservedConnection.append((job, connection))
+        return .awaitingReservedConnection
     }
 
     mutating func takeReserved(_ connection: ConnectionID) -> JobKey? {
-        reserved.firstIndex { $0.connection == connection }.map { reserved.remove(at: $0).job }
+        jobsWithReservedConnection.firstIndex { $0.connection == connection }.map {
+            jobsWithReservedConnection.remove(at: $0).job
+        }
     }
 
     /// Queues a job ahead of all others of its priority.
@@ -147,7 +153,7 @@ struct Lane: ~Copyable, Sendable {
             ? .retry(retries.prepend(job, priority: priority)) : .firstTry(firstTries.prepend(job, priority: priority))
     }
 
-    /// The next job for a connection. `allowed` is the current connection limit, of which retries may use `retryShare`.
+    /// The next job for a connection. `allowed` is the current connection limit, of which retries may use `maximumRetryConnectionShare`.
     mutating func dequeue(isFresh: Bool, allowed: Int) -> JobKey? {
         if isFresh, let job = jobsNeedingNewConnection.popFirst() { return job }
         if retries.isEmpty || retriesPausedUntil != nil { return firstTries.popFirst() }
@@ -156,15 +162,16 @@ struct Lane: ~Copyable, Sendable {
         if firstTries.highestPriority != retries.highestPriority, dequeueCount < 9 {
             return firstTries.highestPriority > retries.highestPriority ? firstTries.popFirst() : retries.popFirst()
         }
-        let slots = max(1, Int(Double(allowed) * Lane.retryShare))
+        let slots = max(1, Int(Double(allowed) * Lane.maximumRetryConnectionShare))
         if dequeueCount < 7, inFlightRetryCount < slots { return retries.popFirst() }
         return firstTries.popFirst()
     }
 
     mutating func drain() -> [JobKey] {
-        let waiting = reserved.map(\.job) + paced.indices.flatMap { paced[$0].queue.drain() }
-        reserved = []
-        paced = []
+        let waiting =
+            jobsWithReservedConnection.map(\.job) + pacedQueues.indices.flatMap { pacedQueues[$0].queue.drain() }
+        jobsWithReservedConnection = []
+        pacedQueues = []
         if isDirect { return sites.removeAll { _ in true } + waiting }
         return jobsNeedingNewConnection.drain() + retries.drain() + firstTries.drain() + waiting
     }
@@ -172,20 +179,20 @@ struct Lane: ~Copyable, Sendable {
     // MARK: Limits
 
     mutating func adjustDemand(_ change: Int, of provider: ProviderID) {
-        if let index = demand.firstIndex(where: { $0.provider == provider }) {
-            demand[index].count += change
+        if let index = jobCountsByProvider.firstIndex(where: { $0.provider == provider }) {
+            jobCountsByProvider[index].count += change
         } else {
-            demand.append((provider, change))
+            jobCountsByProvider.append((provider, change))
         }
     }
 
     mutating func remove(of provider: ProviderID, where isOfProvider: (JobKey) -> Bool) -> [JobKey] {
-        var waiting = reserved.map(\.job).filter(isOfProvider)
-        for index in paced.indices where paced[index].provider ?? provider == provider {
-            waiting += paced[index].queue.removeAll(where: isOfProvider)
+        var waiting = jobsWithReservedConnection.map(\.job).filter(isOfProvider)
+        for index in pacedQueues.indices where pacedQueues[index].provider ?? provider == provider {
+            waiting += pacedQueues[index].queue.removeAll(where: isOfProvider)
         }
-        reserved.removeAll { isOfProvider($0.job) }
-        paced.removeAll { $0.queue.isEmpty }
+        jobsWithReservedConnection.removeAll { isOfProvider($0.job) }
+        pacedQueues.removeAll { $0.queue.isEmpty }
         if isDirect { return sites.removeAll(where: isOfProvider) + waiting }
         let begun = jobsNeedingNewConnection.drain()
         for job in begun where !isOfProvider(job) { jobsNeedingNewConnection.append(job) }
@@ -198,62 +205,64 @@ struct Lane: ~Copyable, Sendable {
         _ job: JobKey, of provider: ProviderID?, for key: FairKey, priority: Int8, until: Instant
     ) -> QueuePosition {
         let index = pacedIndex(of: provider, until: until)
-        return .paced(provider, paced[index].queue.append(job, for: key, priority: priority))
+        return .paced(provider, pacedQueues[index].queue.append(job, for: key, priority: priority))
     }
 
     /// Returns a job that the limits refused to the head of its queue.
     mutating func paceAtHead(_ job: JobKey, of provider: ProviderID?, priority: Int8, until: Instant) -> QueuePosition {
         let index = pacedIndex(of: provider, until: until)
-        paced[index].nextCheckAt = until
-        return .paced(provider, paced[index].queue.prepend(job, priority: priority))
+        pacedQueues[index].nextCheckAt = until
+        return .paced(provider, pacedQueues[index].queue.prepend(job, priority: priority))
     }
 
     private mutating func pacedIndex(of provider: ProviderID?, until: Instant) -> Int {
-        if let known = paced.firstIndex(where: { $0.provider == provider }) { return known }
-        paced.insert(PacedQueue(provider: provider, nextCheckAt: until), at: 0)
+        if let known = pacedQueues.firstIndex(where: { $0.provider == provider }) { return known }
+        pacedQueues.insert(PacedQueue(provider: provider, nextCheckAt: until), at: 0)
         return 0
     }
 
-    func pacedUntil(_ provider: ProviderID?) -> Instant? { paced.first { $0.provider == provider }?.nextCheckAt }
+    func pacedUntil(_ provider: ProviderID?) -> Instant? { pacedQueues.first { $0.provider == provider }?.nextCheckAt }
 
     /// Removes the next job that is due for another check of its limits. The queues share the upstream's own limits, so they are
     /// served round-robin; nine times out of ten, a queue with a higher priority goes first.
     mutating func popPaced(at now: Instant) -> (job: JobKey, queue: ProviderID?)? {
-        let due = paced.indices.filter { paced[$0].nextCheckAt <= now }
+        let due = pacedQueues.indices.filter { pacedQueues[$0].nextCheckAt <= now }
         let chosen =
             pacedRotationCount == 9
-            ? due.first : due.max { paced[$0].queue.highestPriority < paced[$1].queue.highestPriority }
-        guard let index = chosen, let job = paced[index].queue.popFirst() else { return nil }
-        let provider = paced[index].provider
-        if paced[index].queue.isEmpty { paced.remove(at: index) }
+            ? due.first : due.max { pacedQueues[$0].queue.highestPriority < pacedQueues[$1].queue.highestPriority }
+        guard let index = chosen, let job = pacedQueues[index].queue.popFirst() else { return nil }
+        let provider = pacedQueues[index].provider
+        if pacedQueues[index].queue.isEmpty { pacedQueues.remove(at: index) }
         return (job, provider)
     }
 
     /// Moves a queue to the end of the round-robin order, after one of its jobs has passed the limits.
     mutating func rotatePacedQueue(_ provider: ProviderID?) {
         pacedRotationCount = (pacedRotationCount + 1) % 10
-        if let index = paced.firstIndex(where: { $0.provider == provider }) { paced.append(paced.remove(at: index)) }
+        if let index = pacedQueues.firstIndex(where: { $0.provider == provider }) {
+            pacedQueues.append(pacedQueues.remove(at: index))
+        }
     }
 
     /// Makes all jobs that wait for limits due for another check, because the limits may have changed.
     mutating func recheckLimits(at now: Instant) {
-        for index in paced.indices { paced[index].nextCheckAt = now }
-        if isDirect { sites.turns.recheckLimits(at: now) }
+        for index in pacedQueues.indices { pacedQueues[index].nextCheckAt = now }
+        if isDirect { sites.scheduler.recheckLimits(at: now) }
     }
 
     /// The earliest time at which a limit is checked again.
     func nextLimitCheck() -> Instant? {
-        if isDirect { return sites.turns.nextLimitCheck }
-        return paced.isEmpty ? nil : paced.lazy.map(\.nextCheckAt).min()
+        if isDirect { return sites.scheduler.nextLimitCheck }
+        return pacedQueues.isEmpty ? nil : pacedQueues.lazy.map(\.nextCheckAt).min()
     }
 
     /// Whether any job waits for a limit.
-    var isPaced: Bool { nextLimitCheck() != nil }
+    var hasRateLimitedJobs: Bool { nextLimitCheck() != nil }
 
     func waitsForLimit(_ standing: QueuePosition) -> Bool {
         switch standing {
         case .paced: true
-        case .site(let place): sites.turns.need(of: place.site)?.isLimit == true
+        case .site(let place): sites.scheduler.need(of: place.site)?.isLimit == true
         default: false
         }
     }
@@ -265,11 +274,11 @@ struct Lane: ~Copyable, Sendable {
         case .retry(let handle): retries.remove(handle)
         // These two searches are linear, but the lists never have more entries than there are connections.
         case .awaitingNewConnection: jobsNeedingNewConnection.removeAll { $0 == job }
-        case .reserved: reserved.removeAll { $0.job == job }
+        case .awaitingReservedConnection: jobsWithReservedConnection.removeAll { $0.job == job }
         case .paced(let provider, let handle):
-            guard let index = paced.firstIndex(where: { $0.provider == provider }) else { break }
-            paced[index].queue.remove(handle)
-            if paced[index].queue.isEmpty { paced.remove(at: index) }
+            guard let index = pacedQueues.firstIndex(where: { $0.provider == provider }) else { break }
+            pacedQueues[index].queue.remove(handle)
+            if pacedQueues[index].queue.isEmpty { pacedQueues.remove(at: index) }
         case .site(let place): sites.remove(at: place)
         }
     }
@@ -277,7 +286,7 @@ struct Lane: ~Copyable, Sendable {
     // MARK: Entering
 
     /// Counts a job that was routed here. It must then enter a queue.
-    mutating func admit(_ key: JobKey, _ job: inout Job) {
+    mutating func countRoutedJob(_ key: JobKey, _ job: inout Job) {
         job.move(to: .ready(upstream: index))
         adjustDemand(1, of: job.provider)
         if job.greylisting != nil { lastGreylisted = key }
@@ -302,8 +311,8 @@ struct Lane: ~Copyable, Sendable {
 
     /// Limits one job's immediate retries and one lane's consecutive pauses (about a minute). After that, `delivery.retry` applies.
     static let maximumConcurrencyRetries: UInt8 = 20
-    private static let shortestPause = Duration.milliseconds(100)
-    private static let longestPause = Duration.seconds(4)
+    private static let minimumRetryPause = Duration.milliseconds(100)
+    private static let maximumRetryPause = Duration.seconds(4)
 
     mutating func tick(at now: Instant) {
         withdrawnSinceTick = 0
@@ -314,14 +323,14 @@ struct Lane: ~Copyable, Sendable {
 
     /// Returns false, without pausing, if earlier pauses have not helped.
     mutating func pauseRetries(random: inout SeededRandom, at now: Instant) -> Bool {
-        guard retryPauses < Lane.maximumConcurrencyRetries else { return false }
-        let pause = min(Lane.shortestPause * (1 << retryPauses), Lane.longestPause)
-        retryPauses += 1
+        guard retryPauseCount < Lane.maximumConcurrencyRetries else { return false }
+        let pause = min(Lane.minimumRetryPause * (1 << retryPauseCount), Lane.maximumRetryPause)
+        retryPauseCount += 1
         retriesPausedUntil = now + pause * (0.75 + 0.5 * random.fraction())
         return true
     }
 
-    mutating func resetRetryPauses() { retryPauses = 0 }
+    mutating func resetRetryPauses() { retryPauseCount = 0 }
     mutating func countRetryInFlight() { inFlightRetryCount += 1 }
 
     mutating func countRetryEnded() {
@@ -331,12 +340,12 @@ struct Lane: ~Copyable, Sendable {
 
     // MARK: What the upstream has shown
 
-    mutating func record(recipientLimit: Int?) { self.recipientLimit = recipientLimit ?? .max }
-    mutating func recordTooManyRecipients(_ count: Int) { refusedRecipientCount = count }
+    mutating func record(recipientLimit: Int?) { self.announcedRecipientLimit = recipientLimit ?? .max }
+    mutating func recordTooManyRecipients(_ count: Int) { recipientCountRefusedAsTooMany = count }
     mutating func recordLackOfQuota(for provider: ProviderID, at now: Instant) { lastQuotaExhaustion = (provider, now) }
-    mutating func countLateFailure(at now: Instant) { recent.add(.failedLate, at: now) }
+    mutating func countLateFailure(at now: Instant) { recent.add(.failedAfterAcceptance, at: now) }
 
-    mutating func adjustDemand(_ status: LogEvent.Result.Status, as kind: RecentCounts.Kind, at now: Instant) {
+    mutating func countResult(_ status: LogEvent.Result.Status, as kind: RecentCounts.Kind, at now: Instant) {
         recent.add(kind, at: now)
         totals.add(status)
     }

@@ -5,7 +5,7 @@ internal import SMTP
 /// A connection to an upstream, as the node sees it.
 struct LaneConnection: Sendable {
     /// A transaction that was assigned to the connection.
-    struct Assignment: Sendable {
+    struct AssignedTransaction: Sendable {
         let id: UInt64
         let job: JobKey
         let attempt: UInt32
@@ -34,7 +34,7 @@ struct LaneConnection: Sendable {
         let isDirect: Bool
         var remote = ""
         /// An index into the upstream's `sourceAddresses`; nil if the system chose the address.
-        var localAddress: Int?
+        var sourceAddressIndex: Int?
         /// Whether the upstream supports DSN, and so sends success reports itself (RFC 3461 §5.2.1).
         var upstreamSupportsDSN = false
 
@@ -45,9 +45,9 @@ struct LaneConnection: Sendable {
     @BoxedOptional var direct: DirectSession? = nil
     /// For a direct connection that only tests the network, its domain.
     @BoxedOptional var probedDomain: String? = nil
-    var source: ResultOrigin
+    var resultOrigin: ResultOrigin
     /// The greylisted job whose source address was requested for this connection.
-    var openedFor: JobKey?
+    var greylistedJob: JobKey?
     var isReady = false
     var capabilities = Capabilities()
     /// The lower of the announced and the configured message size limit.
@@ -55,10 +55,10 @@ struct LaneConnection: Sendable {
     /// The lower of the announced and the configured number of transactions per connection.
     var messageLimit = Int.max
     /// Whether the connection uses TLS with a verified certificate.
-    var isVerified = false
-    var current: Assignment?
-    /// The transaction that is pipelined behind the final dot of `current`.
-    var next: Assignment?
+    var hasVerifiedCertificate = false
+    var currentAssignment: AssignedTransaction?
+    /// The transaction that is pipelined behind the final dot of `currentAssignment`.
+    var pipelinedAssignment: AssignedTransaction?
     var transactionCount = 0
     var idleSince: Instant
     /// When the last transaction ended, or the current one last made progress.
@@ -66,24 +66,26 @@ struct LaneConnection: Sendable {
 
     init(lane: Int, isDirect: Bool, at now: Instant) {
         self.lane = lane
-        source = ResultOrigin(lane: lane, isDirect: isDirect)
+        resultOrigin = ResultOrigin(lane: lane, isDirect: isDirect)
         idleSince = now
         lastProgress = now
     }
 }
 
 extension LaneConnection {
-    var assignments: [Assignment] { [current, next].compactMap { $0 } }
+    var assignments: [AssignedTransaction] { [currentAssignment, pipelinedAssignment].compactMap { $0 } }
 
-    mutating func takeCurrent(_ transaction: UInt64) -> Assignment? {
-        current?.id == transaction ? current.take() : nil
+    mutating func takeCurrent(_ transaction: UInt64) -> AssignedTransaction? {
+        currentAssignment?.id == transaction ? currentAssignment.take() : nil
     }
-    mutating func takeNext(_ transaction: UInt64) -> Assignment? { next?.id == transaction ? next.take() : nil }
-    mutating func recordStall(_ reply: Reply) { current?.stallReply = reply }
+    mutating func takeNext(_ transaction: UInt64) -> AssignedTransaction? {
+        pipelinedAssignment?.id == transaction ? pipelinedAssignment.take() : nil
+    }
+    mutating func recordStall(_ reply: Reply) { currentAssignment?.stallReply = reply }
     mutating func endProbe() { probedDomain = nil }
 
     /// Whether another transaction may be pipelined behind the current one.
-    var mayPipeline: Bool { next == nil && capabilities.pipelining && transactionCount < messageLimit }
+    var mayPipeline: Bool { pipelinedAssignment == nil && capabilities.pipelining && transactionCount < messageLimit }
 
     /// The rejection to report if the upstream lacks a capability that this message needs; nil if it can carry the
     /// message.
@@ -98,7 +100,7 @@ extension LaneConnection {
             if !capabilities.requireTLS {
                 return Reply(550, 5, 7, 30, "REQUIRETLS support required, and the next server does not offer it")
             }
-            if !isVerified {
+            if !hasVerifiedCertificate {
                 return Reply(550, 5, 7, 10, "Encryption needed, and the next server's certificate is not verified")
             }
         }
@@ -115,7 +117,7 @@ extension LaneConnection {
 
 extension Message {
     /// Whether upstreams that could not carry this job may be able to once the message is converted to ASCII.
-    func gainsByDowngrade(_ job: Job) -> Bool {
+    func benefitsFromASCIIDowngrade(_ job: Job) -> Bool {
         job.incapableUpstreams != 0 && needsSMTPUTF8(for: job.recipients) && hasASCIIEnvelope(for: job.recipients)
     }
 

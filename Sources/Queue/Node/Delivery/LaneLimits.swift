@@ -48,7 +48,7 @@ extension Lane {
     )
         -> Instant?
     {
-        guard isPaced, let until = pacedUntil(pacedQueueProvider(key, &queue, &router)),
+        guard hasRateLimitedJobs, let until = pacedUntil(pacedQueueProvider(key, &queue, &router)),
             until > now.instant, isThrottled(key, &queue, &router, now)
         else { return nil }
         return until
@@ -61,7 +61,7 @@ extension Lane {
     }
 
     mutating func reserve(_ key: JobKey, _ queue: inout MessageQueue, _ router: inout Router, _ now: Now)
-        -> Limits.Reservation
+        -> Limits.ReservationResult
     {
         let taken = router.limits.reserve(
             upstream: index, provider: queue.jobs[key].provider, recipients: nextRecipientCount(of: key, queue),
@@ -91,7 +91,7 @@ extension Lane {
     }
 
     mutating func returnReservation(of job: inout Job, to limits: inout Limits, at now: Instant) {
-        guard job.hasReservation else { return }
+        guard job.hasLimitReservation else { return }
         limits.giveBack(
             upstream: index, provider: job.provider, recipients: min(job.recipients.count, maximumRecipients), at: now)
         job.releaseReservation()
@@ -106,9 +106,9 @@ extension Lane {
 
     /// Whether the upstream's rate-limited backlog exceeds a minute. Mail that failed over to it could wait longer than an outage.
     func hasLongBacklog(for provider: ProviderID, _ router: Router) -> Bool {
-        guard isPaced else { return false }
+        guard hasRateLimitedJobs else { return false }
         let rate = upstream.rates.map(\.perSecond).min() ?? .infinity
-        let ofProvider = demand.first { $0.provider == provider }?.count ?? 0
+        let ofProvider = jobCountsByProvider.first { $0.provider == provider }?.count ?? 0
         return max(Double(countWaiting()) / rate, Double(ofProvider) / router.lowestRatePerSecond(index, provider))
             > 60
     }

@@ -35,8 +35,8 @@ struct Lanes: ~Copyable, @unchecked Sendable {
     }
 
     /// The upstreams with an idle connection that could take any message.
-    var idleMask: Router.Mask {
-        indices.reduce(0) { self[$1].isIdle ? $0 | 1 << Router.Mask($1) : $0 }
+    var idleMask: Router.UpstreamMask {
+        indices.reduce(0) { self[$1].hasIdleRelayConnection ? $0 | 1 << Router.UpstreamMask($1) : $0 }
     }
 
 }

@@ -19,7 +19,7 @@ struct OrphanedTransaction: Sendable {
     ) -> OutcomeRecord {
         var record = OutcomeRecord(
             message: message, attempt: attempt, time: now.wall,
-            upstream: upstream, remote: source.remote, results: [])
+            upstream: upstream, remoteEndpoint: source.remote, results: [])
         for (recipient, result) in zip(recipients, results) {
             switch result.outcome {
             case .delivered(let reply):
@@ -47,7 +47,7 @@ extension Settlement {
         var record = OutcomeRecord(
             message: id, attempt: attempt, time: now.wall,
             upstream: upstream,
-            remote: remote, results: [])
+            remoteEndpoint: remote, results: [])
         for (recipient, verdict) in verdicts {
             switch verdict {
             case .delivered(let reply):
@@ -64,10 +64,10 @@ extension LateOutcome {
     /// Nil if the outcome is malformed or not final.
     func decoded() -> (OutcomeRecord, Verdict)? {
         // A valid outcome has one reply, an upstream name and a host name. Limit its size, because these are copied into a frame.
-        guard outcome.count <= 4 * Settlement.replyLimit,
+        guard outcome.count <= 4 * Settlement.maximumStoredReplyBytes,
             case .outcome(let record)? = try? Frame.decodeRecord(
                 kind: FrameKind.outcome.rawValue, body: outcome, at: 0, content: .located),
-            let result = record.results.first, result.recipient == recipient
+            let result = record.results.first, result.recipientIndex == recipient
         else { return nil }
         let reply = Reply(Int(result.code), EnhancedCode(leading: Array(result.enhanced.utf8)), text: result.reply)
         switch result.status {
@@ -83,8 +83,9 @@ extension Journal.RecipientResult {
         _ status: Journal.RecipientResult.Status, _ recipient: UInt32, _ reply: Reply, isReportedOn: Bool = false
     ) -> Journal.RecipientResult {
         var result = Journal.RecipientResult(
-            recipient: recipient, status: status, code: UInt16(clamping: reply.code),
-            enhanced: reply.enhanced?.description ?? "", reply: Array(reply.text.prefix(Settlement.replyLimit)))
+            recipientIndex: recipient, status: status, code: UInt16(clamping: reply.code),
+            enhanced: reply.enhanced?.description ?? "",
+            reply: Array(reply.text.prefix(Settlement.maximumStoredReplyBytes)))
         result.isDSNDelegated = isReportedOn
         return result
     }

@@ -30,17 +30,17 @@ extension Node {
     /// Logs that an upstream has recovered, and resumes the mail that was stalled on it.
     mutating func upstreamRecovered(_ lane: Int) {
         turn.log(.upstreamUp(outbound.lanes[lane].upstream.name))
-        outbound.reportConnections(lane, &router, now)
+        outbound.updateConnectionUsage(lane, &router, now)
         resumeMail(for: lane)
     }
 
-    mutating func connectionFailed(_ id: ConnectionID, _ failure: UpstreamFailure) {
+    mutating func connectionFailed(_ id: ConnectionID, _ failure: ConnectionSetupFailure) {
         guard let connection = outbound.connection(id) else { return }
         let lane = connection.lane
         outbound.remove(id, &queue, &router, now)
         switch outbound.judgeFailure(failure, of: connection, &queue, &router, now) {
-        case .concurrencyLimit: dispatchJobs(lane)
-        case .connectionLimit: break
+        case .reportedConnectionLimit: dispatchJobs(lane)
+        case .inferredConnectionLimit: break
         case .outage(let isAccess, let isConcurrency):
             markUpstreamDown(
                 lane, failure.description, stage: failure.stage, isAccess: isAccess, isConcurrency: isConcurrency)
@@ -50,13 +50,13 @@ extension Node {
     /// Marks the upstream as down when packets go unacknowledged. If all permitted connections hang, no new connection is opened
     /// whose failure would reveal the outage. Does nothing if the upstream responds on other connections, or with direct delivery.
     mutating func connectionSilent(_ id: ConnectionID) {
-        guard let connection = outbound.connection(id), !connection.source.isDirect else { return }
+        guard let connection = outbound.connection(id), !connection.resultOrigin.isDirect else { return }
         let lane = connection.lane
         guard router.monitor.health[lane].condition == .up, !outbound.hasRecentContact(lane, router, now) else {
             return
         }
         markUpstreamDown(
-            lane, "\(connection.source.remote): packets are not acknowledged", stage: .connect, isAccess: false)
+            lane, "\(connection.resultOrigin.remote): packets are not acknowledged", stage: .connect, isAccess: false)
     }
 
     /// Marks an upstream as down and routes its queued jobs again.
@@ -75,7 +75,7 @@ extension Node {
         if waits.destinations.parkedCount > 0 {
             waits.destinations.recordUpstreamFailure(outbound.unreachableReply(lane, router), at: now.wall)
         }
-        waits.stalled.beginPass(failed: 1 << Router.Mask(lane))
+        waits.stalled.beginPass(failed: 1 << Router.UpstreamMask(lane))
         reviewStalledMessages()
     }
 
@@ -84,17 +84,18 @@ extension Node {
         let lane = connection.lane
         outbound.remove(id, &queue, &router, now)
         for assignment in connection.assignments {
-            endUnsentTransaction(assignment, connection.source, "the upstream closed the idle connection")
+            endUnsentTransaction(assignment, connection.resultOrigin, "the upstream closed the idle connection")
         }
         dispatchJobs(lane)
     }
 
     /// Ends a transaction that the upstream never saw, so that another connection takes its job.
     mutating func endUnsentTransaction(
-        _ assignment: LaneConnection.Assignment, _ source: LaneConnection.ResultOrigin, _ reason: String
+        _ assignment: LaneConnection.AssignedTransaction, _ source: LaneConnection.ResultOrigin, _ reason: String
     ) {
         let result = SMTP.RecipientResult(.notSent(.connectionLost(reason), nil), at: .mail)
-        settle(assignment, source, results: Array(repeating: result, count: assignment.recipients.count), isStale: true)
+        settleTransaction(
+            assignment, source, results: Array(repeating: result, count: assignment.recipients.count), isStale: true)
     }
 
     mutating func dotSent(_ id: ConnectionID) {

@@ -17,10 +17,10 @@ extension Node {
         guard state == .serving else { return }
         // Check even if the lane is paused: it clears an expired hold, which would otherwise remain the node's next
         // deadline.
-        let health = router.monitor.checkConnections(to: lane, at: now.instant)
-        guard health.isUsable, !outbound.lanes[lane].isPaused else { return }
+        let health = router.monitor.connectionAllowance(to: lane, at: now.instant)
+        guard health.isUsable, !outbound.lanes[lane].hasSpentWithdrawalBudget else { return }
         if !outbound.lanes[lane].isDirect { outbound.releasePaced(lane, &queue, &router, &waits, now) }
-        let share = router.limits.connections(upstream: lane, at: now.instant)
+        let share = router.limits.allowedConnections(upstream: lane, at: now.instant)
         // Close connections beyond this node's share of the cluster's limit, but let a new connection send one message first. With
         // a slow greeting, the share could otherwise move to another node before any connection is ready, so no node delivers.
         while outbound.lanes[lane].pool.openCount > share, let spare = outbound.lanes[lane].pool.idle.first {
@@ -28,7 +28,7 @@ extension Node {
                 outbound.lanes[lane].pool.removeIdle(spare)
                 assignJob(to: spare)
             }
-            if let connection = outbound.connection(spare), connection.current == nil {
+            if let connection = outbound.connection(spare), connection.currentAssignment == nil {
                 outbound.close(spare, &queue, &router, &turn)
             }
         }
@@ -36,8 +36,8 @@ extension Node {
             let mayOpen = health.mayOpen || outbound.lanes[lane].pool.openCount == 0
             return dispatchDirectJobs(lane, allowed: mayOpen ? share : 0)
         }
-        while outbound.lanes[lane].reusedConnectionJobCount > 0 || outbound.hasUnusedIdle(lane),
-            !outbound.lanes[lane].isPaused,
+        while outbound.lanes[lane].reusedConnectionJobCount > 0 || outbound.canUseIdleAsNewConnection(lane),
+            !outbound.lanes[lane].hasSpentWithdrawalBudget,
             let connection = outbound.lanes[lane].pool.takeIdle()
         {
             assignJob(to: connection)
@@ -48,7 +48,7 @@ extension Node {
         }
         // Do not pipeline above this node's share of connections: surplus connections can be closed only between transactions.
         guard (allowed...share).contains(outbound.lanes[lane].pool.openCount) else { return }
-        while outbound.lanes[lane].reusedConnectionJobCount > 0, !outbound.lanes[lane].isPaused,
+        while outbound.lanes[lane].reusedConnectionJobCount > 0, !outbound.lanes[lane].hasSpentWithdrawalBudget,
             let connection = outbound.lanes[lane].pool.takePipelinable()
         {
             assignJob(to: connection)
@@ -65,7 +65,7 @@ extension Node {
         let allowed = router.monitor.health[lane].allowedConnections
         var movedToRetries = 0
         var first = reserved
-        while first != nil || !outbound.lanes[lane].isPaused,
+        while first != nil || !outbound.lanes[lane].hasSpentWithdrawalBudget,
             let key = first.take() ?? outbound.lanes[lane].dequeue(isFresh: isFresh, allowed: allowed)
         {
             let mark = Activity.begin("delivery", of: queue[queue.jobs[key].message].id)
@@ -83,7 +83,7 @@ extension Node {
             }
             if let lack = outbound.connections[id.key].missingCapabilityReply(
                 for: queue[queue.jobs[key].message], to: queue.jobs[key].recipients,
-                mayDowngrade: queue.jobs[key].mayDowngrade)
+                mayDowngrade: queue.jobs[key].mayDowngradeToASCII)
             {
                 let isFinal = outbound.isMissingCapabilityFinal(for: key, at: lane, queue, router)
                 queue.jobs[key].recordMissingCapability(lack, at: isFinal ? .max : .only(lane))
@@ -92,8 +92,9 @@ extension Node {
                 continue
             }
             guard outbound.reserveCapacity(key, lane, &queue, &router, &waits, now) else { continue }
-            if queue.jobs[key].greylisting != nil, key != reserved, let source = queue.requiredSource(of: key, lane),
-                source != outbound.connections[id.key].source.localAddress
+            if queue.jobs[key].greylisting != nil, key != reserved,
+                let source = queue.requiredSourceIndex(of: key, lane),
+                source != outbound.connections[id.key].resultOrigin.sourceAddressIndex
             {
                 if startOnIdleConnection(key, from: source, insteadOf: id) { continue }
                 return outbound.reconnect(id, for: key, &queue, &router, &turn)
@@ -109,12 +110,13 @@ extension Node {
     /// Ends a job if, while it was queued, a rule has come to apply, its destination was backed off, or its window has closed.
     mutating func withdrawIfUnsendable(_ key: JobKey, _ lane: Int) -> Bool {
         if withdrawIfRuleApplies(key, lane) { return true }
-        guard !waits.destinations.isEmpty || router.hasWindows else { return false }
+        guard !waits.destinations.isEmpty || router.hasDeliveryWindows else { return false }
         let provider = queue.jobs[key].provider
-        let reserved = queue.jobs[key].hasReservation ? outbound.lanes[lane].nextRecipientCount(of: key, queue) : nil
+        let reserved =
+            queue.jobs[key].hasLimitReservation ? outbound.lanes[lane].nextRecipientCount(of: key, queue) : nil
         guard
             !waits.destinations.isEmpty && waits.parkBackedOffRecipients(of: key, &queue, router, &egress, now)
-                || router.hasWindows && waits.withdrawIfWindowClosed(key, &queue, router, now)
+                || router.hasDeliveryWindows && waits.withdrawIfWindowClosed(key, &queue, router, now)
         else { return false }
         outbound.lanes[lane].adjustDemand(-1, of: provider)
         if let reserved {
@@ -135,19 +137,19 @@ extension Node {
 
     mutating func transactionEnded(_ id: ConnectionID, _ result: TransactionResult) {
         guard outbound.connections.contains(id.key) else { return }
-        let source = outbound.connections[id.key].source
+        let source = outbound.connections[id.key].resultOrigin
         let lane = source.lane
-        if let site = outbound.connections[id.key].direct?.site { outbound.lanes[lane].sites.markChanged(site) }
+        if let site = outbound.connections[id.key].direct?.site { outbound.lanes[lane].sites.markForDispatch(site) }
         if let next = outbound.connections[id.key].takeNext(result.id) {
             // The pipelined transaction was aborted before any of it was sent. The current one continues.
-            return settle(next, source, results: result.recipients, isStale: result.staleConnection)
+            return settleTransaction(next, source, results: result.recipients, isStale: result.staleConnection)
         }
         guard let current = outbound.connections[id.key].takeCurrent(result.id) else { return }
-        let wasPipelined = outbound.connections[id.key].next?.isAwaitingStart == false
+        let wasPipelined = outbound.connections[id.key].pipelinedAssignment?.isAwaitingStart == false
         let stranded = outbound.advanceConnection(
             from: current, on: id, isUsable: result.connectionUsable, mayIdle: state == .serving, &queue, &router, &turn
         )
-        settle(current, source, results: result.recipients, isStale: result.staleConnection)
+        settleTransaction(current, source, results: result.recipients, isStale: result.staleConnection)
         if var next = stranded {
             // If a concurrency limit closed the connection, do not count that as a failure of the pipelined message.
             if router.monitor.health[lane].isConcurrencyLimited { next.isAwaitingStart = true }

@@ -5,7 +5,7 @@ internal import SMTP
 /// A recipient of a failed transaction, for which another upstream may be tried.
 struct FailedRecipient {
     let recipient: UInt32
-    let failure: Failure
+    let failure: TransactionFailure
     /// Whether the recipient bounces if no other upstream accepts it.
     var isPermanent = false
     /// Whether the wording suggests that the mailbox does not exist.
@@ -21,7 +21,7 @@ extension Node {
         let isChecked = queue.jobs[job].tried != 0
         if failure.cause != .stall { queue.jobs[job].markTried(lane) }
         // If an operator's command is pending, `.failOver` just ends the job without counting the try (`continueOrEndJob`).
-        let decision = queue[key].pendingCommand == nil ? decide(after: failure, job) : .failOver
+        let decision = queue[key].pendingCommand == nil ? decideFailover(after: failure, job) : .failOver
         queue.jobs[job].record(failure, isPermanent: failed.allSatisfy(\.isPermanent))
         if decision == .failOver { queue.jobs[job].forgetHosts() }
         let isFiltered =
@@ -48,7 +48,7 @@ extension Node {
         return decision == .failOver
     }
 
-    private mutating func decide(after failure: Failure, _ job: JobKey) -> FailoverPolicy.Decision {
+    private mutating func decideFailover(after failure: TransactionFailure, _ job: JobKey) -> FailoverPolicy.Decision {
         if FailoverPolicy.confirmsSpam(failure, after: queue.jobs[job].failures ?? []) {
             if let hold = clients.confirmSpam(failure, job, queue, router, records, now) {
                 writeInternalRecords([hold.write])
@@ -60,7 +60,7 @@ extension Node {
             after: failure, remaining: router.remainingUpstreams(for: job, queue, now),
             wereAllPermanent: queue.jobs[job].isRefusedPermanently)
         return decision == .secondOpinion
-            ? clients.secondOpinion(for: job, after: failure.upstream, &queue, router, now) : decision
+            ? clients.decideSecondOpinion(for: job, after: failure.upstream, &queue, router, now) : decision
     }
 
     /// The verdict for a permanent rejection that does not clearly concern the recipient. During a bounce storm the mail is held
@@ -77,11 +77,11 @@ extension Node {
             if !isChecked { router.monitor.record(.uncheckedUnknownUser(address), of: lane, at: now.instant) }
             return verdict(forUnknownUser: address, reply, of: job, at: lane)
         }
-        if router.monitor.results[lane].lastHold.map({ now.instant - $0 > .hours(1) }) ?? true {
+        if router.monitor.results[lane].lastBounceStormHoldAt.map({ now.instant - $0 > .hours(1) }) ?? true {
             let name = outbound.lanes[lane].upstream.name
             turn.log(.bounceStorm(name, results: router.monitor.results[lane].rejectionSummary))
         }
-        let addresses = router.monitor.recordHold(by: lane, at: now.instant)
+        let addresses = router.monitor.recordBounceStormHold(by: lane, at: now.instant)
         withdrawSuppressions(of: addresses)
         return .heldAfterRejection(reply)
     }

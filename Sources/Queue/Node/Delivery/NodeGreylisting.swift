@@ -2,7 +2,7 @@ internal import Primitives
 internal import Routing
 
 /// The upstream and source address from which a recipient was greylisted. It takes four bytes, to fit into struct padding.
-struct Greylisting: Hashable, Sendable {
+struct GreylistedSource: Hashable, Sendable {
     private var sourceIndex: Int16
     private let laneIndex: Int8
     private var hasFailedToConnect = false
@@ -14,7 +14,7 @@ struct Greylisting: Hashable, Sendable {
 
     var lane: Int { Int(laneIndex) }
     /// An index into the upstream's `sourceAddresses`; nil if any will do.
-    var source: Int? { sourceIndex < 0 ? nil : Int(sourceIndex) }
+    var sourceAddressIndex: Int? { sourceIndex < 0 ? nil : Int(sourceIndex) }
 
     /// One failed connection may mean an upstream outage. After two, stop requiring the source address: it may be unusable.
     mutating func failedToConnect() {
@@ -31,7 +31,7 @@ extension Node {
     mutating func startOnIdleConnection(_ key: JobKey, from source: Int, insteadOf id: ConnectionID) -> Bool {
         let lane = outbound.connections[id.key].lane
         let match = outbound.lanes[lane].pool.idle.last {
-            outbound.connections[$0.key].source.localAddress == source
+            outbound.connections[$0.key].resultOrigin.sourceAddressIndex == source
         }
         guard let match, !queue.jobs[key].needsFreshConnection else { return false }
         outbound.lanes[lane].pool.removeIdle(match)

@@ -20,14 +20,14 @@ extension Node {
         }
         for key in journals.unfinished(in: id, queue) {
             if let pending = queue[key].endCommand() {
-                turn.emit(.commandAnswer(pending.ticket, .tryAgain))
+                turn.emit(.commandAnswer(pending.submissionTicket, .tryAgain))
             }
             if queue[key].jobCount > 0 { outbound.endJobs(of: key, epoch, &queue, &router, &waits, &turn) }
         }
     }
 
     /// Reports the final results of a transaction whose journal was lost.
-    mutating func orphanEnded(
+    mutating func orphanedTransactionEnded(
         _ orphan: OrphanedTransaction, _ results: [SMTP.RecipientResult], _ source: LaneConnection.ResultOrigin
     ) {
         let record = orphan.outcome(
@@ -56,7 +56,7 @@ extension Node {
                 continue
             }
             let outcome = LateOutcome(
-                journal: id, epoch: epoch, message: record.message, recipient: result.recipient,
+                journal: id, epoch: epoch, message: record.message, recipient: result.recipientIndex,
                 outcome: Array(frame[FrameHeader.size...]))
             run(.broadcastLateOutcome(outcome))
             // This node may have regained the journal, and it does not receive its own messages.
@@ -67,25 +67,25 @@ extension Node {
     // MARK: As the current owner
 
     mutating func lateOutcomeReceived(_ outcome: LateOutcome) {
-        guard cluster.isActive(outcome.journal), journals[outcome.journal]?.scan == nil,
+        guard cluster.isActiveOwner(outcome.journal), journals[outcome.journal]?.scan == nil,
             let key = queue.key(of: outcome.message), queue[key].journal == outcome.journal
         else { return }
         let recipient = Int(outcome.recipient)
-        useLateOutcomes(key, among: recipient..<recipient + 1)
+        commitLateOutcomes(key, among: recipient..<recipient + 1)
     }
 
     /// Commits a message's late outcomes, provided that this node has not attempted the message since it became the owner.
-    mutating func useLateOutcomes(_ key: MessageKey, among positions: Range<Int> = 0..<Int.max) {
-        guard cluster.lateOutcomes.count > 0, cluster.isActive(queue[key].journal),
-            state == .serving, !queue[key].hasBegun || has(.lateOutcomeWrongEpoch),
-            queue[key].pendingCommand == nil, !has(.lateOutcomeIgnored), !isQuarantined(key)
+    mutating func commitLateOutcomes(_ key: MessageKey, among positions: Range<Int> = 0..<Int.max) {
+        guard cluster.lateOutcomes.count > 0, cluster.isActiveOwner(queue[key].journal),
+            state == .serving, !queue[key].hasAttemptInThisEpoch || isMutationEnabled(.lateOutcomeWrongEpoch),
+            queue[key].pendingCommand == nil, !isMutationEnabled(.lateOutcomeIgnored), !isQuarantined(key)
         else { return }
         let mark = Activity.begin("delivery", of: queue[key].id)
         defer { mark.end() }
         for recipient in queue[key].recipients.indices.clamped(to: positions)
         where !queue[key].recipients[recipient].isFinished && !outbound.isSettling(key, UInt32(recipient)) {
             guard
-                let late = cluster.lateOutcomes.usable(
+                let late = cluster.lateOutcomes.usableOutcome(
                     for: queue[key].id, recipient: UInt32(recipient), in: queue[key].journal,
                     ownerEpoch: journals.epoch(of: queue[key].journal)),
                 let (record, verdict) = late.decoded(),
@@ -97,15 +97,16 @@ extension Node {
             {
                 continue
             }
-            waits.leaveParked([recipient], of: key, in: &queue, now)
+            waits.unparkRecipients([recipient], of: key, in: &queue, now)
             // Hold the recipient, so that no try begins while the header is read for a bounce.
             queue[key].suspend(recipient)
             turn.log(.lateOutcome(queue[key].id, isUsed: true))
             var settlement = Settlement(
-                message: key, job: nil, attempt: record.attempt, upstream: record.upstream, remote: record.remote,
+                message: key, job: nil, attempt: record.attempt, upstream: record.upstream,
+                remote: record.remoteEndpoint,
                 verdicts: [(UInt32(recipient), verdict)])
             settlement.upstreamSupportsDSN = record.results.contains { $0.isDSNDelegated }
-            finish(&settlement)
+            finishSettlement(&settlement)
             guard queue.contains(key) else { return }
         }
     }

@@ -12,13 +12,13 @@ extension Node {
         for (recipient, verdict) in verdicts {
             if case .stillWaiting = verdict { settlement.continuingRecipients.append(recipient) }
         }
-        finish(&settlement)
+        finishSettlement(&settlement)
     }
 
     // MARK: Writing outcomes
 
     /// Writes a settlement's outcome. If that includes a report to the sender, the part to quote is fetched first.
-    mutating func finish(_ settlement: inout Settlement) {
+    mutating func finishSettlement(_ settlement: inout Settlement) {
         var unanswered: [UInt32] = []
         for case (let recipient, .unanswered) in settlement.verdicts { unanswered.append(recipient) }
         if !unanswered.isEmpty {
@@ -38,7 +38,7 @@ extension Node {
         guard settlement.needsDeliveryReport else { return write(settlement, original: []) }
         let content = queue.content(of: queue[settlement.message])
         if settlement.verdicts.count <= Settlement.recipientsPerBatch,
-            let original = content.cachedPrefix(settlement.quotedLimit(queue[settlement.message]))
+            let original = content.cachedPrefix(settlement.maximumQuotedBytes(queue[settlement.message]))
         {
             return write(settlement, original: original)
         }
@@ -96,25 +96,25 @@ extension Node {
             rest = rest.dropFirst(chunk.count)
             writeOutcome(
                 settlement, chunk, wait: wait, original: original, isWhole: &isWhole,
-                pendingAnswer: rest.isEmpty ? settlement.pendingAnswer : nil)
+                pendingAnswer: rest.isEmpty ? settlement.pendingCommandAnswer : nil)
         }
     }
 
     private mutating func writeOutcome(
         _ settlement: Settlement, _ chunk: ArraySlice<(recipient: UInt32, verdict: Verdict)>, wait: Duration,
-        original: [UInt8], isWhole: inout Bool, pendingAnswer: PendingAnswer?
+        original: [UInt8], isWhole: inout Bool, pendingAnswer: PendingCommandAnswer?
     ) {
         let key = settlement.message
         var record = OutcomeRecord(
             message: queue[key].id, attempt: settlement.attempt, time: now.wall, upstream: settlement.upstream,
-            remote: settlement.remote, results: [])
+            remoteEndpoint: settlement.remote, results: [])
         if settlement.needsDeliveryReport {
-            record.notice = report(on: chunk, settlement, original: original, isWhole: &isWhole)
+            record.notice = makeDeliveryReport(on: chunk, settlement, original: original, isWhole: &isWhole)
         }
         record.results = outbound.applyVerdicts(
             chunk, of: settlement, wait: wait, uncertain: configuration.uncertain, &queue, now)
         if checks.wantsSample(at: now.instant) { checks.sampleSender(of: settlement, queue, router, outbound, now) }
-        if outbound.hasFeedback { keepDelivered(&record, of: key) }
+        if outbound.hasUpstreamWithFeedback { keepDelivered(&record, of: key) }
         queue[key].countAppendedFrame()
         let journal = queue[key].journal
         var noticeKey: MessageKey?
@@ -137,7 +137,7 @@ extension Node {
         }
         // End jobs from before a reload, as their route may be gone. A job in failover continues, to keep its failure list.
         let isOutdated =
-            queue.jobs[job].generation < waits.review.routeChangeGeneration
+            queue.jobs[job].routingGeneration < waits.review.routeChangeGeneration
             && queue.jobs[job].tried | queue.jobs[job].stalledUpstreams == 0
         if queue[key].pendingCommand != nil || settlement.continuingRecipients.isEmpty || state != .serving
             || isOutdated
@@ -159,8 +159,8 @@ extension Node {
     // MARK: Committed
 
     mutating func outcomeCommitted(
-        _ key: MessageKey, _ record: OutcomeRecord, _ facts: DeliveryFacts, notice: MessageKey?,
-        _ pendingAnswer: PendingAnswer?
+        _ key: MessageKey, _ record: OutcomeRecord, _ facts: DeliveryLogDetails, notice: MessageKey?,
+        _ pendingAnswer: PendingCommandAnswer?
     ) {
         let mark = Activity.begin("delivery", of: record.message)
         defer { mark.end() }
@@ -174,18 +174,18 @@ extension Node {
         var delivered: Int?
         var rejection: FlowCounts.Reason?
         for result in record.results {
-            let recipient = queue[key].recipients.read(Int(result.recipient)) { $0.address }
+            let recipient = queue[key].recipients.read(Int(result.recipientIndex)) { $0.address }
             let provider = facts.provider ?? router.providers.provider(of: recipient.domainKey)
             var replyClass: ReplyClass?
             if result.code >= 400 {
                 let meaning = router.classify(
-                    result.smtpReply, at: nil, provider, key, result.recipient, queue, configuration)
+                    result.smtpReply, at: nil, provider, key, result.recipientIndex, queue, configuration)
                 rejection =
                     flow.recordFailure(result, meaning, of: key, at: lane, &queue, router, &droppedReports, now)
                     ?? rejection
                 replyClass = meaning.replyClass
             }
-            if result.status == .delivered { delivered = Int(result.recipient) }
+            if result.status == .delivered { delivered = Int(result.recipientIndex) }
             statistics.record(
                 result, of: key, record, facts, (lane, provider, replyClass), queue, journals, &outbound, &turn)
         }
@@ -205,9 +205,9 @@ extension Node {
     mutating func removeIfFinished(_ key: MessageKey) {
         guard queue[key].unfinishedRecipientCount == 0, queue[key].uncommittedFrameCount == 0, queue[key].jobCount == 0
         else { return }
-        if !queue[key].isOnlyKept { statistics.recordDone(key, queue, &turn) }
-        kept.setOnlyKept(queue[key].keptCount > 0, key, &queue, &journals)
-        guard queue[key].keptCount == 0, let message = queue.remove(key) else { return }
+        if !queue[key].isFinishedButKept { statistics.recordDone(key, queue, &turn) }
+        kept.setFinishedButKept(queue[key].keptRecipientCount > 0, key, &queue, &journals)
+        guard queue[key].keptRecipientCount == 0, let message = queue.remove(key) else { return }
         journals.countFinished(size: message.size, in: message.journal)
         journals.recordFinished(message.id, size: message.size, in: message.journal, records, turn)
         retireIfFinished(message.journal)

@@ -13,7 +13,7 @@ extension Node {
     /// How long an address counts as working after a delivery.
     package static let knownRecipientRetention = KnownRecipients.retention
     /// The longest suppression during an outage. It is short because even an address with no known delivery may be valid.
-    private static let suppressionDuringOutage = Duration.days(1)
+    private static let maximumSuppressionDuringOutage = Duration.days(1)
 
     /// Restores a delivery from the message history, after a restart.
     package mutating func restorePastDelivery(to address: [UInt8], at time: WallTime) {
@@ -38,22 +38,22 @@ extension Node {
         guard finding == .unknownUser else { return false }
         recordHardBounce(
             address, reply, upstream: upstream, user: user, isConfirmed: isConfirmed,
-            expiry: isOutage ? min(Node.suppressionDuringOutage, configuration.suppressions.expiry) : nil)
+            expiry: isOutage ? min(Node.maximumSuppressionDuringOutage, configuration.suppressions.expiry) : nil)
         return true
     }
 
     private mutating func beginOutage(at provider: String, _ reply: Reply) {
-        let text = String(reply.description.prefix(Suppression.maximumReason))
+        let text = String(reply.description.prefix(Suppression.maximumReasonLength))
         let until = now.wall + configuration.suppressions.outageDeferral
         let write = RecordWrite(key: ProviderOutages.recordKey(provider), value: Array(text.utf8), expiry: until)
         guard writeInternalRecords([write], logging: .providerOutage(provider, reply: text)) else { return }
         outages.requestReview(at: now.instant)
-        reviewOutages()
+        withdrawOutageSuppressions()
     }
 
     /// Once a second, withdraws the suppressions that an outage explains, whichever node detected it.
-    mutating func reviewOutages() {
-        let addresses = outages.review(records, now)
+    mutating func withdrawOutageSuppressions() {
+        let addresses = outages.takeAddressesToUnsuppress(records, now)
         withdrawSuppressions(of: addresses)
     }
 }
@@ -61,6 +61,6 @@ extension Node {
 extension RecentRefusals.RefusalSource {
     /// The address's mailbox provider, or its domain if that has no known provider.
     init(_ address: Address, _ provider: ProviderID) {
-        self = provider == .other ? .domain(address.destinationKey) : .provider(provider)
+        self = provider == .other ? .domain(address.domainHash) : .provider(provider)
     }
 }

@@ -14,7 +14,7 @@ extension Node {
     /// - Parameters:
     ///   - original: The part of the original message to quote, in wire form.
     ///   - isWhole: Whether to return the whole message. Cleared once a report has done so.
-    mutating func report(
+    mutating func makeDeliveryReport(
         on verdicts: ArraySlice<(recipient: UInt32, verdict: Verdict)>, _ settlement: Settlement, original: [UInt8],
         isWhole: inout Bool
     ) -> AcceptRecord? {
@@ -26,7 +26,7 @@ extension Node {
         let entries = settlement.reportEntries(for: verdicts, queue[key], now)
         guard !entries.isEmpty else { return nil }
         if entries.contains(where: { $0.cause == .delayed }) { queue[key].markWarned() }
-        guard reserveReport(to: sender, on: queue[key].id) else { return nil }
+        guard reserveBounceRate(to: sender, on: queue[key].id) else { return nil }
         let route = settlement.job.flatMap { router.lifetime(route: queue.jobs[$0].route) }
         let id = MessageID(identifiers.next(at: now.wall))
         var report = DeliveryReport(
@@ -36,10 +36,12 @@ extension Node {
         if entries.contains(where: \.cause.isFailure) { isWhole = false }
         report.retriedUntil = queue[key].earliestSendTime + waits.lifetimes.lifetime(of: queue[key], route: route)
         report.envelopeID = queue[key].options.envelopeID
-        report.hold = queue[key].options.hold
+        report.futureRelease = queue[key].options.hold
         // Keep the reports small, because one settlement can cause 500 of them.
         if settlement.verdicts.count > Settlement.recipientsPerOutcome { report.shortenReplies() }
-        if let record = outbound.reports.compose(report, inheriting: queue[key].envelopeOptions, configuration, now) {
+        if let record = outbound.reportComposer.compose(
+            report, inheriting: queue[key].envelopeOptions, configuration, now)
+        {
             return record
         }
         statistics.count(\.bouncesDropped)
@@ -49,10 +51,10 @@ extension Node {
 
     /// The most reports that are signed in one turn; the rest are sent unsigned. A signature takes up to 0.3 ms, and a
     /// mass expiry must not delay the lease's renewal.
-    package static let signaturesPerTurn = 100
+    package static let maximumSignedReportsPerTurn = 100
 
     /// Applies `bounces.rate`, which protects the victims of forged senders from a flood of reports.
-    private mutating func reserveReport(to sender: Address, on message: MessageID) -> Bool {
+    private mutating func reserveBounceRate(to sender: Address, on message: MessageID) -> Bool {
         guard let rate = configuration.bounces.rate else { return true }
         let name = String(decoding: sender.localPart, as: UTF8.self)
         let client = ClientUsage.Client.reportRecipient(name + "@" + sender.domainKey)

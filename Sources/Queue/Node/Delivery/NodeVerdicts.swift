@@ -8,14 +8,15 @@ internal import SMTP
 /// reputation.
 extension Node {
     /// Ends one transaction: gives its recipients their verdicts, or continues the job on another upstream or connection.
-    mutating func settle(
-        _ assignment: LaneConnection.Assignment, _ source: LaneConnection.ResultOrigin, results: [SMTP.RecipientResult],
+    mutating func settleTransaction(
+        _ assignment: LaneConnection.AssignedTransaction, _ source: LaneConnection.ResultOrigin,
+        results: [SMTP.RecipientResult],
         isStale: Bool
     ) {
         let lane = source.lane
         let transaction = outbound.endTransaction(assignment, source, results: results, isStale: isStale, &router, now)
         if let orphan = transaction?.orphan {
-            return orphanEnded(orphan, results, source)
+            return orphanedTransactionEnded(orphan, results, source)
         }
         guard queue.jobs.contains(assignment.job) else { return }
         let key = queue.jobs[assignment.job].message
@@ -32,19 +33,19 @@ extension Node {
             upstream: outbound.lanes[lane].upstream.name,
             remote: source.remote, verdicts: [])
         settlement.upstreamSupportsDSN = source.upstreamSupportsDSN
-        settlement.facts = DeliveryFacts(
-            queued: assignment.began - assignment.queued, transaction: now.instant - assignment.began,
+        settlement.facts = DeliveryLogDetails(
+            queueDuration: assignment.began - assignment.queued, transactionDuration: now.instant - assignment.began,
             provider: assignment.provider)
         var reason = isStale ? nil : outbound.reasonToRepeat(results, assignment, lane, queue)
         if source.isDirect, let id = transaction?.connection,
-            outbound.reviewSession(id, assignment.job, results, &queue, &router, &turn)
+            outbound.retireSessionIfUnsuitable(id, assignment.job, results, &queue, &router, &turn)
         {
             reason = "too many messages for one session"
         }
         if let reason {
             settlement.verdicts = zip(assignment.recipients, results).map { ($0, .notSent($1.reply, reason)) }
             settlement.continuingRecipients = assignment.recipients
-            return finish(&settlement)
+            return finishSettlement(&settlement)
         }
         if let id = transaction?.connection, !results.allSatisfy(\.isDelivered) {
             settlement.continuingRecipients = outbound.applyConcurrencyLimit(
@@ -55,7 +56,7 @@ extension Node {
         let limited = settlement.continuingRecipients.isEmpty ? nil : Set(settlement.continuingRecipients)
         let actions =
             source.isDirect && !isStale
-            ? outbound.reviewDirect(
+            ? outbound.processDirectReplies(
                 assignment, source, results, mayDetour: limited == nil, &queue, &router, configuration, now) : nil
         for (recipient, result) in zip(assignment.recipients, results) {
             if let action = actions?[recipient], limited?.contains(recipient) != true {
@@ -64,19 +65,20 @@ extension Node {
             }
             switch result.outcome {
             case .delivered(let reply):
-                found.evidence.delivered += 1
+                found.evidence.deliveredRecipientCount += 1
                 outages.recordDelivery(
                     to: queue[key].recipients.read(Int(recipient)) { $0.address }, assignment.provider, now)
-                if queue[key].recipients.read(Int(recipient), { $0.accessRefused != nil }) {
+                if queue[key].recipients.read(Int(recipient), { $0.accessRefusedSince != nil }) {
                     found.hasAccessAgain = true
                 }
-                router.monitor.record(.result(isUnexplained: false), of: lane, at: now.instant)
+                router.monitor.record(.recipientResult(isUnexplained: false), of: lane, at: now.instant)
                 settlement.verdicts.append((recipient, .delivered(reply)))
             case _ where limited?.contains(recipient) == true:
                 settlement.verdicts.append((recipient, .notSent(result.reply, "too many connections")))
             case .unanswered(let reason):
                 if recipient == assignment.recipients[0], assignment.stallReply == nil {
-                    let failure = Failure(upstream: lane, reply: Reply(451, 4, 4, 2, reason), stage: .finalDot)
+                    let failure = TransactionFailure(
+                        upstream: lane, reply: Reply(451, 4, 4, 2, reason), stage: .finalDot)
                     router.blame(failure, assignment.job, &queue, &waits, &turn)
                 }
                 settlement.verdicts.append((recipient, .unanswered(reason)))
@@ -86,9 +88,11 @@ extension Node {
             case .notSent(.notPermitted, _) where assignment.stallReply != nil:
                 found.evidence.refusal = assignment.stallReply
                 let failure = assignment.stallReply.map {
-                    Failure(upstream: lane, reply: $0, stage: result.stage, cause: .stall)
+                    TransactionFailure(upstream: lane, reply: $0, stage: result.stage, cause: .stall)
                 }
-                if let failure { found.failed.append(FailedRecipient(recipient: recipient, failure: failure)) }
+                if let failure {
+                    found.failoverCandidates.append(FailedRecipient(recipient: recipient, failure: failure))
+                }
             case .notSent(.tooManyRecipients, let reply):
                 settlement.verdicts.append((recipient, .notSent(reply, "too many recipients for one transaction")))
                 settlement.continuingRecipients.append(recipient)
@@ -102,31 +106,32 @@ extension Node {
                     found.evidence.refusal = reply
                     let meaning = router.classify(
                         reply, at: result.stage, assignment.provider, key, recipient, queue, configuration)
-                    queue.recordGreylisting(meaning, of: recipient, key, by: lane, from: source.localAddress)
+                    queue.recordGreylisting(meaning, of: recipient, key, by: lane, from: source.sourceAddressIndex)
                     isAboutNode =
-                        source.isDirect ? meaning.blocksAddress(reply, at: result.stage) : reply.namesIPAddress
+                        source.isDirect
+                        ? meaning.blocksSourceIPAddress(reply, at: result.stage) : reply.mentionsIPAddress
                 }
                 let text = reply ?? Reply(451, 4, 4, 2, reason.description)
-                let failure = Failure(upstream: lane, reply: text, stage: result.stage)
-                found.failed.append(FailedRecipient(recipient: recipient, failure: failure))
-                if isAboutNode { found.denial = text }
+                let failure = TransactionFailure(upstream: lane, reply: text, stage: result.stage)
+                found.failoverCandidates.append(FailedRecipient(recipient: recipient, failure: failure))
+                if isAboutNode { found.nodeDenialReply = text }
             }
         }
         found.extendContentVerdict(to: &settlement)
-        if found.evidence.refusal != nil || found.objection?.kind == .spam {
-            router.recordRefusal(assignment, by: lane, queue, now)
+        if found.evidence.refusal != nil || found.senderRejection?.kind == .spam {
+            router.recordSenderRefusal(assignment, by: lane, queue, now)
         }
-        if let denial = found.denial, found.evidence.delivered == 0 {
+        if let denial = found.nodeDenialReply, found.evidence.deliveredRecipientCount == 0 {
             let domain = source.isDirect ? queue[key].recipients[Int(assignment.recipients[0])].address.domainKey : ""
             egress.recordDenial(by: lane, denial, domain: domain, router, now)
         }
-        if found.evidence.delivered > 0 {
+        if found.evidence.deliveredRecipientCount > 0 {
             router.blameEarlierFailures(of: assignment.job, witness: lane, &queue, &waits, &turn)
         }
         let failsOver =
-            !found.failed.isEmpty && failOver(found.failed, of: assignment.job, &settlement)
+            !found.failoverCandidates.isEmpty && failOver(found.failoverCandidates, of: assignment.job, &settlement)
         updateUpstreamHealth(&found, assignment, lane)
-        if !failsOver, !found.failed.isEmpty {
+        if !failsOver, !found.failoverCandidates.isEmpty {
             waits.recordUndelivered(found, settlement, assignment.job, &queue, &router, now)
         }
         if limited == nil {
@@ -140,7 +145,7 @@ extension Node {
                 &random,
                 now)
         }
-        finish(&settlement)
+        finishSettlement(&settlement)
     }
 
     /// Classifies one recipient's rejection. Returns its verdict, or nil if it may fail over.
@@ -151,14 +156,14 @@ extension Node {
         let lane = source.lane
         let key = queue.jobs[job].message
         let meaning = router.classify(reply, at: stage, queue.jobs[job].provider, key, recipient, queue, configuration)
-        queue.recordGreylisting(meaning, of: recipient, key, by: lane, from: source.localAddress)
+        queue.recordGreylisting(meaning, of: recipient, key, by: lane, from: source.sourceAddressIndex)
         let judgement = FailoverPolicy.judge(
             reply, at: stage, meaning,
             router.failoverContext(of: recipient, job, source, queue, cluster, configuration, now))
 
         if judgement.objection == .spam || judgement.objection == .policy {
             // A retry stays with this upstream, like a greylisted one. By weight it could evade the verdict.
-            queue[key].setGreylisting(Greylisting(lane: lane, source: nil), of: Int(recipient))
+            queue[key].setGreylisting(GreylistedSource(lane: lane, source: nil), of: Int(recipient))
         }
         found.add(judgement, reply, at: stage)
         // Denied access causes no bounce, so it does not count towards a bounce storm. Neither does mail that has already failed at
@@ -168,12 +173,13 @@ extension Node {
         } else if queue.jobs[job].tried == 0 {
             // Verdicts on one sender after another suggest a broken filter. A message with many recipients counts once.
             let isSuspect =
-                judgement.isRefusal
+                judgement.mayBeUpstreamFault
                 || judgement.action == .bounceUnlessStorm && found.contentVerdict == nil
                     && router.monitor.rejectedSenders[lane].lastSender != queue[key].senderKey
-            router.monitor.record(.result(isUnexplained: reply.isPermanent && isSuspect), of: lane, at: now.instant)
+            router.monitor.record(
+                .recipientResult(isUnexplained: reply.isPermanent && isSuspect), of: lane, at: now.instant)
         }
-        if judgement.beginsGrace { queue[key].beginAccessDenialGrace(of: Int(recipient), at: now.instant) }
+        if judgement.startsBounceGracePeriod { queue[key].beginAccessDenialGrace(of: Int(recipient), at: now.instant) }
         let address = queue[key].recipients[Int(recipient)].address
         let isUnknownUser = meaning.replyClass == .badRecipient && stage != .mail
         switch judgement.action {
@@ -183,7 +189,7 @@ extension Node {
             countBounce(to: address, of: job, isDomainDead: true)
             return .failed(reply)
         case .bounceUnlessStorm:
-            let failure = Failure(upstream: lane, reply: reply, stage: stage)
+            let failure = TransactionFailure(upstream: lane, reply: reply, stage: stage)
             let failed = FailedRecipient(
                 recipient: recipient, failure: failure, isUnknownUser: isUnknownUser && stage == .rcpt)
             let verdict = bounceOrHold(failed, of: job, isChecked: false)
@@ -194,9 +200,10 @@ extension Node {
             return found.contentVerdict
         case .retryLater: return .deferred(reply)
         case .failOver(let cause, let isPermanent):
-            found.failed.append(
+            found.failoverCandidates.append(
                 FailedRecipient(
-                    recipient: recipient, failure: Failure(upstream: lane, reply: reply, stage: stage, cause: cause),
+                    recipient: recipient,
+                    failure: TransactionFailure(upstream: lane, reply: reply, stage: stage, cause: cause),
                     isPermanent: isPermanent, isUnknownUser: isUnknownUser))
             return nil
         }
@@ -205,7 +212,7 @@ extension Node {
     // MARK: Upstream health and reputation
 
     private mutating func updateUpstreamHealth(
-        _ found: inout TransactionFindings, _ assignment: LaneConnection.Assignment, _ lane: Int
+        _ found: inout TransactionFindings, _ assignment: LaneConnection.AssignedTransaction, _ lane: Int
     ) {
         let changes = outbound.recordEvidence(&found, assignment, lane, &queue, &router, waits, now)
         guard changes.rawValue != 0 || found.hasAccessAgain else { return }

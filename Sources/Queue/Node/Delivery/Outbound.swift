@@ -11,24 +11,24 @@ struct Outbound: ~Copyable, Sendable {
     var transactions = Slab<TransactionState>()
     /// The settlements that wait for their message to be read from disk, so that a report can quote it.
     private(set) var suspendedSettlements: [Ticket: Settlement] = [:]
-    var reports = ReportComposer()
-    var stalls = StallReview()
+    var reportComposer = ReportComposer()
+    var stallReviewTimer = StallReviewTimer()
     /// Whether any upstream reports on the mail that it has accepted.
-    private(set) var hasFeedback: Bool
-    private let layout = AddressOnly()
+    private(set) var hasUpstreamWithFeedback: Bool
+    private let layout = InPlaceAccessMarker()
 
     init(_ upstreams: [Upstream]) {
         lanes = Lanes(upstreams)
-        hasFeedback = upstreams.contains(where: \.reportsDeliveryStatus)
+        hasUpstreamWithFeedback = upstreams.contains(where: \.reportsDeliveryStatus)
     }
 
     mutating func reconfigure(_ upstreams: [Upstream]) {
-        hasFeedback = upstreams.contains(where: \.reportsDeliveryStatus)
+        hasUpstreamWithFeedback = upstreams.contains(where: \.reportsDeliveryStatus)
         resetSites()
     }
 
     /// Lets mail try its MX site at once, with a new lookup.
-    mutating func resetSites() { for lane in lanes.indices { lanes[lane].sites.reset() } }
+    mutating func resetSites() { for lane in lanes.indices { lanes[lane].sites.forgetFailuresAndLookups() } }
 
     func connection(_ id: ConnectionID) -> LaneConnection? {
         connections.contains(id.key) ? connections[id.key] : nil
@@ -42,13 +42,15 @@ struct Outbound: ~Copyable, Sendable {
     /// Aborts the transactions at this upstream that are assigned to a connection but have not started.
     func interruptUnstarted(_ lane: Int, _ turn: inout Turn) {
         connections.forEach { key, connection in
-            guard connection.lane == lane, let next = connection.next, next.isAwaitingStart else { return }
+            guard connection.lane == lane, let next = connection.pipelinedAssignment, next.isAwaitingStart else {
+                return
+            }
             turn.emit(.interrupt(ConnectionID(key), transaction: next.id))
         }
     }
 
     /// Whether a job needs a new connection, and the next idle connection has never been used.
-    func hasUnusedIdle(_ lane: Int) -> Bool {
+    func canUseIdleAsNewConnection(_ lane: Int) -> Bool {
         guard lanes[lane].newConnectionJobCount > 0, let last = lanes[lane].pool.idle.last else { return false }
         return connection(last)?.transactionCount == 0
     }
@@ -66,15 +68,17 @@ struct Outbound: ~Copyable, Sendable {
 
     func isDotSent(_ transaction: TransactionState, _ key: SlabKey) -> Bool {
         guard let connection = connection(transaction.connection) else { return false }
-        return [connection.current, connection.next].contains { $0?.id == key.number && $0?.isDotSent == true }
+        return [connection.currentAssignment, connection.pipelinedAssignment].contains {
+            $0?.id == key.number && $0?.isDotSent == true
+        }
     }
 
     /// Suspends a settlement until the part of the message that its report quotes has been read from the disk.
     mutating func readOriginal(for settlement: Settlement, _ queue: inout MessageQueue, _ turn: inout Turn) {
-        if let job = settlement.job { queue.jobs[job].move(to: .settling) }
+        if let job = settlement.job { queue.jobs[job].move(to: .awaitingContentRead) }
         let ticket = turn.makeTicket()
         suspendedSettlements[ticket] = settlement
-        let limit = settlement.quotedLimit(queue[settlement.message])
+        let limit = settlement.maximumQuotedBytes(queue[settlement.message])
         turn.emit(.readContent(ticket, queue.content(of: queue[settlement.message]), limit: limit))
     }
 
@@ -100,9 +104,10 @@ struct Outbound: ~Copyable, Sendable {
                 lanes[greylisting.lane].upstream.name == settlement.upstream
             {
                 results[results.count - 1].greylistedSource =
-                    lanes[greylisting.lane].sourceAddress(at: greylisting.source) ?? ""
+                    lanes[greylisting.lane].sourceAddress(at: greylisting.sourceAddressIndex) ?? ""
             }
-            if settlement.upstreamSupportsDSN, queue[key].options.recipient(Int(recipient)).wants(.success) {
+            if settlement.upstreamSupportsDSN, queue[key].options.recipient(Int(recipient)).wantsNotification(.success)
+            {
                 results[results.count - 1].isDSNDelegated = true
             }
         }
@@ -114,8 +119,8 @@ struct TransactionState: Sendable {
     let connection: ConnectionID
     let journal: JournalID
     /// When the attempt was committed.
-    var committed: Instant?
-    var isAttemptCommitted: Bool { committed != nil }
+    var attemptCommittedAt: Instant?
+    var isAttemptCommitted: Bool { attemptCommittedAt != nil }
     /// Set if this node lost the journal during the transaction.
     var orphan: OrphanedTransaction?
 }

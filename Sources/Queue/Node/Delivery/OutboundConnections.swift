@@ -11,18 +11,21 @@ extension Outbound {
         let lane = connections[id.key].lane
         var sizeLimit = capabilities.sizeLimit
         if let own = lanes[lane].upstream.maximumMessageSize?.bytes { sizeLimit = min(own, sizeLimit ?? own) }
-        let messageLimit = min(lanes[lane].upstream.maximumMessagesPerConnection, capabilities.messageLimit ?? .max)
-        if !connections[id.key].source.isDirect { lanes[lane].record(recipientLimit: capabilities.recipientLimit) }
-        let localAddress = lanes[lane].sourceIndex(of: facts.source)
+        let messageLimit = min(
+            lanes[lane].upstream.maximumMessagesPerConnection, capabilities.transactionsPerConnection ?? .max)
+        if !connections[id.key].resultOrigin.isDirect {
+            lanes[lane].record(recipientLimit: capabilities.recipientLimit)
+        }
+        let localAddress = lanes[lane].sourceIndex(of: facts.sourceAddress)
         update(id) {
-            $0.source.localAddress = localAddress
+            $0.resultOrigin.sourceAddressIndex = localAddress
             $0.isReady = true
-            $0.source.remote = remote
-            $0.source.upstreamSupportsDSN = capabilities.dsn
+            $0.resultOrigin.remote = remote
+            $0.resultOrigin.upstreamSupportsDSN = capabilities.dsn
             $0.capabilities = capabilities
             $0.sizeLimit = sizeLimit
             $0.messageLimit = messageLimit
-            $0.isVerified = facts.isVerified
+            $0.hasVerifiedCertificate = facts.hasVerifiedCertificate
             $0.idleSince = now.instant
         }
         lanes[lane].pool.endConnecting()
@@ -34,38 +37,40 @@ extension Outbound {
     ) {
         let lane = connections[id.key].lane
         var session = session
-        session.source = facts.source ?? session.source
-        session.host = connections[id.key].source.host
-        session.proof = facts.proof
+        session.source = facts.sourceAddress ?? session.source
+        session.host = connections[id.key].resultOrigin.host
+        session.tlsVerification = facts.tlsVerification
         session.since = now.instant
         connections[id.key].direct = session
-        connections[id.key].source.localAddress = lanes[lane].sourceIndex(of: session.source)
+        connections[id.key].resultOrigin.sourceAddressIndex = lanes[lane].sourceIndex(of: session.source)
         connections[id.key].messageLimit = min(connections[id.key].messageLimit, messageLimit)
         lanes[lane].sites.endOpening(id, to: session.site)
         lanes[lane].sites[health: session.site].connected(from: session.source)
-        lanes[lane].sites.network.connected(to: session.hosts.site, for: session.domain)
+        lanes[lane].sites.outageDetector.connected(to: session.hosts.site, for: session.domain)
     }
 
     /// Offers a connection that got no job to the next one.
     mutating func returnToPool(_ id: ConnectionID) {
         let lane = connections[id.key].lane
-        if let site = connections[id.key].direct?.site { lanes[lane].sites.markChanged(site) }
-        if connections[id.key].current == nil {
+        if let site = connections[id.key].direct?.site { lanes[lane].sites.markForDispatch(site) }
+        if connections[id.key].currentAssignment == nil {
             lanes[lane].pool.addIdle(id)
-        } else if connections[id.key].current?.isDotSent == true {
+        } else if connections[id.key].currentAssignment?.isDotSent == true {
             lanes[lane].pool.addPipelinable(id)
         }
     }
 
     /// Returns the connection's lane if another transaction can now be pipelined.
     mutating func recordDot(on id: ConnectionID, _ now: Now) -> Int? {
-        guard connections.contains(id.key), connections[id.key].current?.isDotSent == false else { return nil }
+        guard connections.contains(id.key), connections[id.key].currentAssignment?.isDotSent == false else {
+            return nil
+        }
         let lane = connections[id.key].lane
-        connections[id.key].current?.isDotSent = true
-        connections[id.key].next?.begin(at: now.instant)
+        connections[id.key].currentAssignment?.isDotSent = true
+        connections[id.key].pipelinedAssignment?.begin(at: now.instant)
         guard connections[id.key].mayPipeline, lanes[lane].upstream.pipelining else { return nil }
         if let site = connections[id.key].direct?.site {
-            lanes[lane].sites.markChanged(site)
+            lanes[lane].sites.markForDispatch(site)
         } else {
             lanes[lane].pool.addPipelinable(id)
         }
@@ -85,15 +90,15 @@ extension Outbound {
     }
 
     /// The recipients of a job that fit one transaction on this connection, and the most that may. Nil if all fit.
-    func firstTransaction(of key: JobKey, _ queue: borrowing MessageQueue, on id: ConnectionID) -> (
+    func firstRecipientBatch(of key: JobKey, _ queue: borrowing MessageQueue, on id: ConnectionID) -> (
         recipients: [UInt32], limit: Int
     )? {
         let lane = connections[id.key].lane
-        let domainLimit = connections[id.key].capabilities.domainLimit
+        let domainLimit = connections[id.key].capabilities.recipientDomainLimit
         var limit = lanes[lane].maximumRecipients
         if let site = connections[id.key].direct?.site {
             let announced = connections[id.key].capabilities.recipientLimit ?? .max
-            limit = max(1, min(limit, announced, lanes[lane].sites[health: site].refusedRecipientCount / 2))
+            limit = max(1, min(limit, announced, lanes[lane].sites[health: site].recipientCountRefusedAsTooMany / 2))
         }
         let all = queue.jobs[key].recipients
         guard all.count > limit || domainLimit != nil else { return nil }
@@ -129,7 +134,7 @@ extension Outbound {
     }
 
     /// Marks a job's transaction as belonging to a journal that this node has lost.
-    mutating func orphan(
+    mutating func orphanTransaction(
         _ job: JobKey, of message: MessageID, in journal: JournalID, epoch: UInt64, on id: ConnectionID
     ) {
         for assignment in connection(id)?.assignments ?? [] where assignment.job == job {
@@ -153,28 +158,29 @@ extension Outbound {
 
     // MARK: Stalls
 
-    /// Time added to the stall limit. `timePerByte` applies after the final dot, when content may still be in a socket buffer.
-    private static let timePerRecipient = Duration.milliseconds(20)
-    private static let timePerByte = Duration.microseconds(10)
+    /// Time added to the stall limit. `stallAllowancePerByte` applies after the final dot, when content may still be in a socket buffer.
+    private static let stallAllowancePerRecipient = Duration.milliseconds(20)
+    private static let stallAllowancePerByte = Duration.microseconds(10)
 
     /// When the connection's current transaction began to wait for the upstream. Nil while it waits for this node's commit.
-    func waitingSince(_ assignment: LaneConnection.Assignment, lastProgress: Instant) -> Instant? {
-        transactions[SlabKey(number: assignment.id)].committed.map { max($0, assignment.began, lastProgress) }
+    func waitingSince(_ assignment: LaneConnection.AssignedTransaction, lastProgress: Instant) -> Instant? {
+        transactions[SlabKey(number: assignment.id)].attemptCommittedAt.map { max($0, assignment.began, lastProgress) }
     }
 
     /// How long a connection has been waiting for its relay host; nil unless that exceeds `stallLimit`.
     func stalledTime(of connection: LaneConnection, stallLimit: Duration, _ queue: borrowing MessageQueue, _ now: Now)
         -> Duration?
     {
-        guard !connection.source.isDirect else { return nil }
+        guard !connection.resultOrigin.isDirect else { return nil }
         var limit = stallLimit
         var since = connection.isReady ? nil : connection.idleSince
-        if let assignment = connection.current {
+        if let assignment = connection.currentAssignment {
             since = waitingSince(assignment, lastProgress: connection.lastProgress)
-            limit += Self.timePerRecipient * assignment.recipients.count
+            limit += Self.stallAllowancePerRecipient * assignment.recipients.count
             if assignment.isDotSent, queue.jobs.contains(assignment.job) {
                 limit +=
-                    Self.timePerByte * min(Int(queue[queue.jobs[assignment.job].message].contentByteCount), 4 << 20)
+                    Self.stallAllowancePerByte
+                    * min(Int(queue[queue.jobs[assignment.job].message].contentByteCount), 4 << 20)
             }
         }
         return since.flatMap { now.instant - $0 >= limit ? now.instant - $0 : nil }
@@ -183,10 +189,10 @@ extension Outbound {
     // MARK: Direct connections
 
     /// - Parameter share: How many connections this node may have.
-    func candidates(
+    func candidateConnections(
         for key: JobKey, _ mail: DirectTry, at site: SiteKey, _ lane: Int, share: Int, _ queue: borrowing MessageQueue,
         at now: Instant
-    ) -> [ConnectionChoice.Candidate] {
+    ) -> [SiteConnectionChooser.Candidate] {
         let requiresTLS = queue[queue.jobs[key].message].options.tls == .required
         let verifiesAll = lanes[lane].upstream.tls == .verify
         // A connection can make way only between transactions.
@@ -196,16 +202,16 @@ extension Outbound {
             && lanes[lane].pool.openCount <= share
         return lanes[lane].sites.connections(to: site).compactMap { id in
             guard let connection = connection(id), let session = connection.direct else { return nil }
-            let state: ConnectionChoice.Candidate.State =
-                switch connection.current?.isDotSent {
+            let state: SiteConnectionChooser.Candidate.State =
+                switch connection.currentAssignment?.isDotSent {
                 case nil: connection.isReady ? .idle : .opening
                 case true? where mayPipeline && connection.mayPipeline: .pipelinable
                 default: .busy
                 }
             let isSuitable =
                 state != .busy && (connection.transactionCount == 0 || !queue.jobs[key].needsFreshConnection)
-                && session.suits(mail, requiresTLS: requiresTLS, verifiesAll: verifiesAll, at: now)
-            return ConnectionChoice.Candidate(id: id, session: session, state: state, isSuitable: isSuitable)
+                && session.canCarry(mail, requiresTLS: requiresTLS, verifiesAll: verifiesAll, at: now)
+            return SiteConnectionChooser.Candidate(id: id, session: session, state: state, isSuitable: isSuitable)
         }
     }
 
@@ -215,8 +221,8 @@ extension Outbound {
     ) -> Bool {
         guard let name = mail?.hosts.site else { return false }
         let lane = source.lane
-        let site = lanes[lane].sites.markChanged(.hosts(name))
-        let address = lanes[lane].sourceAddress(at: source.localAddress) ?? ""
+        let site = lanes[lane].sites.markForDispatch(.hosts(name))
+        let address = lanes[lane].sourceAddress(at: source.sourceAddressIndex) ?? ""
         let others = lanes[lane].sites.connections(to: site).count {
             $0 != id && connections[$0.key].direct?.source == address
         }

@@ -8,9 +8,9 @@ internal import SMTP
 /// What the failure to open a connection means.
 enum ConnectionFailure: Equatable {
     /// The upstream said that it has too many connections.
-    case concurrencyLimit
+    case reportedConnectionLimit
     /// It gave no such reason, but its other connections work.
-    case connectionLimit
+    case inferredConnectionLimit
     case outage(isAccess: Bool, isConcurrency: Bool)
 }
 
@@ -23,20 +23,21 @@ extension Outbound {
     ) -> Bool {
         let lane = connections[id.key].lane
         router.monitor.record(.tls(tls), of: lane, at: now.instant)
-        if connections[id.key].source.isDirect {
+        if connections[id.key].resultOrigin.isDirect {
             siteConnected(id, facts, &queue, &router, now)
         } else if let expiry = facts.certificateExpiry {
             router.monitor.record(
                 .certificate(expiry: expiry, notice: facts.certificateWarningPeriod), of: lane, at: now.instant)
         }
         let changes = router.monitor.record(
-            .connected(connect: facts.connect, greeting: facts.greeting), of: lane, at: now.instant)
+            .connected(connect: facts.connectDuration, greeting: facts.sessionSetupDuration), of: lane, at: now.instant)
         return changes.contains(.cameUp)
     }
 
     /// Decides whether a connection that could not be opened shows a limit, which is recorded, or an outage.
     func judgeFailure(
-        _ failure: UpstreamFailure, of connection: LaneConnection, _ queue: inout MessageQueue, _ router: inout Router,
+        _ failure: ConnectionSetupFailure, of connection: LaneConnection, _ queue: inout MessageQueue,
+        _ router: inout Router,
         _ now: Now
     ) -> ConnectionFailure {
         let lane = connection.lane
@@ -44,17 +45,18 @@ extension Outbound {
         // Connections that are still opening count too: a rejection is faster than TLS and a login.
         if against == .concurrency, lanes[lane].pool.openCount > 0, router.monitor.health[lane].condition == .up {
             router.monitor.record(.concurrencyLimit(others: lanes[lane].pool.openCount), of: lane, at: now.instant)
-            return .concurrencyLimit
+            return .reportedConnectionLimit
         }
-        if let job = connection.openedFor { queue.sourceFailed(for: job) }
+        if let job = connection.greylistedJob { queue.sourceFailed(for: job) }
         // If other connections are open, treat this failure as the upstream's connection limit, but only if the upstream replied or
         // was recently active. Otherwise those connections may be hanging, and further jobs should go elsewhere.
         let working = lanes[lane].pool.openCount - lanes[lane].pool.connectingCount
         let isAlive =
-            failure.reply != nil || router.monitor.health[lane].lastAnswer.map { $0 >= connection.idleSince } ?? false
+            failure.reply != nil
+            || router.monitor.health[lane].lastTransactionReplyAt.map { $0 >= connection.idleSince } ?? false
         if working > 0, isAlive, router.monitor.health[lane].condition == .up {
             router.monitor.record(.connectionRefused(working: working), of: lane, at: now.instant)
-            return .connectionLimit
+            return .inferredConnectionLimit
         }
         // A permanent rejection before MAIL, or a failed login, means that access is denied. Such an upstream is probed less
         // often.
@@ -77,7 +79,7 @@ extension Outbound {
             let wait = router.monitor.health[lane].timeUntilNextProbe(at: turn.now.instant)
             turn.log(.upstreamDown(lanes[lane].upstream.name, reason: reason, next: wait))
         }
-        reportConnections(lane, &router, turn.now)
+        updateConnectionUsage(lane, &router, turn.now)
         // Idle connections would leave no room for the probe.
         for key in lanes[lane].pool.idle { close(key, &queue, &router, &turn) }
     }
@@ -95,7 +97,7 @@ extension Outbound {
     ) {
         guard let at = nextProbe(lane, router), at <= turn.now.instant else { return }
         router.monitor.record(.probeBegan, of: lane, at: turn.now.instant)
-        if let domain = lanes[lane].sites.network.nextProbeDomain() {
+        if let domain = lanes[lane].sites.outageDetector.nextProbeDomain() {
             probe(lane, at: domain, queue, &router, state, &random, &turn)
         } else {
             open(lane, queue, &router, &turn)
@@ -105,13 +107,13 @@ extension Outbound {
     /// When to probe an upstream that is down; nil if it is up or no connection may be opened.
     func nextProbe(_ lane: Int, _ router: Router) -> Instant? {
         guard case .down(_, let at) = router.monitor.health[lane].condition, lanes[lane].mayProbe,
-            !router.monitor.health[lane].isOff
+            !router.monitor.health[lane].isDisabledOrRemoved
         else { return nil }
         return at
     }
 
     func unreachableReply(_ lane: Int, _ router: Router) -> Reply {
-        let reason = router.monitor.health[lane].lastFailure ?? "unreachable"
+        let reason = router.monitor.health[lane].lastFailureReason ?? "unreachable"
         return Reply(451, 4, 4, 1, "No upstream could be reached: \(lanes[lane].upstream.name): \(reason)")
     }
 
@@ -119,7 +121,7 @@ extension Outbound {
     func detectStallsAndCongestion(_ queue: borrowing MessageQueue, _ router: inout Router, _ now: Now) -> (
         stalled: [StalledConnection], isAnyCongested: Bool
     ) {
-        let limits = lanes.indices.map { router.monitor.stallLimit(of: $0) }
+        let limits = lanes.indices.map { router.monitor.stallThreshold(of: $0) }
         var stalled: [StalledConnection] = []
         connections.forEach { key, connection in
             if let wait = stalledTime(of: connection, stallLimit: limits[connection.lane], queue, now) {
@@ -131,62 +133,66 @@ extension Outbound {
             var sample = QueueSample()
             sample.readyJobCount = lanes[lane].readyCount
             sample.waitingJobCount = lanes[lane].countWaiting()
-            sample.isPaced = lanes[lane].isPaced && router.limits.hasThrottles
+            sample.isThrottled = lanes[lane].hasRateLimitedJobs && router.limits.hasThrottles
             sample.connections = lanes[lane].pool.openCount
-            sample.stalls = stalled.filter { $0.lane == lane }.map(\.wait)
-            let peers = sample.waitingJobCount > 0 ? router.peers(of: lane) : []
-            if router.monitor.review(sample, of: lane, peers: peers, at: now.instant) { isAnyCongested = true }
+            sample.stallDurations = stalled.filter { $0.lane == lane }.map(\.wait)
+            let peers = sample.waitingJobCount > 0 ? router.primaryTierSiblings(of: lane) : []
+            if router.monitor.updateCongestion(sample, of: lane, peers: peers, at: now.instant) {
+                isAnyCongested = true
+            }
         }
         return (stalled, isAnyCongested)
     }
 
     /// Whether a stalled transaction has missed `targetDelay` or, before its final dot, is about to or keeps other mail waiting.
-    func isTooLate(
-        _ assignment: LaneConnection.Assignment, on connection: LaneConnection, _ queue: borrowing MessageQueue,
+    func isStallTooLong(
+        _ assignment: LaneConnection.AssignedTransaction, on connection: LaneConnection,
+        _ queue: borrowing MessageQueue,
         _ router: Router, _ now: Now
     ) -> Bool {
         guard queue.jobs.contains(assignment.job) else { return false }
         if assignment.isDotSent {
             return stalledTime(of: connection, stallLimit: router.settings.targetDelay, queue, now) != nil
         }
-        let age = max(now.instant - assignment.queued, now.wall - queue.jobs[assignment.job].begun)
+        let age = max(now.instant - assignment.queued, now.wall - queue.jobs[assignment.job].tryStartedAt)
         return age >= router.monitor.maximumAgeBeforeFailover
             || router.monitor.isCongested(connection.lane, at: now.instant)
     }
 
     /// Tells the monitor and the limits what a transaction has shown.
     mutating func recordEvidence(
-        _ found: inout TransactionFindings, _ assignment: LaneConnection.Assignment, _ lane: Int,
+        _ found: inout TransactionFindings, _ assignment: LaneConnection.AssignedTransaction, _ lane: Int,
         _ queue: inout MessageQueue,
-        _ router: inout Router, _ waits: Waits, _ now: Now
+        _ router: inout Router, _ waits: WaitingMail, _ now: Now
     ) -> ConditionChanges {
         found.evidence.began = assignment.began
-        found.evidence.failed = found.failed.count
+        found.evidence.failedRecipientCount = found.failoverCandidates.count
         found.evidence.isOverdue = assignment.stallReply != nil
         let key = queue.jobs[assignment.job].message
-        if !found.failed.isEmpty {
+        if !found.failoverCandidates.isEmpty {
             let first = queue[key].recipients[Int(assignment.recipients[0])]
             found.evidence.isFirstTry = first.tries <= 1
-            found.evidence.isMessageRejected = found.failed.contains(where: \.failure.isUnexplainedRejection)
+            found.evidence.isMessageRejected = found.failoverCandidates.contains(
+                where: \.failure.isUnexplainedRejection)
             found.evidence.isKnownDestinationFault =
                 found.blamesDestination && waits.destinations.trackedDestination(first.address) != nil
                 && !router.monitor.results[lane].defersEverything
         }
-        if let (kind, reply) = found.objection {
+        if let (kind, reply) = found.senderRejection {
             let user = queue[key].userName
             let name = (queue[key].reversePath?.description ?? "<>") + (user.isEmpty ? "" : " (user \(user))")
             router.monitor.record(
-                .objection(kind, reply, sender: queue[key].senderKey, name: name), of: lane, at: now.instant)
+                .senderRejected(kind, reply, sender: queue[key].senderKey, name: name), of: lane, at: now.instant)
         }
-        if found.evidence.delivered > 0 {
-            countSent(found.evidence.delivered, to: assignment.provider, lane, &router, now)
+        if found.evidence.deliveredRecipientCount > 0 {
+            countSent(found.evidence.deliveredRecipientCount, to: assignment.provider, lane, &router, now)
         }
-        if let stage = found.evidence.throttledAt {
+        if let stage = found.evidence.throttledStage {
             // Throttling at MAIL applies to the whole upstream, not to one provider.
             router.limits.recordRateLimitReply(
                 upstream: lane, provider: stage == .mail ? nil : assignment.provider, at: now.instant)
         }
-        return router.monitor.record(found.evidence, of: lane, for: queue.mail(of: assignment.job), at: now)
+        return router.monitor.record(found.evidence, of: lane, for: queue.mailKey(of: assignment.job), at: now)
     }
 
     private mutating func countSent(
@@ -203,7 +209,8 @@ extension Outbound {
     }
 
     mutating func recordReportedFailure(
-        _ event: FeedbackEvent, _ found: Classification?, _ mail: MailKey, at upstream: Int, _ router: inout Router,
+        _ event: FeedbackEvent, _ found: Classification?, _ mail: SenderDestinationKey, at upstream: Int,
+        _ router: inout Router,
         _ now: Now
     ) {
         let cause = FailoverPolicy.cause(ofReport: event.smtpReply, typed: event.cause, found)
@@ -222,12 +229,12 @@ extension Outbound {
     /// Whether mail that queues for this upstream waits only for its turn.
     func isWorking(_ lane: Int, at now: Now, _ router: Router) -> Bool {
         guard router.monitor.health[lane].isUsable, !router.monitor.health[lane].isRefusing else { return false }
-        let trouble = UpstreamStatus.Trouble(of: lane, router, isConnected: lanes[lane].pool.openCount > 0, at: now)
+        let trouble = UpstreamStatus.Degradation(of: lane, router, isConnected: lanes[lane].pool.openCount > 0, at: now)
         return trouble.map { $0.reply == nil && $0.delaySeconds == nil } ?? true
     }
 
     /// An upstream that is down gets probes instead. A check must not exceed the cluster's limit on connections either.
-    func isIdle(_ lane: Int, _ now: Now, _ router: Router) -> Bool {
+    func mayRunIdleCheck(_ lane: Int, _ now: Now, _ router: Router) -> Bool {
         router.monitor.health[lane].isUsable && lanes[lane].pool.openCount == 0
             && !router.limits.limitUses(upstream: lane, at: now.instant).contains {
                 $0.name == "connections" && $0.used >= $0.limit

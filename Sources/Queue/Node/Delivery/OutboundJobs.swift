@@ -8,8 +8,8 @@ internal import SMTP
 /// Puts jobs into lanes, and takes them out again.
 extension Outbound {
     mutating func enqueue(_ key: JobKey, _ lane: Int, _ queue: inout MessageQueue, _ router: inout Router, _ now: Now) {
-        stalls.recordActivity(at: now.instant)
-        lanes[lane].admit(key, &queue.jobs[key])
+        stallReviewTimer.recordActivity(at: now.instant)
+        lanes[lane].countRoutedJob(key, &queue.jobs[key])
         enterLane(key, lane, &queue, &router, now)
     }
 
@@ -18,8 +18,8 @@ extension Outbound {
         _ key: JobKey, _ lane: Int, atHead: Bool = false, _ queue: inout MessageQueue, _ router: inout Router,
         _ now: Now
     ) {
-        let isFirst = atHead || queue.jobs[key].hasBegun
-        if lanes[lane].isDirect { return enterSite(key, lane, atHead: isFirst, &queue, &router, now) }
+        let isFirst = atHead || queue.jobs[key].hasHadTransaction
+        if lanes[lane].isDirect { return enqueueAtSite(key, lane, atHead: isFirst, &queue, &router, now) }
         lanes[lane].enter(key, &queue.jobs[key], atHead: isFirst)
     }
 
@@ -31,12 +31,12 @@ extension Outbound {
 
     /// Removes a job from its lane. Returns false if it is running, or its outcome is being written.
     mutating func withdraw(_ key: JobKey, _ queue: inout MessageQueue, _ router: inout Router, _ now: Now) -> Bool {
-        switch queue.jobs[key].place {
+        switch queue.jobs[key].phase {
         case .ready(let lane):
             lanes[lane].remove(key, at: queue.jobs[key].queuePosition)
             leaveLane(key, lane, &queue, &router, now)
-        case .unplaced: break
-        case .running, .settling: return false
+        case .unassigned: break
+        case .running, .awaitingContentRead: return false
         }
         return true
     }
@@ -44,7 +44,8 @@ extension Outbound {
     /// Removes a queued job from its lane and makes its recipients due again. Returns false if the job is already
     /// running.
     mutating func withdrawAndUndoTry(
-        _ job: JobKey, of key: MessageKey, _ queue: inout MessageQueue, _ router: inout Router, _ waits: inout Waits,
+        _ job: JobKey, of key: MessageKey, _ queue: inout MessageQueue, _ router: inout Router,
+        _ waits: inout WaitingMail,
         _ now: Now
     ) -> Bool {
         guard withdraw(job, &queue, &router, now) else { return false }
@@ -55,14 +56,14 @@ extension Outbound {
     /// Withdraws the message's queued jobs and aborts its transactions. Those that have sent the final dot run to their
     /// outcome.
     mutating func stopJobs(
-        of key: MessageKey, _ queue: inout MessageQueue, _ router: inout Router, _ waits: inout Waits,
+        of key: MessageKey, _ queue: inout MessageQueue, _ router: inout Router, _ waits: inout WaitingMail,
         _ turn: inout Turn
     ) {
         waits.unpark(key, in: &queue, turn.now)
         for recipient in queue[key].recipients.indices {
             guard case .busy(let job) = queue[key].recipients[recipient].state else { continue }
             if !withdrawAndUndoTry(job, of: key, &queue, &router, &waits, turn.now),
-                case .running(let id) = queue.jobs[job].place
+                case .running(let id) = queue.jobs[job].phase
             {
                 interrupt(job, on: id, &turn)
             }
@@ -70,15 +71,16 @@ extension Outbound {
     }
 
     mutating func endJobs(
-        of key: MessageKey, _ epoch: UInt64, _ queue: inout MessageQueue, _ router: inout Router, _ waits: inout Waits,
+        of key: MessageKey, _ epoch: UInt64, _ queue: inout MessageQueue, _ router: inout Router,
+        _ waits: inout WaitingMail,
         _ turn: inout Turn
     ) {
         for recipient in queue[key].recipients.indices {
             guard case .busy(let job) = queue[key].recipients[recipient].state, queue.jobs.contains(job) else {
                 continue
             }
-            if !withdraw(job, &queue, &router, turn.now), case .running(let id) = queue.jobs[job].place {
-                orphan(job, of: queue[key].id, in: queue[key].journal, epoch: epoch, on: id)
+            if !withdraw(job, &queue, &router, turn.now), case .running(let id) = queue.jobs[job].phase {
+                orphanTransaction(job, of: queue[key].id, in: queue[key].journal, epoch: epoch, on: id)
                 interrupt(job, on: id, &turn)
             }
             waits.removeJob(job, &queue, turn.now)
@@ -90,7 +92,7 @@ extension Outbound {
     mutating func moveToRetriesIfRefused(
         _ key: JobKey, _ lane: Int, _ queue: inout MessageQueue, _ router: inout Router, _ now: Now
     ) -> Bool {
-        guard !queue.jobs[key].isRetry, !queue.jobs[key].hasBegun,
+        guard !queue.jobs[key].isRetry, !queue.jobs[key].hasHadTransaction,
             router.monitor.refusedSenders.contains(
                 queue[queue.jobs[key].message].senderKey, at: .upstream(lane), now.instant)
         else { return false }
@@ -110,29 +112,30 @@ extension Outbound {
     }
 
     /// Describes a job for the router, and tells the router how long the queues are.
-    func prepareRequest(
-        for key: JobKey, withoutQuota: Router.Mask, isNullSender: Bool, _ queue: inout MessageQueue,
+    func prepareRoutingRequest(
+        for key: JobKey, withoutQuota: Router.UpstreamMask, isNullSender: Bool, _ queue: inout MessageQueue,
         _ router: inout Router
     ) -> RoutingRequest {
         for lane in lanes.indices { router.record(ready: lanes[lane].countWaiting(), at: lane) }
         var request = RoutingRequest(
-            route: queue.jobs[key].route, mail: queue.mail(of: key), isNullSender: isNullSender)
-        request.tried = queue.jobs[key].tried
+            route: queue.jobs[key].route, mail: queue.mailKey(of: key), isNullSender: isNullSender)
+        request.triedUpstreams = queue.jobs[key].tried
         request.incapableUpstreams = queue.jobs[key].incapableUpstreams | withoutQuota
-        request.stalled = queue.jobs[key].stalledUpstreams
+        request.stalledUpstreams = queue.jobs[key].stalledUpstreams
         request.preferredUpstream = queue.jobs[key].greylisting?.lane
         return request
     }
 
     /// Whether an upstream that is not congested, and not in `stalled`, could start the job soon.
-    func hasAlternative(
-        for key: JobKey, stalled: Router.Mask = 0, _ queue: inout MessageQueue, _ router: inout Router,
+    func hasUncongestedAlternative(
+        for key: JobKey, stalled: Router.UpstreamMask = 0, _ queue: inout MessageQueue, _ router: inout Router,
         _ random: inout SeededRandom, _ now: Now
     ) -> Bool {
         let isNullSender = queue[queue.jobs[key].message].reversePath == nil
         let withoutQuota = upstreamsWithoutQuota(for: key, isNullSender: isNullSender, queue, router)
-        var request = prepareRequest(for: key, withoutQuota: withoutQuota, isNullSender: isNullSender, &queue, &router)
-        request.stalled |= stalled
+        var request = prepareRoutingRequest(
+            for: key, withoutQuota: withoutQuota, isNullSender: isNullSender, &queue, &router)
+        request.stalledUpstreams |= stalled
         return router.hasAlternative(for: request, random: &random, at: now.instant)
     }
 
@@ -142,7 +145,7 @@ extension Outbound {
         _ now: Now
     ) -> Bool {
         guard queue.jobs.contains(job), !queue.jobs[job].stalledUpstreams.has(upstream: lane),
-            hasAlternative(for: job, stalled: Router.Mask.only(lane), &queue, &router, &random, now)
+            hasUncongestedAlternative(for: job, stalled: Router.UpstreamMask.only(lane), &queue, &router, &random, now)
         else { return false }
         queue.jobs[job].avoid(stalled: lane)
         return true
@@ -152,14 +155,15 @@ extension Outbound {
     func applyRetryBudget(to job: JobKey, isTemporary: Bool, _ queue: inout MessageQueue, _ router: Router, _ now: Now)
     {
         let (key, route) = (queue.jobs[job].message, queue.jobs[job].route)
-        let untried = router.mask(route: route, isNullSender: queue[key].reversePath == nil) & ~queue.jobs[job].tried
+        let untried =
+            router.upstreamMask(route: route, isNullSender: queue[key].reversePath == nil) & ~queue.jobs[job].tried
         for lane in lanes.indices where untried.has(upstream: lane) {
             guard
                 lanes[lane].hasLongBacklog(for: queue.jobs[job].provider, router)
                     || isTemporary
                         && !router.monitor.allowsFailover(to: lane, for: queue[key].senderKey, at: now.instant)
             else { continue }
-            queue.jobs[job].skip(lane)
+            queue.jobs[job].skipUpstream(lane)
         }
     }
 }

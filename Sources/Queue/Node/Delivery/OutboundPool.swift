@@ -15,9 +15,9 @@ extension Outbound {
     ) -> ConnectionID {
         let key = connections.insert(LaneConnection(lane: lane, isDirect: target != nil, at: turn.now.instant))
         lanes[lane].pool.beginConnecting()
-        reportConnections(lane, &router, turn.now)
-        let source = lanes[lane].sourceAddress(at: job.flatMap { queue.requiredSource(of: $0, lane) })
-        if source != nil { connections[key].openedFor = job }
+        updateConnectionUsage(lane, &router, turn.now)
+        let source = lanes[lane].sourceAddress(at: job.flatMap { queue.requiredSourceIndex(of: $0, lane) })
+        if source != nil { connections[key].greylistedJob = job }
         turn.emit(.connect(ConnectionID(key), upstream: lanes[lane].upstream.name, target: target, source: source))
         return ConnectionID(key)
     }
@@ -56,22 +56,22 @@ extension Outbound {
         guard let connection = connection(id) else { return }
         let lane = connection.lane
         lanes[lane].pool.remove(id, wasReady: connection.isReady)
-        reportConnections(lane, &router, now)
+        updateConnectionUsage(lane, &router, now)
         connections.remove(id.key)
         if let job = lanes[lane].takeReserved(id) { enterLane(job, lane, atHead: true, &queue, &router, now) }
         if let site = connection.direct?.site { lanes[lane].sites.closed(id, to: site) }
-        if let domain = connection.probedDomain { lanes[lane].sites.network.abandonProbe(of: domain) }
+        if let domain = connection.probedDomain { lanes[lane].sites.outageDetector.abandonProbe(of: domain) }
     }
 
     /// Closes an idle connection now, and a busy one after the messages that it already has.
     mutating func retire(_ id: ConnectionID, _ queue: inout MessageQueue, _ router: inout Router, _ turn: inout Turn) {
         guard let connection = connection(id) else { return }
-        guard connection.current != nil else { return close(id, &queue, &router, &turn) }
+        guard connection.currentAssignment != nil else { return close(id, &queue, &router, &turn) }
         stopReusing(id)
     }
 
     /// Retires the connections that were opened with the previous settings.
-    mutating func renewConnections(
+    mutating func retireOutdatedConnections(
         of lane: Int, _ queue: inout MessageQueue, _ router: inout Router, _ turn: inout Turn
     ) {
         var all: [SlabKey] = []
@@ -86,7 +86,7 @@ extension Outbound {
         _ id: ConnectionID, for key: JobKey, _ queue: inout MessageQueue, _ router: inout Router, _ turn: inout Turn
     ) {
         let lane = connections[id.key].lane
-        guard connections[id.key].current == nil else {
+        guard connections[id.key].currentAssignment == nil else {
             return enterLane(key, lane, atHead: true, &queue, &router, turn.now)
         }
         close(id, &queue, &router, &turn)
@@ -96,7 +96,7 @@ extension Outbound {
 
     /// Counts this node's connections against the cluster's limit. Connections that hang because packets are dropped do not count:
     /// they would use up the limit and block the nodes that can reach the upstream.
-    func reportConnections(_ lane: Int, _ router: inout Router, _ now: Now) {
+    func updateConnectionUsage(_ lane: Int, _ router: inout Router, _ now: Now) {
         let areHanging = router.monitor.health[lane].failingStage == .connect && !hasRecentContact(lane, router, now)
         router.limits.connectionsChanged(
             upstream: lane, open: areHanging ? 0 : lanes[lane].pool.openCount, at: now.instant)
@@ -108,8 +108,8 @@ extension Outbound {
             next.bringForward(to: nextProbe(index, router))
             if lanes[index].isDirect { next.bringForward(to: directDeadline(index, router, now)) }
             next.bringForward(to: lanes[index].retriesPausedUntil)
-            if lanes[index].isPaused { next.bringForward(to: now.instant) }
-            if lanes[index].hasReady() { next.bringForward(to: router.monitor.health[index].holdOpeningUntil) }
+            if lanes[index].hasSpentWithdrawalBudget { next.bringForward(to: now.instant) }
+            if lanes[index].hasReady() { next.bringForward(to: router.monitor.health[index].newConnectionsPausedUntil) }
             // A rate-limited job whose wait has already ended is waiting for a connection, so it needs no deadline.
             if let at = lanes[index].nextLimitCheck(), at > now.instant { next.bringForward(to: at) }
             next.bringForward(to: nextIdleTimeout(index)?.at)

@@ -16,27 +16,28 @@ extension Outbound {
         _ journals: inout JournalTable, _ router: inout Router, _ turn: inout Turn
     ) {
         let lane = connections[id.key].lane
-        if queue.jobs[key].recipients.count > 1 { splitIfLong(key, for: id, &queue, &router, turn.now) }
+        if queue.jobs[key].recipients.count > 1 { splitExcessRecipients(key, for: id, &queue, &router, turn.now) }
         let (message, recipients) = (queue.jobs[key].message, queue.jobs[key].recipients)
         let journal = queue[message].journal
         let transaction = transactions.insert(TransactionState(connection: id, journal: journal)).number
         let upstream = lanes[lane].upstream.name
         let attempt = queue[message].beginAttempt(for: recipients, at: upstream)
         queue.jobs[key].begin(on: id)
-        stalls.recordActivity(at: turn.now.instant)
+        stallReviewTimer.recordActivity(at: turn.now.instant)
         if queue.jobs[key].isRetry { lanes[lane].countRetryInFlight() }
-        let assignment = LaneConnection.Assignment(
+        let assignment = LaneConnection.AssignedTransaction(
             id: transaction, job: key, attempt: attempt, recipients: recipients, provider: queue.jobs[key].provider,
             isRetry: queue.jobs[key].isRetry, began: turn.now.instant, queued: queue.jobs[key].queued,
-            isAwaitingStart: connections[id.key].current?.isDotSent == false)
-        if connections[id.key].current == nil {
-            connections[id.key].current = assignment
+            isAwaitingStart: connections[id.key].currentAssignment?.isDotSent == false)
+        if connections[id.key].currentAssignment == nil {
+            connections[id.key].currentAssignment = assignment
         } else {
-            connections[id.key].next = assignment
+            connections[id.key].pipelinedAssignment = assignment
         }
         connections[id.key].transactionCount += 1
         let record = AttemptRecord(
-            message: queue[message].id, number: attempt, time: turn.now.wall, upstream: upstream, recipients: recipients
+            message: queue[message].id, number: attempt, time: turn.now.wall, upstream: upstream,
+            recipientIndices: recipients
         )
         _ = journals.append(record, to: journal)
         let offset = queue[message].offset
@@ -48,15 +49,15 @@ extension Outbound {
                 queue[message].transaction(
                     transaction, attempt: attempt, to: recipients, content: queue.content(of: queue[message]),
                     senderOfReports: reportSender)))
-        if turn.has(.dotWithoutAttempt) { turn.emit(.attemptCommitted(id, transaction: transaction)) }
+        if turn.isMutationEnabled(.dotWithoutAttempt) { turn.emit(.attemptCommitted(id, transaction: transaction)) }
     }
 
     /// Splits the recipients beyond the upstream's limits for one transaction into new jobs at the head of the queue.
-    private mutating func splitIfLong(
+    private mutating func splitExcessRecipients(
         _ key: JobKey, for id: ConnectionID, _ queue: inout MessageQueue, _ router: inout Router, _ now: Now
     ) {
         let lane = connections[id.key].lane
-        guard let (first, limit) = firstTransaction(of: key, queue, on: id) else { return }
+        guard let (first, limit) = firstRecipientBatch(of: key, queue, on: id) else { return }
         router.limits.reduceReservation(
             upstream: lane, provider: queue.jobs[key].provider,
             recipients: lanes[lane].nextRecipientCount(of: key, queue) - first.count,
@@ -71,7 +72,7 @@ extension Outbound {
             queue.jobs[part].move(to: .ready(upstream: lane))
             lanes[lane].adjustDemand(1, of: job.provider)
             if lanes[lane].isDirect {
-                enterSite(part, lane, atHead: true, &queue, &router, now)
+                enqueueAtSite(part, lane, atHead: true, &queue, &router, now)
             } else {
                 queue.jobs[part].wait(
                     at: lanes[lane].enqueueFirst(part, priority: job.priority, isRetry: job.isRetry))
@@ -85,17 +86,17 @@ extension Outbound {
         -> Bool
     {
         guard connections.contains(id.key), connections[id.key].mayPipeline,
-            !connections[id.key].source.isDirect, let current = connections[id.key].current,
+            !connections[id.key].resultOrigin.isDirect, let current = connections[id.key].currentAssignment,
             !transactions[SlabKey(number: current.id)].isAttemptCommitted, queue.jobs.contains(current.job)
         else { return false }
         let lane = connections[id.key].lane
         // Only if no other connection would take the job sooner, and the current message is not large.
         return lanes[lane].reusedConnectionJobCount > lanes[lane].pool.openCount
             && lanes[lane].upstream.pipelining
-            && queue[queue.jobs[current.job].message].contentByteCount <= Node.inlineLimit
-            && router.monitor.checkConnections(to: lane, at: now.instant).isUsable
+            && queue[queue.jobs[current.job].message].contentByteCount <= Node.maximumInlineContentBytes
+            && router.monitor.connectionAllowance(to: lane, at: now.instant).isUsable
             && !router.monitor.health[lane].isRefusing
-            && lanes[lane].pool.openCount <= router.limits.connections(upstream: lane, at: now.instant)
+            && lanes[lane].pool.openCount <= router.limits.allowedConnections(upstream: lane, at: now.instant)
     }
 
     func permitsFinalDot(transaction: UInt64, at now: Now, _ cluster: ClusterNode) -> Bool {
@@ -105,20 +106,20 @@ extension Outbound {
         else { return false }
         if cluster.settings.has(.dotWithoutLease) { return true }
         let journal = transactions[key].journal
-        return transactions[key].orphan == nil && cluster.isActive(journal)
+        return transactions[key].orphan == nil && cluster.isActiveOwner(journal)
             && cluster.holdsLease(journal, for: ClusterSettings.leaseSafetyMargin, at: now.instant)
     }
 
     /// Starts the next transaction, or idles or closes the connection. Returns the next one if the connection has broken.
     mutating func advanceConnection(
-        from current: LaneConnection.Assignment, on id: ConnectionID, isUsable: Bool, mayIdle: Bool,
+        from current: LaneConnection.AssignedTransaction, on id: ConnectionID, isUsable: Bool, mayIdle: Bool,
         _ queue: inout MessageQueue, _ router: inout Router, _ turn: inout Turn
-    ) -> LaneConnection.Assignment? {
+    ) -> LaneConnection.AssignedTransaction? {
         let lane = connections[id.key].lane
-        var next = connections[id.key].next.take()
+        var next = connections[id.key].pipelinedAssignment.take()
         var response: Duration?
         if isUsable, current.isDotSent, queue.jobs.contains(current.job),
-            queue[queue.jobs[current.job].message].contentByteCount <= Node.inlineLimit,
+            queue[queue.jobs[current.job].message].contentByteCount <= Node.maximumInlineContentBytes,
             let since = waitingSince(current, lastProgress: connections[id.key].lastProgress)
         {
             response = turn.now.instant - since
@@ -126,14 +127,15 @@ extension Outbound {
         connections[id.key].lastProgress = turn.now.instant
         if isUsable {
             next?.begin(at: turn.now.instant)
-            connections[id.key].current = next.take()
+            connections[id.key].currentAssignment = next.take()
             connections[id.key].idleSince = turn.now.instant
             lanes[lane].pool.removePipelinable(id)
-            if connections[id.key].current == nil {
+            if connections[id.key].currentAssignment == nil {
                 if connections[id.key].transactionCount >= connections[id.key].messageLimit || !mayIdle
-                    || router.monitor.health[lane].isOff
+                    || router.monitor.health[lane].isDisabledOrRemoved
                     || router.monitor.health[lane].isRefusing && lanes[lane].pool.openCount > 1
-                    || lanes[lane].pool.openCount > router.limits.connections(upstream: lane, at: turn.now.instant)
+                    || lanes[lane].pool.openCount
+                        > router.limits.allowedConnections(upstream: lane, at: turn.now.instant)
                 {
                     close(id, &queue, &router, &turn)
                 } else {
@@ -151,18 +153,19 @@ extension Outbound {
     }
 
     /// Takes back a transaction that waits behind a final dot. The connection gets no other.
-    mutating func takePipelined(_ transaction: UInt64, from id: ConnectionID) -> LaneConnection.Assignment? {
-        guard let connection = connection(id), connection.current?.isDotSent == true,
-            var next = connection.next, next.id == transaction
+    mutating func takePipelined(_ transaction: UInt64, from id: ConnectionID) -> LaneConnection.AssignedTransaction? {
+        guard let connection = connection(id), connection.currentAssignment?.isDotSent == true,
+            var next = connection.pipelinedAssignment, next.id == transaction
         else { return nil }
-        update(id) { ($0.next, $0.messageLimit) = (nil, 0) }
+        update(id) { ($0.pipelinedAssignment, $0.messageLimit) = (nil, 0) }
         next.isAwaitingStart = true
         return next
     }
 
     /// Removes a transaction, and settles its account with the limits.
     mutating func endTransaction(
-        _ assignment: LaneConnection.Assignment, _ source: LaneConnection.ResultOrigin, results: [SMTP.RecipientResult],
+        _ assignment: LaneConnection.AssignedTransaction, _ source: LaneConnection.ResultOrigin,
+        results: [SMTP.RecipientResult],
         isStale: Bool, _ router: inout Router, _ now: Now
     ) -> TransactionState? {
         let lane = source.lane
@@ -183,12 +186,12 @@ extension Outbound {
     /// The reason to repeat the transaction at once at the same upstream: it had too many recipients, or the null
     /// reverse-path was rejected. Nil if neither applies.
     mutating func reasonToRepeat(
-        _ results: [SMTP.RecipientResult], _ assignment: LaneConnection.Assignment, _ lane: Int,
+        _ results: [SMTP.RecipientResult], _ assignment: LaneConnection.AssignedTransaction, _ lane: Int,
         _ queue: borrowing MessageQueue
     ) -> String? {
         if results.count > 1, results.allSatisfy({ $0.reply?.rejectsRecipientCount == true }) {
             if let name = queue.jobs[assignment.job].direct?.hosts.site {
-                let site = lanes[lane].sites.markChanged(.hosts(name))
+                let site = lanes[lane].sites.markForDispatch(.hosts(name))
                 lanes[lane].sites[health: site].recordTooManyRecipients(results.count)
             } else {
                 lanes[lane].recordTooManyRecipients(results.count)
@@ -203,7 +206,7 @@ extension Outbound {
     }
 
     /// Whether a journal has work in flight and, if `isOverdue`, which of its transactions hang on dead connections.
-    func activity(in id: JournalID, isOverdue: Bool, _ queue: borrowing MessageQueue, _ router: Router) -> (
+    func inFlightWork(in id: JournalID, isOverdue: Bool, _ queue: borrowing MessageQueue, _ router: Router) -> (
         isBusy: Bool, hanging: [(ConnectionID, transaction: UInt64)]
     ) {
         var isBusy = suspendedSettlements.values.contains { queue[$0.message].journal == id }
@@ -220,10 +223,10 @@ extension Outbound {
     }
 
     /// Returns false if the transaction has ended.
-    mutating func commitAttempt(of transaction: UInt64, at now: Instant) -> Bool {
+    mutating func recordAttemptCommit(of transaction: UInt64, at now: Instant) -> Bool {
         let key = SlabKey(number: transaction)
         guard transactions.contains(key) else { return false }
-        transactions[key].committed = now
+        transactions[key].attemptCommittedAt = now
         return true
     }
 

@@ -6,9 +6,9 @@ internal import SMTP
 /// What a node knows about providers that reject valid addresses.
 struct ProviderOutages: Sendable {
     /// What a reply of "no such user" means.
-    enum Finding { case unknownUser, knownOutage, newOutage }
+    enum RejectionCause { case unknownUser, knownOutage, newOutage }
 
-    /// The most suppressions that one `review` withdraws, and the most expired rejections that it drops per provider.
+    /// The most suppressions that one `takeAddressesToUnsuppress` withdraws, and the most expired rejections that it drops per provider.
     private static let reviewBatchSize = 1000
 
     private var known = KnownRecipients()
@@ -29,7 +29,7 @@ struct ProviderOutages: Sendable {
     mutating func recordRejection(
         of address: Address, _ reply: Reply, _ provider: ProviderID, named name: String, submitted: WallTime?,
         isOutage: Bool, _ now: Now
-    ) -> Finding {
+    ) -> RejectionCause {
         guard let state = known.recordRejection(address, submitted: submitted, at: now.wall) else {
             return .unknownUser
         }
@@ -37,13 +37,14 @@ struct ProviderOutages: Sendable {
         surges.recordRejection(at: place, named: name, reply, now.wall)
         if isOutage { return .knownOutage }
         let isNew = state == .accepted || state == .reaccepted && submitted == nil
-        return isNew && surges.count(address, at: place, isReported: submitted != nil, now) ? .newOutage : .unknownUser
+        return isNew && surges.countTowardsSurge(address, at: place, isReported: submitted != nil, now)
+            ? .newOutage : .unknownUser
     }
 
     mutating func requestReview(at now: Instant) { nextReview = now }
 
     /// Once a second, returns addresses whose suppressions an outage explains.
-    mutating func review(_ records: ClusterRecords, _ now: Now) -> [Address] {
+    mutating func takeAddressesToUnsuppress(_ records: ClusterRecords, _ now: Now) -> [Address] {
         guard !surges.providers.isEmpty, now.instant >= nextReview else { return [] }
         nextReview = now.instant + .seconds(1)
         var addresses: [Address] = []

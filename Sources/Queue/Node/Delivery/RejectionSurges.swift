@@ -9,9 +9,9 @@ internal import SMTP
 /// them, which detects an outage at once. Bounces that a relay reports arrive long after their deliveries, so they are compared
 /// with all deliveries of the last one to two hours.
 struct RejectionSurges: Sendable {
-    typealias Place = RecentRefusals.RefusalSource
+    typealias ProviderKey = RecentRefusals.RefusalSource
 
-    struct Provider: Sendable {
+    struct ProviderRejections: Sendable {
         /// The provider's name, or the recipient domain if its provider is unknown.
         let name: String
         /// The rejected addresses of the last hour, oldest first.
@@ -30,36 +30,36 @@ struct RejectionSurges: Sendable {
     private static let window = Duration.hours(1)
     private static let counterCount = 4096
 
-    private(set) var providers: [Place: Provider] = [:]
+    private(set) var providers: [ProviderKey: ProviderRejections] = [:]
     private var rejectedCount = 0
     /// Wrapping counts of deliveries, by the hash of the place. A collision only makes detection less sensitive.
-    private var deliveries = [UInt32](repeating: 0, count: counterCount)
+    private var deliveryCountsByHash = [UInt32](repeating: 0, count: counterCount)
     /// The counts at the start of the current and the previous window.
-    private var snapshots: (current: [UInt32], previous: [UInt32])
+    private var deliveryCountsAtWindowStart: (current: [UInt32], previous: [UInt32])
     private var windowStart = Instant(nanoseconds: 0)
 
-    init() { snapshots = (deliveries, deliveries) }
+    init() { deliveryCountsAtWindowStart = (deliveryCountsByHash, deliveryCountsByHash) }
 
-    mutating func recordDelivery(at place: Place, wasRejected: Bool, _ now: Instant) {
+    mutating func recordDelivery(at place: ProviderKey, wasRejected: Bool, _ now: Instant) {
         advanceWindow(now)
-        deliveries[RejectionSurges.counterIndex(of: place)] &+= 1
+        deliveryCountsByHash[RejectionSurges.counterIndex(of: place)] &+= 1
         if wasRejected { providers[place]?.isRejecting = false }
     }
 
     /// Notes a rejection of a known address, whether or not it counts towards a surge.
-    mutating func recordRejection(at place: Place, named name: String, _ reply: Reply, _ now: WallTime) {
+    mutating func recordRejection(at place: ProviderKey, named name: String, _ reply: Reply, _ now: WallTime) {
         guard providers[place] != nil || providers.count < RejectionSurges.maximumProviders else { return }
-        providers[place, default: Provider(name: name, lastRejected: now)].lastRejected = now
-        providers[place]?.lastReply = String(reply.description.prefix(Suppression.maximumReason))
+        providers[place, default: ProviderRejections(name: name, lastRejected: now)].lastRejected = now
+        providers[place]?.lastReply = String(reply.description.prefix(Suppression.maximumReasonLength))
         providers[place]?.isRejecting = true
     }
 
     /// Counts a rejected address; call `rejected` first. Returns whether the provider's rejections are now a surge.
-    mutating func count(_ address: Address, at place: Place, isReported: Bool, _ now: Now) -> Bool {
+    mutating func countTowardsSurge(_ address: Address, at place: ProviderKey, isReported: Bool, _ now: Now) -> Bool {
         guard providers[place] != nil, rejectedCount < RejectionSurges.maximumRejected else { return false }
         advanceWindow(now.instant)
         let counter = RejectionSurges.counterIndex(of: place)
-        let delivered = deliveries[counter]
+        let delivered = deliveryCountsByHash[counter]
         providers[place]?.rejected.append((address, now.wall, delivered))
         rejectedCount += 1
         guard let rejected = providers[place]?.rejected, rejected.count >= RejectionSurges.threshold else {
@@ -67,7 +67,7 @@ struct RejectionSurges: Sendable {
         }
         if isReported {
             // These deliveries include the ones that bounced.
-            let all = Int(delivered &- snapshots.previous[counter])
+            let all = Int(delivered &- deliveryCountsAtWindowStart.previous[counter])
             return all - rejected.count <= rejected.count * RejectionSurges.deliveriesPerRejection
         }
         let between = delivered &- rejected[rejected.count - RejectionSurges.threshold].deliveries
@@ -75,7 +75,7 @@ struct RejectionSurges: Sendable {
     }
 
     /// Removes and returns up to `limit` addresses that were rejected at or before `time`, oldest first.
-    mutating func takeRejectedAddresses(_ limit: Int, at place: Place, until time: WallTime) -> [Address] {
+    mutating func takeRejectedAddresses(_ limit: Int, at place: ProviderKey, until time: WallTime) -> [Address] {
         var taken: [Address] = []
         while taken.count < limit, let oldest = providers[place]?.rejected.first, oldest.at <= time {
             _ = providers[place]?.rejected.popFirst()
@@ -86,7 +86,7 @@ struct RejectionSurges: Sendable {
     }
 
     /// Drops up to `limit` rejections that have left the window, and the provider once it has none.
-    mutating func expire(_ limit: Int, at place: Place, _ now: WallTime) {
+    mutating func expire(_ limit: Int, at place: ProviderKey, _ now: WallTime) {
         let start = now + (.zero - RejectionSurges.window)
         _ = takeRejectedAddresses(limit, at: place, until: start)
         if let provider = providers[place], provider.rejected.isEmpty, provider.lastRejected <= start {
@@ -96,9 +96,12 @@ struct RejectionSurges: Sendable {
 
     private mutating func advanceWindow(_ now: Instant) {
         guard now - windowStart >= RejectionSurges.window else { return }
-        snapshots = (deliveries, now - windowStart < RejectionSurges.window * 2 ? snapshots.current : deliveries)
+        deliveryCountsAtWindowStart = (
+            deliveryCountsByHash,
+            now - windowStart < RejectionSurges.window * 2 ? deliveryCountsAtWindowStart.current : deliveryCountsByHash
+        )
         windowStart = now
     }
 
-    private static func counterIndex(of place: Place) -> Int { Int(place.number % UInt64(counterCount)) }
+    private static func counterIndex(of place: ProviderKey) -> Int { Int(place.hashKey % UInt64(counterCount)) }
 }

@@ -46,12 +46,12 @@ struct ReportComposer: Sendable {
         bytes: [UInt8], isEightBit: Bool
     ) {
         var (report, isEightBit) = (content.bytes, content.body == .eightBit)
-        guard !keys.isEmpty, signatureCountInTurn < Node.signaturesPerTurn else {
+        guard !keys.isEmpty, signatureCountInTurn < Node.maximumSignedReportsPerTurn else {
             return (report, isEightBit)
         }
         signatureCountInTurn += 1
         if isEightBit {
-            var encoder = SevenBitContent(signing: report, isWhole: true)
+            var encoder = SevenBitConverter(signing: report, isWhole: true)
             report = encoder.append(report[...]) + encoder.finish()
             isEightBit = encoder.hasEightBit
         }

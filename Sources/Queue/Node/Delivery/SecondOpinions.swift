@@ -15,7 +15,8 @@ extension ClientUsage {
 
     /// Counts a rejection as spam that a second upstream has confirmed by rejecting the message too.
     mutating func confirmSpam(
-        _ second: Failure, _ job: JobKey, _ queue: borrowing MessageQueue, _ router: Router, _ records: ClusterRecords,
+        _ second: TransactionFailure, _ job: JobKey, _ queue: borrowing MessageQueue, _ router: Router,
+        _ records: ClusterRecords,
         _ now: Now
     ) -> MailRule? {
         let first = queue.jobs[job].failures?.first { $0.cause == .spam } ?? second
@@ -27,10 +28,10 @@ extension ClientUsage {
 
     /// Decides whether a job that was rejected as spam may try a second upstream. Once the sender has reached the limit on second
     /// opinions, the job bounces if the second upstream rejected all of those messages too, and is otherwise deferred.
-    mutating func secondOpinion(
+    mutating func decideSecondOpinion(
         for job: JobKey, after lane: Int, _ queue: inout MessageQueue, _ router: Router, _ now: Now
     ) -> FailoverPolicy.Decision {
-        let mail = queue.mail(of: job)
+        let mail = queue.mailKey(of: job)
         if router.monitor.rejectsGoodMail(lane, like: mail, at: now.instant) { return .failOver }
         let sender = secondOpinionKey(job, rejectedBy: lane, queue, router)
         if reserve(.secondOpinions, of: .rejectedSender(sender), within: [Self.secondOpinionLimit], at: now.wall) == nil
@@ -67,7 +68,7 @@ extension ClientUsage {
             provider
             ?? router.providerOrDomainName(of: key, queue.jobs[job].recipients[0], queue.jobs[job].provider, queue)
         return user.isEmpty
-            ? .clientAt(queue[key].clientName, provider: place) : .userAt(user, provider: place)
+            ? .clientToProvider(queue[key].clientIP, provider: place) : .userToProvider(user, provider: place)
     }
 
     /// Returns the rule that holds the sender, if it has now sent too much spam.

@@ -33,7 +33,7 @@ struct Settlement: Sendable {
     var remote = ""
     var verdicts: [(recipient: UInt32, verdict: Verdict)]
     var continuingRecipients: [UInt32] = []
-    var facts = DeliveryFacts()
+    var facts = DeliveryLogDetails()
     /// Whether a delay warning is due for the recipients that stay queued.
     var isDelayWarningDue = false
     /// Whether the upstream supports DSN, and so sends success reports itself (RFC 3461 §5.2.1).
@@ -43,14 +43,14 @@ struct Settlement: Sendable {
     /// False if a bounce for an earlier batch has returned the whole message, or if its content would get the bounce rejected too.
     var mayReturnFullMessage = true
     /// For an operator's command, the request to respond to after the commit.
-    var pendingAnswer: PendingAnswer?
+    var pendingCommandAnswer: PendingCommandAnswer?
 
     static let recipientsPerOutcome = 100
     /// The most verdicts that one turn writes if they cause reports. Each outcome frame has a report of its own.
     static let recipientsPerBatch = 10 * recipientsPerOutcome
-    /// The most bytes of a reply that an outcome stores. With more than ten recipients, `shortReplyLimit` applies.
-    static let replyLimit = 2048
-    static let shortReplyLimit = 512
+    /// The most bytes of a reply that an outcome stores. With more than ten recipients, `maximumShortReplyBytes` applies.
+    static let maximumStoredReplyBytes = 2048
+    static let maximumShortReplyBytes = 512
     /// The most bytes that a report may take in an outcome frame. The results need less than half of the remaining 128 KiB.
     static let maximumReportBytes = FrameHeader.maximumBody - (128 << 10)
 }

@@ -4,17 +4,17 @@ internal import SMTP
 /// Which of a settlement's verdicts the sender is told about (RFC 3461 §5.2).
 extension Settlement {
     /// The cause to report to the sender for this recipient; nil if no report is due or wanted.
-    private func cause(
+    private func reportCause(
         _ verdict: Verdict, _ recipient: UInt32, _ original: borrowing Message
-    ) -> DeliveryReport.Cause? {
-        guard !original.isSilent else { return nil }
+    ) -> DeliveryReport.RecipientOutcome? {
+        guard !original.suppressesSenderReports else { return nil }
         let wanted = original.options.recipient(Int(recipient))
-        let cause: DeliveryReport.Cause
+        let cause: DeliveryReport.RecipientOutcome
         switch verdict {
         case .delivered:
-            guard wanted.wants(.success), !upstreamSupportsDSN else { return nil }
+            guard wanted.wantsNotification(.success), !upstreamSupportsDSN else { return nil }
             return .relayed
-        case .deferred, .stillWaiting: return isDelayWarningDue && wanted.wants(.delay) ? .delayed : nil
+        case .deferred, .stillWaiting: return isDelayWarningDue && wanted.wantsNotification(.delay) ? .delayed : nil
         // Do not bounce for an unsubscribed recipient: list software would conclude that the address is dead.
         case .suppressed(let reply) where reply == Unsubscription.refusal: return nil
         case .failed, .suppressed: cause = .refused
@@ -22,25 +22,26 @@ extension Settlement {
         case .bouncedByOperator(let reason): cause = .givenUp(reason)
         case .heldAfterRejection, .unanswered, .notSent: return nil
         }
-        return wanted.wants(.failure) ? cause : nil
+        return wanted.wantsNotification(.failure) ? cause : nil
     }
 
     func isReportDue(_ original: borrowing Message) -> Bool {
         guard original.reversePath != nil else { return false }
-        return verdicts.contains { cause($0.verdict, $0.recipient, original) != nil }
+        return verdicts.contains { reportCause($0.verdict, $0.recipient, original) != nil }
     }
 
     /// Whether the report returns the whole message instead of only its header (RFC 3461 §4.3, §6.2; RFC 8689 §5).
     func returnsFullMessage(_ original: borrowing Message) -> Bool {
-        mayReturnFullMessage && original.options.returned == .whole
+        mayReturnFullMessage && original.options.returnedContent == .whole
             && original.options.tls != .required
             && original.contentByteCount <= UInt64(DeliveryReport.maximumReturnedMessageSize)
-            && verdicts.contains { cause($0.verdict, $0.recipient, original)?.isFailure ?? false }
+            && verdicts.contains { reportCause($0.verdict, $0.recipient, original)?.isFailure ?? false }
     }
 
     /// The most bytes of the original message that the report quotes.
-    func quotedLimit(_ original: borrowing Message) -> Int {
-        returnsFullMessage(original) ? DeliveryReport.maximumReturnedMessageSize : DeliveryReport.maximumHeader
+    func maximumQuotedBytes(_ original: borrowing Message) -> Int {
+        returnsFullMessage(original)
+            ? DeliveryReport.maximumReturnedMessageSize : DeliveryReport.maximumReturnedHeaderSize
     }
 
     /// The entries of the report on some of the verdicts; empty if no report is due.
@@ -50,7 +51,7 @@ extension Settlement {
         let host = remote.isEmpty ? nil : String(remote.prefix { $0 != "[" && $0 != ":" })
         var entries: [DeliveryReport.Recipient] = []
         for (recipient, verdict) in verdicts {
-            guard let cause = cause(verdict, recipient, original) else { continue }
+            guard let cause = reportCause(verdict, recipient, original) else { continue }
             var entry = DeliveryReport.Recipient(
                 original.recipients[Int(recipient)].address, cause, reply: verdict.reply, remote: host,
                 lastAttempt: host == nil ? nil : now.wall)
@@ -66,7 +67,7 @@ extension Settlement {
     func splitBatch(_ original: borrowing Message) -> (batch: Settlement, rest: Settlement) {
         var batch = self
         batch.verdicts = Array(verdicts[..<Self.recipientsPerBatch])
-        batch.pendingAnswer = nil
+        batch.pendingCommandAnswer = nil
         var rest = self
         rest.verdicts = Array(verdicts[Self.recipientsPerBatch...])
         if batch.returnsFullMessage(original) { rest.mayReturnFullMessage = false }

@@ -10,56 +10,61 @@ extension Outbound {
     /// Records what a direct transaction shows about its site and source address, and plans the next session.
     ///
     /// - Parameter mayDetour: False if some recipients already continue at the same host.
-    mutating func reviewDirect(
-        _ assignment: LaneConnection.Assignment, _ source: LaneConnection.ResultOrigin,
+    mutating func processDirectReplies(
+        _ assignment: LaneConnection.AssignedTransaction, _ source: LaneConnection.ResultOrigin,
         _ results: [SMTP.RecipientResult],
         mayDetour: Bool, _ queue: inout MessageQueue, _ router: inout Router, _ configuration: NodeConfiguration,
         _ now: Now
-    ) -> [UInt32: DirectAction] {
+    ) -> [UInt32: DirectRecipientAction] {
         let (key, lane) = (assignment.job, source.lane)
         guard let mail = queue.jobs[key].direct else { return [:] }
         let message = queue.jobs[key].message
-        let address = lanes[lane].sourceAddress(at: source.localAddress) ?? ""
-        let site = lanes[lane].sites.markChanged(.hosts(mail.hosts.site))
+        let address = lanes[lane].sourceAddress(at: source.sourceAddressIndex) ?? ""
+        let site = lanes[lane].sites.markForDispatch(.hosts(mail.hosts.site))
         let replies = DirectReplies(results, for: assignment.recipients, of: mail, source) {
             router.classify($0, at: $1, assignment.provider, message, $2, queue, configuration)
         }
         let receiver = router.receiver(of: key, mail, queue)
         for result in replies.sourceResults {
-            router.monitor.record(.source(address, receiver, result), of: lane, at: now.instant)
+            router.monitor.record(.sourceAddressResult(address, receiver, result), of: lane, at: now.instant)
         }
         let sender = queue[message].senderKey
         if replies.hasDelivered {
-            lanes[lane].sites.network.recordResponse(at: now.instant)
+            lanes[lane].sites.outageDetector.recordResponse(at: now.instant)
             lanes[lane].sites[health: site].recordAcceptance(from: address, sender: sender, began: assignment.began)
         } else if mayDetour, let reply = replies.throttling {
             // Without `mayDetour`, a lower connection limit has already dealt with the rejections.
             let pause = SiteHealth.BackOff(
                 cause: .throttling, reply: reply.asDeferral, remote: source.remote,
-                sender: reply.containsIPAddress ? nil : sender, since: assignment.began, lastFailedAt: now.instant)
+                affectedSenderHash: reply.containsIPAddress ? nil : sender, since: assignment.began,
+                lastFailedAt: now.instant)
             lanes[lane].sites[health: site].backOff(address, pause)
         }
         guard replies.hasRejections else { return [:] }
 
         for recipient in replies.greylisted {
-            queue[message].setGreylisting(Greylisting(lane: lane, source: source.localAddress), of: Int(recipient))
+            queue[message].setGreylisting(
+                GreylistedSource(lane: lane, source: source.sourceAddressIndex), of: Int(recipient))
         }
         let all = lanes[lane].upstream.sourceAddresses
-        let hasOtherSource = !router.monitor.sources[lane].unblocked(all, at: receiver, now.instant).isEmpty
-        let hasNextHost = lanes[lane].sites[health: site].hasNextHost(at: now.instant)
+        let hasOtherSource = !router.monitor.sourceAddressMonitors[lane].unblockedAddresses(
+            all, at: receiver, now.instant
+        ).isEmpty
+        let hasNextHost = lanes[lane].sites[health: site].mayTryNextMXHost(at: now.instant)
         var actions = replies.actions(
             hasOtherSource: hasOtherSource, hasOtherUpstream: router.hasOtherUpstream(for: key, than: lane, queue, now))
         if mayDetour,
-            let next = replies.detour(from: address, hasOtherSource: hasOtherSource, hasNextHost: hasNextHost, &actions)
+            let next = replies.planFallbackSession(
+                from: address, hasOtherSource: hasOtherSource, hasNextHost: hasNextHost, &actions)
         {
-            queue.jobs[key].plan(next)
+            queue.jobs[key].setDirectTry(next)
         }
         return actions
     }
 
     /// Retires a connection that later mail should not use: its host has deferred MAIL, or is a backup that took nothing. Returns
     /// true if the host only limits the messages in one session, so that the job should get a new one.
-    mutating func reviewSession(
+    mutating func retireSessionIfUnsuitable(
         _ id: ConnectionID, _ key: JobKey, _ results: [SMTP.RecipientResult], _ queue: inout MessageQueue,
         _ router: inout Router, _ turn: inout Turn
     ) -> Bool {

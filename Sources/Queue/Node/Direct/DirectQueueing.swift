@@ -5,10 +5,10 @@ internal import SMTP
 /// Queues direct jobs at their sites, and finds the connections and source addresses that they may use.
 extension Outbound {
     /// How long a waiting job may rely on the MX hosts that it was queued with.
-    private static let hostsValidity = Duration.minutes(10)
+    private static let mxLookupValidity = Duration.minutes(10)
 
     /// - Parameter hosts: The result of the lookup that the job has waited for.
-    mutating func enterSite(
+    mutating func enqueueAtSite(
         _ key: JobKey, _ lane: Int, atHead: Bool, hosts: MailHosts? = nil, _ queue: inout MessageQueue,
         _ router: inout Router, _ now: Now
     ) {
@@ -18,32 +18,32 @@ extension Outbound {
             let hosts = hosts ?? lanes[lane].sites.lookups.hosts(of: domain, at: now.instant)
         {
             let isTLSOptional = queue[queue.jobs[key].message].options.tls == .optional
-            queue.jobs[key].plan(
+            queue.jobs[key].setDirectTry(
                 DirectTry(
                     domain: domain, hosts: isTLSOptional ? hosts.withoutTLSPolicy : hosts,
-                    validUntil: now.instant + Self.hostsValidity))
+                    hostsValidUntil: now.instant + Self.mxLookupValidity))
             // The lookup may have revealed the provider.
             lanes[lane].adjustDemand(-1, of: queue.jobs[key].provider)
             queue.jobs[key].learn(provider: router.providers.provider(of: domain))
             lanes[lane].adjustDemand(1, of: queue.jobs[key].provider)
         }
         let job = queue.jobs[key]
-        let name = job.direct.map { Sites.Name.hosts($0.hosts.site) } ?? .unresolved(domain: domain)
+        let name = job.direct.map { MXSites.Name.hosts($0.hosts.site) } ?? .unresolved(domain: domain)
         queue.jobs[key].wait(at: .site(lanes[lane].sites.append(key, job, to: name, atHead: atHead)))
     }
 
     /// The connection that has waited longest for its site, if another site or node needs its place.
-    func blockingConnection(_ lane: Int, _ router: Router, _ now: Now) -> (id: ConnectionID, deadline: Instant)? {
+    func connectionToPreempt(_ lane: Int, _ router: Router, _ now: Now) -> (id: ConnectionID, deadline: Instant)? {
         let isNeeded =
-            lanes[lane].sites.turns.isAwaited(.firstConnection)
-            || lanes[lane].pool.openCount > router.limits.connections(upstream: lane, at: now.instant)
-        return isNeeded ? lanes[lane].sites.longestOpening : nil
+            lanes[lane].sites.scheduler.isAwaited(.firstConnection)
+            || lanes[lane].pool.openCount > router.limits.allowedConnections(upstream: lane, at: now.instant)
+        return isNeeded ? lanes[lane].sites.oldestOpeningConnection : nil
     }
 
     /// When `dispatchDirectJobs` has something to do, apart from limits.
     func directDeadline(_ lane: Int, _ router: Router, _ now: Now) -> Instant? {
         guard router.monitor.health[lane].isUsable else { return nil }
-        return lanes[lane].sites.hasChanged ? now.instant : blockingConnection(lane, router, now)?.deadline
+        return lanes[lane].sites.hasSitesToDispatch ? now.instant : connectionToPreempt(lane, router, now)?.deadline
     }
 
     func siteLimits(for domain: String, _ lane: Int, _ router: Router) -> SiteLimits {
@@ -51,14 +51,17 @@ extension Outbound {
     }
 
     /// The source addresses that a job may use now, best first, and a pause that rules out others.
-    func sources(
-        for key: JobKey, _ mail: DirectTry, at site: SiteKey, _ lane: Int, _ candidates: [ConnectionChoice.Candidate],
+    func usableSourceAddresses(
+        for key: JobKey, _ mail: DirectTry, at site: SiteKey, _ lane: Int,
+        _ candidates: [SiteConnectionChooser.Candidate],
         _ queue: borrowing MessageQueue, _ router: Router, _ now: Now
     ) -> (usable: [String], pause: SiteHealth.BackOff?) {
         let health = lanes[lane].sites[health: site]
-        if let kept = mail.detour?.sourceForNextHost { return (health.hasNextHost(at: now.instant) ? [kept] : [], nil) }
+        if let kept = mail.fallbackState?.sourceForNextHost {
+            return (health.mayTryNextMXHost(at: now.instant) ? [kept] : [], nil)
+        }
         let (sender, queued) = (queue[queue.jobs[key].message].senderKey, queue.jobs[key].queued)
-        return health.rank(
+        return health.rankSourceAddresses(
             permittedSources(for: key, mail, lane, queue, router, now), for: sender, queued: queued, candidates, now)
     }
 
@@ -67,10 +70,10 @@ extension Outbound {
     ) -> [String] {
         let all = lanes[lane].upstream.sourceAddresses
         guard all.count > 1 else { return [all.first ?? ""] }
-        let unblocked = router.monitor.sources[lane].unblocked(
+        let unblocked = router.monitor.sourceAddressMonitors[lane].unblockedAddresses(
             all, at: router.receiver(of: key, mail, queue), now.instant)
-        let sources = (unblocked.isEmpty ? all : unblocked).filter { $0 != mail.detour?.blockedSource }
-        if let greylisted = lanes[lane].sourceAddress(at: queue.requiredSource(of: key, lane)),
+        let sources = (unblocked.isEmpty ? all : unblocked).filter { $0 != mail.fallbackState?.blockedSource }
+        if let greylisted = lanes[lane].sourceAddress(at: queue.requiredSourceIndex(of: key, lane)),
             sources.contains(greylisted)
         {
             return [greylisted]
@@ -79,11 +82,11 @@ extension Outbound {
         return Array(sources[turn...] + sources[..<turn])
     }
 
-    func candidates(
+    func candidateConnections(
         for key: JobKey, _ mail: DirectTry, at site: SiteKey, _ lane: Int, _ queue: borrowing MessageQueue,
         _ router: Router, _ now: Now
-    ) -> [ConnectionChoice.Candidate] {
-        let share = router.limits.connections(upstream: lane, at: now.instant)
-        return candidates(for: key, mail, at: site, lane, share: share, queue, at: now.instant)
+    ) -> [SiteConnectionChooser.Candidate] {
+        let share = router.limits.allowedConnections(upstream: lane, at: now.instant)
+        return candidateConnections(for: key, mail, at: site, lane, share: share, queue, at: now.instant)
     }
 }

@@ -3,8 +3,8 @@ internal import Routing
 internal import SMTP
 
 /// What happens to a recipient instead of what `FailoverPolicy` would decide.
-enum DirectAction {
-    case tryAgain(Reply), retryLater(Reply), failOver(Reply)
+enum DirectRecipientAction {
+    case retryInNextSession(Reply), retryLater(Reply), failOver(Reply)
 }
 
 /// The replies of one transaction with an MX host, and what follows from them for the rest of the try.
@@ -16,7 +16,7 @@ struct DirectReplies {
         /// Nil if the session ended without a reply.
         let meaning: Classification?
 
-        var isBlock: Bool { meaning?.blocksAddress(reply, at: stage) == true }
+        var blocksSourceAddress: Bool { meaning?.blocksSourceIPAddress(reply, at: stage) == true }
         var isGreylisting: Bool { meaning?.replyClass == .greylisted }
         var concernsRecipient: Bool {
             (meaning?.attribution == .recipient || reply.hasRecipientStatus) && stage != .mail
@@ -29,10 +29,10 @@ struct DirectReplies {
         }
     }
 
-    private let mail: DirectTry
-    private let source: LaneConnection.ResultOrigin
+    private let directTry: DirectTry
+    private let resultOrigin: LaneConnection.ResultOrigin
     private let rejections: [Rejection]
-    private let blocks: [Rejection]
+    private let sourceBlockRejections: [Rejection]
     private let delivered: Int
     private let isIncomplete: Bool
 
@@ -40,12 +40,12 @@ struct DirectReplies {
         _ results: [SMTP.RecipientResult], for recipients: [UInt32], of mail: DirectTry,
         _ source: LaneConnection.ResultOrigin, classify: (Reply, Stage, _ recipient: UInt32) -> Classification
     ) {
-        self.mail = mail
-        self.source = source
+        self.directTry = mail
+        self.resultOrigin = source
         rejections = zip(recipients, results).compactMap { Self.rejection(of: $0, $1, classify) }
         delivered = results.count(where: \.isDelivered)
         // A host that takes some of the recipients does not block the address.
-        blocks = delivered > 0 || mail.isAtNextHost ? [] : rejections.filter(\.isBlock)
+        sourceBlockRejections = delivered > 0 || mail.usesNextMXHost ? [] : rejections.filter(\.blocksSourceAddress)
         isIncomplete = results.contains(where: \.isLeftForNextTransaction)
     }
 
@@ -53,31 +53,35 @@ struct DirectReplies {
     var hasRejections: Bool { !rejections.isEmpty }
     var greylisted: [UInt32] { rejections.filter { $0.isGreylisting && $0.reply.isTransient }.map(\.recipient) }
     /// The reply by which the first host throttles all mail.
-    var throttling: Reply? { mail.isAtNextHost ? nil : rejections.first(where: \.throttlesSite)?.reply }
+    var throttling: Reply? { directTry.usesNextMXHost ? nil : rejections.first(where: \.throttlesSite)?.reply }
 
     /// What the replies show about the source address.
-    var sourceResults: [SourceWatch.Result] {
+    var sourceResults: [SourceAddressMonitor.Result] {
         let failed = rejections.count(where: \.reply.isPermanent)
-        var found = [SourceWatch.Result.replies(sent: delivered, deferred: rejections.count - failed, failed: failed)]
-        if let block = blocks.first { found.append(.blocked(block.reply)) }
+        var found = [
+            SourceAddressMonitor.Result.replies(sent: delivered, deferred: rejections.count - failed, failed: failed)
+        ]
+        if let block = sourceBlockRejections.first { found.append(.blocked(block.reply)) }
         return found
     }
 
     /// The actions that apply if there is no further session.
-    func actions(hasOtherSource: Bool, hasOtherUpstream: Bool) -> [UInt32: DirectAction] {
-        var actions: [UInt32: DirectAction] = [:]
+    func actions(hasOtherSource: Bool, hasOtherUpstream: Bool) -> [UInt32: DirectRecipientAction] {
+        var actions: [UInt32: DirectRecipientAction] = [:]
         func keep(_ rejection: Rejection, stays: Bool) {
             let leaves = !stays && hasOtherUpstream
             actions[rejection.recipient] = leaves ? .failOver(rejection.reply) : .retryLater(rejection.reply)
         }
         // A later try can use an address that is not blocked.
-        if hasOtherSource { for block in blocks { keep(block, stays: false) } }
+        if hasOtherSource { for block in sourceBlockRejections { keep(block, stays: false) } }
         for rejection in rejections {
             if rejection.isGreylisting || rejection.concernsRecipient, rejection.reply.isTransient {
                 keep(rejection, stays: true)
-            } else if mail.isAtNextHost, let first = mail.detour, isOverruled(rejection, by: first) {
+            } else if directTry.usesNextMXHost, let first = directTry.fallbackState, isOverruled(rejection, by: first) {
                 keep(rejection, stays: first.recipientsWithoutFailover.contains(rejection.recipient))
-            } else if rejection.meaning?.attribution == .access, !rejection.isBlock, !mail.hosts.prefers(source.host) {
+            } else if rejection.meaning?.attribution == .access, !rejection.blocksSourceAddress,
+                !directTry.hosts.prefers(resultOrigin.host)
+            {
                 // A backup host denies relaying. The preferred one may be back soon.
                 keep(rejection, stays: false)
             }
@@ -86,17 +90,19 @@ struct DirectReplies {
     }
 
     /// Plans a session from another address or at the next host, and changes the actions of the recipients that get it.
-    func detour(from address: String, hasOtherSource: Bool, hasNextHost: Bool, _ actions: inout [UInt32: DirectAction])
+    func planFallbackSession(
+        from address: String, hasOtherSource: Bool, hasNextHost: Bool, _ actions: inout [UInt32: DirectRecipientAction]
+    )
         -> DirectTry?
     {
-        guard !mail.isAtNextHost, !isIncomplete else { return nil }
-        var mail = mail
-        var detour = mail.detour ?? DirectTry.Detour(lane: source.lane)
+        guard !directTry.usesNextMXHost, !isIncomplete else { return nil }
+        var mail = directTry
+        var detour = mail.fallbackState ?? DirectTry.FallbackState(lane: resultOrigin.lane)
         var moving = rejections.filter(\.reply.isTransient)
-        if !blocks.isEmpty, hasOtherSource, detour.blockedSource == nil {
-            moving = blocks
+        if !sourceBlockRejections.isEmpty, hasOtherSource, detour.blockedSource == nil {
+            moving = sourceBlockRejections
             detour.blockedSource = address
-        } else if !moving.isEmpty, let others = mail.hosts.without(source.host),
+        } else if !moving.isEmpty, let others = mail.hosts.without(resultOrigin.host),
             hasNextHost
         {
             mail.hosts = others
@@ -104,21 +110,21 @@ struct DirectReplies {
         } else {
             return nil
         }
-        detour.remote = source.remote
+        detour.remote = resultOrigin.remote
         for rejection in moving {
             detour.replies[rejection.recipient] = rejection.reply
             if rejection.isGreylisting || rejection.concernsRecipient {
                 detour.recipientsWithoutFailover.insert(rejection.recipient)
             }
-            actions[rejection.recipient] = .tryAgain(rejection.reply)
+            actions[rejection.recipient] = .retryInNextSession(rejection.reply)
         }
-        mail.detour = detour
+        mail.fallbackState = detour
         return mail
     }
 
     /// Whether the first host's deferral counts for more than this reply of the next. Backup hosts are often outdated, and
     /// deny relaying or lack new mailboxes.
-    private func isOverruled(_ rejection: Rejection, by first: DirectTry.Detour) -> Bool {
+    private func isOverruled(_ rejection: Rejection, by first: DirectTry.FallbackState) -> Bool {
         let against = rejection.meaning?.attribution
         if rejection.reply.isPermanent, against == .forbidden { return false }
         if first.recipientsWithoutFailover.contains(rejection.recipient) { return true }

@@ -4,7 +4,7 @@ internal import SMTP
 /// A job's progress at an upstream that delivers directly.
 struct DirectTry: Sendable {
     /// What the earlier sessions of this try have left open.
-    struct Detour: Sendable {
+    struct FallbackState: Sendable {
         let lane: Int
         var remote = ""
         var replies: [UInt32: Reply] = [:]
@@ -19,36 +19,39 @@ struct DirectTry: Sendable {
     let domain: String
     var hosts: MailHosts
     /// A job that has waited beyond this time needs a new lookup.
-    let validUntil: Instant
-    var detour: Detour?
+    let hostsValidUntil: Instant
+    var fallbackState: FallbackState?
 
-    var isAtNextHost: Bool { detour?.sourceForNextHost != nil }
+    var usesNextMXHost: Bool { fallbackState?.sourceForNextHost != nil }
 }
 
 /// What decides which mail a direct connection may carry.
 struct DirectSession: Sendable {
     /// After this time, mail tries the preferred hosts again.
-    private static let backupLifetime = Duration.seconds(10)
+    private static let backupMXReuseLimit = Duration.seconds(10)
 
     let domain: String
     let hosts: MailHosts
     let site: SiteKey
-    let isAtNextHost: Bool
+    let usesNextMXHost: Bool
     /// When the connection was opened or, later, became ready.
     var since: Instant
     /// The entry of `sourceAddresses`; empty for the system's choice.
     var source: String
     var host = ""
-    var proof = HostTLSVerification.nothing
+    var tlsVerification = HostTLSVerification.unverified
 
     /// Whether a connection opened for this mail would be no better.
     ///
     /// - Parameters:
     ///   - requiresTLS: Whether the message has REQUIRETLS, which depends on its own domain's DNS (RFC 8689 §4.2.1).
     ///   - verifiesAll: Whether the upstream has `tls: "verify"`.
-    func suits(_ mail: DirectTry, requiresTLS: Bool, verifiesAll: Bool, at now: Instant) -> Bool {
+    func canCarry(_ mail: DirectTry, requiresTLS: Bool, verifiesAll: Bool, at now: Instant) -> Bool {
         let wanted = mail.hosts
-        guard wanted.prefers(host) || wanted.tiers == hosts.tiers && now - since < Self.backupLifetime else {
+        guard
+            wanted.prefers(host)
+                || wanted.hostsByPreference == hosts.hostsByPreference && now - since < Self.backupMXReuseLimit
+        else {
             return false
         }
         if mail.domain == domain, wanted.isDNSSECValidated == hosts.isDNSSECValidated,
@@ -58,8 +61,12 @@ struct DirectSession: Sendable {
         }
         // Only a signed domain's connection has looked for TLSA records.
         guard !requiresTLS, hosts.isDNSSECValidated || !wanted.isDNSSECValidated else { return false }
-        if wanted.isDNSSECValidated, proof == .dane || proof == .daneForDomain { return proof == .dane }
-        guard let permitted = wanted.hostsPermittedByMTASTS else { return !verifiesAll || proof == .authority }
-        return proof == .authority && permitted.contains(host)
+        if wanted.isDNSSECValidated, tlsVerification == .dane || tlsVerification == .daneForDomain {
+            return tlsVerification == .dane
+        }
+        guard let permitted = wanted.hostsPermittedByMTASTS else {
+            return !verifiesAll || tlsVerification == .certificateAuthority
+        }
+        return tlsVerification == .certificateAuthority && permitted.contains(host)
     }
 }

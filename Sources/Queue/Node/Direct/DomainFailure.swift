@@ -7,25 +7,25 @@ package struct DomainFailure: Error, Hashable, Sendable {
     /// `host[address]:port` of the host that was tried last; empty when there was none.
     package var remote: String
     /// No name server or host responded at all, as also happens when this node's network is down.
-    package var isSilent: Bool
+    package var gotNoResponse: Bool
     /// The entry of `sourceAddresses` that was used, if any.
-    package var source: String?
+    package var sourceAddress: String?
     /// What a host said, if one refused the session.
     package private(set) var refusal: Reply?
     /// A host failed a TLS requirement, which other domains of its site may not have, and which no relay host may bypass.
     package var isAboutTLS = false
 
-    package init(_ reply: Reply, remote: String = "", isSilent: Bool = false) {
+    package init(_ reply: Reply, remote: String = "", gotNoResponse: Bool = false) {
         self.reply = reply
         self.remote = remote
-        self.isSilent = isSilent
+        self.gotNoResponse = gotNoResponse
     }
 
     /// Converts a host's failure before MAIL into a deferral. Even a 5xx at that stage is not about the recipient, so
     /// another host or a later try may succeed.
-    package init(_ failure: UpstreamFailure, remote: String) {
+    package init(_ failure: ConnectionSetupFailure, remote: String) {
         self.remote = remote
-        isSilent = failure.reply == nil && failure.stage == .connect
+        gotNoResponse = failure.reply == nil && failure.stage == .connect
         isAboutTLS = failure.stage == .startTLS
         refusal = failure.reply
         guard let reply = failure.reply else {

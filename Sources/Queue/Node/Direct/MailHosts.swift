@@ -1,7 +1,7 @@
 /// The MX hosts of a recipient domain, and the TLS that it requires of them.
 package struct MailHosts: Hashable, Sendable {
     /// Names or IP addresses, grouped by preference, best first.
-    package private(set) var tiers: [[String]]
+    package private(set) var hostsByPreference: [[String]]
     /// Domains with the same hosts form one site.
     package let site: String
     /// The domain has no MX record, and is its own host (RFC 5321 §5.1).
@@ -13,26 +13,28 @@ package struct MailHosts: Hashable, Sendable {
     package var timeToLive = Duration.minutes(5)
 
     package init(_ tiers: [[String]]) {
-        self.tiers = tiers.map { $0.sorted() }
+        self.hostsByPreference = tiers.map { $0.sorted() }
         site = tiers.joined().sorted().joined(separator: " ")
     }
 
-    var first: String { tiers.first?.first ?? "" }
+    var first: String { hostsByPreference.first?.first ?? "" }
 
-    func prefers(_ host: String) -> Bool { tiers.first?.contains(host) == true }
+    func prefers(_ host: String) -> Bool { hostsByPreference.first?.contains(host) == true }
 
     /// Only the most preferred hosts, unless a policy may rule those out.
     var mostPreferred: MailHosts {
         var best = self
-        if hostsPermittedByMTASTS?.contains(where: prefers) != false { best.tiers = Array(tiers.prefix(1)) }
+        if hostsPermittedByMTASTS?.contains(where: prefers) != false {
+            best.hostsByPreference = Array(hostsByPreference.prefix(1))
+        }
         return best
     }
 
     /// The other hosts of the same site; nil if there are none.
     func without(_ host: String) -> MailHosts? {
         var rest = self
-        rest.tiers = tiers.map { $0.filter { $0 != host } }.filter { !$0.isEmpty }
-        return rest.tiers.isEmpty ? nil : rest
+        rest.hostsByPreference = hostsByPreference.map { $0.filter { $0 != host } }.filter { !$0.isEmpty }
+        return rest.hostsByPreference.isEmpty ? nil : rest
     }
 
     /// For mail with `TLS-Required: No` (RFC 8689 §5).
@@ -51,14 +53,14 @@ package struct DirectTarget: Hashable, Sendable {
     /// which carries no mail.
     package var hosts: MailHosts?
     /// The entries of `sourceAddresses` that may be used, best first. Each host gets the first that has its IP version.
-    package var sources: [String]
+    package var sourceAddresses: [String]
 }
 
 /// The TLS policy that an MX host has met.
 package enum HostTLSVerification: Hashable, Sendable {
-    case nothing
+    case unverified
     /// A certificate authority vouches for the host's name.
-    case authority
+    case certificateAuthority
     case dane
     /// DANE with a trust anchor, where the certificate may name only the recipient domain (RFC 7672 §3.2.2).
     case daneForDomain

@@ -4,12 +4,12 @@ internal import SMTP
 
 /// Starts the jobs of upstreams that deliver directly (`ops/docs/reference/direct.md`).
 ///
-/// A job waits at its site (`Sites`) until a connection and the limits are both ready for it. So the backlog of a slow site holds
+/// A job waits at its site (`MXSites`) until a connection and the limits are both ready for it. So the backlog of a slow site holds
 /// nothing that other sites need.
 extension Node {
     private enum JobStartResult {
         case started, removed
-        case blocked(SiteTurns.Need?, until: Instant? = nil)
+        case blocked(SiteScheduler.AwaitedResource?, until: Instant? = nil)
     }
 
     // MARK: Queueing
@@ -19,7 +19,7 @@ extension Node {
         outbound.lanes[lane].sites.resolved(domain, result, at: now.instant)
         switch result {
         case .success(let hosts): router.providers.learn(domain: domain, mxHost: hosts.first)
-        case .failure(let failure) where failure.isSilent:
+        case .failure(let failure) where failure.gotNoResponse:
             egress.recordDenial(by: lane, failure.reply, domain: domain, router, now)
             recordSilence(of: domain, domain: domain, failure, since: now.instant, lane)
         case .failure: break
@@ -37,13 +37,13 @@ extension Node {
         if let next = outbound.lanes[lane].nextLimitCheck(), next <= now.instant {
             outbound.lanes[lane].recheckLimits(at: now.instant)
         }
-        while !outbound.lanes[lane].isPaused {
-            let room = outbound.lanes[lane].room(allowed: allowed)
-            if let site = outbound.lanes[lane].sites.nextChanged() {
+        while !outbound.lanes[lane].hasSpentWithdrawalBudget {
+            let room = outbound.lanes[lane].connectionCapacity(allowed: allowed)
+            if let site = outbound.lanes[lane].sites.popSiteToDispatch() {
                 startSiteJobs(site, lane, allowed: allowed, hasTurn: false)
-            } else if let site = outbound.lanes[lane].sites.turns.next(room: room, at: now.instant) {
+            } else if let site = outbound.lanes[lane].sites.scheduler.next(room: room, at: now.instant) {
                 startSiteJobs(site, lane, allowed: allowed, hasTurn: true)
-            } else if let (id, deadline) = outbound.blockingConnection(lane, router, now), deadline <= now.instant,
+            } else if let (id, deadline) = outbound.connectionToPreempt(lane, router, now), deadline <= now.instant,
                 let site = outbound.connections[id.key].direct?.site
             {
                 outbound.lanes[lane].sites[health: site].markSlow()
@@ -52,7 +52,7 @@ extension Node {
                 break
             }
         }
-        while let domain = outbound.lanes[lane].sites.lookups.start() {
+        while let domain = outbound.lanes[lane].sites.lookups.startNextLookup() {
             turn.emit(.findHosts(upstream: outbound.lanes[lane].upstream.name, domain: domain))
         }
         outbound.lanes[lane].sites.endDispatching()
@@ -64,23 +64,25 @@ extension Node {
         var isWaiting = false
         for isAtNextHost in [true, false] {
             jobs: while let key = outbound.lanes[lane].sites.first(at: site, isAtNextHost: isAtNextHost) {
-                guard !outbound.lanes[lane].isPaused else { return outbound.lanes[lane].sites.markChanged(site) }
+                guard !outbound.lanes[lane].hasSpentWithdrawalBudget else {
+                    return outbound.lanes[lane].sites.markForDispatch(site)
+                }
                 switch tryStartJob(key, at: site, lane, allowed: allowed, hasTurn: hasTurn) {
                 case .removed: outbound.lanes[lane].countWithdrawn()
                 case .started:
-                    if hasTurn { outbound.lanes[lane].sites.turns.recordTurnUsed(by: site) }
+                    if hasTurn { outbound.lanes[lane].sites.scheduler.recordTurnUsed(by: site) }
                     hasTurn = false
                 case .blocked(let need, let until):
                     if let need {
-                        let turn = SiteTurns.Turn(site, for: queue.jobs[key])
-                        outbound.lanes[lane].sites.turns.wait(turn, for: need, until: until)
+                        let turn = SiteScheduler.WaitingSite(site, for: queue.jobs[key])
+                        outbound.lanes[lane].sites.scheduler.wait(turn, for: need, until: until)
                         isWaiting = true
                     }
                     break jobs
                 }
             }
         }
-        if !isWaiting { outbound.lanes[lane].sites.turns.endWait(of: site) }
+        if !isWaiting { outbound.lanes[lane].sites.scheduler.endWait(of: site) }
         outbound.lanes[lane].sites.forgetIfIdle(site, at: now.instant)
     }
 
@@ -89,38 +91,39 @@ extension Node {
         -> JobStartResult
     {
         guard let mail = queue.jobs[key].direct else { return applyLookup(to: key, at: site, lane) }
-        func dequeue() { outbound.lanes[lane].sites.removeFirst(at: site, isAtNextHost: mail.isAtNextHost) }
+        func dequeue() { outbound.lanes[lane].sites.removeFirst(at: site, isAtNextHost: mail.usesNextMXHost) }
         if withdrawIfUnsendable(key, lane) || outbound.withdrawIfQuotaExhausted(key, lane, &queue, &router, &waits, now)
         {
             dequeue()
             return .removed
         }
-        if mail.validUntil < now.instant, mail.detour == nil {
+        if mail.hostsValidUntil < now.instant, mail.fallbackState == nil {
             dequeue()
             queue.jobs[key].forgetHosts()
-            outbound.enterSite(key, lane, atHead: false, &queue, &router, now)
+            outbound.enqueueAtSite(key, lane, atHead: false, &queue, &router, now)
             return .removed
         }
-        let candidates = outbound.candidates(for: key, mail, at: site, lane, queue, router, now)
-        let sources = outbound.sources(for: key, mail, at: site, lane, candidates, queue, router, now)
+        let candidates = outbound.candidateConnections(for: key, mail, at: site, lane, queue, router, now)
+        let sources = outbound.usableSourceAddresses(for: key, mail, at: site, lane, candidates, queue, router, now)
         guard !sources.usable.isEmpty else {
             dequeue()
             postponeOrFailOver(key, lane, during: sources.pause)
             return .removed
         }
-        let choice = ConnectionChoice(
-            candidates: candidates, sources: sources.usable, health: outbound.lanes[lane].sites[health: site],
-            limit: max(
+        let choice = SiteConnectionChooser(
+            candidates: candidates, sourceAddresses: sources.usable, health: outbound.lanes[lane].sites[health: site],
+            connectionLimit: max(
                 1,
                 outbound.siteLimits(for: mail.domain, lane, router).connections / (peers.alive.count + 1)
             ),
-            isAtNextHost: mail.isAtNextHost, now: now.instant)
-        let decision = choice.decide(room: outbound.lanes[lane].room(allowed: allowed)) {
-            !hasTurn && outbound.lanes[lane].sites.turns.isAwaited($0)
+            isAtNextHost: mail.usesNextMXHost, now: now.instant)
+        let decision = choice.decide(room: outbound.lanes[lane].connectionCapacity(allowed: allowed)) {
+            !hasTurn && outbound.lanes[lane].sites.scheduler.isAwaited($0)
         }
         if case .wait(let need) = decision { return .blocked(need) }
-        let limit = SiteTurns.Need.limit(outbound.lanes[lane].pacedQueueProvider(key, &queue, &router))
-        if !hasTurn, outbound.lanes[lane].sites.turns.isAwaited(limit) { return .blocked(limit) }
+        let limit = SiteScheduler.AwaitedResource.sendingLimit(
+            outbound.lanes[lane].pacedQueueProvider(key, &queue, &router))
+        if !hasTurn, outbound.lanes[lane].sites.scheduler.isAwaited(limit) { return .blocked(limit) }
         if case .wait(let until) = outbound.lanes[lane].reserve(key, &queue, &router, now) {
             return .blocked(limit, until: until)
         }
@@ -133,7 +136,7 @@ extension Node {
         guard let result = outbound.lanes[lane].sites.lookup(of: site) else { return .blocked(nil) }
         outbound.lanes[lane].sites.removeFirst(at: site, isAtNextHost: false)
         switch result {
-        case .success(let hosts): outbound.enterSite(key, lane, atHead: false, hosts: hosts, &queue, &router, now)
+        case .success(let hosts): outbound.enqueueAtSite(key, lane, atHead: false, hosts: hosts, &queue, &router, now)
         case .failure where withdrawIfUnsendable(key, lane): break
         case .failure(let failure):
             endWithoutSession(key, lane, failure.reply, remote: failure.remote, mayFailOver: false)
@@ -142,7 +145,7 @@ extension Node {
     }
 
     private mutating func start(
-        _ key: JobKey, _ mail: DirectTry, at site: SiteKey, _ lane: Int, _ decision: ConnectionChoice.Decision,
+        _ key: JobKey, _ mail: DirectTry, at site: SiteKey, _ lane: Int, _ decision: SiteConnectionChooser.Decision,
         allowed: Int
     ) {
         switch decision {

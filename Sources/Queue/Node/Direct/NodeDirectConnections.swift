@@ -15,7 +15,7 @@ extension Node {
         outbound.connections[id.key].endProbe()
         outbound.remove(id, &queue, &router, now)
         if var session = connection.direct, let job, let mail = queue.jobs[job].direct {
-            session.source = failure.source ?? session.source
+            session.source = failure.sourceAddress ?? session.source
             if let end = outbound.sessionFailed(
                 session, for: job, mail, failure, lane, &queue, &router, &egress, configuration, now)
             {
@@ -24,11 +24,11 @@ extension Node {
         } else if connection.direct == nil, failure.reply.isTransient {
             egress.recordDenial(by: lane, failure.reply, domain: domain, router, now)
         }
-        if failure.isSilent {
+        if failure.gotNoResponse {
             let site = connection.direct?.hosts.site
             recordSilence(of: site, domain: domain, failure, since: connection.idleSince, lane)
         } else {
-            outbound.lanes[lane].sites.network.recordResponse(at: now.instant)
+            outbound.lanes[lane].sites.outageDetector.recordResponse(at: now.instant)
             if router.monitor.health[lane].condition != .up,
                 router.monitor.record(.connected(connect: nil, greeting: nil), of: lane, at: now.instant) == .cameUp
             {
@@ -48,7 +48,7 @@ extension Node {
         }
         let lasts = pause.cause == .block || pause.lastFailedAt - pause.since >= router.settings.targetDelay / 5
         let mayFailOver = pause.cause != .greylisting
-        let hasHistory = queue.jobs[key].tried != 0 || queue.jobs[key].direct?.detour != nil
+        let hasHistory = queue.jobs[key].tried != 0 || queue.jobs[key].direct?.fallbackState != nil
         if hasHistory || lasts && mayFailOver && router.hasOtherUpstream(for: key, than: lane, queue, now) {
             return endWithoutSession(key, lane, pause.reply, remote: pause.remote, mayFailOver: mayFailOver)
         }
@@ -60,7 +60,7 @@ extension Node {
     mutating func endWithoutSession(_ key: JobKey, _ lane: Int, _ reply: Reply, remote: String, mayFailOver: Bool) {
         outbound.leaveLane(key, lane, &queue, &router, now)
         let job = queue.jobs[key]
-        let detour = job.direct?.detour
+        let detour = job.direct?.fallbackState
         let isFinal = reply.isPermanent && detour == nil && !configuration.softBounce
         let hasAlternative = mayFailOver && router.hasOtherUpstream(for: key, than: lane, queue, now)
         var settlement = Settlement(
@@ -70,7 +70,7 @@ extension Node {
         for recipient in job.recipients {
             let reply = detour?.replies[recipient] ?? reply
             if hasAlternative, detour?.recipientsWithoutFailover.contains(recipient) != true {
-                let failure = Failure(upstream: lane, reply: reply, stage: .connect, cause: .permission)
+                let failure = TransactionFailure(upstream: lane, reply: reply, stage: .connect, cause: .permission)
                 failed.append(FailedRecipient(recipient: recipient, failure: failure))
             } else {
                 settlement.verdicts.append((recipient, isFinal ? .failed(reply) : .deferred(reply)))
@@ -78,13 +78,14 @@ extension Node {
         }
         let failsOver = !failed.isEmpty && failOver(failed, of: key, &settlement)
         if failsOver, let mail = job.direct {
-            router.monitor.record(.diverted(router.receiver(of: key, mail, queue)), of: lane, at: now.instant)
+            router.monitor.record(
+                .failedOverWithoutSession(router.receiver(of: key, mail, queue)), of: lane, at: now.instant)
         } else if detour?.recipientsWithoutFailover.isEmpty != false {
             let address = queue[job.message].recipients[Int(job.recipients[0])].address
             let deferral = detour?.replies[job.recipients[0]] ?? (reply.isTransient ? reply : nil)
             waits.recordDomainResult(address, deferral: deferral, key, &queue, &router, configuration, &random, now)
         }
-        finish(&settlement)
+        finishSettlement(&settlement)
     }
 
     // MARK: The network
@@ -92,8 +93,8 @@ extension Node {
     /// - Parameter site: Nil for a probe.
     mutating func recordSilence(of site: String?, domain: String, _ failure: DomainFailure, since: Instant, _ lane: Int)
     {
-        let finding = outbound.lanes[lane].sites.network.recordSilence(site, domain: domain, since: since)
-        if case .suspicion(let witness) = finding {
+        let finding = outbound.lanes[lane].sites.outageDetector.recordSilence(site, domain: domain, since: since)
+        if case .suspectedOutage(let witness) = finding {
             outbound.probe(lane, at: witness, queue, &router, state, &random, &turn)
         }
         guard finding == .outage || site == nil && router.monitor.health[lane].condition != .up else { return }

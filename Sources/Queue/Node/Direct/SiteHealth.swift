@@ -11,7 +11,7 @@ struct SiteHealth: Sendable {
         var reply: Reply
         var remote: String
         /// The only sender that the pause applies to; nil for all.
-        var sender: UInt64?
+        var affectedSenderHash: UInt64?
         /// When the first of the failed attempts began, and when the last one failed.
         var since: Instant
         var lastFailedAt: Instant
@@ -28,7 +28,7 @@ struct SiteHealth: Sendable {
 
     /// How long failures are remembered.
     static let failureRetention = Duration.minutes(10)
-    private static let limitLifetime = Duration.minutes(1)
+    private static let connectionLimitLifetime = Duration.minutes(1)
 
     private var backOffs: [String: BackOff] = [:]
     private var connectionLimits: [String: (count: Int, until: Instant)] = [:]
@@ -36,11 +36,11 @@ struct SiteHealth: Sendable {
     /// The site has kept a connection waiting, and none has become ready since.
     private(set) var isSlow = false
     /// The recipient count of the last transaction that the site rejected for having too many.
-    private(set) var refusedRecipientCount = Int.max
+    private(set) var recipientCountRefusedAsTooMany = Int.max
 
     var hasNoRestrictions: Bool {
         backOffs.isEmpty && connectionLimits.isEmpty && nextHostFailed == nil && !isSlow
-            && refusedRecipientCount == .max
+            && recipientCountRefusedAsTooMany == .max
     }
 
     // MARK: Results
@@ -54,7 +54,7 @@ struct SiteHealth: Sendable {
             // Attempts that ran at the same time count once.
             pause.failures = earlier.failures + (failure.since > earlier.lastFailedAt ? 1 : 0)
             pause.since = earlier.since
-            if earlier.sender != failure.sender { pause.sender = nil }
+            if earlier.affectedSenderHash != failure.affectedSenderHash { pause.affectedSenderHash = nil }
         }
         backOffs[source] = pause
         return pause.failures
@@ -66,14 +66,15 @@ struct SiteHealth: Sendable {
     }
 
     mutating func recordAcceptance(from source: String, sender: UInt64, began: Instant) {
-        guard let pause = backOffs[source], began >= pause.lastFailedAt, pause.sender ?? sender == sender else {
+        guard let pause = backOffs[source], began >= pause.lastFailedAt, pause.affectedSenderHash ?? sender == sender
+        else {
             return
         }
         backOffs[source] = nil
     }
 
     mutating func limitConnections(of source: String, to count: Int, at now: Instant) {
-        connectionLimits[source] = (count, now + Self.limitLifetime)
+        connectionLimits[source] = (count, now + Self.connectionLimitLifetime)
     }
 
     mutating func failedAtNextHost(at now: Instant) { nextHostFailed = now }
@@ -85,8 +86,8 @@ struct SiteHealth: Sendable {
     }
 
     /// The pause that keeps a job from using this address. A failed connection counts for all jobs that were waiting for it.
-    func pause(of source: String, for sender: UInt64, queued: Instant, at now: Instant) -> BackOff? {
-        guard let pause = backOffs[source], pause.sender ?? sender == sender else { return nil }
+    func activeBackOff(of source: String, for sender: UInt64, queued: Instant, at now: Instant) -> BackOff? {
+        guard let pause = backOffs[source], pause.affectedSenderHash ?? sender == sender else { return nil }
         return now < pause.until || pause.cause != .throttling && queued <= pause.lastFailedAt ? pause : nil
     }
 
@@ -95,18 +96,19 @@ struct SiteHealth: Sendable {
     }
 
     /// False while the other hosts are known to be dead, as backup MX hosts often are.
-    func hasNextHost(at now: Instant) -> Bool { nextHostFailed.map { now - $0 >= Self.failureRetention } ?? true }
+    func mayTryNextMXHost(at now: Instant) -> Bool { nextHostFailed.map { now - $0 >= Self.failureRetention } ?? true }
 
     /// The source addresses that a job may use now, best first, and a pause that rules out others.
-    func rank(
-        _ sources: [String], for sender: UInt64, queued: Instant, _ candidates: [ConnectionChoice.Candidate], _ now: Now
+    func rankSourceAddresses(
+        _ sources: [String], for sender: UInt64, queued: Instant, _ candidates: [SiteConnectionChooser.Candidate],
+        _ now: Now
     ) -> (usable: [String], pause: BackOff?) {
         let isDead = candidates.allSatisfy { $0.state == .opening }
-        let isHanging = isDead && candidates.contains { now.instant - $0.session.since >= Sites.slowConnectThreshold }
+        let isHanging = isDead && candidates.contains { now.instant - $0.session.since >= MXSites.slowConnectThreshold }
         var (sound, doubtful, pauses): ([String], [String], [SiteHealth.BackOff]) = ([], [], [])
         for source in sources {
             let failure = lastFailure(of: source, at: now.instant)
-            let pause = pause(of: source, for: sender, queued: queued, at: now.instant)
+            let pause = activeBackOff(of: source, for: sender, queued: queued, at: now.instant)
             if let pause = pause ?? (isHanging && failure?.cause == .noSession ? failure : nil) {
                 pauses.append(pause)
             } else if failure?.deprioritizesSource(at: now.instant) != true {
@@ -121,5 +123,5 @@ struct SiteHealth: Sendable {
     }
 
     mutating func markSlow() { isSlow = true }
-    mutating func recordTooManyRecipients(_ count: Int) { refusedRecipientCount = count }
+    mutating func recordTooManyRecipients(_ count: Int) { recipientCountRefusedAsTooMany = count }
 }

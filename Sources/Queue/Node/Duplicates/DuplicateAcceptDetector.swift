@@ -8,7 +8,7 @@ struct DuplicateAcceptDetector: Sendable {
         let shortID: UInt32
         /// A hash of the Message-ID. It tells apart identical API requests without a key, which are separate messages.
         let messageIDHash: UInt16
-        var hasTwin = false
+        var hasDuplicate = false
     }
 
     /// The most entries that fit a table of 2¹⁶ buckets.
@@ -28,22 +28,22 @@ struct DuplicateAcceptDetector: Sendable {
             entry.at - known.at < RecentAccepts.retention
         {
             guard known.shortID != new.shortID else { return false }
-            new.hasTwin = true
+            new.hasDuplicate = true
         }
         if currentGeneration.count == DuplicateAcceptDetector.generationSize {
             swap(&previousGeneration, &currentGeneration)
             currentGeneration.removeAll(keepingCapacity: true)
         }
         currentGeneration[key] = new
-        return new.hasTwin
+        return new.hasDuplicate
     }
 
-    func hasTwin(_ entry: RecentAccepts.Entry) -> Bool { self[entry.fingerprint.low]?.hasTwin == true }
+    func hasDuplicate(_ entry: RecentAccepts.Entry) -> Bool { self[entry.fingerprint.low]?.hasDuplicate == true }
 
     /// Forgets an accept that will never be delivered, so that its client's retry is no twin.
     mutating func forget(_ entry: RecentAccepts.Entry) {
         let key = entry.fingerprint.low
-        guard let known = self[key], known.shortID == entry.shortID, !known.hasTwin else { return }
+        guard let known = self[key], known.shortID == entry.shortID, !known.hasDuplicate else { return }
         (currentGeneration[key], previousGeneration[key]) = (nil, nil)
     }
 

@@ -15,10 +15,10 @@ extension Node {
     mutating func markPossibleDuplicate(
         _ id: MessageID, recipients: [UInt32] = [], in journal: JournalID, _ cause: DuplicateCause
     ) {
-        guard mayWrite(4), cluster.isActive(journal), !has(.uncertainUnlisted) else { return }
+        guard mayWrite(4), cluster.isActiveOwner(journal), !isMutationEnabled(.uncertainUnlisted) else { return }
         let record = CommandRecord(
-            message: id, recipients: recipients.count > Settlement.recipientsPerOutcome ? [] : recipients,
-            time: now.wall, by: Node.systemActorName, reason: cause.rawValue)
+            message: id, recipientIndices: recipients.count > Settlement.recipientsPerOutcome ? [] : recipients,
+            time: now.wall, issuedBy: Node.systemActorName, reason: cause.rawValue)
         journals.append(.uncertain(record), to: journal, then: .nothing)
         duplicates.fold(uncertain: id, &queue)
         // An attempt without a result is logged with its recipients.
@@ -26,16 +26,19 @@ extension Node {
     }
 
     mutating func markOpenAttempts(of key: MessageKey) {
-        let open = queue[key].recipients.indices.filter { queue[key].recipients[$0].openAttempt != 0 }
+        let open = queue[key].recipients.indices.filter { queue[key].recipients[$0].openAttemptNumber != 0 }
         markPossibleDuplicate(queue[key].id, recipients: open.map { UInt32($0) }, in: queue[key].journal, .noResult)
     }
 
     /// Marks and returns those messages of a journal just taken over whose clients may have got no `250`.
     mutating func markUnanswered(among keys: [MessageKey], in id: JournalID) -> [MessageKey] {
-        guard let held = journals[id], !held.producer.isUsed, !has(.unansweredUnlisted) else { return [] }
+        guard let held = journals[id], !held.producer.isProducerJournal, !isMutationEnabled(.unansweredUnlisted) else {
+            return []
+        }
         // Reports and restored messages have no client that would submit them again under another id.
         let unanswered = keys.filter {
-            queue[$0].offset >= held.answered.end && queue[$0].originalMessageID == nil && !queue[$0].isRestored
+            queue[$0].offset >= held.clientReplyOffsets.end && queue[$0].originalMessageID == nil
+                && !queue[$0].isRestored
         }
         guard mayWrite(4) else {
             // Older owners record nothing, so their whole queue would be listed after the upgrade.
@@ -50,11 +53,11 @@ extension Node {
     /// Once a second: records the answers that no attempt has implied, and marks the twins that replicas have found.
     mutating func reviewDuplicates() {
         guard mayWrite(4), duplicates.possibleDuplicates.beginReview(at: now.instant) else { return }
-        if let value = duplicates.possibleDuplicates.publish() {
+        if let value = duplicates.possibleDuplicates.takeGossipUpdate() {
             cluster.publishGossip(PossibleDuplicates.gossipKey, value)
         }
         guard state == .serving, !diskSpace.isLow else { return }
-        let owned = journals.all.filter { cluster.isActive($0) && !journals.isBeingScanned($0) }
+        let owned = journals.all.filter { cluster.isActiveOwner($0) && !journals.isBeingScanned($0) }
         for id in owned {
             guard let end = journals.withAnsweredOffsets(in: id, { $0.checkIfFrameIsDue() ? $0.end : nil }) else {
                 continue

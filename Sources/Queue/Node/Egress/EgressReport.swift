@@ -3,17 +3,17 @@ internal import Primitives
 /// The gossip record in which a node asks its peers for help with upstreams that it cannot use. By publishing the record, even an
 /// empty one, a node announces that it supports egress failover.
 package struct EgressReport: Hashable, Sendable {
-    static let key = "egress"
+    static let gossipKey = "egress"
 
     /// Says that mail waits on this node for an upstream that it cannot use. Peers without recent contact probe that upstream.
-    struct Request: Hashable, Sendable {
+    struct ProbeRequest: Hashable, Sendable {
         var upstream: String
         /// With direct delivery, the domain to probe; otherwise empty.
         var domain: String
     }
 
     /// This node is about to release a journal or has just done so, and the successor should be the first to claim it.
-    struct Nomination: Hashable, Sendable {
+    struct SuccessorNomination: Hashable, Sendable {
         var journal: JournalID
         var epoch: UInt64
         var successor: String
@@ -21,13 +21,13 @@ package struct EgressReport: Hashable, Sendable {
         var upstreamsToRetry: [String]
     }
 
-    var requests: [Request] = []
-    var nominations: [Nomination] = []
+    var probeRequests: [ProbeRequest] = []
+    var nominations: [SuccessorNomination] = []
 
     package var encoded: [UInt8] {
         var writer = ByteWriter()
-        writer.writeVarint(UInt64(requests.count))
-        for request in requests {
+        writer.writeVarint(UInt64(probeRequests.count))
+        for request in probeRequests {
             writer.writeString(request.upstream)
             writer.writeString(request.domain)
         }
@@ -50,10 +50,10 @@ extension EgressReport {
         do {
             // Every item consumes input, so the record's length bounds these loops.
             for _ in 0..<(try reader.readVarint()) {
-                requests.append(Request(upstream: try reader.readText(), domain: try reader.readText()))
+                probeRequests.append(ProbeRequest(upstream: try reader.readText(), domain: try reader.readText()))
             }
             for _ in 0..<(try reader.readVarint()) {
-                var nomination = Nomination(
+                var nomination = SuccessorNomination(
                     journal: JournalID(try reader.readULID()), epoch: try reader.readVarint(),
                     successor: try reader.readText(), upstreamsToRetry: [])
                 for _ in 0..<(try reader.readVarint()) { nomination.upstreamsToRetry.append(try reader.readText()) }

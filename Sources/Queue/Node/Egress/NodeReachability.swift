@@ -15,7 +15,7 @@ extension Node {
         guard state == .serving else {
             // A drain releases every journal, and resuming reschedules their messages.
             transfers.endAll()
-            return cluster.publishGossip(EgressReport.key, EgressReport().encoded)
+            return cluster.publishGossip(EgressReport.gossipKey, EgressReport().encoded)
         }
         egress.dropReports(missingFrom: cluster.gossip)
         transfers.retryStranded(&queue, journals, cluster, now)
@@ -23,20 +23,20 @@ extension Node {
         egress.confirmFaults(by: egress.faulty == 0 ? [] : placement(at: now).candidates, router, now)
         probeForPeers()
         let stranded = egress.strandedUpstreams(stalled: waits.stalled.upstreamsByJournal, queue)
-        if !has(.noEgressHandover) { reviewTransfers(stranded) }
+        if !isMutationEnabled(.noEgressHandover) { reviewTransfers(stranded) }
         let report = EgressReport(
-            requests: egress.requests(for: stranded.values.reduce(0, |), router, now),
+            probeRequests: egress.probeRequests(for: stranded.values.reduce(0, |), router, now),
             nominations: transfers.nominations(journals, router, egress))
-        cluster.publishGossip(EgressReport.key, report.encoded)
+        cluster.publishGossip(EgressReport.gossipKey, report.encoded)
     }
 
     // MARK: Probing for peers
 
     private mutating func probeForPeers() {
-        let live = cluster.live(at: now.instant)
+        let live = cluster.liveNodes(at: now.instant)
         for lane in router.upstreams.indices {
             let asked = live.compactMap { egress.request(of: $0, for: lane, router) }.first
-            router.monitor.setWatched(asked != nil, lane)
+            router.monitor.setWatchedByPeer(asked != nil, lane)
             if let asked {
                 probe(lane, for: asked)
             } else {
@@ -46,7 +46,7 @@ extension Node {
     }
 
     /// Opens a connection, unless this node's own traffic shows whether the upstream works.
-    private mutating func probe(_ lane: Int, for request: EgressReport.Request) {
+    private mutating func probe(_ lane: Int, for request: EgressReport.ProbeRequest) {
         let isDirect = outbound.lanes[lane].isDirect
         guard router.monitor.health[lane].isUsable,
             outbound.lanes[lane].pool.busyCount == 0, !isDirect || !request.domain.isEmpty,

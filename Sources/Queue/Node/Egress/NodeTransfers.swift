@@ -14,19 +14,21 @@ extension Node {
     /// The number of heartbeats allowed for a nomination to reach the replicas.
     private static let nominationHeartbeats = 3
     /// A successor that lags by more bytes catches up before the journal is paused.
-    private static let maximumLag: UInt64 = 1 << 20
+    private static let maximumSuccessorLagBytes: UInt64 = 1 << 20
 
     /// - Parameter stranded: The faulty upstreams that each journal has mail for.
-    mutating func reviewTransfers(_ stranded: [JournalID: Router.Mask]) {
+    mutating func reviewTransfers(_ stranded: [JournalID: Router.UpstreamMask]) {
         transfers.expireReleases(at: now.instant)
         for (id, transfer) in transfers.all {
             let isUseful =
                 placement(at: now).isCandidate(transfer.successor)
-                && lanes(in: stranded[id] ?? 0).contains { egress.canUse(transfer.successor, $0, router, now) }
+                && lanes(in: stranded[id] ?? 0).contains {
+                    egress.peerCanUseUpstream(transfer.successor, $0, router, now)
+                }
             if !isUseful || !cluster.isConnected(transfer.successor) { transfers.cancel(id, &queue, journals) }
         }
         for (id, upstreams) in stranded.sorted(by: { $0.key < $1.key }) where transfers.mayBegin(id) {
-            guard transfers.hasServedTenure(id, queue, journals, cluster, now),
+            guard transfers.hasOwnedLongEnough(id, queue, journals, cluster, now),
                 let successor = successor(for: id, upstreams)
             else { continue }
             transfers.begin(id, to: successor)
@@ -37,7 +39,7 @@ extension Node {
         var released = 0
         for (id, transfer) in transfers.all {
             guard let since = transfer.pausedSince else {
-                prepare(id, for: transfer.successor)
+                prepareTransfer(id, for: transfer.successor)
                 continue
             }
             guard now.instant - since >= cluster.settings.heartbeatInterval * Node.nominationHeartbeats,
@@ -48,14 +50,14 @@ extension Node {
         }
     }
 
-    private func lanes(in upstreams: Router.Mask) -> [Int] {
+    private func lanes(in upstreams: Router.UpstreamMask) -> [Int] {
         router.upstreams.indices.filter { upstreams.has(upstream: $0) }
     }
 
     // MARK: Deciding
 
-    private func successor(for id: JournalID, _ upstreams: Router.Mask) -> ReplicaID? {
-        egress.successor(
+    private func successor(for id: JournalID, _ upstreams: Router.UpstreamMask) -> ReplicaID? {
+        egress.handoverTarget(
             for: id, replicas: cluster.journals[id]?.replicas ?? [], strandedAt: lanes(in: upstreams),
             among: placement(at: now).candidates.filter { cluster.isConnected($0) },
             turns: transfers.formerOwners(of: id), router, now)
@@ -64,12 +66,13 @@ extension Node {
     // MARK: Handing over
 
     /// Pauses the journal once it takes no new mail and the successor can claim it.
-    private mutating func prepare(_ id: JournalID, for successor: ReplicaID) {
+    private mutating func prepareTransfer(_ id: JournalID, for successor: ReplicaID) {
         // With low disk space no next journal can be opened, but no mail is accepted either, so the current one may be paused.
         if id == journals.current, !diskSpace.isLow { rollIfFull() }
         guard id != journals.current || diskSpace.isLow, let owner = cluster.journals[id]?.owner,
             owner.mayChangeReplicaSet,
-            owner.replicas.contains(successor), owner.acknowledged(by: successor) + Node.maximumLag >= owner.committed
+            owner.replicas.contains(successor),
+            owner.offsetAcknowledged(by: successor) + Node.maximumSuccessorLagBytes >= owner.committedOffset
         else { return }
         transfers.pause(id, at: now.instant)
     }
@@ -80,10 +83,10 @@ extension Node {
     /// dot is unsent. Otherwise the message is uncertain already, and the successor waits for a late outcome.
     private mutating func quiesce(_ id: JournalID, pausedSince: Instant) -> Bool {
         let isOverdue = now.instant - pausedSince >= Node.deadConnectionTimeout
-        let (isBusy, hanging) = outbound.activity(in: id, isOverdue: isOverdue, queue, router)
+        let (isBusy, hanging) = outbound.inFlightWork(in: id, isOverdue: isOverdue, queue, router)
         for (connection, transaction) in hanging { abort(transaction, on: connection) }
-        guard !isBusy, cluster.isActive(id), let held = journals[id] else { return false }
-        return held.pending.isEmpty && held.openStreams == 0
+        guard !isBusy, cluster.isActiveOwner(id), let held = journals[id] else { return false }
+        return held.pendingCommitActions.isEmpty && held.openStreams == 0
     }
 
     /// Ends a transaction whose final dot is unsent, on a connection that does not respond.
@@ -93,7 +96,7 @@ extension Node {
         // is safe, because the node never permits the final dot of a transaction that it has ended.
         guard let next = outbound.takePipelined(transaction, from: id) else { return }
         endUnsentTransaction(
-            next, outbound.connections[id.key].source,
+            next, outbound.connections[id.key].resultOrigin,
             "the connection stopped responding before this transaction started")
     }
 
@@ -103,7 +106,7 @@ extension Node {
         let nomination = transfers.nomination(of: successor, for: id, journals, router, egress)
         transfers.recordRelease(nomination, at: now.instant)
         transfers.adopt(nomination, &cluster)
-        carryOut(cluster.release(id, withoutTelling: older, at: now.instant))
+        perform(cluster.release(id, withoutTelling: older, at: now.instant))
     }
 
     // MARK: Taking over

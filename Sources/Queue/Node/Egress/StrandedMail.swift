@@ -4,7 +4,7 @@ internal import Routing
 internal import SMTP
 
 /// Finds the mail that waits because an upstream is faulty on this node.
-extension Egress {
+extension EgressFailover {
     mutating func recordDenial(by lane: Int, _ reply: Reply, domain: String = "", _ router: Router, _ now: Now) {
         recordDenial(by: lane, reply, domain: domain, router, at: now.instant)
     }
@@ -13,7 +13,7 @@ extension Egress {
     mutating func recordWaiting(
         _ key: MessageKey, onRoute route: Int, _ queue: borrowing MessageQueue, _ router: Router
     ) {
-        let upstreams = router.mask(route: route, isNullSender: queue[key].reversePath == nil) & faulty
+        let upstreams = router.upstreamMask(route: route, isNullSender: queue[key].reversePath == nil) & faulty
         let journal = queue[key].journal
         for lane in router.upstreams.indices where upstreams.has(upstream: lane) {
             recordDeferral(of: key, in: journal, at: lane)

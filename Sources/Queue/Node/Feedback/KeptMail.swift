@@ -11,11 +11,11 @@ struct KeptMail: Sendable {
         /// The recipient's `keptSince` when this entry was made. The entry is stale once the two differ.
         let accepted: WallTime
         /// When the current period of keeping began.
-        var renewed: WallTime
+        var retentionStartedAt: WallTime
     }
 
     /// The raw value is the reason in the `deferral` frame.
-    enum Deferral: String, Sendable {
+    enum DeferralReason: String, Sendable {
         /// Another upstream might not have been deferred.
         case blocked
         case deferred
@@ -29,21 +29,21 @@ struct KeptMail: Sendable {
 
     private var entriesByJournal: [JournalID: JournalEntries] = [:]
     /// The size of the messages with kept recipients, and the number of all their recipients.
-    private var bytes: UInt64 = 0
-    private var recipients = 0
+    private var keptByteCount: UInt64 = 0
+    private var totalRecipientCount = 0
     /// The messages that are in the index only because they are kept.
-    private(set) var onlyKeptMessageCount = 0
+    private(set) var finishedButKeptCount = 0
     /// Nil while nothing is kept and no upstream reports back.
     private(set) var nextReview: Instant?
 
     private static let reviewInterval = Duration.milliseconds(500)
 
-    var isEmpty: Bool { entriesByJournal.isEmpty && onlyKeptMessageCount == 0 }
+    var isEmpty: Bool { entriesByJournal.isEmpty && finishedButKeptCount == 0 }
     var journals: [JournalID] { entriesByJournal.keys.sorted() }
 
     func recipientCount(in journal: JournalID) -> Int { entriesByJournal[journal]?.keptRecipientCount ?? 0 }
     func exceeds(_ settings: UnconfirmedMailSettings) -> Bool {
-        bytes > settings.size.bytes || recipients > settings.recipients
+        keptByteCount > settings.size.bytes || totalRecipientCount > settings.recipients
     }
 
     mutating func keep(
@@ -51,16 +51,16 @@ struct KeptMail: Sendable {
         at now: Instant
     ) {
         queue[key].keep(position, since: time)
-        if queue[key].keptCount == 1 {
-            bytes += queue[key].size
-            recipients += queue[key].recipients.count
+        if queue[key].keptRecipientCount == 1 {
+            keptByteCount += queue[key].size
+            totalRecipientCount += queue[key].recipients.count
         }
         var line = entriesByJournal.removeValue(forKey: queue[key].journal) ?? JournalEntries()
         line.entries[period, default: Deque()].append(
-            Entry(key: key, recipient: position, accepted: time, renewed: time))
+            Entry(key: key, recipient: position, accepted: time, retentionStartedAt: time))
         line.keptRecipientCount += 1
         if line.entries[period]?.count ?? 0 > 2 * line.keptRecipientCount + 1024 {
-            line.entries[period]?.removeAll { !queue.has($0) }
+            line.entries[period]?.removeAll { !queue.isEntryCurrent($0) }
         }
         entriesByJournal[queue[key].journal] = line
         nextReview = nextReview ?? now
@@ -69,18 +69,18 @@ struct KeptMail: Sendable {
     mutating func stopKeeping(_ position: Int, of key: MessageKey, in queue: inout MessageQueue) {
         guard queue[key].recipients[position].keptSince != nil else { return }
         queue[key].stopKeeping(position)
-        if queue[key].keptCount == 0 {
-            bytes -= queue[key].size
-            recipients -= queue[key].recipients.count
+        if queue[key].keptRecipientCount == 0 {
+            keptByteCount -= queue[key].size
+            totalRecipientCount -= queue[key].recipients.count
         }
         let journal = queue[key].journal
         entriesByJournal[journal]?.keptRecipientCount -= 1
         if entriesByJournal[journal]?.keptRecipientCount == 0 { entriesByJournal[journal] = nil }
     }
 
-    mutating func countOnlyKept(_ change: Int) {
-        onlyKeptMessageCount += change
-        assert(onlyKeptMessageCount >= 0)
+    mutating func adjustFinishedButKeptCount(_ change: Int) {
+        finishedButKeptCount += change
+        assert(finishedButKeptCount >= 0)
     }
 
     // MARK: Discarding
@@ -98,29 +98,30 @@ struct KeptMail: Sendable {
         let due = entriesByJournal[journal]?.entries.compactMap {
             period, entries -> (since: WallTime, period: Duration)? in
             guard let entry = entries.first,
-                isPressed || !queue.has(entry) || settings.hasPassed(period, since: entry.renewed, clock, now)
+                isPressed || !queue.isEntryCurrent(entry)
+                    || settings.hasPassed(period, since: entry.retentionStartedAt, clock, now)
             else { return nil }
-            return (entry.renewed, period)
+            return (entry.retentionStartedAt, period)
         }
         guard let period = due?.min(by: { $0 < $1 })?.period else { return nil }
         return entriesByJournal[journal]?.entries[period]?.popFirst().map { ($0, period) }
     }
 
     /// Keeps an entry from `takeOldest` for another period.
-    mutating func renew(_ entry: Entry, in journal: JournalID, for period: Duration, at now: WallTime) {
+    mutating func extendRetention(_ entry: Entry, in journal: JournalID, for period: Duration, at now: WallTime) {
         var entry = entry
-        entry.renewed = now
+        entry.retentionStartedAt = now
         entriesByJournal[journal]?.entries[period]?.append(entry)
     }
 
     /// Moves a message from the counts of queued mail to those of kept mail, or back.
-    mutating func setOnlyKept(
+    mutating func setFinishedButKept(
         _ isOnlyKept: Bool, _ key: MessageKey, _ queue: inout MessageQueue, _ journals: inout JournalTable
     ) {
-        guard queue[key].isOnlyKept != isOnlyKept else { return }
-        queue.setOnlyKept(isOnlyKept, key)
-        countOnlyKept(isOnlyKept ? 1 : -1)
-        journals.countKept(isOnlyKept ? 1 : -1, in: queue[key].journal)
+        guard queue[key].isFinishedButKept != isOnlyKept else { return }
+        queue.setFinishedButKept(isOnlyKept, key)
+        adjustFinishedButKeptCount(isOnlyKept ? 1 : -1)
+        journals.adjustKeptCount(isOnlyKept ? 1 : -1, in: queue[key].journal)
     }
 
     /// Applies a `discard`, `deferral` or `resend` frame to the index.
@@ -128,13 +129,13 @@ struct KeptMail: Sendable {
         _ record: Record, _ command: CommandRecord, _ key: MessageKey, _ queue: inout MessageQueue,
         _ journals: inout JournalTable, _ now: Now
     ) {
-        for position in queue[key].validRecipientIndices(command.recipients)
+        for position in queue[key].validRecipientIndices(command.recipientIndices)
         where queue[key].recipients[position].keptSince != nil {
             switch record {
             case .deferral: queue[key].recordDeferral(.init(rawValue: command.reason) ?? .deferred, ofKept: position)
             case .resend(_, let upstream):
                 stopKeeping(position, of: key, in: &queue)
-                setOnlyKept(false, key, &queue, &journals)
+                setFinishedButKept(false, key, &queue, &journals)
                 queue[key].requeue(position, command, after: upstream, now)
             default: stopKeeping(position, of: key, in: &queue)
             }
@@ -144,12 +145,13 @@ struct KeptMail: Sendable {
     /// Appends a frame that changes the state of kept recipients, and applies it to the index without waiting for the commit.
     mutating func append(
         _ frame: (CommandRecord) -> Record, _ positions: [Int], of key: MessageKey, by: String = Node.systemActorName,
-        reason: String, _ pendingAnswer: PendingAnswer? = nil, _ queue: inout MessageQueue,
+        reason: String, _ pendingAnswer: PendingCommandAnswer? = nil, _ queue: inout MessageQueue,
         _ journals: inout JournalTable, _ now: Now
     ) {
         let command = CommandRecord(
-            message: queue[key].id, recipients: positions.prefix(RecipientPolicy.maximumRecipients).map { UInt32($0) },
-            time: now.wall, by: by.truncated(toBytes: Node.commandTextLimit),
+            message: queue[key].id,
+            recipientIndices: positions.prefix(RecipientPolicy.maximumRecipients).map { UInt32($0) },
+            time: now.wall, issuedBy: by.truncated(toBytes: Node.commandTextLimit),
             reason: reason.truncated(toBytes: Node.commandTextLimit))
         let record = frame(command)
         apply(record, command, key, &queue, &journals, now)
@@ -183,7 +185,7 @@ package struct KeptEnvelope: Sendable {
 }
 
 extension MessageQueue {
-    func has(_ entry: KeptMail.Entry) -> Bool {
+    func isEntryCurrent(_ entry: KeptMail.Entry) -> Bool {
         contains(entry.key) && self[entry.key].recipients.read(entry.recipient) { $0.keptSince } == entry.accepted
     }
 }
@@ -193,7 +195,7 @@ extension UnconfirmedMailSettings {
         guard let configured = self.duration else { return true }
         let duration = followsProviders ? period : configured
         // A time far in the future came from a wrong clock.
-        return (now.wall - time >= duration || time - now.wall >= .days(1)) && clock.mayEnforce(duration, now)
+        return (now.wall - time >= duration || time - now.wall >= .days(1)) && clock.mayEnforceAgeLimit(duration, now)
     }
 }
 
@@ -201,7 +203,7 @@ extension KeptEnvelope {
     /// Nil if the message is not kept.
     init?(_ message: borrowing Message) {
         // This includes a message whose last `discard` is not committed yet, which a checkpoint would still list.
-        guard message.keptCount > 0 || message.isOnlyKept else { return nil }
+        guard message.keptRecipientCount > 0 || message.isFinishedButKept else { return nil }
         let since = message.recipients.lazy.compactMap(\.keptSince).min() ?? message.accepted
         let options = message.options
         let others =

@@ -11,19 +11,19 @@ extension Node {
         if let host = event.remoteHost { router.providers.learn(domain: domain, mxHost: host) }
         let provider = router.providers.provider(of: domain)
         // A report does not name the sender.
-        let mail = MailKey(sender: 0, domain: event.recipient.destinationKey, provider: provider)
-        if !event.kind.isByRecipient, let sent = event.sentAt ?? event.message?.ulid.time {
+        let mail = SenderDestinationKey(senderHash: 0, domainHash: event.recipient.domainHash, provider: provider)
+        if !event.kind.isRecipientAction, let sent = event.sentAt ?? event.message?.ulid.time {
             router.monitor.recordReport(
-                by: upstream, domain: mail.domain, sent: sent, isConfirmation: event.kind == .delivered, at: now)
+                by: upstream, domain: mail.domainHash, sent: sent, isConfirmation: event.kind == .delivered, at: now)
         }
         switch event.kind {
         case .delivered:
-            router.monitor.record(.confirmed(mail), of: upstream, at: now.instant)
+            router.monitor.record(.deliveryConfirmed(mail), of: upstream, at: now.instant)
         case .unsubscribed: break
         case .bounced where event.cause?.isProviderSuppression == true: adoptSuppression(event)
         case .deferred, .bounced:
             let found = router.meaning(of: event)
-            if event.kind == .bounced, event.cause?.mayBeHard != false {
+            if event.kind == .bounced, event.cause?.mayBeHardBounce != false {
                 suppressIfBadRecipient(event, found, provider)
             }
             outbound.recordReportedFailure(event, found, mail, at: upstream, &router, now)

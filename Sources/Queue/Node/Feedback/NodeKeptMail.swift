@@ -7,10 +7,10 @@ internal import SMTP
 extension Node {
     private static let discardsPerTurn = 1000
     /// How long after its retry period a provider may take to report the failure.
-    private static let reportMargin = Duration.hours(2)
+    private static let failureReportGracePeriod = Duration.hours(2)
 
     /// The number of messages that wait for delivery.
-    var queuedCount: Int { queue.count - kept.onlyKeptMessageCount }
+    var queuedCount: Int { queue.count - kept.finishedButKeptCount }
 
     /// Marks delivered recipients as kept, if their upstream reports delivery results and another upstream could resend them.
     mutating func keepDelivered(_ outcome: inout OutcomeRecord, of key: MessageKey) {
@@ -19,7 +19,7 @@ extension Node {
             let lane = router.index(of: outcome.upstream), router.upstreams[lane].reportsDeliveryStatus
         else { return }
         for index in outcome.results.indices where outcome.results[index].status == .delivered {
-            let position = Int(outcome.results[index].recipient)
+            let position = Int(outcome.results[index].recipientIndex)
             queue[key].recordDelivery(of: position, by: outcome.upstream)
             guard router.hasOtherUpstream(for: position, of: key, queue, rules, now) else { continue }
             outcome.results[index].isKeptForResend = true
@@ -42,29 +42,32 @@ extension Node {
         }
         let route = router.route(of: queue[key].recipients[position], key, queue, rules, now)
         let lifetime = waits.lifetimes.lifetime(of: queue[key], route: router.lifetime(route: route))
-        return min(retries.map { $0 + Node.reportMargin } ?? UnconfirmedMailSettings.defaultDuration, lifetime)
+        return min(
+            retries.map { $0 + Node.failureReportGracePeriod } ?? UnconfirmedMailSettings.defaultDuration, lifetime)
     }
 
     // MARK: Discarding, on the owner
 
     func mayChangeKeptMail(in journal: JournalID) -> Bool {
-        state == .serving && cluster.isActive(journal) && !journals.isBeingScanned(journal)
+        state == .serving && cluster.isActiveOwner(journal) && !journals.isBeingScanned(journal)
     }
 
     mutating func reviewKeptMail() {
-        guard outbound.hasFeedback || kept.nextReview != nil, now.instant >= kept.nextReview ?? now.instant else {
+        guard outbound.hasUpstreamWithFeedback || kept.nextReview != nil, now.instant >= kept.nextReview ?? now.instant
+        else {
             return
         }
-        watchConfirmations()
+        detectSilentUpstreams()
         var budget = Node.discardsPerTurn
         for journal in kept.journals where mayChangeKeptMail(in: journal) {
             discardOldest(in: journal, &budget)
         }
-        kept.scheduleReview(hasFeedback: outbound.hasFeedback, hasMoreToDiscard: budget == 0, at: now.instant)
+        kept.scheduleReview(
+            hasFeedback: outbound.hasUpstreamWithFeedback, hasMoreToDiscard: budget == 0, at: now.instant)
     }
 
     private mutating func discardOldest(in journal: JournalID, _ budget: inout Int) {
-        let isDiskShort = diskSpace.isShort(for: journal, cluster, peers, configuration)
+        let isDiskShort = diskSpace.shouldDiscardKeptMail(for: journal, cluster, peers, configuration)
         while budget > 0 {
             let isPressed = isDiskShort || kept.exceedsBudget(journal, journals, configuration)
             guard
@@ -72,15 +75,15 @@ extension Node {
                     in: journal, of: queue, isPressed: isPressed, configuration.keep, clock, now)
             else { return }
             budget -= 1
-            guard queue.has(entry) else { continue }
+            guard queue.isEntryCurrent(entry) else { continue }
             if !isPressed,
                 router.wasRecentlySilent(
                     on: queue[entry.key].recipients[entry.recipient], within: period, clock, configuration, now)
             {
-                kept.renew(entry, in: journal, for: period, at: now.wall)
+                kept.extendRetention(entry, in: journal, for: period, at: now.wall)
                 continue
             }
-            if isPressed { statistics.count(\.keptDropped) }
+            if isPressed { statistics.count(\.unconfirmedDroppedEarly) }
             kept.append(
                 Record.discard, [entry.recipient], of: entry.key, reason: isPressed ? "no room" : "time limit", nil,
                 &queue, &journals, now)
@@ -95,7 +98,8 @@ extension Node {
     }
 
     mutating func eraseKept(_ id: MessageID) {
-        guard let key = queue.key(of: id), queue[key].keptCount > 0, mayChangeKeptMail(in: queue[key].journal) else {
+        guard let key = queue.key(of: id), queue[key].keptRecipientCount > 0, mayChangeKeptMail(in: queue[key].journal)
+        else {
             return
         }
         let positions = queue[key].recipients.indices.filter { queue[key].recipients[$0].keptSince != nil }

@@ -83,8 +83,8 @@ extension Node {
         guard recipient.keptSince != nil, recipient.upstream == event.upstream else {
             // The report may have arrived before the delivery's outcome, or duplicate a report that is not committed yet.
             var isUndecided = queue[key].uncommittedFrameCount > 0
-            if recipient.openAttempt != 0, recipient.upstream == event.upstream { isUndecided = true }
-            let isSuperseded = recipient.failedUpstreams.contains(event.upstream) && !event.kind.isByRecipient
+            if recipient.openAttemptNumber != 0, recipient.upstream == event.upstream { isUndecided = true }
+            let isSuperseded = recipient.failedUpstreams.contains(event.upstream) && !event.kind.isRecipientAction
             if isSuperseded, !isUndecided, withdrawResend(for: report, key, ticket) { return }
             return respond(isUndecided ? .tryAgain : isSuperseded ? .done : .nothingToDo)
         }
@@ -92,7 +92,7 @@ extension Node {
         if let deferral, deferral == recipient.lastDeferral { return respond(.sent) }
         if event.isExpiry, recipient.lastDeferral == .blocked { event.cause = .block }
         if report.mayResend { router.recordUpstreamFeedback(event, on: position, of: key, queue, &waits, rules, &turn) }
-        let stands = PendingAnswer(ticket: ticket, answer: .sent)
+        let stands = PendingCommandAnswer(ticket: ticket, answer: .sent)
         switch event.kind {
         case .deferred:
             kept.append(
@@ -103,7 +103,7 @@ extension Node {
             && waits.mayResend(position, of: key, queue, &router, rules, clock, now):
             kept.append(
                 { .resend($0, upstream: event.upstream) }, [position], of: key, reason: event.reply,
-                PendingAnswer(ticket: ticket, answer: .done), &queue, &journals, now)
+                PendingCommandAnswer(ticket: ticket, answer: .done), &queue, &journals, now)
         case .bounced, .delivered, .complained, .unsubscribed:
             kept.append(
                 Record.discard, [position], of: key, reason: event.kind.rawValue, stands, &queue, &journals, now)
@@ -119,11 +119,11 @@ extension Node {
         if case .busy(let job) = state, !outbound.withdrawAndUndoTry(job, of: key, &queue, &router, &waits, now) {
             return false
         }
-        waits.leaveParked([report.recipient], of: key, in: &queue, now)
+        waits.unparkRecipients([report.recipient], of: key, in: &queue, now)
         let settlement = Settlement(
             message: key, upstream: report.event.upstream,
             verdicts: [(UInt32(report.recipient), .delivered(Reply(250, 2, 0, 0, "Confirmed before it was resent")))],
-            pendingAnswer: PendingAnswer(ticket: ticket, answer: .sent))
+            pendingCommandAnswer: PendingCommandAnswer(ticket: ticket, answer: .sent))
         write(settlement, original: [])
         return true
     }
@@ -145,7 +145,7 @@ extension Node {
             kept.append(
                 { .resend($0, upstream: upstream) }, positions, of: key, by: command.by,
                 reason: command.reason.isEmpty ? "delivery was not confirmed" : command.reason,
-                upstream == last ? PendingAnswer(ticket: ticket, answer: .done) : nil, &queue, &journals, now)
+                upstream == last ? PendingCommandAnswer(ticket: ticket, answer: .done) : nil, &queue, &journals, now)
         }
     }
 
@@ -161,16 +161,16 @@ extension Node {
         }
         kept.append(
             Record.discard, positions, of: key, by: command.by, reason: "cancelled",
-            PendingAnswer(ticket: ticket, answer: .done), &queue, &journals, now)
+            PendingCommandAnswer(ticket: ticket, answer: .done), &queue, &journals, now)
         return true
     }
 
-    mutating func keptCommitted(_ key: MessageKey, _ record: Record, _ pendingAnswer: PendingAnswer?) {
+    mutating func keptCommitted(_ key: MessageKey, _ record: Record, _ pendingAnswer: PendingCommandAnswer?) {
         queue[key].countCommittedFrame()
         if let pendingAnswer { turn.emit(.commandAnswer(pendingAnswer.ticket, pendingAnswer.answer)) }
         if case .resend(let command, let upstream) = record {
-            statistics.count(\.resent, command.recipients.count)
-            for position in command.recipients {
+            statistics.count(\.resent, command.recipientIndices.count)
+            for position in command.recipientIndices {
                 turn.log(.resent(command, to: queue[key].recipients[Int(position)].address, upstream: upstream))
             }
             queue.scheduleAfterJob(key, at: now.instant)

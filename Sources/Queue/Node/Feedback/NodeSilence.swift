@@ -5,7 +5,7 @@ internal import Routing
 /// Shares each upstream's `ConfirmationWatch` in the cluster, and reports silent upstreams.
 extension Node {
 
-    mutating func watchConfirmations() {
+    mutating func detectSilentUpstreams() {
         for lane in router.upstreams.indices {
             guard router.upstreams[lane].feedback?.isFailuresOnly == false else {
                 if router.monitor.confirmations[lane].state.usualReportDelay != nil { store(.init(), of: lane) }
@@ -34,7 +34,7 @@ extension Node {
             turn.log(.upstreamSilent(router.upstreams[lane].name, isSilent: state.isWhollySilent))
         }
         router.monitor.change(confirmations: state, of: lane, at: now.instant)
-        record(turn.makeTicket(), [RecordWrite(key: router.confirmationKey(lane), value: state.encoded)], by: "")
+        writeRecords(turn.makeTicket(), [RecordWrite(key: router.confirmationKey(lane), value: state.encoded)], by: "")
     }
 
 }

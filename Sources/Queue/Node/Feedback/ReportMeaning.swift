@@ -13,12 +13,12 @@ extension Router {
         return fault == .permission || monitor.authoritativeUpstreams & mask(of: [event.upstream]) == 0
     }
 
-    private mutating func upstreamFaultCause(_ event: FeedbackEvent) -> Failure.Cause? {
+    private mutating func upstreamFaultCause(_ event: FeedbackEvent) -> TransactionFailure.Cause? {
         FailoverPolicy.cause(ofReport: event.smtpReply, typed: event.cause, meaning(of: event))
     }
 
     /// What a deferral means for a later expiry. One that gives no reason leaves the earlier reason in place.
-    mutating func deferral(_ event: FeedbackEvent, after earlier: KeptMail.Deferral?) -> KeptMail.Deferral {
+    mutating func deferral(_ event: FeedbackEvent, after earlier: KeptMail.DeferralReason?) -> KeptMail.DeferralReason {
         if upstreamFaultCause(event) != nil { return .blocked }
         return event.receiversReply == nil && event.cause != .mailbox ? earlier ?? .deferred : .deferred
     }
@@ -34,25 +34,27 @@ extension Router {
     /// Counts a report on kept mail for or against its upstream. Only the kept copy shows who sent the mail.
     mutating func recordUpstreamFeedback(
         _ event: FeedbackEvent, on position: Int, of key: MessageKey, _ queue: borrowing MessageQueue,
-        _ waits: inout Waits, _ rules: MailRules, _ turn: inout Turn
+        _ waits: inout WaitingMail, _ rules: MailRules, _ turn: inout Turn
     ) {
-        guard !event.kind.isByRecipient, let lane = index(of: event.upstream),
+        guard !event.kind.isRecipientAction, let lane = index(of: event.upstream),
             event.kind != .delivered || !monitor.outliers[lane].isEmpty
         else { return }
         let recipient = queue[key].recipients[position]
         let provider = providers.provider(of: recipient.address.domainKey)
-        let mail = MailKey(sender: queue[key].senderKey, domain: recipient.address.destinationKey, provider: provider)
+        let mail = SenderDestinationKey(
+            senderHash: queue[key].senderKey, domainHash: recipient.address.domainHash, provider: provider)
         guard event.kind != .delivered else {
-            monitor.record(.confirmedKept(mail), of: lane, at: turn.now.instant)
+            monitor.record(.retainedMailConfirmed(mail), of: lane, at: turn.now.instant)
             return
         }
         guard let cause = upstreamFaultCause(event) else { return }
-        let failure = Failure(upstream: lane, reply: event.smtpReply, stage: .finalDot, cause: cause)
+        let failure = TransactionFailure(upstream: lane, reply: event.smtpReply, stage: .finalDot, cause: cause)
         let route = route(of: recipient, key, queue, rules, turn.now)
         let ejected = monitor.blame(
             reported: failure, for: mail, senderAndDestinationNames(of: key, UInt32(position), provider, queue),
             recipient: recipient.address.senderKey(user: ""),
-            alternatives: mask(route: route, isNullSender: false) & monitor.usableUpstreams, at: turn.now.instant)
+            alternatives: upstreamMask(route: route, isNullSender: false) & monitor.usableUpstreams,
+            at: turn.now.instant)
         if let ejected { announceEjection(ejected, after: failure, &waits, &turn) }
     }
 
@@ -63,7 +65,8 @@ extension Router {
             guard let lane = index(of: recipient.upstream), let time = recipient.keptSince else {
                 continue
             }
-            let mail = MailKey(sender: message.senderKey, domain: recipient.address.destinationKey, provider: .other)
+            let mail = SenderDestinationKey(
+                senderHash: message.senderKey, domainHash: recipient.address.domainHash, provider: .other)
             if monitor.confirmations[lane].isOverdue(mail, accepted: time) { names.insert(recipient.upstream) }
         }
         return names
@@ -75,7 +78,7 @@ extension Router {
     ) -> Bool {
         guard configuration.keep.duration != nil, let lane = index(of: recipient.upstream),
             let silence = monitor.confirmations[lane].state.silence,
-            silence.concerns(domain: recipient.address.destinationKey)
+            silence.concerns(domain: recipient.address.domainHash)
         else { return false }
         return silence.end.map { !configuration.keep.hasPassed(period, since: $0, clock, now) } ?? true
     }

@@ -3,25 +3,25 @@ internal import SMTP
 
 /// The bounces and other delivery reports that could not be delivered lately.
 struct DroppedReports: Sendable {
-    private static let shownFor = Duration.hours(1)
+    private static let problemRetention = Duration.hours(1)
 
     private var count = 0
     private var last: (domain: String, reply: String, at: Instant)?
 
     mutating func add(to sender: Address, reply: String, at now: Instant) {
-        if let last, now - last.at >= DroppedReports.shownFor { count = 0 }
+        if let last, now - last.at >= DroppedReports.problemRetention { count = 0 }
         count += 1
         last = (sender.domainKey, reply, now)
     }
 
     func problem(at now: Instant) -> Problem? {
-        guard let last, now - last.at < DroppedReports.shownFor else { return nil }
+        guard let last, now - last.at < DroppedReports.problemRetention else { return nil }
         return Problem(
             .bouncesDropped, severity: .warning, subject: "bounces",
             summary: "bounces cannot be delivered, most recently to a sender at \(last.domain)",
             remoteReply: last.reply,
-            messages: count, effect: "dropped; the senders do not know that their mail failed",
-            automaticAction: "reports this for \(DroppedReports.shownFor.short) after the last one",
+            affectedMessageCount: count, effect: "dropped; the senders do not know that their mail failed",
+            automaticAction: "reports this for \(DroppedReports.problemRetention.shortDescription) after the last one",
             remedy: "see the mail: baton find --state bounced · if the upstream rejects the bounces' sender, set "
                 + "delivery.bounces.from to an address that it accepts")
     }

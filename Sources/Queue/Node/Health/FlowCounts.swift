@@ -32,9 +32,9 @@ package struct FlowCounts: Codable, Hashable, Sendable {
 
     package var departedCount: Int { inTime + late }
     package var overdueOrRejectedCount: Int { waiting + rejected }
-    package var due: Int { inTime + late + overdueOrRejectedCount }
+    package var dueMessageCount: Int { inTime + late + overdueOrRejectedCount }
     package var acceptedShare: Double { deferred == 0 ? 1 : Double(accepted) / Double(accepted + deferred) }
-    package var inTimeShare: Double { due == 0 ? 1 : Double(inTime) / Double(due) }
+    package var inTimeShare: Double { dueMessageCount == 0 ? 1 : Double(inTime) / Double(dueMessageCount) }
 
     package mutating func add(_ other: FlowCounts) {
         accepted += other.accepted
@@ -52,12 +52,12 @@ package struct FlowCounts: Codable, Hashable, Sendable {
 extension [FlowCounts.Reason] {
     private static let limit = 8
     /// The length of a reply's codes, as in `451 4.3.0`. The rest often has an address or an id.
-    private static let comparedBytes = 9
+    private static let replyCodePrefixLength = 9
 
     package var commonest: Element? { self.max { $0.count < $1.count } }
 
     mutating func add(_ new: Element) {
-        let codes = new.text.utf8.prefix(Self.comparedBytes)
+        let codes = new.text.utf8.prefix(Self.replyCodePrefixLength)
         if let known = firstIndex(where: { $0.upstream == new.upstream && $0.text.utf8.starts(with: codes) }) {
             self[known].count += new.count
         } else if count < Self.limit {
@@ -110,13 +110,13 @@ struct SenderFlows: Sendable {
         var counts = FlowCounts()
     }
 
-    private static let limit = 500
+    private static let maximumSenders = 500
 
     private(set) var entries: [UInt64: Entry] = [:]
 
     mutating func update(_ sender: UInt64, named name: @autoclosure () -> String, _ change: (inout FlowCounts) -> Void)
     {
-        if entries.count < SenderFlows.limit || entries[sender] != nil {
+        if entries.count < SenderFlows.maximumSenders || entries[sender] != nil {
             change(&entries[sender, default: Entry(name: name())].counts)
         } else {
             change(&entries[0, default: Entry()].counts)

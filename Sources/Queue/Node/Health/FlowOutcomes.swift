@@ -14,7 +14,8 @@ extension RecentFlow {
     }
 
     mutating func countDeparture(
-        of position: Int, in key: MessageKey, by lane: Int?, _ facts: DeliveryFacts, _ queue: borrowing MessageQueue,
+        of position: Int, in key: MessageKey, by lane: Int?, _ facts: DeliveryLogDetails,
+        _ queue: borrowing MessageQueue,
         _ router: Router, _ outbound: borrowing Outbound, _ now: Now
     ) {
         recordDeparture(at: now)
@@ -23,9 +24,10 @@ extension RecentFlow {
             now.wall - queue[key].recipients[position].dueSince(start: start) > router.overdueThreshold
         else { return count(of: key, queue, now) { $0.inTime += 1 } }
         let recipient = queue[key].recipients[position]
-        var isExcused = recipient.delay != .unexpected || recipient.greylisting != nil
+        var isExcused = recipient.delayCause != .unexpected || recipient.greylisting != nil
         if let lane, !isExcused {
-            let hasQueued = recipient.tries <= 1 && !queue[key].wasStalled && facts.queued > facts.transaction
+            let hasQueued =
+                recipient.tries <= 1 && !queue[key].wasStalled && facts.queueDuration > facts.transactionDuration
             isExcused =
                 hasQueued && outbound.isWorking(lane, at: now, router)
                 || outbound.lanes[lane].isDirect && facts.provider == .other
@@ -50,7 +52,7 @@ extension RecentFlow {
     ) -> FlowCounts.Reason? {
         let isRecipientsFault = meaning.attribution == .recipient || meaning.attribution == .domain
         if result.status == .deferred, isRecipientsFault || result.smtpReply.hasRecipientStatus {
-            queue[key].blameDelay(on: Int(result.recipient))
+            queue[key].blameDelay(on: Int(result.recipientIndex))
         }
         guard result.status == .failed || result.status == .expired || result.isHeld, !result.isSuppressed else {
             return nil
@@ -60,15 +62,18 @@ extension RecentFlow {
         if queue[key].originalMessageID != nil, !result.isHeld, meaning.replyClass != .badRecipient,
             lane != nil || result.status == .expired
         {
-            droppedReports.add(to: queue[key].recipients[Int(result.recipient)].address, reply: reply, at: now.instant)
+            droppedReports.add(
+                to: queue[key].recipients[Int(result.recipientIndex)].address, reply: reply, at: now.instant)
         }
         guard let lane, result.status != .expired, queue[key].originalMessageID == nil else { return nil }
         // A filter that does its job is no illness, unless a bounce storm casts doubt on it.
         let isVerdict =
             meaning.attribution == .forbidden
             || meaning.attribution == .message && router.monitor.authoritativeUpstreams.has(upstream: lane)
-        let domain = queue[key].recipients[Int(result.recipient)].address.destinationKey
-        guard result.isHeld || !isRecipientsFault && !isVerdict || doubtsRejection(at: domain) else { return nil }
+        let domain = queue[key].recipients[Int(result.recipientIndex)].address.domainHash
+        guard result.isHeld || !isRecipientsFault && !isVerdict || recordRejectionAndDetectStreak(at: domain) else {
+            return nil
+        }
         return FlowCounts.Reason(text: reply, upstream: router.upstreams[lane].name)
     }
 }

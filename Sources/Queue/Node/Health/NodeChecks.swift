@@ -9,30 +9,30 @@ extension Node {
     private static let checkSpacing = Duration.seconds(5)
 
     /// The gossip key with the upstreams that failed the login of a node's check, separated by spaces.
-    private static let failedLoginsKey = "failed-logins"
+    private static let failedLoginsGossipKey = "failed-logins"
 
-    package func usualSenders(at now: Now) -> [UsualSender] { checks.usualSenders(at: now.instant) }
+    package func frequentSenders(at now: Now) -> [FrequentSender] { checks.frequentSenders(at: now.instant) }
 
-    package func sendersToCheck(at upstream: String, _ now: Now) -> [UsualSender] {
+    package func sendersToCheck(at upstream: String, _ now: Now) -> [FrequentSender] {
         router.upstream(named: upstream).map { checks.sendersToCheck(at: $0, now.instant) } ?? []
     }
 
     /// Discards an upstream's findings, because its password or the interval has changed.
-    package mutating func checkAgain(_ upstream: String) {
+    package mutating func resetUpstreamCheck(_ upstream: String) {
         if let lane = router.upstream(named: upstream) { checks.reset(lane) }
     }
 
     /// The relay hosts to check now. The host asks every few seconds.
-    package mutating func dueChecks(every interval: Duration, at now: Now) -> [Upstream] {
+    package mutating func upstreamsDueForCheck(every interval: Duration, at now: Now) -> [Upstream] {
         let turn = now.instant + Node.checkSpacing * (1 + peers.alive.count { $0 < configuration.replica })
         var due: [Upstream] = []
         for lane in outbound.lanes.indices where !outbound.lanes[lane].isDirect {
             let upstream = outbound.lanes[lane].upstream
             let failing = peers.alive.filter {
-                gossipText(Node.failedLoginsKey, of: $0)?.split(bytes: " ").contains(upstream.name) == true
+                gossipText(Node.failedLoginsGossipKey, of: $0)?.split(bytes: " ").contains(upstream.name) == true
             }
             let isDue = checks.scheduleCheck(
-                lane, every: interval, turn: turn, isIdle: outbound.isIdle(lane, now, router),
+                lane, every: interval, turn: turn, isIdle: outbound.mayRunIdleCheck(lane, now, router),
                 failingPeers: Array(failing), me: replica,
                 at: now.instant)
             if isDue { due.append(upstream) }
@@ -40,12 +40,13 @@ extension Node {
         let failed = outbound.lanes.indices.filter { checks.hasFailedLogin($0) }.map {
             outbound.lanes[$0].upstream.name
         }
-        cluster.publishGossip(Node.failedLoginsKey, Array(failed.joined(separator: " ").utf8))
+        cluster.publishGossip(Node.failedLoginsGossipKey, Array(failed.joined(separator: " ").utf8))
         return due
     }
 
     package mutating func record(
-        _ result: Result<CheckedSession, UpstreamFailure>, of upstream: Upstream, senders: [UsualSender], at now: Now
+        _ result: Result<CheckedSession, ConnectionSetupFailure>, of upstream: Upstream, senders: [FrequentSender],
+        at now: Now
     ) {
         guard let lane = router.upstream(named: upstream.name), outbound.lanes[lane].upstream == upstream else {
             return

@@ -5,7 +5,7 @@ internal import SMTP
 
 /// The queued messages that should have left, as found by a count of the queue.
 struct OverdueMail: Sendable {
-    var waiting = SenderFlows()
+    var overdueBySender = SenderFlows()
     /// Mail that waits for its turn at a working upstream. It suffers only while its sender's backlog grows.
     var backlog = SenderFlows()
     /// Mail that seems to wait because of its recipients, but after which nothing has left.
@@ -36,7 +36,7 @@ struct OverdueClassifier {
         let failure: String
     }
 
-    private enum Wait {
+    private enum WaitCause {
         case expected
         case overdue(FlowCounts.Reason)
         case backlog(FlowCounts.Reason)
@@ -49,18 +49,18 @@ struct OverdueClassifier {
     private static let longestGreylisting = Duration.minutes(30)
 
     private let now: Now
-    private let limit: Duration
+    private let overdueThreshold: Duration
     private let notOverdueStartTimes: ClosedRange<WallTime>
-    private let sinceDeparture: Duration?
+    private let timeSinceLastDeparture: Duration?
     private let lanes: [LaneState]
     private let journals: Set<JournalID>
     private var providers: Providers
 
     init(of node: borrowing Node, listed: Set<JournalID>, at now: Now) {
         self.now = now
-        limit = node.router.overdueThreshold
-        notOverdueStartTimes = (now.wall + (.zero - limit))...(now.wall + limit)
-        sinceDeparture = node.flow.timeSinceDeparture(at: now)
+        overdueThreshold = node.router.overdueThreshold
+        notOverdueStartTimes = (now.wall + (.zero - overdueThreshold))...(now.wall + overdueThreshold)
+        timeSinceLastDeparture = node.flow.timeSinceDeparture(at: now)
         providers = node.router.providers
         var lanes: [LaneState] = []
         for lane in node.outbound.lanes.indices {
@@ -70,11 +70,12 @@ struct OverdueClassifier {
                     name: node.outbound.lanes[lane].upstream.name,
                     isDirect: node.outbound.lanes[lane].upstream.kind == .mx,
                     isWorking: node.outbound.isWorking(lane, at: now, node.router),
-                    failure: health.isOff ? "the upstream is disabled" : health.lastFailure ?? "no upstream is usable"))
+                    failure: health.isDisabledOrRemoved
+                        ? "the upstream is disabled" : health.lastFailureReason ?? "no upstream is usable"))
         }
         self.lanes = lanes
         // Every replica lists a journal without an owner, so only the first live one counts it.
-        let live = Set(node.cluster.live(at: now.instant))
+        let live = Set(node.cluster.liveNodes(at: now.instant))
         var journals: Set<JournalID> = []
         for id in listed where !node.journals.isPaused(id) {
             let first =
@@ -94,8 +95,8 @@ struct OverdueClassifier {
         let sender = message.flowSender
         for recipient in message.recipients where !recipient.isFinished && recipient.state != .held {
             let age = now.wall - recipient.dueSince(start: message.earliestSendTime)
-            guard age > limit || message.accepted > now.wall else { continue }
-            let isStuck = sinceDeparture.map { $0 > max(age, limit) } ?? true
+            guard age > overdueThreshold || message.accepted > now.wall else { continue }
+            let isStuck = timeSinceLastDeparture.map { $0 > max(age, overdueThreshold) } ?? true
             func add(_ reason: FlowCounts.Reason, to flows: inout SenderFlows, isStuck: Bool) {
                 flows.update(sender.key, named: sender.name) {
                     $0.waiting += weight
@@ -103,16 +104,16 @@ struct OverdueClassifier {
                     $0.reasons.add(.init(text: reason.text, upstream: reason.upstream, count: weight))
                 }
             }
-            let wait = wait(of: recipient, in: message, age: age, node)
+            let wait = waitCause(of: recipient, in: message, age: age, node)
             switch wait {
             case .expected: continue
-            case .overdue(let reason): return add(reason, to: &overdue.waiting, isStuck: isStuck)
+            case .overdue(let reason): return add(reason, to: &overdue.overdueBySender, isStuck: isStuck)
             case .backlog(let reason): return add(reason, to: &overdue.backlog, isStuck: false)
             case .unreachable(let reason), .blamedOnRecipient(let reason):
                 // What left before this process started is unknown.
                 guard isStuck, age <= now.instant - node.began else { continue }
                 let doubt =
-                    if case .unreachable = wait { message.id.ulid.low } else { recipient.address.destinationKey }
+                    if case .unreachable = wait { message.id.ulid.low } else { recipient.address.domainHash }
                 if overdue.distinctRecipientCases.count < FlowCounts.minimumSampleSize {
                     overdue.distinctRecipientCases.insert(doubt)
                 }
@@ -121,17 +122,17 @@ struct OverdueClassifier {
         }
     }
 
-    private mutating func wait(
+    private mutating func waitCause(
         of recipient: Recipient, in message: borrowing Message, age: Duration, _ node: borrowing Node
-    ) -> Wait {
-        var (reply, delay) = (recipient.lastReply, recipient.delay)
+    ) -> WaitCause {
+        var (reply, delay) = (recipient.lastReply, recipient.delayCause)
         switch recipient.state {
         case .stalled:
-            let awaited = first(of: message.stalledBy)
+            let awaited = firstLane(of: message.stalledBy)
             return .overdue(.init(text: awaited?.failure ?? "no upstream is usable", upstream: awaited?.name))
         case .busy(let job) where node.queue.jobs.contains(job):
             if delay == .unexpected, recipient.tries <= 1 || reply.isEmpty,
-                let wait = wait(of: node.queue.jobs[job], in: message, node)
+                let wait = waitCause(of: node.queue.jobs[job], in: message, node)
             {
                 return wait
             }
@@ -144,12 +145,12 @@ struct OverdueClassifier {
         if recipient.greylisting != nil, age < OverdueClassifier.longestGreylisting { delay = .recipient }
         guard !reply.isEmpty else { return .overdue(.init(text: "no node has tried it")) }
         let lane =
-            lanes.first { $0.name == recipient.upstream } ?? first(of: message.awaitedUpstreams)
+            lanes.first { $0.name == recipient.upstream } ?? firstLane(of: message.awaitedUpstreams)
             ?? lanes.first(where: \.isDirect)
         let reason = FlowCounts.Reason(text: reply, upstream: lane?.name)
         switch delay {
-        case .bulk: return .expected
-        case .rate: return .backlog(reason)
+        case .lowPriority: return .expected
+        case .rateLimit: return .backlog(reason)
         case .recipient: return lane?.isDirect == true ? .expected : .blamedOnRecipient(reason)
         case .unexpected: break
         }
@@ -160,36 +161,36 @@ struct OverdueClassifier {
     }
 
     /// The wait of a first try; nil if the job is at no upstream.
-    private func wait(of job: Job, in message: borrowing Message, _ node: borrowing Node) -> Wait? {
+    private func waitCause(of job: Job, in message: borrowing Message, _ node: borrowing Node) -> WaitCause? {
         let index: Int
-        switch job.place {
+        switch job.phase {
         case .ready(let lane): index = lane
         case .running(let id):
             guard let connection = node.outbound.connection(id) else { return nil }
             index = connection.lane
-            if let began = connection.current?.began, now.instant - began > limit {
+            if let began = connection.currentAssignment?.began, now.instant - began > overdueThreshold {
                 let reason = FlowCounts.Reason(text: "no reply", upstream: lanes[index].name)
                 return lanes[index].isDirect ? .unreachable(reason) : .overdue(reason)
             }
-        case .settling, .unplaced: return nil
+        case .awaitingContentRead, .unassigned: return nil
         }
         let lane = lanes[index]
         var reason = FlowCounts.Reason(text: "no connection is ready", upstream: lane.name)
-        var isMoving = node.router.monitor.results[index].hasDelivered(since: now.instant + (.zero - limit))
+        var isMoving = node.router.monitor.results[index].hasDelivered(since: now.instant + (.zero - overdueThreshold))
         if node.outbound.lanes[index].waitsForLimit(job.queuePosition) {
             let isThrottled = node.router.isThrottled(message.senderKey, at: index, now.instant)
             reason.text = isThrottled ? "throttled by the upstream" : "a sending limit is reached"
             isMoving = !isThrottled
-        } else if job.hasReservation || job.place != .ready(upstream: index) {
+        } else if job.hasLimitReservation || job.phase != .ready(upstream: index) {
             // Behind a very low limit, the previous delivery is long ago.
-            isMoving = isMoving || node.outbound.lanes[index].isPaced
+            isMoving = isMoving || node.outbound.lanes[index].hasRateLimitedJobs
         }
         guard lane.isWorking, isMoving else { return lane.isDirect ? .unreachable(reason) : .overdue(reason) }
         if job.priority < 0 { return .expected }
         return job.isRetry ? .overdue(reason) : .backlog(reason)
     }
 
-    private func first(of upstreams: Router.Mask) -> LaneState? {
+    private func firstLane(of upstreams: Router.UpstreamMask) -> LaneState? {
         lanes.dropFirst(upstreams.trailingZeroBitCount).first
     }
 }

@@ -9,7 +9,7 @@ struct FlowSender {
 
     var key: UInt64 {
         user.isEmpty
-            ? address?.destinationKey ?? caseInsensitiveHash(name.utf8) : caseInsensitiveHash(user.utf8, kind: 1)
+            ? address?.domainHash ?? caseInsensitiveHash(name.utf8) : caseInsensitiveHash(user.utf8, kind: 1)
     }
     var name: String { user.isEmpty ? address?.domainKey ?? IPAddress(client: client)?.description ?? client : user }
 }
@@ -41,13 +41,13 @@ struct RecentFlow: Sendable {
 
     /// Nil if it is unknown. Messages have only wall times, so a step of the clock hides which of them came later.
     func timeSinceDeparture(at now: Now) -> Duration? {
-        lastDeparture.flatMap { $0.origin.agrees(with: now.origin) ? now.instant - $0.instant : nil }
+        lastDeparture.flatMap { $0.monotonicOrigin.agrees(with: now.monotonicOrigin) ? now.instant - $0.instant : nil }
     }
 
     mutating func recordRejection() { rejectedInRow += 1 }
 
     /// Notes a rejection as a dead address or by a filter. Returns true if there are too many in a row to believe.
-    mutating func doubtsRejection(at domain: UInt64) -> Bool {
+    mutating func recordRejectionAndDetectStreak(at domain: UInt64) -> Bool {
         if rejectingDomains.count == RecentFlow.maximumRejectingDomains { return true }
         rejectingDomains.insert(domain)
         return false
@@ -66,7 +66,7 @@ struct RecentFlow: Sendable {
     /// Combines what has happened with what still waits.
     func report(with overdue: OverdueMail, limit: Duration, at now: Instant) -> MailFlow {
         var flows = sum(over: RecentFlow.window, at: now)
-        flows.add(overdue.waiting)
+        flows.add(overdue.overdueBySender)
         if overdue.distinctRecipientCases.count >= FlowCounts.minimumSampleSize {
             flows.add(overdue.blamedOnRecipients)
         }

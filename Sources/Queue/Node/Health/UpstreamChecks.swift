@@ -4,16 +4,16 @@ internal import Routing
 package import SMTP
 
 /// A sender whose mail has been delivered more than once.
-package struct UsualSender: Sendable {
+package struct FrequentSender: Sendable {
     /// Stands for the `From` address, since VERP gives every message another envelope sender.
-    let key: UInt64
+    let fromAddressHash: UInt64
     package fileprivate(set) var address: Address
     /// Whether `address` is also the `From` address.
-    package fileprivate(set) var isAuthor = false
+    package fileprivate(set) var matchesFromHeader = false
     /// The upstreams on the routes of its mail.
-    fileprivate var upstreams: Router.Mask = 0
+    fileprivate var upstreams: Router.UpstreamMask = 0
     fileprivate var count = 0
-    fileprivate var last: Instant
+    fileprivate var lastSeenAt: Instant
 }
 
 /// Each upstream's `UpstreamCheck`, and the senders to try in them.
@@ -21,12 +21,12 @@ struct UpstreamChecks: Sendable {
     /// After a burst of ten, one delivery in two seconds is sampled.
     private static let sampleInterval = Duration.seconds(2)
     private static let sampleBurstAllowance = Duration.seconds(-20)
-    private static let sendersKept = 64
-    private static let sendersChecked = 5
+    private static let maximumTrackedSenders = 64
+    private static let maximumSendersPerCheck = 5
     private static let senderRetention = Duration.days(2)
 
     private var checks: [Int: UpstreamCheck] = [:]
-    private var senders: [UInt64: UsualSender] = [:]
+    private var senders: [UInt64: FrequentSender] = [:]
     private var nextSample = Instant(nanoseconds: 0)
 
     /// Nil before an upstream's first check is planned.
@@ -37,43 +37,45 @@ struct UpstreamChecks: Sendable {
     mutating func reset(_ lane: Int) { checks[lane] = nil }
 
     /// Real mail proves what a check would.
-    mutating func connected(to lane: Int, at now: Instant) { checks[lane, default: .init(dueAt: now)].pass(at: now) }
+    mutating func connected(to lane: Int, at now: Instant) {
+        checks[lane, default: .init(dueAt: now)].recordSuccess(at: now)
+    }
 
     func wantsSample(at now: Instant) -> Bool { now >= nextSample }
 
     mutating func sample(
-        _ address: Address, author: UInt32, deliveredBy lane: Int, of upstreams: Router.Mask, at now: Instant
+        _ address: Address, author: UInt32, deliveredBy lane: Int, of upstreams: Router.UpstreamMask, at now: Instant
     ) {
         nextSample = max(nextSample, now + UpstreamChecks.sampleBurstAllowance) + UpstreamChecks.sampleInterval
-        let key = author == 0 ? address.senderKey(user: "") : UInt64(author) ^ address.destinationKey
-        if senders[key] == nil, senders.count >= UpstreamChecks.sendersKept,
-            let oldest = senders.values.min(by: { $0.last < $1.last })
+        let key = author == 0 ? address.senderKey(user: "") : UInt64(author) ^ address.domainHash
+        if senders[key] == nil, senders.count >= UpstreamChecks.maximumTrackedSenders,
+            let oldest = senders.values.min(by: { $0.lastSeenAt < $1.lastSeenAt })
         {
-            senders[oldest.key] = nil
+            senders[oldest.fromAddressHash] = nil
             for lane in checks.keys { checks[lane]?.forget(oldest) }
         }
-        var sender = senders[key] ?? UsualSender(key: key, address: address, last: now)
+        var sender = senders[key] ?? FrequentSender(fromAddressHash: key, address: address, lastSeenAt: now)
         sender.address = address
-        sender.isAuthor = author == address.authorHash
+        sender.matchesFromHeader = author == address.authorHash
         sender.upstreams |= upstreams
         sender.count += 1
-        sender.last = now
+        sender.lastSeenAt = now
         senders[key] = sender
         connected(to: lane, at: now)
         checks[lane]?.record(sender, rejection: nil)
     }
 
     /// The most frequent first.
-    func usualSenders(at now: Instant) -> [UsualSender] {
-        senders.values.filter { $0.count > 1 && now - $0.last < UpstreamChecks.senderRetention }
-            .sorted { ($0.count, $0.key) > ($1.count, $1.key) }
+    func frequentSenders(at now: Instant) -> [FrequentSender] {
+        senders.values.filter { $0.count > 1 && now - $0.lastSeenAt < UpstreamChecks.senderRetention }
+            .sorted { ($0.count, $0.fromAddressHash) > ($1.count, $1.fromAddressHash) }
     }
 
-    func sendersToCheck(at lane: Int, _ now: Instant) -> [UsualSender] {
-        let routed = usualSenders(at: now).filter {
+    func sendersToCheck(at lane: Int, _ now: Instant) -> [FrequentSender] {
+        let routed = frequentSenders(at: now).filter {
             $0.upstreams.has(upstream: lane) && !$0.address.isInternationalized
         }
-        return Array(routed.prefix(UpstreamChecks.sendersChecked))
+        return Array(routed.prefix(UpstreamChecks.maximumSendersPerCheck))
     }
 
     /// New mail shows which upstreams each sender may use now.
@@ -82,7 +84,7 @@ struct UpstreamChecks: Sendable {
         for lane in checks.keys { checks[lane]?.forgetSenders() }
     }
 
-    func hasFailedLogin(_ lane: Int) -> Bool { checks[lane]?.finding?.failure.stage == .login }
+    func hasFailedLogin(_ lane: Int) -> Bool { checks[lane]?.confirmedFailure?.failure.stage == .login }
 
     /// Returns whether to check the upstream now.
     ///
@@ -94,8 +96,8 @@ struct UpstreamChecks: Sendable {
         at now: Instant
     ) -> Bool {
         let check = checks[lane] ?? UpstreamCheck(dueAt: turn)
-        let hasNewSenders = sendersToCheck(at: lane, now).contains { check.senders[$0.key] == nil }
-        let isDue = check.next(every: interval, hasNewSenders: hasNewSenders) <= now && isIdle
+        let hasNewSenders = sendersToCheck(at: lane, now).contains { check.resultsBySender[$0.fromAddressHash] == nil }
+        let isDue = check.nextCheckTime(every: interval, hasNewSenders: hasNewSenders) <= now && isIdle
         // Two nodes' attempts show that the fault is not one node's own, and find out when the login works again.
         let isLeftToPeers = failingPeers.count { !hasFailedLogin(lane) || $0 < me } >= 2
         checks[lane] = isLeftToPeers && (isDue || hasFailedLogin(lane)) ? UpstreamCheck(dueAt: turn) : check
@@ -103,21 +105,25 @@ struct UpstreamChecks: Sendable {
     }
 
     mutating func record(
-        _ result: Result<CheckedSession, UpstreamFailure>, of lane: Int, senders: [UsualSender],
+        _ result: Result<CheckedSession, ConnectionSetupFailure>, of lane: Int, senders: [FrequentSender],
         _ classifier: ReplyClassifier, at now: Now
     ) {
         var check = checks[lane] ?? UpstreamCheck(dueAt: now.instant)
         switch result {
         case .success(let session):
-            check.pass(at: now.instant)
+            check.recordSuccess(at: now.instant)
             check.forgetSenders()
             for (index, sender) in senders.enumerated() {
-                let reply = session.replies.dropFirst(index).first
+                let reply = session.mailFromReplies.dropFirst(index).first
                 check.record(sender, rejection: reply?.isPermanent == true ? reply?.shortened.description : nil)
             }
         case .failure(let failure):
             let against = failure.reply.map { classifier.classify($0, at: failure.stage, provider: nil).attribution }
-            if against == .concurrency { check.postpone(at: now.instant) } else { check.fail(failure, at: now.instant) }
+            if against == .concurrency {
+                check.postpone(at: now.instant)
+            } else {
+                check.recordFailure(failure, at: now.instant)
+            }
         }
         checks[lane] = check
     }
@@ -131,6 +137,6 @@ struct UpstreamChecks: Sendable {
         else { return }
         sample(
             sender, author: queue[settlement.message].fromAddressHash, deliveredBy: lane,
-            of: router.mask(route: queue.jobs[job].route, isNullSender: false), at: now.instant)
+            of: router.upstreamMask(route: queue.jobs[job].route, isNullSender: false), at: now.instant)
     }
 }

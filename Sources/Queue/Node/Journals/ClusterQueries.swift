@@ -6,10 +6,10 @@ internal import SMTP
 /// What the queue needs to know about journals and their copies.
 extension ClusterNode {
     /// Whether this node owns the journal, the first frame of its epoch is committed, and `retire` is not appended.
-    func isActive(_ id: JournalID) -> Bool { phase(of: id) == .active }
+    func isActiveOwner(_ id: JournalID) -> Bool { phase(of: id) == .active }
 
     /// How many journals each disk has a copy of, as far as this node knows.
-    var journalLoads: [ReplicaID: UInt64] {
+    var journalCountsByDisk: [ReplicaID: UInt64] {
         var loads: [ReplicaID: UInt64] = [:]
         for replica in journals.values {
             for member in replica.replicas { loads[member, default: 0] += 1 }
@@ -25,7 +25,7 @@ extension ClusterNode {
 
     func mayBeTakenOver(_ id: JournalID, _ now: Now) -> Bool {
         let replicas = journals[id]?.replicas ?? []
-        let live = replicas.filter(Set(live(at: now.instant)).contains)
+        let live = replicas.filter(Set(liveNodes(at: now.instant)).contains)
         return live.count > 1 && live.count > replicas.count / 2
     }
 
@@ -38,7 +38,7 @@ extension ClusterNode {
         return known.sorted().map { peer in
             NodeStatus.PeerStatus(
                 replica: peer, isAlive: gossip.isAlive(peer, within: settings.lease, at: now.instant),
-                isConnected: isConnected(peer), silentFor: gossip.silence(of: peer, at: now.instant),
+                isConnected: isConnected(peer), silentFor: gossip.timeSinceLastUpdate(of: peer, at: now.instant),
                 isProvedDead: peers.dead.contains(peer), gossipValues: gossip.values(of: peer),
                 isForgotten: records.value(RecordKey.forgotten(peer), at: now.wall) != nil,
                 incarnation: incarnation(of: peer))

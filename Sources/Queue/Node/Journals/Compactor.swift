@@ -46,9 +46,9 @@ struct Compactor: Sendable {
         guard mayBegin(at: turn.now.instant) else { return }
         for id in journals.all {
             guard let checkpoint = journals.usage(of: id)?.checkpointToCompact(at: turn.now.instant),
-                let replica = cluster.journals[id], replica.copy.retiredEnd == nil,
+                let replica = cluster.journals[id], replica.copy.retireFrameEnd == nil,
                 replica.copy.end >= checkpoint.upperBound,
-                replica.committed >= checkpoint.upperBound || cluster.settings.has(.compactUncommitted)
+                replica.committedOffset >= checkpoint.upperBound || cluster.settings.has(.compactUncommitted)
             else { continue }
             begin(id, at: turn.now.instant)
             journals[id]?.usage.beginCompaction(at: turn.now.instant)

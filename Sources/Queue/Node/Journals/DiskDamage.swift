@@ -6,18 +6,18 @@ internal import SMTP
 /// What is wrong with the journals on this disk, and the progress of salvaging them.
 struct DiskDamage: Sendable {
     /// Descriptions of the damage, shown by `status`.
-    private var reports: [String] = []
+    private var damageDescriptions: [String] = []
     /// When a peer last showed that this node's disk had gone back to an earlier state.
     private var revertedAt: Instant?
     /// The journals in which a read has failed since the process started.
     private var unreadable: Set<JournalID> = []
-    /// The damaged journals whose messages are being moved. `reaccepting` has the messages whose content is being read.
-    private(set) var journals: [JournalID] = []
-    private var reaccepting: [Ticket: MessageKey] = [:]
+    /// The damaged journals whose messages are being moved. `pendingSalvageReads` has the messages whose content is being read.
+    private(set) var journalsBeingSalvaged: [JournalID] = []
+    private var pendingSalvageReads: [Ticket: MessageKey] = [:]
     /// The accept records of the messages that are still to be moved.
-    private var accepts: [MessageID: AcceptRecord] = [:]
+    private var acceptRecordsToSalvage: [MessageID: AcceptRecord] = [:]
 
-    mutating func report(_ description: String) { reports.append(description) }
+    mutating func report(_ description: String) { damageDescriptions.append(description) }
     mutating func recordRevert(at now: Instant) { revertedAt = now }
 
     /// Returns true for a journal's first error.
@@ -29,7 +29,7 @@ struct DiskDamage: Sendable {
 
     func problems(at now: Instant) -> [Problem] {
         var problems: [Problem] = []
-        for line in reports {
+        for line in damageDescriptions {
             problems.append(
                 Problem(
                     .journalDamaged, severity: .warning, summary: line,
@@ -53,29 +53,29 @@ struct DiskDamage: Sendable {
 
     // MARK: Salvage
 
-    mutating func add(_ id: JournalID) { journals.append(id) }
-    mutating func keep(_ accept: AcceptRecord) { accepts[accept.id] = accept }
-    mutating func takeAccept(of id: MessageID) -> AcceptRecord? { accepts.removeValue(forKey: id) }
-    mutating func endRead(_ ticket: Ticket) -> MessageKey? { reaccepting.removeValue(forKey: ticket) }
+    mutating func add(_ id: JournalID) { journalsBeingSalvaged.append(id) }
+    mutating func keep(_ accept: AcceptRecord) { acceptRecordsToSalvage[accept.id] = accept }
+    mutating func takeAccept(of id: MessageID) -> AcceptRecord? { acceptRecordsToSalvage.removeValue(forKey: id) }
+    mutating func endRead(_ ticket: Ticket) -> MessageKey? { pendingSalvageReads.removeValue(forKey: ticket) }
 
     /// Begins to move the messages of damaged journals, once there is a journal to move them to.
-    mutating func beginMoving(
+    mutating func beginSalvage(
         _ queue: borrowing MessageQueue, _ journals: inout JournalTable, _ cluster: ClusterNode, _ turn: inout Turn
     ) {
-        for id in self.journals {
+        for id in self.journalsBeingSalvaged {
             for key in journals.unfinished(in: id, queue) {
                 let ticket = turn.makeTicket()
-                reaccepting[ticket] = key
+                pendingSalvageReads[ticket] = key
                 turn.emit(.readContent(ticket, queue.content(of: queue[key]), limit: .max))
             }
             // Clear the list, so that a later call does not read the messages again.
             journals[id]?.forgetMessages()
-            setAsideIfMoved(id, &journals, cluster, &turn)
+            setAsideIfSalvaged(id, &journals, cluster, &turn)
         }
     }
 
     /// Sets a damaged journal aside once all its messages are committed in other journals. Called after each commit.
-    mutating func setAsideIfMoved(
+    mutating func setAsideIfSalvaged(
         _ id: JournalID, _ journals: inout JournalTable, _ cluster: ClusterNode, _ turn: inout Turn
     ) {
         guard case .setAside(let moved) = journals[id]?.role, journals[id]?.unfinishedMessageCount == 0 else { return }
@@ -84,8 +84,8 @@ struct DiskDamage: Sendable {
         // Messages that an earlier process moved count as committed only once their new journal has been taken over.
         if journals.values.contains(where: { awaitsTakeover($0, cluster) }) { return }
         journals.remove(id)
-        self.journals.removeAll { $0 == id }
-        turn.emit(.cluster(.disk(.setAside(id))))
+        self.journalsBeingSalvaged.removeAll { $0 == id }
+        turn.emit(.cluster(.disk(.setAsideAsDamaged(id))))
     }
 
     /// Whether the journal had messages at start-up, and its takeover is not committed yet.
@@ -96,11 +96,13 @@ struct DiskDamage: Sendable {
     }
 
     mutating func reportLosses(in report: SalvageReport) {
-        for message in report.unreadable {
-            reports.append("message \(message): part of its content is damaged; it remains in the damaged file")
+        for message in report.messagesWithDamagedContent {
+            damageDescriptions.append(
+                "message \(message): part of its content is damaged; it remains in the damaged file")
         }
-        for message in report.lost {
-            reports.append("message \(message): its accept record is damaged; it remains in the damaged file")
+        for message in report.messagesWithLostAccept {
+            damageDescriptions.append(
+                "message \(message): its accept record is damaged; it remains in the damaged file")
         }
     }
 }

@@ -36,7 +36,9 @@ struct DiskSpace: Sendable {
     }
 
     /// Whether to discard kept mail for space: this disk is nearly too full for new mail, or another replica's disk already is.
-    func isShort(for journal: JournalID, _ cluster: ClusterNode, _ peers: SeenPeers, _ configuration: NodeConfiguration)
+    func shouldDiscardKeptMail(
+        for journal: JournalID, _ cluster: ClusterNode, _ peers: SeenPeers, _ configuration: NodeConfiguration
+    )
         -> Bool
     {
         return isLow

@@ -7,9 +7,9 @@ struct DiskStalls: Sendable {
     private(set) var since: [ReplicaID: Instant] = [:]
     private var lastGossipValue = ""
 
-    /// The new value for `Node.diskWaitKey`; nil if it has not changed.
-    mutating func publish(_ watch: DiskWatch) -> [UInt8]? {
-        let text = watch.isStalled ? Node.diskStalled : watch.expectedWait.map { "\($0.milliseconds)" } ?? ""
+    /// The new value for `Node.diskConditionGossipKey`; nil if it has not changed.
+    mutating func takeGossipUpdate(_ watch: DiskWatch) -> [UInt8]? {
+        let text = watch.isStalled ? Node.diskStalledGossipValue : watch.expectedWait.map { "\($0.milliseconds)" } ?? ""
         guard text != lastGossipValue else { return nil }
         lastGossipValue = text
         return Array(text.utf8)
@@ -28,8 +28,8 @@ struct DiskStalls: Sendable {
         disks.ownWriteLatency = watch.expectedWait ?? .zero
         disks.slowestWriteLatency = disks.ownWriteLatency
         for peer in peers {
-            guard let text = gossip.text(Node.diskWaitKey, of: peer) else { continue }
-            if text == Node.diskStalled {
+            guard let text = gossip.text(Node.diskConditionGossipKey, of: peer) else { continue }
+            if text == Node.diskStalledGossipValue {
                 disks.stalled.insert(peer)
             } else if let wait = UInt32(text) {
                 disks.slowestWriteLatency = max(disks.slowestWriteLatency, min(.milliseconds(wait), limit))

@@ -4,12 +4,12 @@ internal import Primitives
 ///
 /// It samples at each tick, so a write costs no more than setting a flag.
 struct DiskWatch: Sendable {
-    /// A disk counts as slow if `longWaitsUntilSlow` waits of at least `longWait` each have ended within the last `slowWindow`.
-    private static let longWait = Duration.milliseconds(500)
+    /// A disk counts as slow if `longWaitsUntilSlow` waits of at least `longWaitThreshold` each have ended within the last `slowDetectionWindow`.
+    private static let longWaitThreshold = Duration.milliseconds(500)
     private static let longWaitsUntilSlow = 3
-    private static let slowWindow = Duration.seconds(30)
+    private static let slowDetectionWindow = Duration.seconds(30)
     /// How long a report of a full disk stays valid. The disk thread repeats it every second.
-    private static let fullReportValidity = Duration.seconds(3)
+    private static let diskFullReportLifetime = Duration.seconds(3)
 
     /// The disk confirmed a write since the last sample.
     private var hasProgressed = false
@@ -18,14 +18,14 @@ struct DiskWatch: Sendable {
     /// When the disk was last reported full. Writes that wait for space do not make the disk count as slow or stalled.
     private var lastFull: Instant?
     /// How long writes have been pending without any of them completing.
-    private(set) var waited = Duration.zero
-    /// The part of `waited` that has passed since the disk thread last responded.
+    private(set) var writeStallDuration = Duration.zero
+    /// The part of `writeStallDuration` that has passed since the disk thread last responded.
     private(set) var unresponsiveDuration = Duration.zero
     /// The last sample that found the disk stalled.
     private(set) var lastStalled: Instant?
     private(set) var isStalled = false
     /// The last sample, if it found writes pending.
-    private var pendingAt: Instant?
+    private var lastSampleWithPendingWrites: Instant?
     /// The latest `longWaitsUntilSlow` long waits, oldest first.
     private var longWaits: [(length: Duration, end: Instant)] = []
 
@@ -37,42 +37,43 @@ struct DiskWatch: Sendable {
     static func stallLimit(lease: Duration) -> Duration { max(.seconds(8), lease * 4) }
 
     /// The median recent wait of a slow disk; nil if the disk is not slow.
-    var slowWait: Duration? {
+    var medianWaitIfSlow: Duration? {
         longWaits.count == DiskWatch.longWaitsUntilSlow
             ? longWaits.map(\.length).sorted()[DiskWatch.longWaitsUntilSlow / 2] : nil
     }
 
     /// The disk delay to allow for when claiming journals. A single very long wait counts too, so a node can start on a slow disk.
     var expectedWait: Duration? {
-        slowWait ?? longWaits.map(\.length).last { $0 >= DiskWatch.longWait * DiskWatch.longWaitsUntilSlow }
+        medianWaitIfSlow
+            ?? longWaits.map(\.length).last { $0 >= DiskWatch.longWaitThreshold * DiskWatch.longWaitsUntilSlow }
     }
 
     /// - Parameter interval: The longest normal time between two ticks. A longer gap means that the whole process was paused or
     ///   starved of CPU, so the excess is not counted against the disk.
     mutating func sample(isPending: Bool, interval: Duration, limit: Duration, at now: Instant) {
-        let isPending = isPending && lastFull.map { now - $0 > DiskWatch.fullReportValidity } ?? true
-        if let pendingAt, isPending, !hasProgressed {
-            let elapsed = min(now - pendingAt, interval)
-            waited += elapsed
+        let isPending = isPending && lastFull.map { now - $0 > DiskWatch.diskFullReportLifetime } ?? true
+        if let lastSampleWithPendingWrites, isPending, !hasProgressed {
+            let elapsed = min(now - lastSampleWithPendingWrites, interval)
+            writeStallDuration += elapsed
             unresponsiveDuration = hasResponded ? .zero : unresponsiveDuration + elapsed
         } else {
-            if waited >= DiskWatch.longWait, !isStalled {
-                longWaits = longWaits.suffix(DiskWatch.longWaitsUntilSlow - 1) + [(min(waited, limit), now)]
+            if writeStallDuration >= DiskWatch.longWaitThreshold, !isStalled {
+                longWaits = longWaits.suffix(DiskWatch.longWaitsUntilSlow - 1) + [(min(writeStallDuration, limit), now)]
             }
-            (waited, unresponsiveDuration) = (.zero, .zero)
+            (writeStallDuration, unresponsiveDuration) = (.zero, .zero)
         }
-        if let oldest = longWaits.first, now - oldest.end > DiskWatch.slowWindow { longWaits.removeFirst() }
-        pendingAt = isPending ? now : nil
+        if let oldest = longWaits.first, now - oldest.end > DiskWatch.slowDetectionWindow { longWaits.removeFirst() }
+        lastSampleWithPendingWrites = isPending ? now : nil
         (hasProgressed, hasResponded) = (false, false)
         isStalled = unresponsiveDuration >= limit
         if isStalled { lastStalled = now }
     }
 
     /// Whether the disk is so bad that the node should leave its journals to others, if they can take them.
-    func advisesWithdrawal(isWithdrawn: Bool, lease: Duration, at now: Instant) -> Bool {
+    func shouldGiveUpJournals(isWithdrawn: Bool, lease: Duration, at now: Instant) -> Bool {
         guard let lastStalled else { return false }
         // Replication resumes before the node rejoins, and tests the disk: if writes stall again, the node stays withdrawn.
-        if isWithdrawn { return now - lastStalled < lease || waited != .zero }
+        if isWithdrawn { return now - lastStalled < lease || writeStallDuration != .zero }
         // Wait one more lease: if the storage is shared, the other nodes announce their stalls by then, and no node withdraws.
         return unresponsiveDuration >= DiskWatch.stallLimit(lease: lease) + lease
     }
@@ -83,7 +84,7 @@ struct DiskWatch: Sendable {
             return Problem(
                 .diskStalled, severity: .degraded,
                 summary: isStalled
-                    ? "the disk has completed no write for \(unresponsiveDuration.short)"
+                    ? "the disk has completed no write for \(unresponsiveDuration.shortDescription)"
                     : "the disk was stalled and has not yet proved that it works",
                 effect: "the node accepts no mail (451) and stores no copies",
                 automaticAction: isWithdrawn
@@ -91,9 +92,9 @@ struct DiskWatch: Sendable {
                     : "hands its journals over if enough other nodes have working disks, and otherwise waits for the disk",
                 remedy: remedy)
         }
-        return slowWait.map { wait in
+        return medianWaitIfSlow.map { wait in
             Problem(
-                .diskSlow, severity: .warning, summary: "writes to the disk take \(wait.short) or more",
+                .diskSlow, severity: .warning, summary: "writes to the disk take \(wait.shortDescription) or more",
                 effect: "mail is accepted and delivered more slowly whenever a commit needs this disk",
                 automaticAction: "commits on the fastest majority of disks, and allows more time for takeovers",
                 remedy: remedy)

@@ -13,7 +13,7 @@ struct Draining: Sendable {
     private var releasedMessageCount = 0
 
     /// Removing messages from the index takes time, so beyond this budget further journals wait for the next turn.
-    var isPaused: Bool { releasedMessageCount >= QueueReview.slotsPerTurn }
+    var hasSpentHandoverBudget: Bool { releasedMessageCount >= QueueReview.slotsPerTurn }
 
     /// Returns false if the record has not changed.
     mutating func updateRequestRecord(_ new: [UInt8]?) -> Bool { exchange(&requestRecord, with: new) != new }

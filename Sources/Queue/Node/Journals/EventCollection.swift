@@ -8,17 +8,21 @@ struct EventCollection: Sendable {
     /// The journal's end when the next checkpoint became due. That checkpoint waits until `collectedOffset` reaches this offset.
     private var checkpointBarrierOffset: UInt64?
     /// The messages that finished after the offset `collectedOffset`, each with the journal's end at that moment.
-    private var finished = Deque<(end: UInt64, id: MessageID, size: UInt64)>()
+    private var uncollectedFinishedMessages = Deque<(end: UInt64, id: MessageID, size: UInt64)>()
 
     mutating func recordMailWithEvents() { hasMailWithEvents = true }
     mutating func resetBarrier() { checkpointBarrierOffset = nil }
-    mutating func recordFinished(_ id: MessageID, size: UInt64, at end: UInt64) { finished.append((end, id, size)) }
+    mutating func recordFinished(_ id: MessageID, size: UInt64, at end: UInt64) {
+        uncollectedFinishedMessages.append((end, id, size))
+    }
 
     /// Returns false if the collector has made no progress.
     mutating func advance(to end: UInt64) -> Bool {
         guard end > collectedOffset else { return false }
         collectedOffset = end
-        while let first = finished.first, first.end <= end { _ = finished.popFirst() }
+        while let first = uncollectedFinishedMessages.first, first.end <= end {
+            _ = uncollectedFinishedMessages.popFirst()
+        }
         return true
     }
 
@@ -26,8 +30,11 @@ struct EventCollection: Sendable {
     mutating func prepareCheckpoint(at end: UInt64, room: Int) -> [(id: MessageID, size: UInt64)]? {
         // Wait for a fixed offset, because the collector never catches up with the moving end of a busy journal.
         let awaited = checkpointBarrierOffset ?? end
-        let isReady = collectedOffset >= awaited && finished.count <= room
+        let isReady = collectedOffset >= awaited && uncollectedFinishedMessages.count <= room
         checkpointBarrierOffset = isReady ? nil : awaited
-        return isReady ? (0..<finished.count).map { (finished[$0].id, finished[$0].size) } : nil
+        return isReady
+            ? (0..<uncollectedFinishedMessages.count).map {
+                (uncollectedFinishedMessages[$0].id, uncollectedFinishedMessages[$0].size)
+            } : nil
     }
 }

@@ -12,7 +12,7 @@ struct Healer: Sendable {
         case copy(to: ReplicaID)
         case abandonCopy
         /// Give a complete copy of this size a vote.
-        case add(ReplicaID, to: [ReplicaID], ByteCount)
+        case promoteCopy(ReplicaID, to: [ReplicaID], ByteCount)
         case shrink(to: [ReplicaID])
     }
 
@@ -22,8 +22,8 @@ struct Healer: Sendable {
         fileprivate let placement: Placement
         fileprivate let mayReplicateSingleCopy: Bool
         fileprivate var copying: [JournalID]
-        fileprivate var hasRoom = true
-        fileprivate var loads: [ReplicaID: UInt64]?
+        fileprivate var mayStartMoreCopies = true
+        fileprivate var journalCountsByDisk: [ReplicaID: UInt64]?
     }
 
     private var pace = HealingPace()
@@ -31,8 +31,8 @@ struct Healer: Sendable {
     private var pausedUntil = Instant(nanoseconds: .min)
 
     private static let maximumConcurrentCopies = 128
-    /// Copying even a small journal takes several heartbeats, so an owner copies up to 1/`healingRounds` of its journals at once.
-    private static let healingRounds = 16
+    /// Copying even a small journal takes several heartbeats, so an owner copies up to 1/`concurrentCopyDivisor` of its journals at once.
+    private static let concurrentCopyDivisor = 16
 
     func isDue(at now: Instant) -> Bool { now >= pausedUntil }
 
@@ -57,10 +57,10 @@ struct Healer: Sendable {
         for id: JournalID, successor: ReplicaID?, in pass: inout Pass, _ journals: JournalTable, _ cluster: ClusterNode,
         _ now: Now
     ) -> Step? {
-        guard let owner = cluster.journals[id]?.owner, mayChange(owner, cluster) else { return nil }
+        guard let owner = cluster.journals[id]?.owner, mayChangeReplicaSet(owner, cluster) else { return nil }
         let placement = pass.placement
         // Older releases assume that a journal which was opened with one replica never gets more.
-        let mayGrow = pass.mayReplicateSingleCopy || cluster.journals[id]?.copy.isSetShrunk == true
+        let mayGrow = pass.mayReplicateSingleCopy || cluster.journals[id]?.copy.hasReplicaSetShrunk == true
         func findLack() -> Placement.ReplicaVacancy? {
             placement.vacancy(of: owner.replicas, successor: successor, maySingleGrow: mayGrow)
         }
@@ -68,25 +68,26 @@ struct Healer: Sendable {
             guard let lack = findLack(), placement.isCandidate(joining) else { return .abandonCopy }
             // Remove the lost member before adding the new one. Otherwise, if the new one failed too, only two of four replicas
             // would be left, which is no majority.
-            let isNext = owner.replicas.count < placement.replicas || lack.isMove
+            let isNext = owner.replicas.count < placement.wantedReplicaCount || lack.isOldCopyIntact
             let set = isNext ? owner.replicas + [joining] : lack.remainingReplicas
-            guard owner.isJoined(at: now.instant) || cluster.settings.has(.joiningVotes),
+            guard owner.isJoiningReplicaReady(at: now.instant) || cluster.settings.has(.joiningVotes),
                 placement.isSafeReplicaSet(set, owner)
             else {
                 return nil
             }
-            return isNext ? .add(joining, to: owner.replicas, ByteCount(bytes: owner.committed)) : .shrink(to: set)
+            return isNext
+                ? .promoteCopy(joining, to: owner.replicas, ByteCount(bytes: owner.committedOffset)) : .shrink(to: set)
         }
-        if let surplus = placement.surplus(of: owner.replicas, successor: successor) {
+        if let surplus = placement.surplusReplica(of: owner.replicas, successor: successor) {
             let rest = owner.replicas.filter { $0 != surplus }
             if placement.isSafeReplicaSet(rest, owner) { return .shrink(to: rest) }
         }
-        guard pass.hasRoom, let lack = findLack() else { return nil }
-        pass.hasRoom = mayCopy(id, beside: pass.copying, owned: pass.owned.count, journals, cluster)
-        guard pass.hasRoom else { return nil }
+        guard pass.mayStartMoreCopies, let lack = findLack() else { return nil }
+        pass.mayStartMoreCopies = mayCopy(id, beside: pass.copying, owned: pass.owned.count, journals, cluster)
+        guard pass.mayStartMoreCopies else { return nil }
         let next = placement.replacement(for: lack, owner, successor: successor) {
-            let loads = pass.loads ?? cluster.journalLoads
-            pass.loads = loads
+            let loads = pass.journalCountsByDisk ?? cluster.journalCountsByDisk
+            pass.journalCountsByDisk = loads
             return loads
         }
         guard let next else { return nil }
@@ -99,18 +100,20 @@ struct Healer: Sendable {
         _ id: JournalID, beside copying: [JournalID], owned: Int, _ journals: JournalTable, _ cluster: ClusterNode
     ) -> Bool {
         if copying.isEmpty { return true }
-        guard copying.count < min(owned / Self.healingRounds, Self.maximumConcurrentCopies) else { return false }
+        guard copying.count < min(owned / Self.concurrentCopyDivisor, Self.maximumConcurrentCopies) else {
+            return false
+        }
         let bytes = (copying + [id]).reduce(0) { $0 + (journals.usage(of: $1)?.compactedSize ?? journals.end(of: $1)) }
         return bytes <= cluster.settings.healRate / 4
     }
 
     private func isEligibleForHealing(_ id: JournalID, _ journals: JournalTable, _ cluster: ClusterNode) -> Bool {
         cluster.settings.has(.changeInTakeover)
-            ? journals.isOwned(id) : cluster.isActive(id) && !journals.isFinished(id)
+            ? journals.isOwned(id) : cluster.isActiveOwner(id) && !journals.isFinished(id)
     }
 
-    private func mayChange(_ owner: JournalOwner, _ cluster: ClusterNode) -> Bool {
-        if cluster.settings.has(.changeInTakeover) { return owner.phase != .retiring && owner.isChangeCommitted }
+    private func mayChangeReplicaSet(_ owner: JournalOwner, _ cluster: ClusterNode) -> Bool {
+        if cluster.settings.has(.changeInTakeover) { return owner.phase != .retiring && owner.isReplicaSetCommitted }
         return cluster.settings.has(.changesTogether) ? owner.phase == .active : owner.mayChangeReplicaSet
     }
 }

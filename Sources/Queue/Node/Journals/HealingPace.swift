@@ -29,7 +29,7 @@ struct HealingPace: Sendable {
             rateShare = 1
         }
         guard acceptCount >= previousHistogram.count + HealingPace.minimumSampleSize else { return rateShare != before }
-        let slow = accepts.since(previousHistogram).quantile(0.95)
+        let slow = accepts.subtracting(previousHistogram).quantile(0.95)
         previousHistogram = accepts
         if !isCopying {
             baselineLatency = baselineLatency.map { $0 * 0.9 + slow * 0.1 } ?? slow

@@ -10,25 +10,25 @@ enum CommitAction: Sendable {
     case tookOver
     case accepted(MessageKey, since: Instant, LogEvent.Accepted)
     /// A piece of a stream has become durable.
-    case piece(StreamID, bytes: UInt64)
+    case streamPieceDurable(StreamID, bytes: UInt64)
     case attempt(ConnectionID, transaction: UInt64)
-    case outcome(MessageKey, OutcomeRecord, DeliveryFacts, notice: MessageKey?, PendingAnswer?)
-    indirect case command(MessageKey, Command.Verb, CommandRecord, PendingAnswer?)
-    indirect case keptMessageCount(MessageKey, Record, PendingAnswer?)
+    case outcome(MessageKey, OutcomeRecord, DeliveryLogDetails, notice: MessageKey?, PendingCommandAnswer?)
+    indirect case command(MessageKey, Command.Verb, CommandRecord, PendingCommandAnswer?)
+    indirect case keptMessageCount(MessageKey, Record, PendingCommandAnswer?)
     case cursor(Ticket)
     case nothing
 }
 
 /// A command's ticket, and the answer to give once the command's frame is committed.
-struct PendingAnswer: Sendable {
+struct PendingCommandAnswer: Sendable {
     let ticket: Ticket
     let answer: CommandAnswer
 }
 
 /// The details of a delivery that are logged, but not stored in its outcome frame.
-struct DeliveryFacts: Sendable {
-    var queued = Duration.zero
-    var transaction = Duration.zero
+struct DeliveryLogDetails: Sendable {
+    var queueDuration = Duration.zero
+    var transactionDuration = Duration.zero
     /// The mailbox provider of all recipients; nil if it has to be looked up.
     var provider: ProviderID?
 }
@@ -44,10 +44,10 @@ struct HeldJournal: Sendable {
         case owner
         /// A single node's damaged journal. It takes no frames, and its messages are accepted again into another journal. The
         /// damaged journal is removed once that other journal is committed up to `moved`.
-        case setAside(moved: MovedTo?)
+        case setAside(moved: SalvageTarget?)
     }
 
-    struct MovedTo: Sendable {
+    struct SalvageTarget: Sendable {
         let journal: JournalID
         let end: UInt64
     }
@@ -64,7 +64,7 @@ struct HeldJournal: Sendable {
 
     let id: JournalID
     /// The index in `RecentAccepts` of the node that opened the journal.
-    private(set) var accepterIndex = 0
+    private(set) var acceptingNodeIndex = 0
     /// The offset up to which the journal's accepts are recorded in `RecentAccepts`.
     private(set) var recordedAcceptsEnd: UInt64 = 0
     /// Whether this copy has the `retire` frame, which proves that all its accepts were committed.
@@ -79,19 +79,19 @@ struct HeldJournal: Sendable {
     /// The frames appended in this turn, which are passed to the core in one batch.
     var unwritten: [UInt8] = []
     /// The messages whose accept frames are in `unwritten`.
-    var accepts: [MessageKey] = []
+    var unwrittenAccepts: [MessageKey] = []
     /// Whether `unwritten` contains a frame that the core must interpret too.
     var hasClusterFrames = false
     /// The end offsets of the uncommitted frames, and the action that awaits each.
     var uncommittedFrameEnds = Deque<UInt64>()
-    var pending = Deque<CommitAction>()
+    var pendingCommitActions = Deque<CommitAction>()
     var unfinishedMessageCount = 0
     /// The number of finished messages that are kept until their upstream confirms delivery (`KeptMail`).
     var keptMessageCount = 0
-    var answered = AnsweredOffsets()
+    var clientReplyOffsets = ClientReplyOffsets()
     var usage = JournalUsage()
     var events = EventCollection()
-    var producer = Producer()
+    var producer = JournalProducerState()
     private(set) var openStreams = 0
     /// Whether the journal is closed to new mail from clients.
     private(set) var isSealed = false
@@ -101,13 +101,13 @@ struct HeldJournal: Sendable {
     /// Whether this node has completed the takeover and scheduled the journal's messages.
     private(set) var isTakenOver = false
     /// When this node became the owner, and how the previous ownership ended.
-    private(set) var wonAt = Instant(nanoseconds: 0)
-    private(set) var predecessor = Predecessor.gone
+    private(set) var ownedSince = Instant(nanoseconds: 0)
+    private(set) var predecessor = PreviousOwnerExit.gone
     /// The name of the node that wrote the journal's last epoch.
     private(set) var lastWriter = ""
     /// The messages whose submissions this node rejected when it lost the journal. They remain in this node's copy, but clients may
     /// have resubmitted them.
-    private(set) var refused: Set<MessageID> = []
+    private(set) var refusedSubmissions: Set<MessageID> = []
     /// The previous owner's name, kept until the first delivery after the takeover is logged.
     private(set) var reclaimedFrom: String?
 
@@ -119,7 +119,7 @@ struct HeldJournal: Sendable {
     var isOwned: Bool { if case .owner = role { true } else { false } }
 
     /// Accounts for a frame of `count` bytes that was just added to `unwritten`.
-    mutating func append(_ count: Int) {
+    mutating func countAppendedFrame(_ count: Int) {
         precondition(isOwned, "only an owner appends")
         end += UInt64(count)
         uncommittedFrameEnds.append(end)
@@ -129,13 +129,13 @@ struct HeldJournal: Sendable {
         defer {
             // Keep only a small buffer for a sealed journal: it gets only short frames, and there may be many such journals.
             unwritten.removeAll(keepingCapacity: unwritten.capacity <= (isSealed ? 16 << 10 : 1 << 20))
-            accepts = []
+            unwrittenAccepts = []
             hasClusterFrames = false
         }
         // Return an exact-size copy of the bytes, because they may stay in memory for a long time. The buffer keeps its capacity.
         return Unwritten(
             bytes: unwritten.withUnsafeBytes { Array(copying: $0[...]) }, start: end - UInt64(unwritten.count),
-            accepts: accepts, hasClusterFrames: hasClusterFrames
+            accepts: unwrittenAccepts, hasClusterFrames: hasClusterFrames
         )
     }
 
@@ -149,7 +149,7 @@ struct HeldJournal: Sendable {
 
     // MARK: What frames show
 
-    mutating func setAccepter(_ index: Int) { accepterIndex = index }
+    mutating func setAcceptingNodeIndex(_ index: Int) { acceptingNodeIndex = index }
     mutating func recordAccepts(upTo end: UInt64) { recordedAcceptsEnd = end }
     mutating func recordWriter(_ node: String) { lastWriter = node }
     mutating func seal() { isSealed = true }
@@ -163,20 +163,20 @@ struct HeldJournal: Sendable {
 
     // MARK: Ownership
 
-    mutating func own(epoch: UInt64, end: UInt64, after predecessor: Predecessor, at now: Instant) {
+    mutating func own(epoch: UInt64, end: UInt64, after predecessor: PreviousOwnerExit, at now: Instant) {
         role = .owner
         self.epoch = epoch
         self.end = end
         appliedOffset = 0
         // Reset an earlier epoch's collection barrier: it does not cover the messages that finished under other owners since.
         events.resetBarrier()
-        wonAt = now
+        ownedSince = now
         self.predecessor = predecessor
     }
 
     mutating func completeTakeover() {
         isTakenOver = true
-        refused = []
+        refusedSubmissions = []
         usage.discardUnreferencedBodies()
     }
 
@@ -191,12 +191,12 @@ struct HeldJournal: Sendable {
     }
 
     /// Removes the action of the oldest frame whose commit this node will not see.
-    mutating func abandonPending() -> CommitAction? {
+    mutating func popAbandonedCommitAction() -> CommitAction? {
         _ = uncommittedFrameEnds.popFirst()
-        return pending.popFirst()
+        return pendingCommitActions.popFirst()
     }
 
-    mutating func recordRefusal(of message: MessageID) { refused.insert(message) }
+    mutating func recordRefusal(of message: MessageID) { refusedSubmissions.insert(message) }
 
     mutating func disown() {
         role = .replica
@@ -212,8 +212,8 @@ struct HeldJournal: Sendable {
         isSealed = false
         hasRetireFrame = false
         isTakenOver = false
-        usage.restart()
-        answered.forgetFrames()
+        usage.resetForRescan()
+        clientReplyOffsets.resetJournaledOffset()
     }
 
     mutating func advanceScan(to offset: UInt64) { scan?.scannedOffset = offset }
@@ -228,7 +228,7 @@ struct HeldJournal: Sendable {
     }
 
     /// One message has left this damaged journal.
-    mutating func recordMove(to target: MovedTo) {
+    mutating func recordSalvagedMessage(to target: SalvageTarget) {
         unfinishedMessageCount -= 1
         role = .setAside(moved: target)
     }

@@ -7,7 +7,7 @@ internal import SMTP
 /// The messages of each journal, and their removal from the index.
 extension JournalTable {
     func unfinished(in id: JournalID, _ queue: borrowing MessageQueue) -> [MessageKey] {
-        indexed(in: id, queue).filter { !queue[$0].isOnlyKept }
+        indexed(in: id, queue).filter { !queue[$0].isFinishedButKept }
     }
 
     /// The unfinished and the kept messages.
@@ -16,19 +16,19 @@ extension JournalTable {
     }
 
     mutating func forgetMessages(
-        of id: JournalID, _ queue: inout MessageQueue, _ waits: inout Waits, _ kept: inout KeptMail, _ now: Now
+        of id: JournalID, _ queue: inout MessageQueue, _ waits: inout WaitingMail, _ kept: inout KeptMail, _ now: Now
     ) {
         for key in indexed(in: id, queue) { forget(key, &queue, &waits, &kept, now) }
         self[id]?.forgetMessages()
     }
 
     mutating func forget(
-        _ key: MessageKey, _ queue: inout MessageQueue, _ waits: inout Waits, _ kept: inout KeptMail, _ now: Now
+        _ key: MessageKey, _ queue: inout MessageQueue, _ waits: inout WaitingMail, _ kept: inout KeptMail, _ now: Now
     ) {
-        if queue[key].keptCount > 0 {
+        if queue[key].keptRecipientCount > 0 {
             for position in queue[key].recipients.indices { kept.stopKeeping(position, of: key, in: &queue) }
         }
-        kept.setOnlyKept(false, key, &queue, &self)
+        kept.setFinishedButKept(false, key, &queue, &self)
         waits.unpark(key, in: &queue, now)
         let journal = queue[key].journal
         countFinished(size: queue[key].size, in: journal)
@@ -36,11 +36,11 @@ extension JournalTable {
     }
 
     mutating func forgetIfFinished(
-        _ key: MessageKey, _ queue: inout MessageQueue, _ waits: inout Waits, _ kept: inout KeptMail, _ now: Now
+        _ key: MessageKey, _ queue: inout MessageQueue, _ waits: inout WaitingMail, _ kept: inout KeptMail, _ now: Now
     ) {
         guard queue[key].unfinishedRecipientCount == 0 else { return }
-        if queue[key].keptCount > 0 {
-            kept.setOnlyKept(true, key, &queue, &self)
+        if queue[key].keptRecipientCount > 0 {
+            kept.setFinishedButKept(true, key, &queue, &self)
         } else {
             forget(key, &queue, &waits, &kept, now)
         }
@@ -49,9 +49,9 @@ extension JournalTable {
     /// Applies a checkpoint. If the copy has gaps, which may hide outcomes, removes the messages that the checkpoint does not list.
     mutating func fold(
         checkpoint frame: ScannedFrame, retained: [MessageID], of id: JournalID, _ queue: inout MessageQueue,
-        _ waits: inout Waits, _ kept: inout KeptMail, _ turn: Turn
+        _ waits: inout WaitingMail, _ kept: inout KeptMail, _ turn: Turn
     ) {
-        if self[id]?.usage.hasGaps == true, !turn.has(.checkpointIgnored) {
+        if self[id]?.usage.hasGaps == true, !turn.isMutationEnabled(.checkpointIgnored) {
             let retained = Set(retained)
             for key in indexed(in: id, queue) where !retained.contains(queue[key].id) {
                 forget(key, &queue, &waits, &kept, turn.now)
@@ -63,7 +63,7 @@ extension JournalTable {
 
     mutating func fold(
         _ command: CommandRecord, _ verb: Command.Verb, in id: JournalID, upstream: String = "",
-        _ queue: inout MessageQueue, _ waits: inout Waits, _ kept: inout KeptMail, _ now: Now
+        _ queue: inout MessageQueue, _ waits: inout WaitingMail, _ kept: inout KeptMail, _ now: Now
     ) {
         guard let key = queue.key(of: command.message), queue[key].journal == id else { return }
         if command.restorableUntil != nil { queue.recordCancellation(of: key) }
@@ -85,8 +85,9 @@ extension JournalTable {
         return !cluster.gossip.isAlive(owner, within: cluster.settings.lease, at: now.instant)
     }
 
-    func statuses(at now: Now, _ cluster: ClusterNode, _ pastCommits: PastCommits) -> [NodeStatus.JournalStatus] {
-        let live = Set(cluster.live(at: now.instant))
+    func statuses(at now: Now, _ cluster: ClusterNode, _ pastCommits: ReplicaLagDetector) -> [NodeStatus.JournalStatus]
+    {
+        let live = Set(cluster.liveNodes(at: now.instant))
         return all.sorted().compactMap { id in
             self[id].map { .init($0, in: cluster, live: live, pastCommits, at: now) }
         }

@@ -18,14 +18,14 @@ struct JournalTable: Sendable {
     private(set) var replicasHaveSpace = true
     /// The next journal for new mail, which is opened in advance, and when it was opened.
     private(set) var upcoming: JournalID?
-    private(set) var openedAt = Instant(nanoseconds: 0)
-    /// The journals with frames not yet passed to `ClusterNode`. `hasWritten` says whether any frames were passed in this turn.
-    private(set) var unwritten: [JournalID] = []
-    private(set) var hasWritten = false
-    private var lastScan: UInt64 = 0
+    private(set) var upcomingOpenedAt = Instant(nanoseconds: 0)
+    /// The journals with frames not yet passed to `ClusterNode`. `hasWrittenThisTurn` says whether any frames were passed in this turn.
+    private(set) var journalsWithUnwrittenFrames: [JournalID] = []
+    private(set) var hasWrittenThisTurn = false
+    private var lastScanNumber: UInt64 = 0
     /// The journals whose producers are paused. Every try checks this, and it is nearly always empty.
     private var paused: Set<JournalID> = []
-    private let layout = AddressOnly()
+    private let layout = InPlaceAccessMarker()
 
     var values: [HeldJournal] { keys.map { held[$0] } }
 
@@ -98,14 +98,14 @@ struct JournalTable: Sendable {
         replicasHaveSpace = true
     }
 
-    mutating func recordWrite() { hasWritten = true }
-    mutating func endTurn() { hasWritten = false }
+    mutating func recordWrite() { hasWrittenThisTurn = true }
+    mutating func endTurn() { hasWrittenThisTurn = false }
 
     // MARK: The journal for new mail
 
     mutating func addUpcoming(_ id: JournalID, at now: Instant) {
         self[id] = HeldJournal(id)
-        (upcoming, openedAt) = (id, now)
+        (upcoming, upcomingOpenedAt) = (id, now)
     }
 
     mutating func switchToUpcoming() {
@@ -117,10 +117,10 @@ struct JournalTable: Sendable {
 
     /// Starts rebuilding a journal's index from its file up to `end`. Returns the scan's number.
     mutating func beginScan(of id: JournalID, upTo end: UInt64) -> UInt64 {
-        lastScan += 1
-        let scan = HeldJournal.Scan(number: lastScan, end: end)
+        lastScanNumber += 1
+        let scan = HeldJournal.Scan(number: lastScanNumber, end: end)
         self[id]?.scan = scan
-        return lastScan
+        return lastScanNumber
     }
 
     // MARK: Producers
@@ -131,7 +131,7 @@ struct JournalTable: Sendable {
 
     func isPaused(_ id: JournalID) -> Bool { !paused.isEmpty && paused.contains(id) }
 
-    mutating func setCursor(_ cursor: CursorRecord, of id: JournalID) {
+    mutating func setCursor(_ cursor: ProducerCursorRecord, of id: JournalID) {
         let key = key(id)
         held[key].producer.advance(to: cursor)
         if cursor.isPaused { paused.insert(id) } else { paused.remove(id) }
@@ -140,7 +140,7 @@ struct JournalTable: Sendable {
     /// Clears the producer's state before the journal's frames are read again.
     mutating func forgetCursor(of id: JournalID) {
         let key = key(id)
-        held[key].producer = Producer(initialCursor: held[key].producer.initialCursor)
+        held[key].producer = JournalProducerState(initialCursor: held[key].producer.initialCursor)
         paused.remove(id)
     }
 
@@ -195,13 +195,13 @@ struct JournalTable: Sendable {
         let key = key(id)
         let before = held[key].unwritten.count
         try encode(held[key].epoch, held[key].end, &held[key].unwritten)
-        held[key].append(held[key].unwritten.count - before)
-        if unwritten.last != id { unwritten.append(id) }
+        held[key].countAppendedFrame(held[key].unwritten.count - before)
+        if journalsWithUnwrittenFrames.last != id { journalsWithUnwrittenFrames.append(id) }
         return held[key].end
     }
 
     mutating func followCommit(_ id: JournalID, by pending: consuming CommitAction) {
-        held[key(id)].pending.append(pending)
+        held[key(id)].pendingCommitActions.append(pending)
     }
 
     /// Makes the frame that ends at `end` and all later frames count as committed together, once the last of them is committed.
@@ -214,11 +214,13 @@ struct JournalTable: Sendable {
     }
 
     /// Notes an accept in the unwritten frames, so that its message can later be sent from memory.
-    mutating func recordAccept(of message: MessageKey, in id: JournalID) { held[key(id)].accepts.append(message) }
+    mutating func recordAccept(of message: MessageKey, in id: JournalID) {
+        held[key(id)].unwrittenAccepts.append(message)
+    }
 
     mutating func recordClusterFrame(in id: JournalID) { held[key(id)].hasClusterFrames = true }
 
-    mutating func popUnwritten() -> JournalID? { unwritten.popLast() }
+    mutating func popUnwritten() -> JournalID? { journalsWithUnwrittenFrames.popLast() }
 
     mutating func takeUnwritten(of id: JournalID) -> HeldJournal.Unwritten? {
         index(id).map { held[keys[$0]].takeUnwritten() }
@@ -235,7 +237,7 @@ struct JournalTable: Sendable {
         let key = keys[index]
         guard let end = held[key].uncommittedFrameEnds.first, end <= held[key].appliedOffset else { return nil }
         _ = held[key].uncommittedFrameEnds.popFirst()
-        return held[key].pending.popFirst()
+        return held[key].pendingCommitActions.popFirst()
     }
 
     /// Adds a message that was just put into the queue.
@@ -256,15 +258,15 @@ struct JournalTable: Sendable {
         held[key].usage.finish(size: size)
     }
 
-    mutating func withAnsweredOffsets<Value>(in id: JournalID, _ body: (inout AnsweredOffsets) -> Value) -> Value {
-        body(&held[key(id)].answered)
+    mutating func withAnsweredOffsets<Value>(in id: JournalID, _ body: (inout ClientReplyOffsets) -> Value) -> Value {
+        body(&held[key(id)].clientReplyOffsets)
     }
 
     func unfinishedCount(in id: JournalID) -> Int { held[key(id)].unfinishedMessageCount }
 
     func retainedCount(in id: JournalID) -> Int { held[key(id)].retainedMessageCount }
 
-    mutating func countKept(_ change: Int, in id: JournalID) {
+    mutating func adjustKeptCount(_ change: Int, in id: JournalID) {
         let key = key(id)
         held[key].keptMessageCount += change
         held[key].unfinishedMessageCount -= change
@@ -280,7 +282,8 @@ struct JournalTable: Sendable {
         let key = keys[index]
         guard held[key].isSealed, held[key].retainedMessageCount == 0, held[key].openStreams == 0 else { return false }
         // While the index is being rebuilt, its counts are incomplete.
-        return held[key].pending.isEmpty && held[key].scan == nil && held[key].producer.cursor.value.isEmpty
+        return held[key].pendingCommitActions.isEmpty && held[key].scan == nil
+            && held[key].producer.cursor.value.isEmpty
     }
 
     func isOwned(_ id: JournalID) -> Bool { index(id).map { held[keys[$0]].isOwned } ?? false }
@@ -295,13 +298,13 @@ struct JournalTable: Sendable {
     mutating func recordAccept(endingAt end: UInt64, in id: JournalID) -> Int? {
         guard let index = index(id), end > held[keys[index]].recordedAcceptsEnd else { return nil }
         held[keys[index]].recordAccepts(upTo: end)
-        return held[keys[index]].accepterIndex
+        return held[keys[index]].acceptingNodeIndex
     }
 
     func end(of id: JournalID) -> UInt64 { held[key(id)].end }
 
     /// The appended bytes that are uncommitted or not yet on this node's disk, and therefore still in memory.
-    func backlog(of id: JournalID, stored: UInt64) -> UInt64 {
+    func backlogBytes(of id: JournalID, stored: UInt64) -> UInt64 {
         let key = key(id)
         return held[key].end - min(held[key].appliedOffset, stored)
     }
@@ -325,13 +328,13 @@ struct JournalTable: Sendable {
     }
 
     /// Whether the journal needs a checkpoint. Replicas keep these timers too, so that a takeover does not delay the checkpoint.
-    mutating func reviewCheckpoint(
+    mutating func checkIfCheckpointIsDue(
         _ id: JournalID, _ cluster: ClusterNode, _ diskSpace: DiskSpace, _ configuration: NodeConfiguration, _ now: Now
     ) -> Bool {
         guard var usage = usage(of: id), usage.finishedBytes > 0 else { return false }
         defer { self[id]?.usage = usage }
         let replica = cluster.journals[id]
-        return usage.review(
+        return usage.checkIfCheckpointIsDue(
             configuration.compaction, isSealed: self[id]?.isSealed == true, isDiskLow: diskSpace.isLow,
             end: replica?.copy.end ?? 0, owner: replica?.owner, at: now.instant)
     }

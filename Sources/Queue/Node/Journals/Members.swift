@@ -26,12 +26,12 @@ struct Members: Sendable {
         hasMajority = 2 * alive.intersection(names).count > Set(names).count
     }
 
-    mutating func read(_ records: borrowing ClusterRecords, about disks: [ReplicaID], at now: WallTime) {
+    mutating func loadRemovals(_ records: borrowing ClusterRecords, about disks: [ReplicaID], at now: WallTime) {
         leaving = Set(
             disks.filter { records.value(Node.removalKey($0.node), at: now) == Array($0.disk.description.utf8) })
         forgottenNames = Set(
-            records.records(prefix: RecordKey.forgotten, at: now).compactMap {
-                $0.key.removing(prefix: RecordKey.forgotten)?.split(atLast: "/")?.before
+            records.records(prefix: RecordKey.forgottenDiskPrefix, at: now).compactMap {
+                $0.key.removing(prefix: RecordKey.forgottenDiskPrefix)?.split(atLast: "/")?.before
             })
     }
 
@@ -45,12 +45,12 @@ struct Members: Sendable {
     mutating func review(_ cluster: inout ClusterNode, _ records: ClusterRecords, _ peers: SeenPeers, _ now: Now) {
         let disks = cluster.otherNodes + [cluster.settings.me]
         cluster.publishGossip(Members.gossipKey, Members.announcement(of: disks))
-        recount(cluster, peers)
-        read(records, about: disks, at: now.wall)
+        recountMajority(cluster, peers)
+        loadRemovals(records, about: disks, at: now.wall)
         place(in: cluster.zones)
     }
 
-    mutating func recount(_ cluster: ClusterNode, _ peers: SeenPeers) {
+    mutating func recountMajority(_ cluster: ClusterNode, _ peers: SeenPeers) {
         let alive =
             peers.alive.filter { cluster.incarnation(of: $0) != nil || cluster.gossip.hasVersionChanged($0) } + [
                 cluster.settings.me

@@ -7,60 +7,62 @@ internal import SMTP
 extension Node {
     /// Passes an event to the core and handles its effects. Requests for I/O are forwarded to the host.
     mutating func run(_ event: ClusterEvent) {
-        if !journals.unwritten.isEmpty { flushAppendedFrames() }
-        carryOut(cluster.handle(event, at: now.instant))
+        if !journals.journalsWithUnwrittenFrames.isEmpty { flushAppendedFrames() }
+        perform(cluster.handle(event, at: now.instant))
     }
 
-    mutating func carryOut(_ clusterEffects: [ClusterEffect]) {
-        for effect in clusterEffects { carryOut(effect) }
+    mutating func perform(_ clusterEffects: [ClusterEffect]) {
+        for effect in clusterEffects { perform(effect) }
     }
 
-    private mutating func carryOut(_ effect: ClusterEffect) {
+    private mutating func perform(_ effect: ClusterEffect) {
         switch effect {
         case .request(let request): turn.emit(.cluster(request))
-        case .won(let journal, let epoch, _, let predecessor): becomeOwner(journal, epoch, predecessor)
+        case .ownershipWon(let journal, let epoch, _, let predecessor): becomeOwner(journal, epoch, predecessor)
         case .committed(let journal, _, let offset): handleCommit(journal, upTo: offset)
-        case .lost(let journal, let epoch, let reason): loseOwnership(journal, epoch, reason)
+        case .ownershipLost(let journal, let epoch, let reason): loseOwnership(journal, epoch, reason)
         case .replicated(let journal, _, let bytes, let frames): applyReplicatedFrames(journal, bytes, frames)
         case .truncated(let journal, let end): scanAgain(journal, upTo: end)
         case .retired(let journal): removeRetired(journal)
         case .lateOutcome(let outcome): lateOutcomeReceived(outcome)
-        case .died(let peer): handleDeath(peer)
-        case .reverted(let witness):
+        case .peerDied(let peer): handleDeath(peer)
+        case .ownDiskReverted(let witness):
             cluster.recordRevertTime(now.wall)
             damage.recordRevert(at: now.instant)
             turn.log(.diskReverted(witness: witness))
-        case .asked(let peer, let ask): turn.emit(.asked(peer, ask))
-        case .answered(let peer, let answer): turn.emit(.answered(peer, answer))
+        case .requestReceived(let peer, let ask): turn.emit(.asked(peer, ask))
+        case .answerReceived(let peer, let answer): turn.emit(.answered(peer, answer))
         }
     }
 
     /// Flushes the frames appended in this turn, in one message to each replica.
     package mutating func endTurn(at time: Now, into effects: inout [NodeEffect]) {
-        guard journals.hasWritten || !journals.unwritten.isEmpty else { return }
+        guard journals.hasWrittenThisTurn || !journals.journalsWithUnwrittenFrames.isEmpty else { return }
         turn.advance(to: time)
-        turn.exchange(&effects)
-        defer { turn.exchange(&effects) }
-        outbound.reports.endTurn()
+        turn.swapEffectBuffer(&effects)
+        defer { turn.swapEffectBuffer(&effects) }
+        outbound.reportComposer.endTurn()
         run(.flush)
         journals.endTurn()
     }
 
     // MARK: Owning
 
-    private mutating func becomeOwner(_ id: JournalID, _ epoch: UInt64, _ predecessor: Predecessor) {
+    private mutating func becomeOwner(_ id: JournalID, _ epoch: UInt64, _ predecessor: PreviousOwnerExit) {
         journals.add(id)
         guard let replica = cluster.journals[id] else { return }
         journals[id]?.own(epoch: epoch, end: replica.copy.end, after: predecessor, at: turn.now.instant)
         if replica.copy.isEmpty {
-            journals[id]?.setAccepter(duplicates.accepts.accepterIndex(of: configuration.replica))
-            let open = OpenRecord(
+            journals[id]?.setAcceptingNodeIndex(duplicates.accepts.accepterIndex(of: configuration.replica))
+            let open = JournalOpenRecord(
                 cluster: configuration.cluster, origin: configuration.replica, replicas: replica.replicas,
                 time: now.wall)
             appendClusterFrame(.open(open), to: id, then: .opened)
         } else {
             // Only the first owner's commits answered clients.
-            if replica.copy.lastEpoch == 1 { journals[id]?.answered.observe(upTo: replica.committedWhenCaughtUp) }
+            if replica.copy.lastEpoch == 1 {
+                journals[id]?.clientReplyOffsets.observe(upTo: replica.committedWhenCaughtUp)
+            }
             // A takeover seals the journal.
             journals[id]?.seal()
             if let set = replica.owner?.replicas, set != replica.replicas {
@@ -73,7 +75,7 @@ extension Node {
 
     /// Handles the loss of a journal: rejects its uncommitted submissions, stops its transactions, and rebuilds its
     /// index from the copy.
-    private mutating func loseOwnership(_ id: JournalID, _ epoch: UInt64, _ reason: LossReason) {
+    private mutating func loseOwnership(_ id: JournalID, _ epoch: UInt64, _ reason: OwnershipLossReason) {
         guard journals.isOwned(id), journals[id]?.epoch == epoch else { return }
         if reason == .released {
             turn.log(.handedOver(id, epoch: epoch))
@@ -88,7 +90,7 @@ extension Node {
         }
         journals[id]?.discardUnwritten()
         for stream in arrivals.end(in: id) { turn.emit(.streamLost(stream)) }
-        while let pending = journals[id]?.abandonPending() { abandon(pending, in: id, epoch) }
+        while let pending = journals[id]?.popAbandonedCommitAction() { abandon(pending, in: id, epoch) }
         orphanTransactions(of: id, epoch)
         journals.disown(id)
         if reason != .buried, let end = journals[id]?.end { scanAgain(id, upTo: end) }
@@ -100,7 +102,7 @@ extension Node {
         switch pending {
         case .accepted(let key, _, _):
             guard queue.contains(key), let ticket = queue[key].takeTicket() else { return }
-            if has(.acceptWhenLost) { return turn.emit(.answer(ticket, .queued(queue[key].id))) }
+            if isMutationEnabled(.acceptWhenLost) { return turn.emit(.answer(ticket, .queued(queue[key].id))) }
             let reply = Reply(451, 4, 3, 2, "The message could not be stored on enough cluster nodes, send it again")
             turn.emit(.answer(ticket, .refused(reply)))
             let message = queue[key].id
@@ -110,8 +112,8 @@ extension Node {
             if let pendingAnswer { turn.emit(.commandAnswer(pendingAnswer.ticket, .undecided)) }
         case .command(_, _, _, let pendingAnswer), .keptMessageCount(_, _, let pendingAnswer):
             if let pendingAnswer { turn.emit(.commandAnswer(pendingAnswer.ticket, .undecided)) }
-        case .cursor(let ticket): turn.emit(.recorded(ticket, refused: "The journal has changed its owner"))
-        case .opened, .tookOver, .piece, .attempt, .nothing: break
+        case .cursor(let ticket): turn.emit(.writeAnswer(ticket, refused: "The journal has changed its owner"))
+        case .opened, .tookOver, .streamPieceDurable, .attempt, .nothing: break
         }
     }
 
@@ -122,7 +124,7 @@ extension Node {
         journals.remove(id)
         transfers.forget(id)
         duplicates.possibleDuplicates.removeTwins(in: id)
-        turn.log(.retired(id))
+        turn.log(.journalRetired(id))
     }
 
     // MARK: Peers
@@ -132,7 +134,7 @@ extension Node {
         // A dead process sends no late outcomes, so stop waiting for them.
         for id in journals.all where journals[id]?.predecessor == .released(peer) {
             journals[id]?.forgetPredecessor()
-            guard cluster.isActive(id) else { continue }
+            guard cluster.isActiveOwner(id) else { continue }
             for key in journals.unfinished(in: id, queue) where queue.contains(key) && queue.hasOpenAttempt(key) {
                 for position in queue.recipientsWithOpenAttempt(key) {
                     queue[key].wait(position, until: now.instant)
@@ -143,14 +145,14 @@ extension Node {
     }
 
     /// Updates the set of live peers from gossip, and logs the changes.
-    mutating func watchPeers() {
+    mutating func updateLivePeers() {
         // A former disk of this node is not a peer.
-        let live = Set(cluster.live(at: now.instant).filter { $0.node != configuration.replica.node })
-        if peers.update(live: live, &turn) { members.recount(cluster, peers) }
+        let live = Set(cluster.liveNodes(at: now.instant).filter { $0.node != configuration.replica.node })
+        if peers.update(live: live, &turn) { members.recountMajority(cluster, peers) }
     }
 
     /// The nodes that gossip reports alive, including this one.
-    package func live(at now: Now) -> [ReplicaID] { cluster.live(at: now.instant) }
+    package func live(at now: Now) -> [ReplicaID] { cluster.liveNodes(at: now.instant) }
 
     package func address(of peer: ReplicaID) -> String? {
         gossipValue("address", of: peer).map { String(decoding: $0, as: UTF8.self) }

@@ -6,7 +6,7 @@ extension Node {
     /// Whether the formats introduced with this cluster version may be written.
     package func mayWrite(_ version: UInt32) -> Bool { versions.mayWrite(version) }
 
-    package var activeVersion: UInt32 { versions.gate.active }
+    package var activeVersion: UInt32 { versions.gate.activeVersion }
 
     package var wantedCopies: Int { configuration.replicas }
 
@@ -15,11 +15,11 @@ extension Node {
     /// `baton cluster finalize`: requires every node to have announced support for the version, including nodes that are down but
     /// not forgotten. `reason` records who asked for it, and why.
     mutating func finalize(_ ticket: Ticket, _ version: UInt32, reason: [UInt8]) {
-        guard version > versions.gate.active else { return turn.emit(.recorded(ticket, refused: nil)) }
+        guard version > versions.gate.activeVersion else { return turn.emit(.writeAnswer(ticket, refused: nil)) }
         if let refusal = versions.refusalToFinalize(version, isCutOff: isInMinority, cluster, records, now) {
-            return turn.emit(.recorded(ticket, refused: refusal))
+            return turn.emit(.writeAnswer(ticket, refused: refusal))
         }
-        record(ticket, [RecordWrite(key: RecordKey.version(version), value: reason)], by: "")
+        writeRecords(ticket, [RecordWrite(key: RecordKey.version(version), value: reason)], by: "")
     }
 
     // MARK: Adopting a version
@@ -27,7 +27,7 @@ extension Node {
     /// Takes the next step towards a finalized version: marks the disk, or activates the version. Called on each heartbeat, and
     /// when the cluster records, the disk's mark or a peer's version change.
     mutating func advanceClusterVersion() {
-        guard versions.gate.active < versions.gate.readable.upperBound else { return }
+        guard versions.gate.activeVersion < versions.gate.readableVersions.upperBound else { return }
         versions.noticeExistingCluster(&cluster, &turn)
         if recovery.isOver, versions.isAutomaticVersionDue(cluster, records, configuration, now) {
             writeInternalRecords([
@@ -38,8 +38,8 @@ extension Node {
         versions.advance(cluster, records, configuration, &turn)
     }
 
-    mutating func diskMarked(_ version: UInt32) {
-        versions.recordMark(version)
+    mutating func diskVersionStored(_ version: UInt32) {
+        versions.recordDiskVersion(version)
         versions.announce(&cluster)
         advanceClusterVersion()
     }

@@ -26,7 +26,7 @@ extension Node {
         guard compactor.beginReview(at: now.instant) else { return }
         var budget = Node.checkpointsPerReview
         for id in journals.all
-        where journals.reviewCheckpoint(id, cluster, diskSpace, configuration, now) && budget > 0
+        where journals.checkIfCheckpointIsDue(id, cluster, diskSpace, configuration, now) && budget > 0
             && mayAppendCheckpoint(to: id)
         {
             appendCheckpoint(to: id)
@@ -48,19 +48,23 @@ extension Node {
 
     /// Whether a journal on this disk may still hold a message that was finished at the last `.compactJournals`.
     package var isCompactionPending: Bool {
-        journals.values.contains { $0.usage.isUrgent || ($0.usage.checkpoint != nil && !$0.usage.isCompacted) }
+        journals.values.contains {
+            $0.usage.needsUrgentCheckpoint || ($0.usage.checkpoint != nil && !$0.usage.isCompacted)
+        }
     }
 
     // MARK: Checkpoints
 
     private func mayAppendCheckpoint(to id: JournalID) -> Bool {
-        guard mayWrite(2) || has(.checkpointUnfinalized), state == .serving, cluster.isActive(id),
+        guard mayWrite(2) || isMutationEnabled(.checkpointUnfinalized), state == .serving, cluster.isActiveOwner(id),
             let held = journals[id]
         else { return false }
         // The index must be complete, and no message may be half written: the checkpoint could not list it.
-        guard held.isOwned, held.scan == nil, held.openStreams == 0 || has(.checkpointInStream) else { return false }
+        guard held.isOwned, held.scan == nil, held.openStreams == 0 || isMutationEnabled(.checkpointInStream) else {
+            return false
+        }
         // Keep salvaged messages' new frames until the damaged journal is set aside: after a restart they override the old ones.
-        return damage.journals.isEmpty
+        return damage.journalsBeingSalvaged.isEmpty
             && held.retainedMessageCount <= configuration.compaction.maximumCheckpointMessages
     }
 
@@ -71,7 +75,7 @@ extension Node {
         var retained = Set(journals.indexed(in: id, queue).map { queue[$0].id })
         let unfinished = retained.count
         retained.formUnion(uncollected.map(\.id))
-        if !usage.isUrgent, journals[id]?.isSealed == false {
+        if !usage.needsUrgentCheckpoint, journals[id]?.isSealed == false {
             // Retain recent accepts, from which a restarted node recognises resubmissions. Never list a message that an earlier
             // checkpoint dropped: a replica with its accept, but a gap in place of its outcome, would take it for unfinished.
             let recent = duplicates.accepts.recentMessageIDs(
@@ -80,7 +84,7 @@ extension Node {
         }
         // Compaction drops the attempts that implied it.
         journals.appendAnswered(upTo: journals.withAnsweredOffsets(in: id) { $0.end }, to: id, versions)
-        journals.repeatCursor(of: id, turn)
+        journals.reappendProducerCursor(of: id, turn)
         let start = journals.end(of: id)
         let end = journals.append(.checkpoint(retained: retained.sorted()), to: id, then: .nothing)
         journals[id]?.usage.recordCheckpoint(start..<end, listsFinished: retained.count > unfinished)

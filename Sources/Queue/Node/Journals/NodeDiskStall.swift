@@ -5,8 +5,8 @@ internal import Primitives
 /// them. It rejoins when the disk works again (`protocol.md`, 'Slow and stalled disks').
 extension Node {
     /// The gossip key for a disk's condition: `stalled`, or a slow disk's wait in milliseconds. Empty or absent otherwise.
-    package static let diskWaitKey = "disk-wait"
-    package static let diskStalled = "stalled"
+    package static let diskConditionGossipKey = "disk-wait"
+    package static let diskStalledGossipValue = "stalled"
 
     mutating func watchDisks() {
         let limit = DiskWatch.stallLimit(lease: configuration.lease)
@@ -15,11 +15,13 @@ extension Node {
             isPending: cluster.isWaitingForDisk(), interval: cluster.settings.heartbeatInterval, limit: limit,
             at: now.instant)
         if diskWatch.isStalled != wasStalled { turn.log(wasStalled ? .diskResumed : .diskStalled) }
-        if let value = diskStalls.publish(diskWatch) { cluster.publishGossip(Node.diskWaitKey, value) }
+        if let value = diskStalls.takeGossipUpdate(diskWatch) {
+            cluster.publishGossip(Node.diskConditionGossipKey, value)
+        }
 
         var disks = DiskStalls.conditions(
             of: configuration.replica, diskWatch, peers: peers.alive, cluster.gossip, limit: limit)
-        disks.suspendsLeaseRenewals = shouldWithdraw(stalled: disks.stalled)
+        disks.suspendsLeaseRenewals = shouldGiveUpJournals(stalled: disks.stalled)
         cluster.adapt(to: disks)
         diskStalls.update(stalled: disks.stalled, at: now.instant)
         if disks.suspendsLeaseRenewals, state == .serving {
@@ -31,9 +33,9 @@ extension Node {
         }
     }
 
-    private func shouldWithdraw(stalled: Set<ReplicaID>) -> Bool {
+    private func shouldGiveUpJournals(stalled: Set<ReplicaID>) -> Bool {
         let isWithdrawn = cluster.settings.disks.suspendsLeaseRenewals
-        guard diskWatch.advisesWithdrawal(isWithdrawn: isWithdrawn, lease: configuration.lease, at: now.instant)
+        guard diskWatch.shouldGiveUpJournals(isWithdrawn: isWithdrawn, lease: configuration.lease, at: now.instant)
         else { return false }
         let working = peers.alive.subtracting(stalled)
         return configuration.replicas > 1 && working.count > configuration.replicas / 2

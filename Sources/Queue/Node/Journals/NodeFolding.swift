@@ -12,7 +12,9 @@ extension Node {
         switch frame.record {
         case .accept(let accept):
             fold(accept, in: id, frame: frame.offset)
-            if !accept.cursor.isEmpty { journals.setCursor(CursorRecord(accept.cursor), of: id) }
+            if !accept.producerCursor.isEmpty {
+                journals.setCursor(ProducerCursorRecord(accept.producerCursor), of: id)
+            }
             // A former owner may have died before it sent the 250.
             let isFormer = frame.header.epoch < cluster.promisedEpoch(of: id)
             if duplicates.recordAccept(
@@ -28,9 +30,11 @@ extension Node {
         case .outcome(let outcome):
             for result in outcome.results where cluster.lateOutcomes.count > 0 {
                 cluster.dropLateOutcome(
-                    of: outcome.message, recipient: result.recipient, in: id, before: frame.header.epoch)
+                    of: outcome.message, recipient: result.recipientIndex, in: id, before: frame.header.epoch)
             }
-            if let key = queue.key(of: outcome.message), queue[key].journal == id, !has(.outcomesForgotten) {
+            if let key = queue.key(of: outcome.message), queue[key].journal == id,
+                !isMutationEnabled(.outcomesForgotten)
+            {
                 fold(outcome, of: key)
             }
             if let notice = outcome.notice { fold(notice, in: id) }
@@ -38,12 +42,12 @@ extension Node {
                 transfers.resetTakeoverHistory(of: id)
             }
         case .hold(let command):
-            if !has(.holdsForgotten) { journals.fold(command, .hold, in: id, &queue, &waits, &kept, now) }
+            if !isMutationEnabled(.holdsForgotten) { journals.fold(command, .hold, in: id, &queue, &waits, &kept, now) }
         case .release(let command): journals.fold(command, .release, in: id, &queue, &waits, &kept, now)
         case .cancel(let command):
             journals.fold(command, .cancel, in: id, &queue, &waits, &kept, now)
             // A client that got 451 must be able to retry. Check the reason, because an operator can be named `baton` too.
-            if command.by == Node.systemActorName, command.reason == Node.uncommittedReason {
+            if command.issuedBy == Node.systemActorName, command.reason == Node.uncommittedReason {
                 duplicates.accepts.forget(command.message)
             }
         case .takeover(let takeover):
@@ -53,13 +57,13 @@ extension Node {
             // A takeover seals the journal.
             journals[id]?.seal()
             for key in journals.unfinished(in: id, queue) where queue.hasOpenAttempt(key) {
-                if !has(.uncertainUnlisted) { queue[key].markUncertain() }
+                if !isMutationEnabled(.uncertainUnlisted) { queue[key].markUncertain() }
             }
         case .seal: journals[id]?.seal()
         case .open(let open):
             transfers.resetTakeoverHistory(of: id)
             journals[id]?.recordWriter(open.origin.node)
-            journals[id]?.setAccepter(duplicates.accepts.accepterIndex(of: open.origin))
+            journals[id]?.setAcceptingNodeIndex(duplicates.accepts.accepterIndex(of: open.origin))
         case .redirect(let command, let upstream):
             journals.fold(command, .redirect, in: id, upstream: upstream, &queue, &waits, &kept, now)
         case .discard(let command), .deferral(let command), .resend(let command, _):
@@ -70,7 +74,7 @@ extension Node {
         case .checkpoint(let retained):
             journals.fold(checkpoint: frame, retained: retained, of: id, &queue, &waits, &kept, turn)
         case .cursor(let cursor): journals.setCursor(cursor, of: id)
-        case .answered(let offset): journals[id]?.answered.record(upTo: offset)
+        case .answered(let offset): journals[id]?.clientReplyOffsets.record(upTo: offset)
         case .uncertain(let command): duplicates.fold(uncertain: command.message, &queue)
         case .gap: journals[id]?.usage.recordGap()
         case .body: journals[id]?.usage.adjustUnreferencedBodyCount(1)
@@ -86,17 +90,17 @@ extension Node {
         }
         // A second accept of an id can only be a copy that was moved out of a damaged journal.
         if let known = queue.key(of: accept.id) { journals.forget(known, &queue, &waits, &kept, now) }
-        var message = Message(accept, in: id, runs: accept.content.runs, frame: frame, at: now)
+        var message = Message(accept, in: id, runs: accept.content.byteRanges, frame: frame, at: now)
         message.markCommitted()
         // It is unknown whether `delivery.uncertain` was applied before the process ended, so apply it again.
-        if accept.isUncertain { message.reopenAttempts() }
+        if accept.mayHaveBeenDelivered { message.reopenAttempts() }
         _ = insert(message, accept)
     }
 
     private mutating func fold(_ outcome: OutcomeRecord, of key: MessageKey) {
-        for var result in outcome.results where Int(result.recipient) < queue[key].recipients.count {
-            let position = Int(result.recipient)
-            if has(.triesForgotten) { result.tries = 0 }
+        for var result in outcome.results where Int(result.recipientIndex) < queue[key].recipients.count {
+            let position = Int(result.recipientIndex)
+            if isMutationEnabled(.triesForgotten) { result.attemptCount = 0 }
             queue[key].fold(result, from: outcome.upstream)
             switch result.status {
             case .delivered:
@@ -104,7 +108,7 @@ extension Node {
                 if result.isKeptForResend { keep(position, of: key, for: outcome.upstream, since: outcome.time) }
             case .failed, .expired: break
             case .deferred, .notSent, .unanswered:
-                let due = configuration.dueInstant(result.due, decidedAt: outcome.time, now)
+                let due = configuration.dueInstant(result.retryAt, decidedAt: outcome.time, now)
                 queue[key].fold(deferral: result, from: outcome.upstream, until: due, outbound.lanes)
             }
         }
@@ -117,9 +121,9 @@ extension Node {
 }
 
 extension AcceptRecord.Content {
-    var runs: [ContentPiece] {
+    var byteRanges: [ContentPiece] {
         switch self {
-        case .range(let offset, let count): [ContentPiece(offset: offset, count: UInt32(count))]
+        case .range(let offset, let count): [ContentPiece(offset: offset, byteCount: UInt32(count))]
         case .pieces(_, let pieces): pieces
         case .inline: preconditionFailure("recovery reads where contents are, not the contents")
         }

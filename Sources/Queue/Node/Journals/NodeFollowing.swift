@@ -15,7 +15,8 @@ extension Node {
             range = range.upperBound..<range.upperBound + frame.storedLength
             guard let scanned = Frame.decodeWithoutContent(bytes, in: range, of: id, at: frame.offset) else {
                 turn.emit(
-                    .cluster(.stop("journal \(id): the frame at \(frame.offset) is complete but cannot be decoded")))
+                    .cluster(
+                        .exitProcess("journal \(id): the frame at \(frame.offset) is complete but cannot be decoded")))
                 return
             }
             if journals.isBeingScanned(id) {
@@ -53,14 +54,14 @@ extension Node {
         guard scan.scannedOffset == scan.end else {
             turn.emit(
                 .cluster(
-                    .stop("journal \(id): only \(scan.scannedOffset) of \(scan.end) bytes on disk are readable"))
+                    .exitProcess("journal \(id): only \(scan.scannedOffset) of \(scan.end) bytes on disk are readable"))
             )
             return
         }
         journals[id]?.endScan()
         for frame in scan.framesReplicatedDuringScan { fold(frame, of: id) }
         // The takeover may have been committed during the scan.
-        if cluster.isActive(id) { completeTakeover(id) }
+        if cluster.isActiveOwner(id) { completeTakeover(id) }
     }
 
 }

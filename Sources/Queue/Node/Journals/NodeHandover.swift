@@ -11,7 +11,7 @@ extension Node {
             guard state == .serving, journals.current != nil else { return drain() }
             turn.emit(.drainRequested(record))
         } else if state == .draining || state == .drained {
-            resume()
+            cancelDrain()
         } else {
             turn.emit(.admitSessions)
         }
@@ -22,13 +22,13 @@ extension Node {
         state = .draining
         stopTakingWork()
         turn.emit(.drainSessions)
-        handOver()
+        handOverIdleJournals()
     }
 
     /// Announces the new state, claims no more journals, and frees the connections that are not in use.
     mutating func stopTakingWork() {
         publishState()
-        run(.mayClaim(false))
+        run(.setClaimsEnabled(false))
         for key in outbound.lanes.indices.flatMap({ outbound.lanes[$0].pool.idle }) {
             outbound.close(key, &queue, &router, &turn)
         }
@@ -39,7 +39,7 @@ extension Node {
     mutating func sessionsEnded() {
         guard state == .draining else { return }
         draining.endSessions()
-        handOver()
+        handOverIdleJournals()
     }
 
     /// Aborts the transactions that have not sent the final dot, and releases the journals. For a transaction whose final dot is
@@ -48,10 +48,10 @@ extension Node {
         guard state == .draining else { return }
         draining.timeOut()
         outbound.interruptBeforeDot(&turn)
-        handOver()
+        handOverIdleJournals()
     }
 
-    mutating func resume() {
+    mutating func cancelDrain() {
         guard state == .draining || state == .drained else { return }
         draining.cancel()
         turn.emit(.admitSessions)
@@ -61,8 +61,8 @@ extension Node {
     mutating func serveAgain() {
         state = .serving
         publishState()
-        run(.mayClaim(true))
-        for id in journals.all where cluster.isActive(id) {
+        run(.setClaimsEnabled(true))
+        for id in journals.all where cluster.isActiveOwner(id) {
             for key in journals.unfinished(in: id, queue) { queue.schedule(key) }
         }
         beginDueTries()
@@ -71,18 +71,19 @@ extension Node {
 
     /// Releases every journal with nothing in flight. The node is drained when it owns none. If a claim sent before the drain wins
     /// a journal later, that journal is released too.
-    mutating func handOver() {
+    mutating func handOverIdleJournals() {
         guard state == .draining || state == .drained || state == .stalled else { return }
         let busy = outbound.busyJournals(queue, ignoringSentDots: draining.isOverdue)
-        for id in journals.all where !draining.isPaused {
+        for id in journals.all where !draining.hasSpentHandoverBudget {
             guard let held = journals[id], held.isOwned else { continue }
             let isQuiet =
-                cluster.isActive(held.id) && held.pending.isEmpty && held.openStreams == 0 && !busy.contains(id)
+                cluster.isActiveOwner(held.id) && held.pendingCommitActions.isEmpty && held.openStreams == 0
+                && !busy.contains(id)
                 && (id != journals.current || draining.haveSessionsEnded || state == .stalled)
             guard isQuiet else { continue }
-            if !held.answered.isRecorded, state == .draining, !draining.isOverdue, !diskSpace.isLow {
-                journals.appendAnswered(upTo: held.answered.end, to: id, versions)
-                guard journals[id]?.pending.isEmpty == true else { continue }
+            if !held.clientReplyOffsets.isRecorded, state == .draining, !draining.isOverdue, !diskSpace.isLow {
+                journals.appendAnswered(upTo: held.clientReplyOffsets.end, to: id, versions)
+                guard journals[id]?.pendingCommitActions.isEmpty == true else { continue }
             }
             draining.countReleased(held.retainedMessageCount)
             run(.release(id))

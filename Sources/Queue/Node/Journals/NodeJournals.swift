@@ -10,13 +10,14 @@ extension Node {
     /// Ensures that there is, or soon will be, a journal for new mail, by switching to the upcoming one or opening one.
     mutating func ensureCurrentJournal() {
         guard state == .serving, recovery.isOver else { return }
-        if journals.current == nil, let next = journals.upcoming, cluster.isActive(next) {
+        if journals.current == nil, let next = journals.upcoming, cluster.isActiveOwner(next) {
             journals.switchToUpcoming()
             journals.checkReplicaSpace(cluster)
-            damage.beginMoving(queue, &journals, cluster, &turn)
+            damage.beginSalvage(queue, &journals, cluster, &turn)
         }
         if let next = journals.upcoming, !journals.isOwned(next),
-            now.instant - journals.openedAt > Node.openingTimeout + cluster.settings.disks.extraGrantTimeout * 2
+            now.instant - journals.upcomingOpenedAt > Node.journalOpenTimeout + cluster.settings.disks.extraGrantTimeout
+                * 2
         {
             // The upcoming journal's replicas are not responding, so try other ones. If that journal opens later, it is retired.
             journals.dropUpcoming()
@@ -25,7 +26,7 @@ extension Node {
         if let current = journals.current {
             // Replace a journal that has permanently lost a copy, but only if a full set of live replicas is available.
             guard cluster.hasLostReplica(current), let replicas = replicasForNewJournal(now),
-                Set(cluster.live(at: now.instant)).isSuperset(of: replicas)
+                Set(cluster.liveNodes(at: now.instant)).isSuperset(of: replicas)
             else { return }
         }
         openJournal()
@@ -41,11 +42,12 @@ extension Node {
 
     /// The replica set for a journal opened now; nil while too few nodes are known or alive (`protocol.md`, 'Opening').
     func replicasForNewJournal(_ now: Now) -> [ReplicaID]? {
-        let live = Set(cluster.live(at: now.instant))
-        // Check this first: without a majority this function runs after every event, and `journalLoads` visits every journal.
+        let live = Set(cluster.liveNodes(at: now.instant))
+        // Check this first: without a majority this function runs after every event, and `journalCountsByDisk` visits every journal.
         guard live.count > configuration.replicas / 2 else { return nil }
-        return placement(at: now).newSet(
-            live: live, loads: cluster.journalLoads, zones: cluster.zones, awaitsForgotten: has(.forgottenAwaited))
+        return placement(at: now).newReplicaSet(
+            live: live, loads: cluster.journalCountsByDisk, zones: cluster.zones,
+            awaitsForgotten: isMutationEnabled(.forgottenAwaited))
     }
 
     func gossipText(_ key: String, of peer: ReplicaID) -> String? {
@@ -60,7 +62,7 @@ extension Node {
         cluster.publishGossip("zone", Array(configuration.zone.utf8))
         // No peer reads this key, but status has shown it under `says` since 0.1.0.
         cluster.publishGossip("envelope", Array("1".utf8))
-        cluster.publishGossip(Node.lastAcceptsKey, Array("1".utf8))
+        cluster.publishGossip(Node.lastAcceptsGossipKey, Array("1".utf8))
     }
 
     // MARK: Appending
@@ -78,7 +80,7 @@ extension Node {
             guard let new = journals.takeUnwritten(of: id), !new.bytes.isEmpty else { continue }
             queue.cache(new.bytes, at: new.start, for: new.accepts, now.instant)
             journals.recordWrite()
-            carryOut(cluster.handle(.append(id, new.bytes, hasClusterFrames: new.hasClusterFrames), at: now.instant))
+            perform(cluster.handle(.append(id, new.bytes, hasClusterFrames: new.hasClusterFrames), at: now.instant))
         }
     }
 
@@ -89,7 +91,7 @@ extension Node {
         journals.recordCommit(id, upTo: offset)
         while let pending = journals.popCommitted(of: id) { performCommitAction(pending, in: id) }
         retireIfFinished(id)
-        for damaged in damage.journals { damage.setAsideIfMoved(damaged, &journals, cluster, &turn) }
+        for damaged in damage.journalsBeingSalvaged { damage.setAsideIfSalvaged(damaged, &journals, cluster, &turn) }
     }
 
     private mutating func performCommitAction(_ pending: CommitAction, in id: JournalID) {
@@ -97,9 +99,9 @@ extension Node {
         case .opened: handleJournalOpened(id)
         case .tookOver: completeTakeover(id)
         case .accepted(let key, let since, let logEvent): acceptCommitted(key, since: since, logEvent)
-        case .piece(let stream, let bytes): turn.emit(.streamDurable(stream, bytes: bytes))
+        case .streamPieceDurable(let stream, let bytes): turn.emit(.streamDurable(stream, bytes: bytes))
         case .attempt(let connection, let transaction):
-            guard outbound.commitAttempt(of: transaction, at: now.instant) else { return }
+            guard outbound.recordAttemptCommit(of: transaction, at: now.instant) else { return }
             turn.emit(.attemptCommitted(connection, transaction: transaction))
         case .outcome(let key, let record, let facts, let notice, let ticket):
             outcomeCommitted(key, record, facts, notice: notice, ticket)
@@ -108,13 +110,13 @@ extension Node {
         case .keptMessageCount(let key, let record, let pendingAnswer): keptCommitted(key, record, pendingAnswer)
         case .cursor(let ticket):
             journals[id]?.producer.endRequest()
-            turn.emit(.recorded(ticket, refused: nil))
+            turn.emit(.writeAnswer(ticket, refused: nil))
         case .nothing: break
         }
     }
 
     private mutating func handleJournalOpened(_ id: JournalID) {
-        turn.log(.opened(id))
+        turn.log(.journalOpened(id))
         ensureCurrentJournal()
         if let current = journals.current, current != id { rollIfFull() }
         journals.appendFirstCursor(to: id, &queue)
@@ -134,7 +136,7 @@ extension Node {
         if journals.upcoming == nil, end >= limit / 4 * 3 || unfinished >= mostUnfinished / 4 * 3 {
             openJournal()
         }
-        guard let next = journals.upcoming, cluster.isActive(next),
+        guard let next = journals.upcoming, cluster.isActiveOwner(next),
             end >= limit || unfinished >= mostUnfinished || cluster.hasLostReplica(id)
         else { return }
         journals.switchToUpcoming()
@@ -146,14 +148,15 @@ extension Node {
     mutating func sealIfUnused(_ id: JournalID) {
         guard id != journals.current, id != journals.upcoming, let journal = journals[id], !journal.isSealed,
             journal.openStreams == 0,
-            cluster.isActive(id)
+            cluster.isActiveOwner(id)
         else { return }
         journals[id]?.seal()
         appendClusterFrame(.seal, to: id)
     }
 
     mutating func retireIfFinished(_ id: JournalID) {
-        guard journals.isFinished(id) || (has(.retireUnfinished) && id != journals.current), cluster.isActive(id),
+        guard journals.isFinished(id) || (isMutationEnabled(.retireUnfinished) && id != journals.current),
+            cluster.isActiveOwner(id),
             journals.isCollected(id, records, turn)
         else {
             return

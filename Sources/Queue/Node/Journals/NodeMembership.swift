@@ -7,7 +7,7 @@ extension Node {
     /// The key of the record that moves a node's copies away. Its value is the disk's id, so a later disk is not affected.
     package static func removalKey(_ node: String) -> String { "remove/\(node)" }
 
-    package static func prefixOfForgottenDisks(of node: String) -> String { "\(RecordKey.forgotten)\(node)/" }
+    package static func prefixOfForgottenDisks(of node: String) -> String { "\(RecordKey.forgottenDiskPrefix)\(node)/" }
 
     /// Whether this node may have missed a confirmed change, such as a revocation. A standalone node ignores former peers.
     var isInMinority: Bool {
@@ -16,19 +16,19 @@ extension Node {
 
     /// `baton node forget`: removes all disks of the named node from the cluster, except a live one that is not being removed.
     mutating func forget(_ ticket: Ticket, _ node: String, acceptsLoss: Bool) {
-        func refuse(_ reason: String) { turn.emit(.recorded(ticket, refused: reason)) }
+        func refuse(_ reason: String) { turn.emit(.writeAnswer(ticket, refused: reason)) }
         let known = cluster.knownDisks.filter { $0.node == node }
         guard !known.isEmpty else { return refuse("\(replica.node) has never met \(node); ask another node") }
-        let disks = known.subtracting(Set(cluster.live(at: now.instant)).subtracting(members.leaving)).sorted()
+        let disks = known.subtracting(Set(cluster.liveNodes(at: now.instant)).subtracting(members.leaving)).sorted()
         guard !disks.isEmpty else { return refuse("\(node) is still running; run: baton node remove \(node)") }
-        guard members.hasMajority || acceptsLoss || has(.minorityForgets) else {
+        guard members.hasMajority || acceptsLoss || isMutationEnabled(.minorityForgets) else {
             return refuse("nothing was done, because this node reaches no majority; see baton status")
         }
         var writes = disks.map { RecordWrite(key: RecordKey.forgotten($0), value: Array("forgotten".utf8)) }
         if !members.leaving.isDisjoint(with: disks) {
             writes += [Node.removalKey(node), RecordKey.drain(node)].map { RecordWrite(key: $0, value: nil) }
         }
-        record(ticket, writes, by: "", ignoringDeadNodes: acceptsLoss)
+        writeRecords(ticket, writes, by: "", ignoringDeadNodes: acceptsLoss)
     }
 }
 
@@ -40,12 +40,13 @@ extension Node {
     private static let lostDiskRecordValue = Array("given up".utf8)
 
     mutating func declareDisksLost(_ ticket: Ticket, _ disks: [ReplicaID]) {
-        let live = cluster.live(at: now.instant)
+        let live = cluster.liveNodes(at: now.instant)
         if let alive = disks.first(where: live.contains) {
-            return turn.emit(.recorded(ticket, refused: "\(alive.node) is still running, so its copies are not lost"))
+            return turn.emit(
+                .writeAnswer(ticket, refused: "\(alive.node) is still running, so its copies are not lost"))
         }
         let writes = disks.map { RecordWrite(key: RecordKey.forgotten($0), value: Node.lostDiskRecordValue) }
-        record(ticket, writes, by: "", ignoringDeadNodes: true)
+        writeRecords(ticket, writes, by: "", ignoringDeadNodes: true)
     }
 
     /// Tells the core which disks were given up. This is read from cluster records, so it survives restarts and reaches
@@ -62,7 +63,7 @@ extension Node {
 
 extension Node {
     /// Messages whose last attempt has no outcome in this node's copies of these journals: they may have been delivered.
-    package func undecidedMessages(in ids: Set<JournalID>) -> [MessageID] {
+    package func possiblyDeliveredMessages(in ids: Set<JournalID>) -> [MessageID] {
         ids.flatMap { journals.unfinished(in: $0, queue) }.filter { queue.hasOpenAttempt($0) }
             .map { queue[$0].id }.sorted()
     }

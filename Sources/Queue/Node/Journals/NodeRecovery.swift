@@ -33,7 +33,7 @@ extension Node {
     /// - Parameter readAgain: Passes all frames once more, to salvage messages from a damaged file.
     package mutating func finishRecovery(
         journal id: JournalID, scan: ScanResult, readAgain: ((ScannedFrame) -> Void) throws -> Void
-    ) rethrows -> Repair {
+    ) rethrows -> JournalFileRepair {
         let (repair, salvaged) = try recovery.planRepair(
             of: id, scan: scan, readAgain: readAgain, &damage, configuration, turn)
         if let salvaged { takeSalvaged(salvaged, of: id) }
@@ -44,10 +44,10 @@ extension Node {
     /// known to have space.
     package mutating func start(at time: Now, into effects: inout [NodeEffect]) {
         turn.advance(to: time)
-        turn.exchange(&effects)
-        defer { turn.exchange(&effects) }
+        turn.swapEffectBuffer(&effects)
+        defer { turn.swapEffectBuffer(&effects) }
         for (id, found) in recovery.finish(&turn) {
-            if found.isTorn, !found.isRetired {
+            if found.hasFramesAfterDamage, !found.isRetired {
                 journals[id]?.setAside()
                 damage.add(id)
             } else {
@@ -55,10 +55,10 @@ extension Node {
                 if found.isRetired { journals.forgetMessages(of: id, &queue, &waits, &kept, now) }
                 cluster.recover(id, copy: found.copy, promise: found.promise, at: now.instant)
                 if journals[id]?.isSealed == false, found.copy.replicas?.count ?? 1 > 1 {
-                    duplicates.reports.awaitTakeover(of: id)
+                    duplicates.lostPeerReports.awaitTakeover(of: id)
                 }
                 if found.copy.isEmpty, configuration.replicas == 1, cluster.otherNodes.isEmpty {
-                    carryOut(cluster.abandon(id, at: now.instant))
+                    perform(cluster.deleteEmptyJournal(id, at: now.instant))
                 }
             }
         }
@@ -85,11 +85,11 @@ extension Node {
         duplicates.confirmAccepts(in: id, cluster, &turn)
         for key in uncertain {
             markOpenAttempts(of: key)
-            if !has(.uncertainUnlisted) { queue[key].markUncertain() }
+            if !isMutationEnabled(.uncertainUnlisted) { queue[key].markUncertain() }
         }
         // Apply late outcomes to all messages, including those that a former owner has held as uncertain.
-        for key in keys where queue.contains(key) { useLateOutcomes(key) }
-        if case .released = held.predecessor, !has(.releasedResent) {
+        for key in keys where queue.contains(key) { commitLateOutcomes(key) }
+        if case .released = held.predecessor, !isMutationEnabled(.releasedResent) {
             // The former owner's process is alive, and may still send late outcomes.
             for key in uncertain where queue.contains(key) {
                 for position in queue.recipientsWithOpenAttempt(key) {
@@ -98,7 +98,7 @@ extension Node {
             }
         }
         // Only a known refusal or twin can hold a message: the other clients may well have got their 250.
-        var doubled = held.refused
+        var doubled = held.refusedSubmissions
         if !unanswered.isEmpty {
             let twins = duplicates.accepts.duplicatedMessageIDs(in: id, at: now.instant)
             doubled.formUnion(twins.intersection(unanswered.filter { queue.contains($0) }.map { queue[$0].id }))
@@ -108,7 +108,7 @@ extension Node {
             let unfinished = queue[key].recipients.indices.filter { !queue[key].recipients[$0].isFinished }
             decideUncertain(
                 key, unfinished,
-                because: held.refused.contains(queue[key].id)
+                because: held.refusedSubmissions.contains(queue[key].id)
                     ? "it was rejected while this node was disconnected, and may have been resubmitted through another node"
                     : DuplicateCause.twin.rawValue)
         }
@@ -125,7 +125,7 @@ extension Node {
         let from = held.lastWriter
         transfers.recordTakeover(of: id, from: from, at: now.instant)
         journals[id]?.recordWriter(configuration.replica.node)
-        let took = now.instant - held.wonAt
+        let took = now.instant - held.ownedSince
         turn.log(.takeover(id, epoch: held.epoch, from: from, messages: count, uncertain: uncertain, took: took))
         guard from != configuration.replica.node else { return }
         journals[id]?.awaitFirstDelivery(takenFrom: from)
@@ -139,8 +139,8 @@ extension Node {
         guard let held = journals[id] else { return }
         journals[id]?.recordFirstDelivery()
         transfers.resetTakeoverHistory(of: id)
-        let after = now.instant - held.wonAt
-        turn.log(.reclaimed(id, after: after))
+        let after = now.instant - held.ownedSince
+        turn.log(.firstDeliveryAfterTakeover(id, after: after))
         statistics.recordFirstDelivery(id, epoch: held.epoch, after: after)
     }
 
@@ -150,10 +150,10 @@ extension Node {
         _ key: MessageKey, _ recipients: [Int],
         because reason: String = "the node stopped before this attempt's result was recorded"
     ) {
-        if !has(.uncertainUnlisted) { queue[key].markUncertain() }
+        if !isMutationEnabled(.uncertainUnlisted) { queue[key].markUncertain() }
         statistics.recordUncertain(recipients, of: key, reason: reason, queue, journals, &turn)
         queue[key].closeAttempts(of: recipients)
-        if configuration.uncertain == .hold, !has(.uncertainNotHeld) {
+        if configuration.uncertain == .hold, !isMutationEnabled(.uncertainNotHeld) {
             journals.appendHold(key, recipients, reason: "it may have been delivered already", &queue, now)
         }
     }

@@ -34,9 +34,9 @@ extension Node {
         } else {
             damage.report("message \(old.id): its content could not be read; it remains in the damaged file")
         }
-        let target = HeldJournal.MovedTo(journal: current, end: journals.end(of: current))
-        journals[old.journal]?.recordMove(to: target)
-        damage.setAsideIfMoved(old.journal, &journals, cluster, &turn)
+        let target = HeldJournal.SalvageTarget(journal: current, end: journals.end(of: current))
+        journals[old.journal]?.recordSalvagedMessage(to: target)
+        damage.setAsideIfSalvaged(old.journal, &journals, cluster, &turn)
         rollIfFull()
     }
 

@@ -13,7 +13,7 @@ extension Node {
         guard let message else { return }
         // No request has the ticket 0, so the answer is discarded.
         let hold = Command(.hold, message, by: "node", reason: "its content cannot be read: \(reason)")
-        command(Ticket(0), hold)
+        handleCommand(Ticket(0), hold)
     }
 
 }

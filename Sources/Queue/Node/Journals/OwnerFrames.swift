@@ -11,7 +11,7 @@ extension JournalTable {
     /// command's commit undoes it. Any attempt that the command allows comes later in the journal, and so commits later.
     mutating func append(
         _ verb: Command.Verb, _ command: Command, to recipients: [Int], of key: MessageKey,
-        _ pendingAnswer: PendingAnswer?,
+        _ pendingAnswer: PendingCommandAnswer?,
         _ queue: inout MessageQueue, _ now: Now
     ) {
         // Split a list that is too long for one frame: older versions imported messages with any number of recipients.
@@ -61,10 +61,10 @@ extension JournalTable {
     }
 
     /// Removes the cancelled recipients whose grace period is over, or all of them when the disk is low.
-    mutating func removeUnrestored(
+    mutating func purgeCancelledRecipients(
         of key: MessageKey, _ queue: inout MessageQueue, _ diskSpace: DiskSpace, _ clock: ClockState, _ now: Now
     ) {
-        let expired = queue[key].reviewRemovals(clock, isDiskLow: diskSpace.isLow, now)
+        let expired = queue[key].recipientsDueForRemoval(clock, isDiskLow: diskSpace.isLow, now)
         guard !expired.isEmpty else { return }
         let command = Command(.cancel, queue[key].id, by: "queue", reason: "not restored in time")
         append(.cancel, command, to: expired, of: key, nil, &queue, now)
@@ -75,19 +75,20 @@ extension JournalTable {
         from old: borrowing Message, to key: MessageKey, _ queue: inout MessageQueue, _ now: Now
     ) {
         let unfinished = old.recipients.filter { !$0.isFinished }
-        let results = queue[key].inherit(unfinished, marks: old.matchedRoutes, now)
+        let results = queue[key].inheritRetryState(unfinished, marks: old.matchedRoutes, now)
         for start in stride(from: 0, to: results.count, by: Settlement.recipientsPerOutcome) {
             let outcome = OutcomeRecord(
-                message: old.id, attempt: 0, time: now.wall, upstream: "", remote: "",
+                message: old.id, attempt: 0, time: now.wall, upstream: "", remoteEndpoint: "",
                 results: Array(results[start...].prefix(Settlement.recipientsPerOutcome)))
             queue[key].countAppendedFrame()
             append(
                 .outcome(outcome), to: queue[key].journal,
-                then: .outcome(key, outcome, DeliveryFacts(), notice: nil, nil))
+                then: .outcome(key, outcome, DeliveryLogDetails(), notice: nil, nil))
         }
-        for upstream in Set(unfinished.map(\.redirect)).subtracting([""]).sorted() {
+        for upstream in Set(unfinished.map(\.redirectUpstream)).subtracting([""]).sorted() {
             appendRedirect(
-                key, unfinished.indices.filter { unfinished[$0].redirect == upstream }, upstream: upstream, &queue, now)
+                key, unfinished.indices.filter { unfinished[$0].redirectUpstream == upstream }, upstream: upstream,
+                &queue, now)
         }
         let held = unfinished.indices.filter { unfinished[$0].state == .held }
         if !held.isEmpty { appendHold(key, held, reason: "held before the journal was damaged", &queue, now) }
@@ -98,7 +99,9 @@ extension JournalTable {
         self[id]?.usage.discardStream()
     }
 
-    mutating func append(_ cursor: CursorRecord, to id: JournalID, _ ticket: Ticket, _ queue: inout MessageQueue) {
+    mutating func append(
+        _ cursor: ProducerCursorRecord, to id: JournalID, _ ticket: Ticket, _ queue: inout MessageQueue
+    ) {
         let wasPaused = isPaused(id)
         setCursor(cursor, of: id)
         self[id]?.producer.beginRequest()
@@ -114,13 +117,13 @@ extension JournalTable {
     }
 
     /// Appends the current cursor again, because compaction drops every cursor except the one directly before its checkpoint.
-    mutating func repeatCursor(of id: JournalID, _ turn: Turn) {
-        guard let cursor = self[id]?.producer.cursor, !turn.has(.cursorForgotten) else { return }
+    mutating func reappendProducerCursor(of id: JournalID, _ turn: Turn) {
+        guard let cursor = self[id]?.producer.cursor, !turn.isMutationEnabled(.cursorForgotten) else { return }
         // Repeat even an empty cursor, because a retained message may still carry an earlier one.
-        if self[id]?.producer.isUsed == true { append(.cursor(cursor), to: id, then: .nothing) }
+        if self[id]?.producer.isProducerJournal == true { append(.cursor(cursor), to: id, then: .nothing) }
     }
 
-    mutating func appendAnswered(upTo offset: UInt64, to id: JournalID, _ versions: ClusterVersion) {
+    mutating func appendAnswered(upTo offset: UInt64, to id: JournalID, _ versions: ClusterVersionNegotiator) {
         guard versions.mayWrite(4), unfinishedCount(in: id) > 0 else { return }
         append(.answered(upTo: offset), to: id, then: .nothing)
         withAnsweredOffsets(in: id) { $0.record(upTo: offset) }

@@ -5,14 +5,14 @@ internal import Primitives
 struct Placement {
     /// A replica set that needs a member: the one to be replaced, if any, and those that stay.
     struct ReplicaVacancy {
-        var lost: ReplicaID?
+        var replicaToReplace: ReplicaID?
         var remainingReplicas: [ReplicaID]
         /// The member's copy is intact, so it stays until the new one has a vote.
-        var isMove = false
+        var isOldCopyIntact = false
     }
 
     private let me: ReplicaID
-    let replicas: Int
+    let wantedReplicaCount: Int
     private let lease: Duration
     private let healAfter: Duration
     private let balancesZones: Bool
@@ -30,7 +30,7 @@ struct Placement {
         members: Members, stalledSince: [ReplicaID: Instant], balancesZones: Bool, nodeStartedAt: Instant, at now: Now
     ) {
         me = configuration.replica
-        replicas = configuration.replicas
+        wantedReplicaCount = configuration.replicas
         lease = configuration.lease
         healAfter = configuration.healAfter
         self.balancesZones = balancesZones
@@ -58,14 +58,14 @@ struct Placement {
         if member != me, let since = stalledSince[member] {
             return now.instant - since >= healAfter
         }
-        guard !isPresent(member) else { return false }
+        guard !isLiveCurrentDisk(member) else { return false }
         if member.node == me.node { return true }
         if otherNodes.contains(where: { $0.node == member.node && $0 != member && isLive($0) }) {
             return true
         }
         if isForgotten(member) || members.leaving.contains(member) { return true }
         // Count silence only from this node's own start.
-        let silence = gossip.silence(of: member, at: now.instant) ?? .days(1)
+        let silence = gossip.timeSinceLastUpdate(of: member, at: now.instant) ?? .days(1)
         return min(silence, now.instant - nodeStartedAt) >= healAfter
     }
 
@@ -74,7 +74,7 @@ struct Placement {
     }
 
     /// Whether the member is a live node's current disk. A replaced disk briefly stays alive in gossip.
-    private func isPresent(_ member: ReplicaID) -> Bool {
+    private func isLiveCurrentDisk(_ member: ReplicaID) -> Bool {
         member == me || otherNodes.contains(member) && isLive(member)
     }
 
@@ -91,8 +91,10 @@ struct Placement {
     // MARK: Replica sets
 
     /// The replica set of a new journal; nil while too few nodes are known or alive (`protocol.md`, 'Opening').
-    func newSet(live: Set<ReplicaID>, loads: [ReplicaID: UInt64], zones: Zones, awaitsForgotten: Bool) -> [ReplicaID]? {
-        var count = replicas
+    func newReplicaSet(live: Set<ReplicaID>, loads: [ReplicaID: UInt64], zones: Zones, awaitsForgotten: Bool)
+        -> [ReplicaID]?
+    {
+        var count = wantedReplicaCount
         if otherNodes.count + 1 < count, !awaitsForgotten {
             let heardOf = gossip.knownNodes.filter { !isForgotten($0) }
             count = members.replicaCount(wanted: count, among: Set((otherNodes + heardOf).map(\.node)))
@@ -107,32 +109,33 @@ struct Placement {
 
     /// Whether a majority of this replica set is present, and the lease would stay valid with it.
     func isSafeReplicaSet(_ set: [ReplicaID], _ owner: JournalOwner) -> Bool {
-        set.count { isPresent($0) } > set.count / 2 && owner.wouldHoldLease(with: set, at: now.instant)
+        set.count { isLiveCurrentDisk($0) } > set.count / 2 && owner.wouldHoldLease(with: set, at: now.instant)
     }
 
     /// - Parameter successor: The node that the journal is being handed over to.
     func vacancy(of set: [ReplicaID], successor: ReplicaID?, maySingleGrow: Bool) -> ReplicaVacancy? {
-        guard set.count <= replicas else { return nil }
+        guard set.count <= wantedReplicaCount else { return nil }
         if let lost = set.first(where: { isLost($0) }) {
-            return ReplicaVacancy(lost: lost, remainingReplicas: set.filter { $0 != lost })
+            return ReplicaVacancy(replicaToReplace: lost, remainingReplicas: set.filter { $0 != lost })
         }
-        if let successor, !set.contains(successor), set.count == replicas,
+        if let successor, !set.contains(successor), set.count == wantedReplicaCount,
             let leaving = leastNeeded(of: set + [successor], besides: successor)
         {
-            return ReplicaVacancy(lost: leaving, remainingReplicas: set.filter { $0 != leaving })
+            return ReplicaVacancy(replicaToReplace: leaving, remainingReplicas: set.filter { $0 != leaving })
         }
-        guard set.count == replicas else {
-            return maySingleGrow || set.count > 1 ? ReplicaVacancy(lost: nil, remainingReplicas: set) : nil
+        guard set.count == wantedReplicaCount else {
+            return maySingleGrow || set.count > 1 ? ReplicaVacancy(replicaToReplace: nil, remainingReplicas: set) : nil
         }
         guard successor == nil, let moving = memberToMove(of: set) else { return nil }
-        return ReplicaVacancy(lost: moving, remainingReplicas: set.filter { $0 != moving }, isMove: true)
+        return ReplicaVacancy(
+            replicaToReplace: moving, remainingReplicas: set.filter { $0 != moving }, isOldCopyIntact: true)
     }
 
     private func memberToMove(of set: [ReplicaID]) -> ReplicaID? {
         if let leaving = set.first(where: { $0 != me && members.leaving.contains($0) }) { return leaving }
-        guard !members.zones.isSpread(set), set.allSatisfy({ isPresent($0) }), balancesZones,
+        guard !members.zones.survivesZoneLoss(set), set.allSatisfy({ isLiveCurrentDisk($0) }), balancesZones,
             otherNodes.contains(where: {
-                !set.contains($0) && members.zones.isImproved(set, by: $0) && isCandidate($0)
+                !set.contains($0) && members.zones.isSpreadImproved(set, by: $0) && isCandidate($0)
             })
         else { return nil }
         return leastNeeded(of: set, besides: nil)
@@ -140,8 +143,8 @@ struct Placement {
 
     /// The member to remove from a set that is too large, as after a change of `cluster.replicas`. Lost members go
     /// first.
-    func surplus(of set: [ReplicaID], successor: ReplicaID?) -> ReplicaID? {
-        guard set.count > replicas else { return nil }
+    func surplusReplica(of set: [ReplicaID], successor: ReplicaID?) -> ReplicaID? {
+        guard set.count > wantedReplicaCount else { return nil }
         return leastNeeded(of: set, besides: successor)
     }
 
@@ -151,18 +154,18 @@ struct Placement {
             members.zones.count(in: set, beside: $0) < members.zones.count(in: set, beside: $1)
         }
         return others.first { isLost($0) } ?? others.first { members.leaving.contains($0) }
-            ?? others.first { !isPresent($0) } ?? crowded
+            ?? others.first { !isLiveCurrentDisk($0) } ?? crowded
     }
 
     /// - Parameter loads: The number of copies on each disk, which is costly to count.
     func replacement(
         for lack: ReplicaVacancy, _ owner: JournalOwner, successor: ReplicaID?, loads: () -> [ReplicaID: UInt64]
     ) -> ReplicaID? {
-        let isForZones = lack.isMove && lack.lost.map { members.leaving.contains($0) } == false
+        let isForZones = lack.isOldCopyIntact && lack.replicaToReplace.map { members.leaving.contains($0) } == false
         let candidates = otherNodes.filter { peer in
             isCandidate(peer) && owner.mayJoin(peer, at: now.instant)
                 && !lack.remainingReplicas.contains { $0.node == peer.node } && !owner.replicas.contains(peer)
-                && (!isForZones || members.zones.isImproved(owner.replicas, by: peer))
+                && (!isForZones || members.zones.isSpreadImproved(owner.replicas, by: peer))
         }
         if let successor, !owner.replicas.contains(successor) {
             return candidates.contains(successor) ? successor : nil
@@ -170,7 +173,7 @@ struct Placement {
         guard !candidates.isEmpty else { return nil }
         let loads = loads()
         return ReplicaPlacement.replacement(
-            for: lack.lost, beside: lack.remainingReplicas, among: candidates, load: { loads[$0] ?? 0 },
+            for: lack.replicaToReplace, beside: lack.remainingReplicas, among: candidates, load: { loads[$0] ?? 0 },
             zones: members.zones)
     }
 }

@@ -10,34 +10,34 @@ struct RecentSegments: Sendable {
         /// The journal offset of the first byte.
         let start: UInt64
         /// The number of unfinished messages in the segment.
-        var messages: Int
+        var unfinishedMessageCount: Int
         let added: Instant
     }
 
     /// The cache's capacity in bytes.
-    private static let limit = 32 << 20
+    private static let maximumBytes = 32 << 20
     /// How long a segment stays cached. Older mail is already delayed, so reading it from the disk costs little.
     private static let lifetime = Duration.seconds(30)
 
     private var segments = Slab<Segment>()
     /// The segments' keys, oldest first. Keys of dropped segments are removed lazily.
-    private var order = Deque<Key>()
+    private var evictionOrder = Deque<Key>()
     private var size = 0
 
     /// Caches a segment. Returns nil, without caching it, if it contains no message.
     mutating func add(_ bytes: [UInt8], at start: UInt64, messages: Int, now: Instant) -> Key? {
         guard messages > 0 else { return nil }
-        let key = segments.insert(Segment(bytes: bytes, start: start, messages: messages, added: now))
-        order.append(key)
+        let key = segments.insert(Segment(bytes: bytes, start: start, unfinishedMessageCount: messages, added: now))
+        evictionOrder.append(key)
         size += bytes.count
-        while let oldest = order.first,
-            size > RecentSegments.limit || !segments.contains(oldest)
+        while let oldest = evictionOrder.first,
+            size > RecentSegments.maximumBytes || !segments.contains(oldest)
                 || now - segments[oldest].added > RecentSegments.lifetime
         {
-            _ = order.popFirst()
+            _ = evictionOrder.popFirst()
             drop(oldest)
         }
-        if order.count > 2 * segments.count + 1024 { order.removeAll { !segments.contains($0) } }
+        if evictionOrder.count > 2 * segments.count + 1024 { evictionOrder.removeAll { !segments.contains($0) } }
         return key
     }
 
@@ -50,8 +50,8 @@ struct RecentSegments: Sendable {
     /// Notes that one of the segment's messages is finished, and drops the segment after the last.
     mutating func release(_ key: Key?) {
         guard let key, segments.contains(key) else { return }
-        segments[key].messages -= 1
-        if segments[key].messages == 0 { drop(key) }
+        segments[key].unfinishedMessageCount -= 1
+        if segments[key].unfinishedMessageCount == 0 { drop(key) }
     }
 
     private mutating func drop(_ key: Key) {

@@ -4,22 +4,22 @@ internal import Primitives
 internal import SMTP
 
 /// What start-up must do with a journal's file before the node starts.
-package enum Repair: Hashable, Sendable {
+package enum JournalFileRepair: Hashable, Sendable {
     case none
     /// Truncate the file. If `isMarked`, first durably mark the copy as not whole (`protocol.md`, 'Damaged copy').
-    case cut(to: UInt64, isMarked: Bool)
+    case truncate(to: UInt64, isMarked: Bool)
     /// Leave the damaged file as it is. A single node moves the file's messages to another journal, then sets the file aside.
-    case leave
+    case leaveForSalvage
 }
 
 /// The journals found at start-up, kept until `start` passes them to the core.
 struct Recovery: Sendable {
     struct RecoveredJournal: Sendable {
         var promise: Promise?
-        var copy = JournalCopy()
+        var copy = JournalCopyIndex()
         var isRetired = false
         /// Whether this is a single node's journal with intact frames after the damage.
-        var isTorn = false
+        var hasFramesAfterDamage = false
     }
 
     private var found: [JournalID: RecoveredJournal] = [:]
@@ -29,7 +29,7 @@ struct Recovery: Sendable {
 
     mutating func add(_ id: JournalID, promise: Promise?, isWhole: Bool) {
         found[id] = RecoveredJournal(promise: promise)
-        found[id]?.copy.isWhole = isWhole
+        found[id]?.copy.isUndamaged = isWhole
     }
 
     /// Returns false for a frame after damage.
@@ -51,25 +51,29 @@ struct Recovery: Sendable {
         of id: JournalID, scan: ScanResult, readAgain: ((ScannedFrame) -> Void) throws -> Void,
         _ damage: inout DiskDamage,
         _ configuration: NodeConfiguration, _ turn: Turn
-    ) rethrows -> (Repair, salvaged: SalvageReport?) {
+    ) rethrows -> (JournalFileRepair, salvaged: SalvageReport?) {
         guard let fault = scan.damage else { return (.none, nil) }
-        if turn.has(.flipTakenForTorn), !scan.hasFramesAfterDamage { return (.cut(to: scan.end, isMarked: false), nil) }
-        effects.append(.log(.damage(id, at: fault.at, reason: fault.description)))
+        if turn.isMutationEnabled(.flipTakenForTorn), !scan.hasFramesAfterDamage {
+            return (.truncate(to: scan.intactPrefixEnd, isMarked: false), nil)
+        }
+        effects.append(.log(.damage(id, at: fault.startOffset, reason: fault.description)))
         damage.report("journal \(id): \(fault.description)")
         // Check the configuration too: a copy that has lost its `open` frame does not name its replicas.
         let isAlone = configuration.replicas == 1 && found[id]?.copy.replicas?.count ?? 1 == 1
         guard isAlone else {
-            found[id]?.copy.isWhole = false
-            return (.cut(to: scan.end, isMarked: true), nil)
+            found[id]?.copy.isUndamaged = false
+            return (.truncate(to: scan.intactPrefixEnd, isMarked: true), nil)
         }
         // Do not truncate to nothing: no node would ever claim or retire the empty journal.
-        guard scan.hasFramesAfterDamage || scan.end == 0 else { return (.cut(to: scan.end, isMarked: false), nil) }
+        guard scan.hasFramesAfterDamage || scan.intactPrefixEnd == 0 else {
+            return (.truncate(to: scan.intactPrefixEnd, isMarked: false), nil)
+        }
         var salvage = Salvage()
         try readAgain { salvage.add($0) }
         let report = salvage.finish(scan, tail: .torn)
         // The file has frame kinds that this version does not know, so leave the salvage to a newer version.
-        guard report.unknownKinds.isEmpty else { return (.leave, nil) }
-        found[id]?.isTorn = true
-        return (.leave, report)
+        guard report.unknownFrameKinds.isEmpty else { return (.leaveForSalvage, nil) }
+        found[id]?.hasFramesAfterDamage = true
+        return (.leaveForSalvage, report)
     }
 }

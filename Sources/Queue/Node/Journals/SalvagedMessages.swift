@@ -6,22 +6,22 @@ internal import SMTP
 /// Carries a message from a damaged journal to a new one.
 extension Message {
     init(salvaged: SalvagedMessage, in id: JournalID, _ configuration: NodeConfiguration, at now: Now) {
-        self.init(salvaged.accept, in: id, runs: salvaged.accept.content.runs, at: now)
+        self.init(salvaged.accept, in: id, runs: salvaged.accept.content.byteRanges, at: now)
         isCommitted = true
-        isUncertain = salvaged.isUncertain
+        isUncertain = salvaged.mayHaveBeenDelivered
         let unfinished = Set(salvaged.recipients.map { Int($0.index) })
         for position in recipients.indices where !unfinished.contains(position) {
             finish(position, .delivered)
         }
         for recipient in salvaged.recipients {
             let position = Int(recipient.index)
-            recipients[position].tries = min(recipient.tries, Message.maximumAttemptCount)
-            recipients[position].redirect = recipient.redirect ?? ""
-            recipients[position].openAttempt = recipient.isUncertain ? 1 : 0
+            recipients[position].tries = min(recipient.attemptCount, Message.maximumAttemptCount)
+            recipients[position].redirectUpstream = recipient.redirectUpstream ?? ""
+            recipients[position].openAttemptNumber = recipient.mayHaveBeenDelivered ? 1 : 0
             if recipient.isHeld {
                 recipients[position].state = .held
-            } else if recipient.due != nil || !isScheduled {
-                recipients[position].state = .waiting(until: configuration.dueInstant(recipient.due, now))
+            } else if recipient.retryAt != nil || !isScheduled {
+                recipients[position].state = .waiting(until: configuration.dueInstant(recipient.retryAt, now))
             }
         }
     }
@@ -36,9 +36,9 @@ extension Message {
         record.isInternationalized = isInternationalized
         record.messageIDField = messageIDField
         record.originalMessageID = originalMessageID
-        record.isUncertain = isUncertain
+        record.mayHaveBeenDelivered = isUncertain
         record.authorHash = fromAddressHash
-        record.repeatedContentHash = repeatedContent
+        record.repeatedContentHash = repeatedContentHash
         if let original {
             (record.user, record.clientAddress) = (original.user, original.clientAddress)
             record.headerFields = original.headerFields.filter { StoredField.archive.values(in: [$0]).isEmpty }
@@ -52,20 +52,20 @@ extension Message {
     }
 
     /// Takes over the former recipients' tries and due times, and returns the results that store them.
-    mutating func inherit(_ unfinished: [Recipient], marks: Router.ConditionMarks, _ now: Now) -> [Journal
+    mutating func inheritRetryState(_ unfinished: [Recipient], marks: Router.ConditionMask, _ now: Now) -> [Journal
         .RecipientResult]
     {
         self.matchedRoutes = marks
         var results: [Journal.RecipientResult] = []
         for (position, recipient) in unfinished.enumerated() {
-            recipients[position].openAttempt = recipient.openAttempt
+            recipients[position].openAttemptNumber = recipient.openAttemptNumber
             recipients[position].tries = recipient.tries
             guard case .waiting(let due) = recipient.state, recipient.tries > 0 else { continue }
             recipients[position].state = .waiting(until: due)
             results.append(
                 Journal.RecipientResult(
-                    recipient: UInt32(position), status: .deferred, due: now.wall + (due - now.instant),
-                    tries: recipient.tries))
+                    recipientIndex: UInt32(position), status: .deferred, retryAt: now.wall + (due - now.instant),
+                    attemptCount: recipient.tries))
         }
         return results
     }

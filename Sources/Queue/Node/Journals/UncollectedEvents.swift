@@ -10,7 +10,7 @@ extension JournalTable {
         id: JournalID, epoch: UInt64, range: Range<UInt64>
     )] {
         var found: [(id: JournalID, epoch: UInt64, range: Range<UInt64>)] = []
-        for id in all where cluster.isActive(id) && awaitsCollection(id, records, turn) && !isBeingScanned(id) {
+        for id in all where cluster.isActiveOwner(id) && awaitsCollection(id, records, turn) && !isBeingScanned(id) {
             guard let start = self[id]?.events.collectedOffset, let applied = self[id]?.appliedOffset else { continue }
             found.append((id, epoch(of: id), start..<max(start, min(applied, cluster.storedEnd(of: id)))))
         }
@@ -18,7 +18,7 @@ extension JournalTable {
     }
 
     private func awaitsCollection(_ id: JournalID, _ records: ClusterRecords, _ turn: Turn) -> Bool {
-        (hasMailWithEvents(id) || records.has(kind: Node.webhookKind)) && !turn.has(.eventsUncollected)
+        (hasMailWithEvents(id) || records.has(kind: Node.webhookKind)) && !turn.isMutationEnabled(.eventsUncollected)
     }
 
     mutating func recordFinished(

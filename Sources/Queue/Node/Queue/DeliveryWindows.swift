@@ -2,9 +2,9 @@ internal import Primitives
 internal import Routing
 
 /// Delivery windows: routes that deliver only at certain hours.
-extension Waits {
+extension WaitingMail {
     /// Removes the recipients whose window is closed from `due`, and makes them wait until it opens.
-    func waitForOpening(
+    func waitForDeliveryWindow(
         _ due: inout [Int], of key: MessageKey, _ queue: inout MessageQueue, _ router: inout Router, _ rules: MailRules,
         _ now: Now
     ) {
@@ -26,8 +26,8 @@ extension Waits {
     mutating func withdrawIfWindowClosed(_ key: JobKey, _ queue: inout MessageQueue, _ router: Router, _ now: Now)
         -> Bool
     {
-        let (route, begun) = (queue.jobs[key].route, queue.jobs[key].begun)
-        guard !queue.jobs[key].hasBegun, router.nextWindowOpening(route: route, after: now.wall) != nil,
+        let (route, begun) = (queue.jobs[key].route, queue.jobs[key].tryStartedAt)
+        guard !queue.jobs[key].hasHadTransaction, router.nextWindowOpening(route: route, after: now.wall) != nil,
             router.nextWindowOpening(route: route, after: begun) == nil
         else { return false }
         let message = queue.jobs[key].message

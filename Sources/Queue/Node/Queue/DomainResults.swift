@@ -12,10 +12,10 @@ struct DomainResults {
     mutating func add(_ result: SMTP.RecipientResult, for address: Address, deferral: Reply?) {
         let works = result.provesDomainResponded
         guard works || deferral != nil else { return }
-        if let known = positions[address.destinationKey] {
+        if let known = positions[address.domainHash] {
             if works { domains[known].deferral = nil }
         } else {
-            positions[address.destinationKey] = domains.count
+            positions[address.domainHash] = domains.count
             domains.append((address, works ? nil : deferral))
         }
     }

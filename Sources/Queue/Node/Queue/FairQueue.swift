@@ -14,13 +14,13 @@ struct FairQueue<Element: Sendable>: Sendable {
     /// Identifies an element while it is queued. It never refers to a later element in the same slot.
     struct Handle: Hashable, Sendable {
         fileprivate var slot: Int32
-        fileprivate var number: UInt32
+        fileprivate var serialNumber: UInt32
     }
 
     /// A node of a leaf's linked list. In a free slot, `element` is nil and `next` is the next free slot.
     private struct Entry: Sendable {
         var element: Element?
-        var number: UInt32
+        var serialNumber: UInt32
         var leaf: Int32
         var next: Int32
         var previous: Int32
@@ -29,21 +29,22 @@ struct FairQueue<Element: Sendable>: Sendable {
     private enum Level: UInt8, Sendable { case user, author, destination }
 
     /// Identifies a group. The parts of the key below its level are 0.
-    private struct Path: Hashable, Sendable {
+    private struct GroupKey: Hashable, Sendable {
         var key = FairKey(user: 0, destination: 0)
         var level = Level.user
 
-        var parent: Path? {
+        var parent: GroupKey? {
             switch level {
             case .user: nil
-            case .author: Path(key: FairKey(user: key.user, destination: 0), level: .user)
-            case .destination: Path(key: FairKey(user: key.user, destination: 0, author: key.author), level: .author)
+            case .author: GroupKey(key: FairKey(user: key.user, destination: 0), level: .user)
+            case .destination:
+                GroupKey(key: FairKey(user: key.user, destination: 0, author: key.author), level: .author)
             }
         }
     }
 
     private struct Group: Sendable {
-        var path = Path()
+        var path = GroupKey()
         var parent = noSlot
         /// In a leaf, the first entry; otherwise the child whose turn it is.
         var first = noSlot
@@ -59,16 +60,16 @@ struct FairQueue<Element: Sendable>: Sendable {
     /// The first two groups are `frontGroupIndex` and `rootGroupIndex`.
     private var groups = [Group(), Group()]
     private var freeGroup = noSlot
-    private var groupOf: [Path: Int32] = [:]
+    private var groupOf: [GroupKey: Int32] = [:]
     /// The slot of the queue's only element, which is in no group. This is a fast path: most messages find the queue empty.
     private var soleElementSlot: Int32 = -1
     private var soleElementKey = FairKey(user: 0, destination: 0)
     /// The number of the latest handle.
-    private(set) var lastNumber: UInt32
+    private(set) var lastSerialNumber: UInt32
     private(set) var count = 0
 
     /// - Parameter lastNumber: The last handle number of the queue being replaced, so that old handles never match new elements.
-    init(after lastNumber: UInt32 = 0) { self.lastNumber = lastNumber }
+    init(after lastNumber: UInt32 = 0) { self.lastSerialNumber = lastNumber }
 
     var isEmpty: Bool { count == 0 }
     /// The number of users, authors and destinations with waiting elements. A lone element has no groups.
@@ -84,12 +85,12 @@ struct FairQueue<Element: Sendable>: Sendable {
             soleElementKey = key
         } else {
             if soleElementSlot != noSlot {
-                link(soleElementSlot, at: group(Path(key: soleElementKey, level: .destination)))
+                link(soleElementSlot, at: group(GroupKey(key: soleElementKey, level: .destination)))
                 soleElementSlot = noSlot
             }
-            link(entry, at: group(Path(key: key, level: .destination)))
+            link(entry, at: group(GroupKey(key: key, level: .destination)))
         }
-        return Handle(slot: entry, number: entries[Int(entry)].number)
+        return Handle(slot: entry, serialNumber: entries[Int(entry)].serialNumber)
     }
 
     /// Adds an element ahead of all others, including those that were prepended earlier.
@@ -101,7 +102,7 @@ struct FairQueue<Element: Sendable>: Sendable {
         entries[Int(entry)].next = second
         if second == noSlot { groups[frontGroupIndex].last = entry } else { entries[Int(second)].previous = entry }
         groups[frontGroupIndex].first = entry
-        return Handle(slot: entry, number: entries[Int(entry)].number)
+        return Handle(slot: entry, serialNumber: entries[Int(entry)].serialNumber)
     }
 
     /// The element that `popFirst` would return.
@@ -129,7 +130,7 @@ struct FairQueue<Element: Sendable>: Sendable {
 
     func contains(_ handle: Handle) -> Bool {
         guard handle.slot >= 0, Int(handle.slot) < entries.count else { return false }
-        return entries[Int(handle.slot)].number == handle.number && entries[Int(handle.slot)].element != nil
+        return entries[Int(handle.slot)].serialNumber == handle.serialNumber && entries[Int(handle.slot)].element != nil
     }
 
     /// Removes and returns an element from any position; nil if it has already left the queue.
@@ -162,8 +163,8 @@ struct FairQueue<Element: Sendable>: Sendable {
 
     private mutating func insert(_ element: Element) -> Int32 {
         count += 1
-        lastNumber &+= 1
-        let entry = Entry(element: element, number: lastNumber, leaf: -1, next: -1, previous: -1)
+        lastSerialNumber &+= 1
+        let entry = Entry(element: element, serialNumber: lastSerialNumber, leaf: -1, next: -1, previous: -1)
         let slot = freeEntry
         guard slot != noSlot else {
             entries.append(entry)
@@ -186,7 +187,7 @@ struct FairQueue<Element: Sendable>: Sendable {
 
     /// Frees the storage after a backlog. Handle numbers continue, so that old handles never match new elements.
     private mutating func giveBackMemory() {
-        self = FairQueue(after: lastNumber)
+        self = FairQueue(after: lastSerialNumber)
     }
 
     private mutating func link(_ entry: Int32, at leaf: Int32) {
@@ -209,7 +210,7 @@ struct FairQueue<Element: Sendable>: Sendable {
     // MARK: Rings
 
     /// Finds a group, or adds it at the end of its parent's round.
-    private mutating func group(_ path: Path) -> Int32 {
+    private mutating func group(_ path: GroupKey) -> Int32 {
         if let known = groupOf[path] { return known }
         let parent = path.parent.map { group($0) } ?? Int32(rootGroupIndex)
         var new = Group(path: path, parent: parent)

@@ -6,33 +6,33 @@ typealias JobKey = SlabKey
 
 /// The recipients of one message that share a route and a mailbox provider within one try.
 struct Job: Sendable {
-    enum Place: Hashable, Sendable {
+    enum Phase: Hashable, Sendable {
         case ready(upstream: Int)
         case running(ConnectionID)
         /// The job's outcome waits for a read of the message, which a report quotes.
-        case settling
-        case unplaced
+        case awaitingContentRead
+        case unassigned
     }
 
     let message: MessageKey
     private(set) var recipients: [UInt32]
     let route: Int
     /// The `QueueReview.generation` of upstreams, routes and rules in which the job was created.
-    private(set) var generation: UInt32 = 0
+    private(set) var routingGeneration: UInt32 = 0
     private(set) var provider: ProviderID
     /// The upstreams that rejected the job in this try.
-    private(set) var tried: Router.Mask = 0
+    private(set) var tried: Router.UpstreamMask = 0
     /// The upstreams that lack a capability which the message needs, such as SMTPUTF8.
-    private(set) var incapableUpstreams: Router.Mask = 0
+    private(set) var incapableUpstreams: Router.UpstreamMask = 0
     /// Whether the job queues with the retries: it is not a first try, or it has had to wait.
     private(set) var isRetry: Bool
     /// When the try began.
-    let begun: WallTime
+    let tryStartedAt: WallTime
     private(set) var queued: Instant
     /// The job's groups in the fair queue. The destination is the domain of its first recipient.
     private(set) var fairKey: FairKey
     private(set) var priority: Int8 = 0
-    private(set) var place = Place.unplaced
+    private(set) var phase = Phase.unassigned
     /// The backed-off destination whose concurrency window this job counts against. `hasDestinationResult` says whether the job has shown
     /// that destination to work or to defer.
     private(set) var backedOffDestination: DestinationKey?
@@ -40,22 +40,22 @@ struct Job: Sendable {
     /// The job's position in its lane, while it is ready.
     private(set) var queuePosition = Lane.QueuePosition.none
     /// Whether the job has had a transaction. The remainder of such a job goes ahead of other jobs.
-    private(set) var hasBegun = false
+    private(set) var hasHadTransaction = false
     /// Whether this job has found a reused connection dead and was retried. A second dead connection counts as a rejection.
     private(set) var hadStaleConnection = false
     private(set) var needsFreshConnection = false
     /// No upstream of the route offers SMTPUTF8, so the message may be converted to ASCII, which can break signatures.
-    private(set) var mayDowngrade = false
+    private(set) var mayDowngradeToASCII = false
     /// The failures that made the job fail over in this try.
-    @BoxedOptional private(set) var failures: [Failure]? = nil
+    @BoxedOptional private(set) var failures: [TransactionFailure]? = nil
     /// The upstreams that the job has left because they stalled.
-    private(set) var stalledUpstreams: Router.Mask = 0
+    private(set) var stalledUpstreams: Router.UpstreamMask = 0
     /// Whether all rejections in this try were permanent.
     private(set) var isRefusedPermanently = true
     /// Whether the job holds a reservation of its upstream's limits.
-    private(set) var hasReservation = false
+    private(set) var hasLimitReservation = false
     /// The upstream and source address that this try prefers.
-    private(set) var greylisting: Greylisting?
+    private(set) var greylisting: GreylistedSource?
     /// How often the job was repeated in this try because of a concurrency limit.
     private(set) var concurrencyRetries: UInt8 = 0
     /// The rejection from the last upstream that lacked a needed capability. It is reported if no upstream can carry the message.
@@ -67,14 +67,14 @@ struct Job: Sendable {
 extension Job {
     // MARK: Queueing
 
-    mutating func move(to place: Place) { self.place = place }
+    mutating func move(to place: Phase) { self.phase = place }
     mutating func wait(at standing: Lane.QueuePosition) { self.queuePosition = standing }
     mutating func moveToRetries() { isRetry = true }
-    mutating func holdReservation() { hasReservation = true }
-    mutating func releaseReservation() { hasReservation = false }
+    mutating func holdReservation() { hasLimitReservation = true }
+    mutating func releaseReservation() { hasLimitReservation = false }
 
     mutating func leaveLane() {
-        place = .unplaced
+        phase = .unassigned
         queuePosition = .none
     }
 
@@ -84,11 +84,11 @@ extension Job {
     mutating func regroup(destination: UInt64) { fairKey.destination = destination }
 
     /// A job in the same try, without this one's place, reservation or share of a window.
-    func part(for recipients: [UInt32]) -> Job {
+    func splitJob(for recipients: [UInt32]) -> Job {
         var part = self
         part.recipients = recipients
         part.leaveLane()
-        part.hasReservation = false
+        part.hasLimitReservation = false
         part.backedOffDestination = nil
         return part
     }
@@ -96,21 +96,21 @@ extension Job {
     // MARK: Transactions
 
     mutating func begin(on connection: ConnectionID) {
-        place = .running(connection)
-        hasBegun = true
+        phase = .running(connection)
+        hasHadTransaction = true
         needsFreshConnection = false
     }
 
     /// Continues the try with the recipients that a transaction has left undecided.
     mutating func proceed(with remaining: [UInt32], at now: Instant) {
         recipients = remaining
-        place = .unplaced
+        phase = .unassigned
         queued = now
     }
 
     /// Gives up the precedence of a job that has begun, and the need for a new connection.
-    mutating func startOver() {
-        hasBegun = false
+    mutating func resetQueuePrecedence() {
+        hasHadTransaction = false
         needsFreshConnection = false
     }
 
@@ -122,7 +122,7 @@ extension Job {
     mutating func retryAfterConcurrencyLimit() {
         concurrencyRetries += 1
         isRetry = true
-        startOver()
+        resetQueuePrecedence()
     }
 
     // MARK: Failover
@@ -132,19 +132,19 @@ extension Job {
     mutating func forgetFailures() { failures = nil }
 
     /// Leaves an upstream out. It might have accepted the job, which therefore cannot bounce in this try.
-    mutating func skip(_ upstream: Int) {
+    mutating func skipUpstream(_ upstream: Int) {
         markTried(upstream)
         isRefusedPermanently = false
     }
 
-    mutating func record(_ failure: Failure, isPermanent: Bool) {
+    mutating func record(_ failure: TransactionFailure, isPermanent: Bool) {
         failures = (failures ?? []) + [failure]
         if failure.cause != .stall, !isPermanent { isRefusedPermanently = false }
         // At the next upstream the job queues behind those already waiting.
-        hasBegun = false
+        hasHadTransaction = false
     }
 
-    mutating func recordMissingCapability(_ reply: Reply, at upstreams: Router.Mask) {
+    mutating func recordMissingCapability(_ reply: Reply, at upstreams: Router.UpstreamMask) {
         incapableUpstreams |= upstreams
         missingCapabilityReply = reply
     }
@@ -152,13 +152,13 @@ extension Job {
     mutating func forgetMissingCapabilities() { incapableUpstreams = 0 }
 
     mutating func allowDowngrade() {
-        mayDowngrade = true
+        mayDowngradeToASCII = true
         forgetMissingCapabilities()
     }
 
     // MARK: The destination
 
-    mutating func plan(_ next: DirectTry) { direct = next }
+    mutating func setDirectTry(_ next: DirectTry) { direct = next }
     mutating func forgetHosts() { direct = nil }
     mutating func learn(provider: ProviderID) { self.provider = provider }
     mutating func recordSourceFailure() { greylisting?.failedToConnect() }

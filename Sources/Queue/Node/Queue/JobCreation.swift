@@ -13,14 +13,14 @@ struct JobGrouping: Hashable {
     let isInternationalized: Bool
     /// The address has no ASCII form.
     let needsSMTPUTF8: Bool
-    let greylisting: Greylisting?
+    let greylisting: GreylistedSource?
     /// The upstreams that accepted this recipient but did not deliver it. A resend must not use them.
-    let failedUpstreams: Router.Mask
+    let failedUpstreams: Router.UpstreamMask
 }
 
 /// Groups due recipients into jobs, and counts those against their destinations' windows.
-extension Waits {
-    /// Like `makeJobs`, but returns the jobs without routing them.
+extension WaitingMail {
+    /// Like `createAndRouteJobs`, but returns the jobs without routing them.
     mutating func createJobs(
         of recipients: [Int], _ key: MessageKey, releasedBy: DestinationKey? = nil, begun: WallTime,
         _ queue: inout MessageQueue, _ router: inout Router, _ rules: MailRules, _ now: Now
@@ -39,7 +39,7 @@ extension Waits {
             }
         }
         return groups.enumerated().map { number, group in
-            // `Destinations.release` has already counted the first job against the window.
+            // `DestinationBackOffs.unparkNext` has already counted the first job against the window.
             let isCounted = releasedBy != nil && number == 0
             return createJob(
                 group.grouping, group.recipients, key, isRetry: isRetry, isCounted: isCounted, begun, &queue, router,
@@ -62,7 +62,7 @@ extension Waits {
                 ?? (destinations.isEmpty ? nil : destinations.backedOffDestination(address)),
             isInternationalized: address.isInternationalized,
             needsSMTPUTF8: address.withASCIIDomain.isInternationalized, greylisting: recipient.greylisting,
-            failedUpstreams: queue[key].wasResent && recipient.redirect.isEmpty
+            failedUpstreams: queue[key].wasResent && recipient.redirectUpstream.isEmpty
                 ? router.mask(of: recipient.failedUpstreams) : 0)
     }
 
@@ -71,11 +71,11 @@ extension Waits {
         _ begun: WallTime, _ queue: inout MessageQueue, _ router: Router, _ now: Now
     ) -> JobKey {
         let first = Int(recipients[0])
-        let destination = queue[key].recipients.read(first) { $0.address }.destinationKey
+        let destination = queue[key].recipients.read(first) { $0.address }.domainHash
         let job = Job(
-            message: key, recipients: recipients, route: grouping.route, generation: review.generation,
+            message: key, recipients: recipients, route: grouping.route, routingGeneration: review.generation,
             provider: grouping.provider, tried: grouping.failedUpstreams, isRetry: isRetry,
-            begun: begun, queued: now.instant, fairKey: queue[key].fairKey(to: destination),
+            tryStartedAt: begun, queued: now.instant, fairKey: queue[key].fairKey(to: destination),
             priority: router.priority(route: grouping.route) ?? queue[key].priority ?? 0,
             backedOffDestination: grouping.backedOffDestination,
             greylisting: grouping.greylisting)

@@ -36,11 +36,11 @@ struct Lifetimes: Sendable {
     {
         let limit = lifetime(of: message, route: route)
         // Use the earlier time, because the wall clock may have been wrong when the try began.
-        return min(begun, now.wall) - message.earliestSendTime >= limit && clock.mayEnforce(limit, now)
+        return min(begun, now.wall) - message.earliestSendTime >= limit && clock.mayEnforceAgeLimit(limit, now)
     }
 
     func isWarningDue(_ message: borrowing Message, _ clock: ClockState, _ now: Now) -> Bool {
-        guard let delayWarning, !message.hasWarned, message.reversePath != nil else { return false }
-        return now.wall - message.earliestSendTime >= delayWarning && clock.mayEnforce(delayWarning, now)
+        guard let delayWarning, !message.isDelayWarningDone, message.reversePath != nil else { return false }
+        return now.wall - message.earliestSendTime >= delayWarning && clock.mayEnforceAgeLimit(delayWarning, now)
     }
 }

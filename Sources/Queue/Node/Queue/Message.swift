@@ -14,7 +14,7 @@ struct Message: ~Copyable, Sendable {
         static let internationalized = Traits(rawValue: 2)
         static let authenticated = Traits(rawValue: 4)
         static let restored = Traits(rawValue: 8)
-        static let silent = Traits(rawValue: 16)
+        static let noSenderReports = Traits(rawValue: 16)
     }
 
     // The properties are ordered to avoid padding: a queue can have a million messages.
@@ -28,17 +28,17 @@ struct Message: ~Copyable, Sendable {
     /// The byte distance from the content's first range to the accept frame; 0 unless that frame stores header fields.
     private var acceptFrameDistance: Int32 = 0
     /// The routes whose message-level conditions this message satisfies.
-    var matchedRoutes: Router.ConditionMarks = 0
+    var matchedRoutes: Router.ConditionMask = 0
     /// The upstreams whose rejection or block made the message wait for its next try.
-    var awaitedUpstreams: Router.Mask = 0
+    var awaitedUpstreams: Router.UpstreamMask = 0
     /// The upstreams on the routes of the message's stalled recipients.
-    var stalledBy: Router.Mask = 0
+    var stalledBy: Router.UpstreamMask = 0
     private var rareState: RareState?
     var recipients: Recipients
     var isCommitted = false
     var isUncertain = false
     /// Whether a delay warning was sent, or none is wanted.
-    var hasWarned: Bool
+    var isDelayWarningDone: Bool
     /// Whether the message is listed in `UpstreamWaits` and in `StalledMessages`, respectively.
     var isInUpstreamWaits = false
     var isInStalledMessages = false
@@ -57,19 +57,19 @@ struct Message: ~Copyable, Sendable {
     /// Outcome and command frames that are appended and not committed.
     var uncommittedFrameCount: Int32 = 0
     /// The submission that still waits for its 250.
-    var ticket: Ticket?
+    var submissionTicket: Ticket?
     private var traits: Traits = []
     /// Kept apart from `options`, so that a campaign with a priority needs no `RareState` per message.
     let priority: Int8?
     /// See `AcceptRecord.repeatedContentHash`.
-    let repeatedContent: UInt32
+    let repeatedContentHash: UInt32
     /// The cached segment that holds the accept frame, if any.
-    var segment: RecentSegments.Key?
+    var cachedSegmentKey: RecentSegments.Key?
     /// Whether the message waits for the send time that its sender chose.
     var isScheduled: Bool
     /// Whether this node has started a transaction for the message in this epoch. Losing the journal rebuilds the
     /// index, which resets it.
-    var hasBegun = false
+    var hasAttemptInThisEpoch = false
 
     init(
         _ accept: borrowing AcceptRecord, in journal: JournalID, runs: [ContentPiece], frame: UInt64? = nil, at now: Now
@@ -92,11 +92,11 @@ struct Message: ~Copyable, Sendable {
         priority = options.priority
         if priority != nil { options.priority = nil }
         fromAddressHash = accept.authorHash
-        repeatedContent = accept.repeatedContentHash
-        hasWarned = !accept.recipients.indices.contains { options.recipient($0).wants(.delay) }
+        repeatedContentHash = accept.repeatedContentHash
+        isDelayWarningDone = !accept.recipients.indices.contains { options.recipient($0).wantsNotification(.delay) }
         isScheduled = options.hold != nil
-        firstByteRange = runs.first ?? ContentPiece(offset: 0, count: 0)
-        isUncertain = accept.isUncertain
+        firstByteRange = runs.first ?? ContentPiece(offset: 0, byteCount: 0)
+        isUncertain = accept.mayHaveBeenDelivered
         unfinishedRecipientCount = Int32(clamping: accept.recipients.count)
         if runs.count > 1 || accept.originalMessageID != nil || !options.isEmpty {
             rareState = RareState()
@@ -116,20 +116,20 @@ struct Message: ~Copyable, Sendable {
                 + labels.compactMap { $0.removing(prefix: "batch_id=") }
             if !batches.isEmpty {
                 if rareState == nil { rareState = RareState() }
-                rareState?.batches = batches
+                rareState?.batchIDs = batches
             }
             if StoredField.silent.occurs(in: accept.headerFields) {
-                traits.insert(.silent)
-                hasWarned = true
+                traits.insert(.noSenderReports)
+                isDelayWarningDone = true
             }
             if case let categories = accept.categories, !categories.isEmpty {
                 ensureRareState().categories = categories
             }
         }
-        if isScheduled { scheduleStart(now) }
+        if isScheduled { scheduleAtSendTime(now) }
         if !accept.headerFields.isEmpty, let list = StoredField.list.values(in: accept.headerFields).first {
             if rareState == nil { rareState = RareState() }
-            rareState?.list = list
+            rareState?.mailingList = list
         }
     }
 
@@ -138,27 +138,27 @@ struct Message: ~Copyable, Sendable {
     var isInternationalized: Bool { traits.contains(.internationalized) }
     var isRestored: Bool { traits.contains(.restored) }
     /// See `StoredField.silent`.
-    var isSilent: Bool { traits.contains(.silent) }
+    var suppressesSenderReports: Bool { traits.contains(.noSenderReports) }
     /// Whether Baton has written this bounce or warning itself.
     var isOwnReport: Bool { reversePath == nil && (originalMessageID != nil || clientAddress == Node.systemActorName) }
     private var hasUser: Bool { traits.contains(.authenticated) }
 
     /// The offset of the accept frame, for reading the stored header fields that the index omits; nil if the frame has none.
-    var acceptFrame: UInt64? {
+    var acceptFrameOffset: UInt64? {
         acceptFrameDistance == 0 ? nil : firstByteRange.offset &+ UInt64(truncatingIfNeeded: acceptFrameDistance)
     }
 
     /// A position in the journal that orders messages as their accept frames are ordered.
     var offset: UInt64 { firstByteRange.offset }
 
-    var list: String? { rareState?.list }
+    var mailingList: String? { rareState?.mailingList }
     var categories: MailCategories { rareState?.categories ?? MailCategories() }
 
-    func isInBatch(_ id: String) -> Bool { rareState?.batches.contains(id) == true }
+    func isInBatch(_ id: String) -> Bool { rareState?.batchIDs.contains(id) == true }
 
     /// Makes the waiting recipients due at the send time. A wrong clock cannot extend the wait beyond what the sender
     /// asked for.
-    mutating func scheduleStart(_ now: Now) { schedule(at: startInstant(now)) }
+    mutating func scheduleAtSendTime(_ now: Now) { schedule(at: sendTimeInstant(now)) }
 
     mutating func schedule(at due: Instant) {
         for index in recipients.indices {
@@ -167,13 +167,13 @@ struct Message: ~Copyable, Sendable {
     }
 
     /// The send time to check on the wall clock. If the accepting clock was ahead, a relative delay uses only the monotonic clock.
-    func requestedStart(_ now: Now) -> WallTime {
+    func requestedSendTime(_ now: Now) -> WallTime {
         guard accepted > now.wall else { return earliestSendTime }
         guard case .until(let time) = options.hold else { return now.wall }
         return earliestSendTime == accepted ? time : earliestSendTime
     }
 
-    private func startInstant(_ now: Now) -> Instant {
+    private func sendTimeInstant(_ now: Now) -> Instant {
         now.instant + min(max(.zero, earliestSendTime - now.wall), earliestSendTime - accepted)
     }
 
@@ -182,20 +182,20 @@ struct Message: ~Copyable, Sendable {
 
     /// The content's length in bytes, in wire form.
     var contentByteCount: UInt64 {
-        (rareState?.laterByteRanges ?? []).reduce(UInt64(firstByteRange.count)) { $0 + UInt64($1.count) }
+        (rareState?.laterByteRanges ?? []).reduce(UInt64(firstByteRange.byteCount)) { $0 + UInt64($1.byteCount) }
     }
 
     /// The authenticated user's name; empty if there is none.
     var userName: String { hasUser ? userOrClientAddress : "" }
 
     /// The client's IP address; empty if the client authenticated.
-    var clientName: String { hasUser ? "" : IPAddress(client: userOrClientAddress)?.description ?? userOrClientAddress }
+    var clientIP: String { hasUser ? "" : IPAddress(client: userOrClientAddress)?.description ?? userOrClientAddress }
 
-    /// Like `clientName`, but with the port.
+    /// Like `clientIP`, but with the port.
     var clientAddress: String { hasUser ? "" : userOrClientAddress }
 
-    /// A hash of the user, or else of the client's address without its port. It is much cheaper than `clientName`.
-    var originKey: UInt64 {
+    /// A hash of the user, or else of the client's address without its port. It is much cheaper than `clientIP`.
+    var userOrClientHash: UInt64 {
         var (hash, withoutPort) = (UInt64(hasUser ? 1 : 2), UInt64?.none)
         for byte in userOrClientAddress.utf8 {
             if byte == UInt8(ascii: ":"), !hasUser { withoutPort = hash }
@@ -211,7 +211,7 @@ struct Message: ~Copyable, Sendable {
             ?? caseInsensitiveHash(userOrClientAddress.utf8, kind: 3)
     }
 
-    /// - Parameter destination: An `Address.destinationKey`, or 0 in a queue that has one destination.
+    /// - Parameter destination: An `Address.domainHash`, or 0 in a queue that has one destination.
     func fairKey(to destination: UInt64) -> FairKey {
         FairKey(user: fairQueueUserHash, destination: destination, author: fromAddressHash)
     }
@@ -220,7 +220,7 @@ struct Message: ~Copyable, Sendable {
     var senderKey: UInt64 { reversePath?.senderKey(user: userName) ?? fairQueueUserHash }
 
     /// Whether the message was delivered to at least one recipient.
-    var isSent: Bool { recipients.contains { $0.state == .finished(.delivered) } }
+    var hasDeliveredRecipient: Bool { recipients.contains { $0.state == .finished(.delivered) } }
 
     /// Builds the SMTP transaction for the chosen recipients.
     ///
@@ -235,18 +235,19 @@ struct Message: ~Copyable, Sendable {
             size: contentByteCount,
             body: isEightBit ? .eightBit : .sevenBit, smtputf8: isInternationalized,
             options: options.recipients.isEmpty ? options : options.selectingRecipients(chosen.lazy.map { Int($0) }))
-        return Transaction(request: request, message: self.id, attempt: attempt, content: content, recipients: chosen)
+        return Transaction(
+            request: request, message: self.id, attempt: attempt, content: content, recipientIndices: chosen)
     }
 
     /// Applies an operator's release to a recipient. It ends a hold, or else the wait for the send time.
     mutating func release(_ recipient: Int, _ time: WallTime, _ now: Now) {
         let wasHeld = recipients[recipient].state == .held
         recipients[recipient].state = .waiting(until: now.instant)
-        recipients[recipient].released = time
-        rareState?.removals[recipient] = nil
+        recipients[recipient].releasedAt = time
+        rareState?.scheduledRemovals[recipient] = nil
         guard isScheduled else { return }
         if wasHeld {
-            recipients[recipient].state = .waiting(until: startInstant(now))
+            recipients[recipient].state = .waiting(until: sendTimeInstant(now))
         } else {
             isScheduled = false
             earliestSendTime = min(earliestSendTime, max(time, accepted))
@@ -256,14 +257,14 @@ struct Message: ~Copyable, Sendable {
     mutating func finish(_ recipient: Int, _ finish: Recipient.FinalStatus) {
         guard !recipients.state(recipient).isFinished else { return }
         recipients[recipient].state = .finished(finish)
-        recipients[recipient].openAttempt = 0
+        recipients[recipient].openAttemptNumber = 0
         unfinishedRecipientCount -= 1
     }
 
     /// A message with more recipients than this keeps an index of its parked entries, so that parking needs no linear search.
     private static let linearSearchRecipientLimit = 32
 
-    /// The entry under which recipients at this domain (an `Address.destinationKey`) are already parked, if any.
+    /// The entry under which recipients at this domain (an `Address.domainHash`) are already parked, if any.
     ///
     /// - Parameter fits: Whether an entry still exists and belongs to the domain's destination.
     func parkedEntry(at domain: UInt64, where fits: (ParkedKey) -> Bool) -> ParkedKey? {
@@ -283,8 +284,8 @@ struct Message: ~Copyable, Sendable {
 
     /// When the next recipient is due or a cancelled one is removed, whichever comes first.
     var nextDue: Instant? {
-        guard hasRemovals else { return nextTry }
-        return (restorable.map { removal(of: $0)?.at } + [nextTry]).compactMap { $0 }.min()
+        guard hasScheduledRemovals else { return nextTry }
+        return (restorableRecipients.map { scheduledRemoval(of: $0)?.at } + [nextTry]).compactMap { $0 }.min()
     }
 
     /// When the next recipient is due; nil while none waits.
@@ -306,15 +307,15 @@ extension Message {
         var options = EnvelopeOptions()
         var earliestSendTime: WallTime?
         @BoxedOptional var pendingCommand: PendingCommand? = nil
-        var removals: [Int: Removal] = [:]
+        var scheduledRemovals: [Int: ScheduledRemoval] = [:]
         /// The ids of the batches with which the message can be cancelled.
-        var batches: [String] = []
-        var list: String?
+        var batchIDs: [String] = []
+        var mailingList: String?
         var categories = MailCategories()
         /// The latest parked entry of each recipient domain. It may have been released since.
         var parkedEntries: [UInt64: ParkedKey] = [:]
-        var keptCount: Int32 = 0
-        var isOnlyKept = false
+        var keptRecipientCount: Int32 = 0
+        var isFinishedButKept = false
         var wasResent = false
         var isMarkedPossibleDuplicate = false
     }
@@ -351,15 +352,15 @@ extension Message {
     }
 
     /// The number of delivered recipients that are kept (`KeptMail`).
-    var keptCount: Int32 {
-        get { rareState?.keptCount ?? 0 }
-        set { ensureRareState().keptCount = newValue }
+    var keptRecipientCount: Int32 {
+        get { rareState?.keptRecipientCount ?? 0 }
+        set { ensureRareState().keptRecipientCount = newValue }
     }
 
     /// Whether the message is finished, and remains in the index only for its kept recipients.
-    var isOnlyKept: Bool {
-        get { rareState?.isOnlyKept ?? false }
-        set { ensureRareState().isOnlyKept = newValue }
+    var isFinishedButKept: Bool {
+        get { rareState?.isFinishedButKept ?? false }
+        set { ensureRareState().isFinishedButKept = newValue }
     }
 
     var wasResent: Bool {
@@ -372,54 +373,57 @@ extension Message {
 
     mutating func markAsPossibleDuplicate() { ensureRareState().isMarkedPossibleDuplicate = true }
 
-    var hasRemovals: Bool { rareState?.removals.isEmpty == false }
+    var hasScheduledRemovals: Bool { rareState?.scheduledRemovals.isEmpty == false }
 
     /// Non-nil for a recipient that was cancelled with a grace period, also after that period has ended.
-    func removal(of recipient: Int) -> Removal? { rareState?.removals[recipient] }
+    func scheduledRemoval(of recipient: Int) -> ScheduledRemoval? { rareState?.scheduledRemovals[recipient] }
 
     /// The cancelled recipients that can still be restored.
-    var restorable: [Int] { (rareState?.removals.keys.sorted() ?? []).filter { !recipients.state($0).isFinished } }
+    var restorableRecipients: [Int] {
+        (rareState?.scheduledRemovals.keys.sorted() ?? []).filter { !recipients.state($0).isFinished }
+    }
 
     /// Every unfinished recipient is cancelled.
-    var isCancelled: Bool { hasRemovals && restorable.count == Int(unfinishedRecipientCount) }
+    var isCancelled: Bool { hasScheduledRemovals && restorableRecipients.count == Int(unfinishedRecipientCount) }
 
     /// Holds a recipient. If `time` is given, the recipient counts as cancelled and is removed at that time.
     mutating func hold(_ recipient: Int, removingAt time: Now?) {
         if let time {
-            let removal = Removal(at: time.instant, time: time.wall, wasHeld: recipients.state(recipient) == .held)
-            ensureRareState().removals[recipient] = removal
+            let removal = ScheduledRemoval(
+                at: time.instant, time: time.wall, wasHeld: recipients.state(recipient) == .held)
+            ensureRareState().scheduledRemovals[recipient] = removal
         } else {
-            rareState?.removals[recipient] = nil
+            rareState?.scheduledRemovals[recipient] = nil
         }
         recipients[recipient].state = .held
     }
 
     mutating func postponeRemoval(of recipient: Int, until due: Instant) {
-        ensureRareState().removals[recipient]?.at = due
+        ensureRareState().scheduledRemovals[recipient]?.at = due
     }
 }
 
 extension Address {
-    /// A hash of the domain, which identifies it in `FairKey` and `Destinations`.
-    var destinationKey: UInt64 { caseInsensitiveHash(domain) }
+    /// A hash of the domain, which identifies it in `FairKey` and `DestinationBackOffs`.
+    var domainHash: UInt64 { caseInsensitiveHash(domain) }
 
     /// A hash of a user and this sender's address. It leaves out any `+extension`, with which VERP makes each address unique.
     func senderKey(user: String) -> UInt64 {
-        caseInsensitiveHash(localPart.prefix { $0 != UInt8(ascii: "+") }, kind: 4) ^ destinationKey
+        caseInsensitiveHash(localPart.prefix { $0 != UInt8(ascii: "+") }, kind: 4) ^ domainHash
             ^ caseInsensitiveHash(user.utf8, kind: 5)
     }
 }
 
 struct PendingCommand: Sendable {
-    let ticket: Ticket
+    let submissionTicket: Ticket
     let command: Command
     /// The recipients that the command applies to.
-    let targets: [Int]
+    let recipientIndices: [Int]
     /// Whether a transaction that the command waited for sent its final dot but got no reply.
     var wasUnanswered = false
 }
 
-struct Removal: Sendable {
+struct ScheduledRemoval: Sendable {
     var at: Instant
     /// `at` as a wall time, as stored in the `hold` frame.
     var time: WallTime

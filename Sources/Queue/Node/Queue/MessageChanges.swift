@@ -17,9 +17,9 @@ extension Message {
     /// Returns the attempt's number.
     mutating func beginAttempt(for chosen: [UInt32], at upstream: String) -> UInt32 {
         attempts += 1
-        hasBegun = true
+        hasAttemptInThisEpoch = true
         for recipient in chosen {
-            recipients[Int(recipient)].openAttempt = attempts
+            recipients[Int(recipient)].openAttemptNumber = attempts
             recipients[Int(recipient)].upstream = upstream
         }
         return attempts
@@ -37,16 +37,16 @@ extension Message {
     mutating func apply(
         _ verdict: Verdict, to recipient: Int, wait: Duration, isReplyCut: Bool, uncertain: UncertainPolicy, _ now: Now
     ) -> Journal.RecipientResult {
-        let limit = isReplyCut ? Settlement.shortReplyLimit : Settlement.replyLimit
+        let limit = isReplyCut ? Settlement.maximumShortReplyBytes : Settlement.maximumStoredReplyBytes
         var text = verdict.text
         if text.count > limit { text = Array(text.characterSafePrefix(limit)) }
         let reply = verdict.reply
         var result = Journal.RecipientResult(
-            recipient: UInt32(recipient), status: verdict.status, code: UInt16(clamping: reply?.code ?? 0),
+            recipientIndex: UInt32(recipient), status: verdict.status, code: UInt16(clamping: reply?.code ?? 0),
             enhanced: reply?.enhanced?.description ?? "", reply: text,
-            tries: recipients.read(recipient) { $0.tries })
-        recipients[recipient].openAttempt = 0
-        recipients[recipient].redirect = ""
+            attemptCount: recipients.read(recipient) { $0.tries })
+        recipients[recipient].openAttemptNumber = 0
+        recipients[recipient].redirectUpstream = ""
         switch verdict {
         case .delivered: finish(recipient, .delivered)
         case .failed, .bouncedByOperator: finish(recipient, .failed)
@@ -55,7 +55,7 @@ extension Message {
             finish(recipient, .failed)
         case .expired: finish(recipient, .expired)
         case .deferred:
-            result.due = now.wall + wait
+            result.retryAt = now.wall + wait
             recipients[recipient].state = .waiting(until: now.instant + wait)
         case .heldAfterRejection:
             result.isHeld = true
@@ -67,13 +67,13 @@ extension Message {
                 result.isHeld = true
                 recipients[recipient].state = .held
             } else {
-                result.due = now.wall + wait
+                result.retryAt = now.wall + wait
                 recipients[recipient].state = .waiting(until: now.instant + wait)
             }
         case .notSent, .stillWaiting:
             // The try is still in progress. After a crash it restarts at once, and must not be counted twice.
-            result.due = now.wall
-            result.tries = max(result.tries, 1) - 1
+            result.retryAt = now.wall
+            result.attemptCount = max(result.attemptCount, 1) - 1
         }
         if !recipients.state(recipient).isFinished {
             let line = reply?.description ?? String(decoding: text, as: UTF8.self)
@@ -83,23 +83,23 @@ extension Message {
     }
 
     /// The selected, unfinished recipients. Cancelled ones can only be restored or removed permanently.
-    func targets(of command: Command) -> [Int] {
-        let isPermanent = command.verb == .cancel && command.keptFor == nil
+    func targetRecipients(of command: Command) -> [Int] {
+        let isPermanent = command.verb == .cancel && command.restorableFor == nil
         return recipients.indices.filter { position in
             if recipients[position].isFinished || command.recipients?.contains(position) == false {
                 return false
             }
-            let isCancelled = removal(of: position) != nil
+            let isCancelled = scheduledRemoval(of: position) != nil
             return isPermanent || isCancelled == (command.verb == .restore)
         }
     }
 
     /// The targets whose hold or wait for the send time a command ends. Nil if it would send only part of a scheduled message.
-    func releasable(by pending: PendingCommand) -> [Int]? {
-        let held = pending.targets.filter { recipients[$0].state == .held }
+    func recipientsReleasable(by pending: PendingCommand) -> [Int]? {
+        let held = pending.recipientIndices.filter { recipients[$0].state == .held }
         guard held.isEmpty || pending.command.verb == .retry, isScheduled else { return held }
         let waiting = recipients.indices.filter { if case .waiting = recipients[$0].state { true } else { false } }
-        let released = Set(waiting).intersection(pending.targets).sorted()
+        let released = Set(waiting).intersection(pending.recipientIndices).sorted()
         return released.isEmpty || released == waiting ? released : nil
     }
 
@@ -108,11 +108,11 @@ extension Message {
         frame: Record, record: CommandRecord
     ) {
         var record = CommandRecord(
-            message: id, recipients: chosen.map { UInt32($0) }, time: now.wall,
-            by: command.by.truncated(toBytes: Node.commandTextLimit),
+            message: id, recipientIndices: chosen.map { UInt32($0) }, time: now.wall,
+            issuedBy: command.by.truncated(toBytes: Node.commandTextLimit),
             reason: command.reason.truncated(toBytes: Node.commandTextLimit))
-        let isKept = verb == .cancel && command.keptFor != nil
-        if isKept, let keptFor = command.keptFor {
+        let isKept = verb == .cancel && command.restorableFor != nil
+        if isKept, let keptFor = command.restorableFor {
             record.restorableUntil = now.wall + keptFor
             record.isPartialRemoval = chosen.count < Int(unfinishedRecipientCount)
         }
@@ -120,10 +120,10 @@ extension Message {
             switch verb {
             case .hold: hold(recipient, removingAt: nil)
             case .cancel where isKept:
-                let removal = command.keptFor.map { Now(instant: now.instant + $0, wall: now.wall + $0) }
+                let removal = command.restorableFor.map { Now(instant: now.instant + $0, wall: now.wall + $0) }
                 hold(recipient, removingAt: removal)
             case .cancel: finish(recipient, .cancelled)
-            case .redirect: recipients[recipient].redirect = command.upstream
+            case .redirect: recipients[recipient].redirectUpstream = command.upstream
             case .release, .restore, .retry, .bounce, .resend: release(recipient, record.time, now)
             }
         }
@@ -139,22 +139,22 @@ extension Message {
     }
 
     /// Checks the grace periods against the clock, and returns the cancelled recipients to remove now.
-    mutating func reviewRemovals(_ clock: ClockState, isDiskLow: Bool, _ now: Now) -> [Int] {
-        for position in restorable {
-            guard let removal = removal(of: position), removal.at <= now.instant,
+    mutating func recipientsDueForRemoval(_ clock: ClockState, isDiskLow: Bool, _ now: Now) -> [Int] {
+        for position in restorableRecipients {
+            guard let removal = scheduledRemoval(of: position), removal.at <= now.instant,
                 let later = clock.postponement(of: removal.time, now)
             else { continue }
             postponeRemoval(of: position, until: later)
         }
-        return restorable.filter { position in
-            isDiskLow || removal(of: position).map { $0.at <= now.instant } == true
+        return restorableRecipients.filter { position in
+            isDiskLow || scheduledRemoval(of: position).map { $0.at <= now.instant } == true
         }
     }
 
     // MARK: Commits
 
-    mutating func awaitCommit(for submission: Ticket) { ticket = submission }
-    mutating func takeTicket() -> Ticket? { ticket.take() }
+    mutating func awaitCommit(for submission: Ticket) { submissionTicket = submission }
+    mutating func takeTicket() -> Ticket? { submissionTicket.take() }
     mutating func markCommitted() { isCommitted = true }
     mutating func countAppendedFrame() { uncommittedFrameCount += 1 }
 
@@ -177,16 +177,16 @@ extension Message {
         assert(recipients[position].keptSince == nil)
         recipients[position].keptSince = time
         recipients[position].lastDeferral = nil
-        keptCount += 1
+        keptRecipientCount += 1
     }
 
-    mutating func recordDeferral(_ deferral: KeptMail.Deferral, ofKept position: Int) {
+    mutating func recordDeferral(_ deferral: KeptMail.DeferralReason, ofKept position: Int) {
         recipients[position].lastDeferral = deferral
     }
 
     mutating func stopKeeping(_ position: Int) {
         recipients[position].keptSince = nil
-        keptCount -= 1
+        keptRecipientCount -= 1
     }
 
     // MARK: From frames
@@ -194,8 +194,8 @@ extension Message {
     mutating func fold(_ attempt: AttemptRecord) {
         attempts = max(attempts, min(attempt.number, Self.maximumAttemptCount))
         isScheduled = false
-        for recipient in attempt.recipients.lazy.map(Int.init) where recipient < recipients.count {
-            recipients[recipient].openAttempt = attempt.number
+        for recipient in attempt.recipientIndices.lazy.map(Int.init) where recipient < recipients.count {
+            recipients[recipient].openAttemptNumber = attempt.number
             recipients[recipient].upstream = attempt.upstream
         }
     }
@@ -203,10 +203,10 @@ extension Message {
     /// Applies one recipient's result. Unless it is final, `fold(deferral:)` must follow.
     @inline(__always)
     mutating func fold(_ result: Journal.RecipientResult, from upstream: String) {
-        let position = Int(result.recipient)
-        recipients[position].openAttempt = 0
-        recipients[position].redirect = ""
-        recipients[position].tries = min(result.tries, Self.maximumAttemptCount)
+        let position = Int(result.recipientIndex)
+        recipients[position].openAttemptNumber = 0
+        recipients[position].redirectUpstream = ""
+        recipients[position].tries = min(result.attemptCount, Self.maximumAttemptCount)
         recipients[position].upstream = upstream
         switch result.status {
         case .delivered: finish(position, .delivered)
@@ -219,17 +219,17 @@ extension Message {
     mutating func fold(
         deferral result: Journal.RecipientResult, from upstream: String, until due: Instant, _ lanes: borrowing Lanes
     ) {
-        let position = Int(result.recipient)
+        let position = Int(result.recipientIndex)
         recipients[position].lastReply = String(
             decoding: Array("\(result.code) \(result.enhanced) ".utf8) + result.reply.characterSafePrefix(256),
             as: UTF8.self)
         // Classifying every reply would slow recovery, so only the status code is read.
-        if result.smtpReply.hasRecipientStatus { recipients[position].delay = .recipient }
+        if result.smtpReply.hasRecipientStatus { recipients[position].delayCause = .recipient }
         if result.status == .deferred || result.greylistedSource != nil,
             let lane = lanes.index(of: upstream)
         {
             let greylisting = result.greylistedSource.map {
-                Greylisting(lane: lane, source: lanes[lane].sourceIndex(of: $0))
+                GreylistedSource(lane: lane, source: lanes[lane].sourceIndex(of: $0))
             }
             recipients[position].greylisting = greylisting
         }
@@ -247,15 +247,16 @@ extension Message {
             Now(instant: now.instant + min(max(.zero, $0 - now.wall), $0 - command.time), wall: $0)
         }
         let named =
-            command.recipients.isEmpty ? Array(recipients.indices) : validRecipientIndices(command.recipients)
+            command.recipientIndices.isEmpty
+            ? Array(recipients.indices) : validRecipientIndices(command.recipientIndices)
         for recipient in named where !recipients[recipient].isFinished {
             switch verb {
             case .hold:
                 hold(recipient, removingAt: removal)
                 // Close the open attempt, so that `delivery.uncertain` is not applied to it after the hold is released.
-                recipients[recipient].openAttempt = 0
+                recipients[recipient].openAttemptNumber = 0
             case .cancel: finish(recipient, .cancelled)
-            case .redirect: recipients[recipient].redirect = upstream
+            case .redirect: recipients[recipient].redirectUpstream = upstream
             default: release(recipient, command.time, now)
             }
         }
@@ -276,10 +277,10 @@ extension Message {
     mutating func markUncertain() { isUncertain = true }
 
     mutating func reopenAttempts() {
-        for position in recipients.indices { recipients[position].openAttempt = 1 }
+        for position in recipients.indices { recipients[position].openAttemptNumber = 1 }
     }
 
     mutating func closeAttempts(of positions: [Int]) {
-        for position in positions { recipients[position].openAttempt = 0 }
+        for position in positions { recipients[position].openAttemptNumber = 0 }
     }
 }

@@ -8,17 +8,17 @@ struct MessageIndex: Sendable {
     private var tables = [Table](repeating: Table(), count: 1 << MessageID.tableBits)
 
     func key(of id: MessageID, in messages: borrowing Slab<Message>) -> MessageKey? {
-        tables[id.table].key(of: id, in: messages)
+        tables[id.tableIndex].key(of: id, in: messages)
     }
 
     /// Adds a message, replacing any other with the same id.
     mutating func insert(_ key: MessageKey, in messages: borrowing Slab<Message>) {
-        tables[messages[key].id.table].insert(key, in: messages)
+        tables[messages[key].id.tableIndex].insert(key, in: messages)
     }
 
     /// Call this before the message is removed from the slab.
     mutating func remove(_ key: MessageKey, in messages: borrowing Slab<Message>) {
-        tables[messages[key].id.table].remove(key, in: messages)
+        tables[messages[key].id.tableIndex].remove(key, in: messages)
     }
 }
 
@@ -27,7 +27,7 @@ extension MessageID {
 
     /// Ids within a millisecond are consecutive (`ULIDGenerator`), so spread them by Fibonacci hashing (Knuth, §6.4).
     fileprivate var fibonacciHash: UInt64 { ulid.low &* 0x9e37_79b9_7f4a_7c15 }
-    fileprivate var table: Int { Int(fibonacciHash >> (64 - MessageID.tableBits)) }
+    fileprivate var tableIndex: Int { Int(fibonacciHash >> (64 - MessageID.tableBits)) }
 }
 
 /// Open addressing with linear probing (Knuth, 'The Art of Computer Programming' 3, §6.4). Removal shifts later entries

@@ -10,7 +10,7 @@ struct MessageQueue: ~Copyable, Sendable {
     private var cancelled = Deque<MessageKey>()
     /// The cached content of recently accepted messages.
     private var segments = RecentSegments()
-    private let layout = AddressOnly()
+    private let layout = InPlaceAccessMarker()
 
     var count: Int { messages.count }
     /// The number of slots, including empty ones.
@@ -39,7 +39,7 @@ struct MessageQueue: ~Copyable, Sendable {
     mutating func remove(_ key: MessageKey) -> Message? {
         guard messages.contains(key) else { return nil }
         index.remove(key, in: messages)
-        segments.release(messages[key].segment)
+        segments.release(messages[key].cachedSegmentKey)
         return messages.remove(key)
     }
 
@@ -47,13 +47,13 @@ struct MessageQueue: ~Copyable, Sendable {
     mutating func cache(_ frames: [UInt8], at offset: UInt64, for accepts: [MessageKey], _ now: Instant) {
         let present = accepts.filter { contains($0) }
         let segment = segments.add(frames, at: offset, messages: present.count, now: now)
-        for key in present { messages[key].segment = segment }
+        for key in present { messages[key].cachedSegmentKey = segment }
     }
 
     /// Also drops the message's cached content.
-    mutating func setOnlyKept(_ isOnlyKept: Bool, _ key: MessageKey) {
-        messages[key].isOnlyKept = isOnlyKept
-        segments.release(messages[key].segment.take())
+    mutating func setFinishedButKept(_ isOnlyKept: Bool, _ key: MessageKey) {
+        messages[key].isFinishedButKept = isOnlyKept
+        segments.release(messages[key].cachedSegmentKey.take())
     }
 
     mutating func recordCancellation(of key: MessageKey) { cancelled.append(key) }
@@ -63,7 +63,7 @@ struct MessageQueue: ~Copyable, Sendable {
 
     /// Starting a try visits all of a message's recipients. A message with more recipients than this becomes due only at whole
     /// seconds, so that it is scanned once a second instead of once per transaction.
-    private static let coarseSchedulingThreshold = 1000
+    private static let coarseScheduleRecipientCount = 1000
 
     /// Schedules the message for the time when its next recipient is due.
     mutating func schedule(_ key: MessageKey) {
@@ -72,7 +72,7 @@ struct MessageQueue: ~Copyable, Sendable {
 
     /// Schedules the message after one of its jobs has ended, without visiting the recipients of a large one.
     mutating func scheduleAfterJob(_ key: MessageKey, at now: Instant) {
-        if messages[key].recipients.count > MessageQueue.coarseSchedulingThreshold {
+        if messages[key].recipients.count > MessageQueue.coarseScheduleRecipientCount {
             schedule(key, at: now)
         } else {
             schedule(key)
@@ -81,7 +81,7 @@ struct MessageQueue: ~Copyable, Sendable {
 
     private mutating func schedule(_ key: MessageKey, at time: Instant) {
         var at = time
-        if messages[key].recipients.count > MessageQueue.coarseSchedulingThreshold {
+        if messages[key].recipients.count > MessageQueue.coarseScheduleRecipientCount {
             at = time + .nanoseconds(1_000_000_000 - time.nanoseconds % 1_000_000_000)
         }
         due.insert(DueEntry(at: at, id: messages[key].id, key: key))
@@ -102,7 +102,7 @@ struct MessageQueue: ~Copyable, Sendable {
     /// was computed.
     mutating func holdBackIfScheduled(_ key: MessageKey, _ clock: ClockState, _ now: Now) -> Bool {
         guard let due = self[key].nextDue, due <= now.instant else { return true }
-        let start = self[key].requestedStart(now)
+        let start = self[key].requestedSendTime(now)
         if let later = clock.postponement(of: start, now) {
             self[key].schedule(at: later)
             return true
@@ -146,22 +146,22 @@ struct MessageQueue: ~Copyable, Sendable {
 
     /// Whether an unfinished recipient has an attempt without an outcome.
     func hasOpenAttempt(_ key: MessageKey) -> Bool {
-        messages[key].recipients.contains { $0.openAttempt != 0 && !$0.isFinished }
+        messages[key].recipients.contains { $0.openAttemptNumber != 0 && !$0.isFinished }
     }
 
     /// The waiting recipients that have an attempt of a former epoch without an outcome.
     func recipientsWithOpenAttempt(_ key: MessageKey) -> [Int] {
         messages[key].recipients.indices.filter { position in
             let recipient = messages[key].recipients[position]
-            guard recipient.openAttempt != 0, case .waiting = recipient.state else { return false }
+            guard recipient.openAttemptNumber != 0, case .waiting = recipient.state else { return false }
             return true
         }
     }
 
     func content(of message: borrowing Message) -> ContentReference {
-        let segment = segments.segment(message.segment)
+        let segment = segments.segment(message.cachedSegmentKey)
         return ContentReference(
-            journal: message.journal, frame: segment?.bytes, frameOffset: segment?.start ?? 0,
+            journal: message.journal, cachedSegment: segment?.bytes, cachedSegmentOffset: segment?.start ?? 0,
             byteRanges: message.byteRanges)
     }
 }

@@ -19,21 +19,21 @@ extension Message {
         undoTry(of: chosen, until: due)
         for recipient in chosen {
             recipients[Int(recipient)].lastReply = reply.description
-            recipients[Int(recipient)].delay = delay
+            recipients[Int(recipient)].delayCause = delay
         }
     }
 
-    mutating func blameDelay(on position: Int) { recipients[position].delay = .recipient }
-    mutating func markWarned() { hasWarned = true }
+    mutating func blameDelay(on position: Int) { recipients[position].delayCause = .recipient }
+    mutating func markWarned() { isDelayWarningDone = true }
 
     // MARK: Waiting for upstreams
 
-    mutating func awaitUpstreams(_ upstreams: Router.Mask) { awaitedUpstreams |= upstreams }
+    mutating func awaitUpstreams(_ upstreams: Router.UpstreamMask) { awaitedUpstreams |= upstreams }
     mutating func stopAwaitingUpstreams() { awaitedUpstreams = 0 }
     mutating func setInUpstreamWaits(_ isListed: Bool) { isInUpstreamWaits = isListed }
     mutating func setInStalledMessages(_ isListed: Bool) { isInStalledMessages = isListed }
 
-    mutating func stall(_ chosen: [UInt32], awaiting upstreams: Router.Mask) {
+    mutating func stall(_ chosen: [UInt32], awaiting upstreams: Router.UpstreamMask) {
         for recipient in chosen { recipients[Int(recipient)].state = .stalled }
         wasStalled = true
         stalledBy |= upstreams
@@ -49,16 +49,16 @@ extension Message {
 
     // MARK: Tries
 
-    mutating func match(routes: Router.ConditionMarks) { matchedRoutes = routes }
+    mutating func match(routes: Router.ConditionMask) { matchedRoutes = routes }
     mutating func countTry(of position: Int) { recipients[position].tries += 1 }
     mutating func uncountTry(of position: Int) { recipients[position].tries -= 1 }
 
-    mutating func setGreylisting(_ greylisting: Greylisting?, of position: Int) {
+    mutating func setGreylisting(_ greylisting: GreylistedSource?, of position: Int) {
         recipients[position].greylisting = greylisting
     }
 
     /// Starts the time for which denied access causes no bounce, unless it is running.
     mutating func beginAccessDenialGrace(of position: Int, at now: Instant) {
-        if recipients[position].accessRefused == nil { recipients[position].accessRefused = now }
+        if recipients[position].accessRefusedSince == nil { recipients[position].accessRefusedSince = now }
     }
 }

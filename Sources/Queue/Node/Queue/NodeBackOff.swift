@@ -3,31 +3,31 @@ internal import Primitives
 internal import Routing
 internal import SMTP
 
-/// Backs off from domains that defer, and parks their mail so that it does not delay other mail (`Destinations`).
+/// Backs off from domains that defer, and parks their mail so that it does not delay other mail (`DestinationBackOffs`).
 extension Node {
     /// The most parked messages that one turn processes. The rest wait for the next turn.
-    private static let parkedPerTurn = 1000
+    private static let maximumParkedPerTurn = 1000
 
     // MARK: Releasing and expiring
 
     /// Applies failed probes to the parked messages, and starts those that may be tried now.
-    mutating func reviewDestinations() {
+    mutating func processParkedMail() {
         guard state == .serving else { return }
-        var turns = Node.parkedPerTurn
+        var turns = Node.maximumParkedPerTurn
         while let probe = waits.destinations.failedProbes.first, turns > 0 {
             turns -= 1
             if !expireOrWarnOldest(probe, budget: &turns) { waits.destinations.removeFirstFailedProbe() }
         }
-        while turns > 0, let parked = waits.destinations.release(at: now.instant) {
+        while turns > 0, let parked = waits.destinations.unparkNext(at: now.instant) {
             let key = parked.message
             turns -= 1 + queue.searchCost(of: key)
             var due = waits.destinations.wakeReleased(of: &queue[key], at: now.instant)
-            let isActive = cluster.isActive(queue[key].journal)
+            let isActive = cluster.isActiveOwner(queue[key].journal)
             // Rules may hold or fail some of the released recipients.
             if isActive { applyRules(to: key) }
             due.removeAll { queue[key].recipients[$0].state != .waiting(until: now.instant) }
-            if isActive, router.hasWindows {
-                waits.waitForOpening(&due, of: key, &queue, &router, rules, now)
+            if isActive, router.hasDeliveryWindows {
+                waits.waitForDeliveryWindow(&due, of: key, &queue, &router, rules, now)
                 queue.schedule(key)
             }
             // If the try must wait for a suppression lookup, it resumes with these recipients forced, so they are not parked again.
@@ -36,18 +36,18 @@ extension Node {
                 waits.destinations.recordJobEnd(parked.destination, hadEvidence: true, at: now.instant)
                 continue
             }
-            makeJobs(of: due, key, releasedBy: parked.destination)
+            createAndRouteJobs(of: due, key, releasedBy: parked.destination)
         }
     }
 
     /// Counts a failed probe as a try of the parked messages: expires the oldest one if its lifetime has ended, or sends its delay
     /// warning if one is due. Returns false if no message needs either.
     private mutating func expireOrWarnOldest(_ probe: FailedProbe, budget: inout Int) -> Bool {
-        for waiting in Destinations.AgeHeapKind.allCases {
+        for waiting in DestinationBackOffs.AgeHeapKind.allCases {
             guard let entry = waits.destinations.oldest(waiting, of: probe.destination) else { continue }
             let key = waits.destinations.parked[entry].message
             budget -= queue.searchCost(of: key)
-            guard cluster.isActive(queue[key].journal) else {
+            guard cluster.isActiveOwner(queue[key].journal) else {
                 waits.unpark(key, in: &queue, now)
                 return true
             }

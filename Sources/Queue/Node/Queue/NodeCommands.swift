@@ -8,7 +8,7 @@ extension Node {
     /// The most bytes of an operator's name, and of a reason, that frames and bounces keep.
     static let commandTextLimit = 1024
 
-    mutating func command(_ ticket: Ticket, _ command: Command) {
+    mutating func handleCommand(_ ticket: Ticket, _ command: Command) {
         guard let key = queue.key(of: command.message), queue[key].isCommitted else {
             // The message may only seem to be missing while an index is being rebuilt.
             let isUnsure = state != .serving || journals.values.contains { $0.scan != nil }
@@ -19,11 +19,11 @@ extension Node {
         if command.verb == .cancel, cancelKept(key, ticket, command) { return }
         // All recipients are finished. The message is kept, or its last outcome is waiting for its commit.
         guard queue[key].unfinishedRecipientCount > 0 else {
-            turn.emit(.commandAnswer(ticket, queue[key].isSent ? .sent : .nothingToDo))
+            turn.emit(.commandAnswer(ticket, queue[key].hasDeliveredRecipient ? .sent : .nothingToDo))
             return
         }
         // Only the journal's active owner can write the command's frame.
-        guard state == .serving, cluster.isActive(queue[key].journal),
+        guard state == .serving, cluster.isActiveOwner(queue[key].journal),
             queue[key].pendingCommand == nil, !outbound.isSettlingWithoutJob(key)
         else {
             turn.emit(.commandAnswer(ticket, .tryAgain))
@@ -33,12 +33,12 @@ extension Node {
             turn.emit(.commandAnswer(ticket, .quarantined))
             return
         }
-        let targets = queue[key].targets(of: command)
+        let targets = queue[key].targetRecipients(of: command)
         guard !targets.isEmpty else {
             turn.emit(.commandAnswer(ticket, .nothingToDo))
             return
         }
-        let pending = PendingCommand(ticket: ticket, command: command, targets: targets)
+        let pending = PendingCommand(submissionTicket: ticket, command: command, recipientIndices: targets)
         switch command.verb {
         // `retry` sends a scheduled message early. That must survive a restart, so it is written as a `release` frame.
         case .retry where queue[key].isScheduled: release(key, pending)
@@ -69,23 +69,25 @@ extension Node {
     }
 
     private mutating func release(_ key: MessageKey, _ pending: PendingCommand) {
-        guard let released = queue[key].releasable(by: pending) else {
-            return turn.emit(.commandAnswer(pending.ticket, .scheduled))
+        guard let released = queue[key].recipientsReleasable(by: pending) else {
+            return turn.emit(.commandAnswer(pending.submissionTicket, .scheduled))
         }
         guard !released.isEmpty else {
-            turn.emit(.commandAnswer(pending.ticket, .nothingToDo))
+            turn.emit(.commandAnswer(pending.submissionTicket, .nothingToDo))
             return
         }
-        let pendingAnswer = PendingAnswer(ticket: pending.ticket, answer: .done)
+        let pendingAnswer = PendingCommandAnswer(ticket: pending.submissionTicket, answer: .done)
         journals.append(.release, pending.command, to: released, of: key, pendingAnswer, &queue, now)
         beginTry(key)
     }
 
     /// Undoes a cancellation. Recipients that were held before it are held again.
     private mutating func restore(_ key: MessageKey, _ pending: PendingCommand) {
-        let held = pending.targets.filter { queue[key].removal(of: $0)?.wasHeld == true }
-        let free = pending.targets.filter { queue[key].removal(of: $0)?.wasHeld == false }
-        let (command, pendingAnswer) = (pending.command, PendingAnswer(ticket: pending.ticket, answer: .done))
+        let held = pending.recipientIndices.filter { queue[key].scheduledRemoval(of: $0)?.wasHeld == true }
+        let free = pending.recipientIndices.filter { queue[key].scheduledRemoval(of: $0)?.wasHeld == false }
+        let (command, pendingAnswer) = (
+            pending.command, PendingCommandAnswer(ticket: pending.submissionTicket, answer: .done)
+        )
         if !held.isEmpty {
             journals.append(.hold, command, to: held, of: key, free.isEmpty ? pendingAnswer : nil, &queue, now)
         }
@@ -98,13 +100,14 @@ extension Node {
     mutating func applyPendingCommand(_ key: MessageKey) {
         guard queue.contains(key), let pending = queue[key].pendingCommand else { return }
         let command = pending.command
-        let pendingAnswer = PendingAnswer(ticket: pending.ticket, answer: pending.wasUnanswered ? .unanswered : .done)
+        let pendingAnswer = PendingCommandAnswer(
+            ticket: pending.submissionTicket, answer: pending.wasUnanswered ? .unanswered : .done)
         queue[key].endCommand()
         // Reschedule the message, because `stopJobs` also stopped the recipients that the command does not apply to.
         defer { if queue.contains(key) { queue.schedule(key) } }
-        let left = pending.targets.filter { !queue[key].recipients[$0].isFinished }
+        let left = pending.recipientIndices.filter { !queue[key].recipients[$0].isFinished }
         guard !left.isEmpty else {
-            let isSent = pending.targets.contains { queue[key].recipients.state($0) == .finished(.delivered) }
+            let isSent = pending.recipientIndices.contains { queue[key].recipients.state($0) == .finished(.delivered) }
             turn.emit(.commandAnswer(pendingAnswer.ticket, isSent ? .sent : .nothingToDo))
             return
         }
@@ -126,8 +129,8 @@ extension Node {
                 ? "Returned by the postmaster" : command.reason.truncated(toBytes: Node.commandTextLimit)
             var settlement = Settlement(
                 message: key, job: nil, verdicts: left.map { (UInt32($0), .bouncedByOperator(reason)) },
-                pendingAnswer: pendingAnswer)
-            finish(&settlement)
+                pendingCommandAnswer: pendingAnswer)
+            finishSettlement(&settlement)
         case .retry, .release, .restore, .resend: break
         }
     }
@@ -136,10 +139,10 @@ extension Node {
     static let systemActorName = "baton"
 
     mutating func commandCommitted(
-        _ key: MessageKey, _ verb: Command.Verb, _ record: CommandRecord, _ pendingAnswer: PendingAnswer?
+        _ key: MessageKey, _ verb: Command.Verb, _ record: CommandRecord, _ pendingAnswer: PendingCommandAnswer?
     ) {
         queue[key].countCommittedFrame()
-        let targets = record.recipients.map { Int($0) }
+        let targets = record.recipientIndices.map { Int($0) }
         switch verb {
         case .release: break
         // The retry time that was set for the former upstream no longer applies.
@@ -147,8 +150,8 @@ extension Node {
         default:
             // Recipients cancelled with a grace period were logged at that time, so do not log their permanent removal again.
             let isRemoval = verb == .cancel && record.restorableUntil == nil
-            let text = Array("\(record.by): \(record.reason)".utf8)
-            for recipient in targets where !isRemoval || queue[key].removal(of: recipient) == nil {
+            let text = Array("\(record.issuedBy): \(record.reason)".utf8)
+            for recipient in targets where !isRemoval || queue[key].scheduledRemoval(of: recipient) == nil {
                 turn.log(.result(statistics.commandResult(key, recipient, verb, text, queue, journals, now)))
             }
         }

@@ -7,9 +7,9 @@ internal import SMTP
 /// Starts tries, groups their recipients into jobs, and routes each job to an upstream.
 extension Node {
     /// The retry interval for mail that no configured upstream can take. A reload also retries it.
-    private static let unroutableRetry = Duration.minutes(10)
+    private static let unroutableRetryInterval = Duration.minutes(10)
     /// Postponed mail is retried this often, because other nodes may give back quota that they have reserved.
-    static let quotaRetry = Duration.minutes(1)
+    static let quotaRetryInterval = Duration.minutes(1)
     private static let triesPerTurn = 1000
 
     /// Starts the tries that are due, at most `triesPerTurn` of them.
@@ -24,32 +24,32 @@ extension Node {
     /// Makes jobs of the due recipients; those in `forced` ignore delivery windows and the back-off of destinations.
     ///
     /// - Parameter stored: The result of the suppression lookup for which this try has waited.
-    mutating func beginTry(_ key: MessageKey, forcing forced: [Int] = [], stored: StoredSuppressions? = nil) {
+    mutating func beginTry(_ key: MessageKey, forcing forced: [Int] = [], stored: SuppressionLookupResult? = nil) {
         guard queue[key].isCommitted, queue[key].pendingCommand == nil,
-            cluster.isActive(queue[key].journal), !isPaused(queue[key].journal)
+            cluster.isActiveOwner(queue[key].journal), !isPaused(queue[key].journal)
         else { return }
         let mark = Activity.begin("delivery", of: queue[key].id)
         defer { mark.end() }
-        if queue[key].hasRemovals {
-            journals.removeUnrestored(of: key, &queue, diskSpace, clock, now)
+        if queue[key].hasScheduledRemovals {
+            journals.purgeCancelledRecipients(of: key, &queue, diskSpace, clock, now)
             if queue[key].isCancelled { return queue.schedule(key) }
         }
         if queue[key].isScheduled, queue.holdBackIfScheduled(key, clock, now) { return queue.schedule(key) }
-        decideOpenAttempts(key)
+        applyUncertainPolicy(key)
         if isQuarantined(key) { return holdQuarantined(key) }
         if stored == nil, suppressions.beginLookup(key, forcing: forced, queue, configuration, &turn) { return }
-        applyRules(to: key, stored: stored ?? StoredSuppressions())
+        applyRules(to: key, stored: stored ?? SuppressionLookupResult())
         var due = queue[key].recipients.due(at: now.instant)
         var urgent: [Int] = []
         if !forced.isEmpty {
             (urgent, due) = (Set(due).intersection(forced).sorted(), Set(due).subtracting(forced).sorted())
         }
-        if router.hasWindows { waits.waitForOpening(&due, of: key, &queue, &router, rules, now) }
+        if router.hasDeliveryWindows { waits.waitForDeliveryWindow(&due, of: key, &queue, &router, rules, now) }
         // Stop waiting for upstreams to recover only if a recipient is due now.
         if !due.isEmpty || !urgent.isEmpty { queue[key].stopAwaitingUpstreams() }
         if !waits.destinations.isEmpty { waits.park(&due, of: key, &queue, router, &egress, now) }
         if !urgent.isEmpty { due += urgent }
-        makeJobs(of: due, key)
+        createAndRouteJobs(of: due, key)
         if queue.contains(key) { queue.schedule(key) }
     }
 
@@ -57,7 +57,7 @@ extension Node {
     mutating func removeCancelled() {
         for _ in 0..<Node.triesPerTurn {
             guard let key = queue.popCancelled() else { return }
-            if queue.contains(key), queue[key].hasRemovals { beginTry(key) }
+            if queue.contains(key), queue[key].hasScheduledRemovals { beginTry(key) }
         }
     }
 
@@ -65,7 +65,7 @@ extension Node {
     /// select the upstream), the same backed-off destination, and the same need for SMTPUTF8.
     ///
     /// - Parameter releasedBy: The backed-off destination that has just released these recipients.
-    mutating func makeJobs(of recipients: [Int], _ key: MessageKey, releasedBy: DestinationKey? = nil) {
+    mutating func createAndRouteJobs(of recipients: [Int], _ key: MessageKey, releasedBy: DestinationKey? = nil) {
         // Fast path: nearly every message has one recipient.
         if recipients.count == 1 {
             let only = recipients[0]
@@ -85,7 +85,7 @@ extension Node {
     }
 
     /// Applies `delivery.uncertain` to due recipients that a former owner may have delivered.
-    private mutating func decideOpenAttempts(_ key: MessageKey) {
+    private mutating func applyUncertainPolicy(_ key: MessageKey) {
         let open = queue.recipientsWithOpenAttempt(key).filter {
             guard case .waiting(let at) = queue[key].recipients[$0].state else { return false }
             return at <= now.instant
@@ -99,19 +99,19 @@ extension Node {
         defer { mark.end() }
         if !waits.destinations.isEmpty, waits.parkBackedOffRecipients(of: key, &queue, router, &egress, now) { return }
         if router.monitor.directUpstreams != 0 {
-            if let lane = queue.jobs[key].direct?.detour?.lane, router.monitor.health[lane].isUsable {
-                return continueDetour(of: key, lane)
+            if let lane = queue.jobs[key].direct?.fallbackState?.lane, router.monitor.health[lane].isUsable {
+                return queueFallbackSession(of: key, lane)
             }
             queue.jobs[key].forgetHosts()
             outbound.probeDirect(for: key, queue, &router, state, &random, &turn)
         }
         let isNullSender = queue[queue.jobs[key].message].reversePath == nil
         let withoutQuota = outbound.upstreamsWithoutQuota(for: key, isNullSender: isNullSender, queue, router)
-        let request = outbound.prepareRequest(
+        let request = outbound.prepareRoutingRequest(
             for: key, withoutQuota: withoutQuota, isNullSender: isNullSender, &queue, &router)
         var choice = router.select(request, idle: outbound.lanes.idleMask, random: &random, at: now.instant)
         if withoutQuota != 0, choice == .exhausted || choice == .noneUsable {
-            choice = .allAtLimit(until: now.instant + Node.quotaRetry)
+            choice = .allAtLimit(until: now.instant + Node.quotaRetryInterval)
             outbound.recordWaitForQuota(key, at: withoutQuota, queue, now)
         }
         switch choice {
@@ -122,12 +122,12 @@ extension Node {
                 for part in queue.splitByDomain(key) { outbound.enqueue(part, lane, &queue, &router, now) }
             }
             dispatchJobs(lane)
-        case .allBlocked, .allAtLimit, .noneUsable, .exhausted: endTry(of: key, choice)
+        case .allBlocked, .allAtLimit, .noneUsable, .exhausted: endUnroutableTry(of: key, choice)
         }
     }
 
     /// Keeps a job at the upstream where it has another host or source address to try.
-    private mutating func continueDetour(of key: JobKey, _ lane: Int) {
+    private mutating func queueFallbackSession(of key: JobKey, _ lane: Int) {
         guard queue.jobs[key].incapableUpstreams.has(upstream: lane) else {
             outbound.enqueue(key, lane, &queue, &router, now)
             return dispatchJobs(lane)
@@ -139,7 +139,7 @@ extension Node {
     }
 
     /// Handles a job that no upstream can take now: it is stalled, postponed, deferred, bounced or downgraded to ASCII.
-    private mutating func endTry(of key: JobKey, _ choice: Router.Choice) {
+    private mutating func endUnroutableTry(of key: JobKey, _ choice: Router.Choice) {
         let job = queue.jobs[key]
         // The job of a resend starts with its former upstreams in `tried`.
         let isUntried = job.tried == 0 || queue[job.message].wasResent && job.failures == nil
@@ -147,7 +147,8 @@ extension Node {
         case .upstream, .probe: break
         case .noneUsable where job.tried == 0:
             stall(key)
-        case .exhausted where isUntried && !job.mayDowngrade && queue[job.message].gainsByDowngrade(job):
+        case .exhausted
+        where isUntried && !job.mayDowngradeToASCII && queue[job.message].benefitsFromASCIIDowngrade(job):
             queue.jobs[key].allowDowngrade()
             routeJob(key)
         case .exhausted where isUntried && job.incapableUpstreams != 0:
@@ -155,7 +156,7 @@ extension Node {
         case .exhausted where job.tried == 0:
             // No configured upstream can take the job, but the configuration may change before the message expires.
             let reply = Reply(451, 4, 4, 4, "No upstream on its route can accept this message")
-            postpone(key, until: now.instant + Node.unroutableRetry, reply)
+            postpone(key, until: now.instant + Node.unroutableRetryInterval, reply)
         case .allBlocked(let probe) where job.tried == 0:
             let text =
                 "\(router.providers.name(job.provider)) refuses, or recently "
@@ -164,7 +165,7 @@ extension Node {
         case .allAtLimit(let free) where job.tried == 0:
             postpone(
                 key, until: free, Reply(451, 4, 4, 5, "Every upstream on this message's route has reached its limits"),
-                as: outbound.delayAtLimit(of: key, queue, router, now))
+                as: outbound.limitDelayCause(of: key, queue, router, now))
         case .allBlocked, .allAtLimit, .noneUsable, .exhausted:
             let reply =
                 job.failures?.last?.reply ?? Reply(451, 4, 4, 4, "No upstream on its route can accept this message")
@@ -184,14 +185,14 @@ extension Node {
         let message = queue.jobs[key].message
         let recipients = queue.jobs[key].recipients
         let lifetime = router.lifetime(route: queue.jobs[key].route)
-        if waits.lifetimes.isExpired(queue[message], route: lifetime, begun: queue.jobs[key].begun, clock, now) {
+        if waits.lifetimes.isExpired(queue[message], route: lifetime, begun: queue.jobs[key].tryStartedAt, clock, now) {
             return end(key, with: recipients.map { ($0, .expired(reply)) })
         }
         if waits.lifetimes.isWarningDue(queue[message], clock, now) {
             return end(key, with: recipients.map { ($0, .stillWaiting(reply)) })
         }
         let isNullSender = queue[message].reversePath == nil
-        let upstreams = router.mask(route: queue.jobs[key].route, isNullSender: isNullSender)
+        let upstreams = router.upstreamMask(route: queue.jobs[key].route, isNullSender: isNullSender)
         // If the route has no upstream, wait for any.
         if spread == nil { waits.upstreams.add(message, of: &queue, awaiting: upstreams == 0 ? .max : upstreams) }
         if egress.faulty != 0 { egress.recordWaiting(message, onRoute: queue.jobs[key].route, queue, router) }

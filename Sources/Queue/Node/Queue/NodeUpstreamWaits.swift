@@ -9,7 +9,7 @@ extension Node {
             // While this upstream was unusable, other upstreams' failures were blamed on the recipient domains. Probe those now.
             waits.destinations.probeAll()
         }
-        waits.stalled.beginPass(returned: Router.Mask.only(lane))
+        waits.stalled.beginPass(returned: Router.UpstreamMask.only(lane))
         reviewStalledMessages()
     }
 }

@@ -3,11 +3,12 @@ internal import Primitives
 internal import Routing
 internal import SMTP
 
-/// Backs off from domains that defer, and parks their mail so that it does not delay other mail (`Destinations`).
-extension Waits {
+/// Backs off from domains that defer, and parks their mail so that it does not delay other mail (`DestinationBackOffs`).
+extension WaitingMail {
     /// Parks the due recipients whose destinations are backed off, and leaves the others in `due`.
     mutating func park(
-        _ due: inout [Int], of key: MessageKey, _ queue: inout MessageQueue, _ router: Router, _ egress: inout Egress,
+        _ due: inout [Int], of key: MessageKey, _ queue: inout MessageQueue, _ router: Router,
+        _ egress: inout EgressFailover,
         _ now: Now
     ) {
         var left: [Int] = []
@@ -16,9 +17,9 @@ extension Waits {
             let address = queue[key].recipients[position].address
             // Park only mail of senders that this domain has deferred, because the cause may be specific to a sender.
             guard let destination = destinations.backedOffDestination(address),
-                router.monitor.refusedSenders.contains(sender, at: .domain(address.destinationKey), now.instant),
-                !isNew(position, of: key, queue, router, now)
-                    || !destinations.admitNew(to: destination, at: now.instant)
+                router.monitor.refusedSenders.contains(sender, at: .domain(address.domainHash), now.instant),
+                !isRecentAndUntried(position, of: key, queue, router, now)
+                    || !destinations.admitUntriedMessage(to: destination, at: now.instant)
             else {
                 left.append(position)
                 continue
@@ -29,7 +30,7 @@ extension Waits {
         due = left
     }
 
-    private func isNew(
+    private func isRecentAndUntried(
         _ position: Int, of key: MessageKey, _ queue: borrowing MessageQueue, _ router: Router, _ now: Now
     ) -> Bool {
         queue[key].recipients[position].tries == 0
@@ -38,9 +39,9 @@ extension Waits {
 
     /// Parks the recipients of an unstarted job whose destinations are backed off. Returns true if that ended the job.
     mutating func parkBackedOffRecipients(
-        of key: JobKey, _ queue: inout MessageQueue, _ router: Router, _ egress: inout Egress, _ now: Now
+        of key: JobKey, _ queue: inout MessageQueue, _ router: Router, _ egress: inout EgressFailover, _ now: Now
     ) -> Bool {
-        guard queue.jobs[key].backedOffDestination == nil, !queue.jobs[key].hasBegun else { return false }
+        guard queue.jobs[key].backedOffDestination == nil, !queue.jobs[key].hasHadTransaction else { return false }
         let message = queue.jobs[key].message
         var due = queue.jobs[key].recipients.map { Int($0) }
         let before = due.count
@@ -60,7 +61,8 @@ extension Waits {
 
     /// Records for each recipient domain of a transaction whether it responded normally or, if `mayBlame`, deferred.
     mutating func recordDomainResults(
-        _ assignment: LaneConnection.Assignment, _ results: [SMTP.RecipientResult], isDirect: Bool, mayBlame: Bool,
+        _ assignment: LaneConnection.AssignedTransaction, _ results: [SMTP.RecipientResult], isDirect: Bool,
+        mayBlame: Bool,
         _ queue: inout MessageQueue, _ router: inout Router, _ configuration: NodeConfiguration,
         _ random: inout SeededRandom, _ now: Now
     ) {
@@ -100,13 +102,14 @@ extension Waits {
         if isProbe { queue.jobs[job].recordDestinationResult() }
         guard let deferral else { return destinations.recordSuccess(address, at: now.instant) }
         router.monitor.recordRefusal(
-            of: queue[queue.jobs[job].message].senderKey, at: .domain(address.destinationKey), now.instant)
+            of: queue[queue.jobs[job].message].senderKey, at: .domain(address.domainHash), now.instant)
         destinations.recordDeferral(
             address, deferral, isRelayed: isRelayed, isProbe: isProbe,
             longest: configuration.retry.max() ?? .minutes(5),
             spread: random.fraction(), at: now.instant)
         if isProbe, let destination = queue.jobs[job].backedOffDestination {
-            destinations.add(FailedProbe(destination: destination, reply: deferral, begun: queue.jobs[job].begun))
+            destinations.add(
+                FailedProbe(destination: destination, reply: deferral, begun: queue.jobs[job].tryStartedAt))
         }
     }
 }

@@ -9,7 +9,7 @@ internal import SMTP
 extension MessageQueue {
     /// Creates a job in the same try, not yet queued at any upstream, for recipients that were removed from the given job.
     mutating func splitOff(_ recipients: [UInt32], from key: JobKey) -> JobKey {
-        let job = jobs[key].part(for: recipients)
+        let job = jobs[key].splitJob(for: recipients)
         return add(job)
     }
 
@@ -32,7 +32,7 @@ extension MessageQueue {
         return [key]
             + groups.dropFirst().map { recipients in
                 let part = splitOff(recipients, from: key)
-                jobs[part].regroup(destination: self[message].recipients[Int(recipients[0])].address.destinationKey)
+                jobs[part].regroup(destination: self[message].recipients[Int(recipients[0])].address.domainHash)
                 return part
             }
     }
@@ -41,18 +41,18 @@ extension MessageQueue {
         self[jobs[key].message].recipients[Int(jobs[key].recipients[0])].address.domainKey
     }
 
-    mutating func mail(of job: JobKey) -> MailKey {
+    mutating func mailKey(of job: JobKey) -> SenderDestinationKey {
         let key = jobs[job].message
-        let domain = self[key].recipients.read(Int(jobs[job].recipients[0])) { $0.address.destinationKey }
-        return MailKey(sender: self[key].senderKey, domain: domain, provider: jobs[job].provider)
+        let domain = self[key].recipients.read(Int(jobs[job].recipients[0])) { $0.address.domainHash }
+        return SenderDestinationKey(senderHash: self[key].senderKey, domainHash: domain, provider: jobs[job].provider)
     }
 
     /// The source address that the job should use at this upstream, as an index into `sourceAddresses`.
-    func requiredSource(of key: JobKey, _ lane: Int) -> Int? {
+    func requiredSourceIndex(of key: JobKey, _ lane: Int) -> Int? {
         guard jobs.contains(key), let greylisting = jobs[key].greylisting, greylisting.lane == lane else {
             return nil
         }
-        return greylisting.source
+        return greylisting.sourceAddressIndex
     }
 
     /// A connection that was opened for this job failed.
@@ -79,18 +79,19 @@ extension MessageQueue {
         _ meaning: Classification, of recipient: UInt32, _ key: MessageKey, by lane: Int, from source: Int?
     ) {
         self[key].recipients[Int(recipient)].greylisting =
-            meaning.replyClass == .greylisted ? Greylisting(lane: lane, source: source) : nil
+            meaning.replyClass == .greylisted ? GreylistedSource(lane: lane, source: source) : nil
     }
 
-    func refusalPlace(of key: MessageKey, _ recipient: UInt32, _ provider: ProviderID) -> RecentRefusals.RefusalSource {
+    func refusalSource(of key: MessageKey, _ recipient: UInt32, _ provider: ProviderID) -> RecentRefusals.RefusalSource
+    {
         RecentRefusals.RefusalSource(self[key].recipients[Int(recipient)].address, provider)
     }
 
     /// Finding the recipients of a parked entry visits all recipients of its message, so large messages use more budget.
     func searchCost(of key: MessageKey) -> Int { self[key].recipients.count / 10 }
 
-    func ownMessage(_ id: ULID, _ cluster: ClusterNode) -> MessageKey? {
-        key(of: MessageID(id)).flatMap { self[$0].isCommitted && cluster.isActive(self[$0].journal) ? $0 : nil }
+    func ownedMessageKey(_ id: ULID, _ cluster: ClusterNode) -> MessageKey? {
+        key(of: MessageID(id)).flatMap { self[$0].isCommitted && cluster.isActiveOwner(self[$0].journal) ? $0 : nil }
     }
 
     func envelopeOptions(of id: MessageID) -> EnvelopeOptions? {

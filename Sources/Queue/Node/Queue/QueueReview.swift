@@ -19,10 +19,10 @@ struct QueueReview: Sendable {
 
     var isDone: Bool { remainingJobSlots.isEmpty && remainingMessageSlots.isEmpty && remainingCongestionSlots.isEmpty }
 
-    var isMovingCongested: Bool { !remainingCongestionSlots.isEmpty }
+    var isReroutingCongestedJobs: Bool { !remainingCongestionSlots.isEmpty }
 
     mutating func recordClockStep(_ queue: borrowing MessageQueue) { remainingMessageSlots = 0..<queue.slotCount }
-    mutating func beginMovingCongested(_ queue: borrowing MessageQueue) {
+    mutating func beginReroutingCongestedJobs(_ queue: borrowing MessageQueue) {
         remainingCongestionSlots = 0..<queue.jobs.slotCount
     }
 
@@ -57,10 +57,10 @@ struct QueueReview: Sendable {
 
     /// Recomputes the due times that depend on the time of day, after a step of the wall clock or a change of delivery
     /// windows.
-    mutating func reviewMessages(in queue: inout MessageQueue, _ clock: ClockState, _ now: Now) {
+    mutating func recomputeDueTimes(in queue: inout MessageQueue, _ clock: ClockState, _ now: Now) {
         let places = Self.takeSlots(from: &remainingMessageSlots)
         var (scheduled, awaitingOpening) = ([MessageKey](), [MessageKey]())
-        let wasCorrected = clock.wasCorrected
+        let wasCorrected = clock.steppedBeforeAgreement
         queue.forEach(in: places) { key, message in
             if message.isScheduled, wasCorrected {
                 scheduled.append(key)
@@ -71,7 +71,7 @@ struct QueueReview: Sendable {
         }
         for key in scheduled {
             let before = queue[key].nextDue
-            queue[key].scheduleStart(now)
+            queue[key].scheduleAtSendTime(now)
             // Reschedule only if the message is now due earlier. If it is due later, its old timer fires first and reschedules it.
             if let before, let due = queue[key].nextDue, before - due > .seconds(1) { queue.schedule(key) }
         }
@@ -81,11 +81,13 @@ struct QueueReview: Sendable {
 
 extension Node {
     /// Checks the next batch of jobs, and restarts those whose route or rule may have changed.
-    mutating func reviewJobs() {
+    mutating func restartOutdatedJobs() {
         let places = waits.review.takeJobSlots()
         var outdated: [(id: MessageID, job: JobKey)] = []
         queue.jobs.forEach(in: places) { key, job in
-            if job.generation < waits.review.routeChangeGeneration || waits.isAffectedByNewRule(key, queue, rules) {
+            if job.routingGeneration < waits.review.routeChangeGeneration
+                || waits.isAffectedByNewRule(key, queue, rules)
+            {
                 outdated.append((queue[job.message].id, key))
             }
         }

@@ -22,18 +22,19 @@ struct Slab<Element: ~Copyable>: ~Copyable {
     private var memory = SlabMemory<Element>()
     private var free: [UInt32] = []
 
-    var count: Int { memory.used - free.count }
+    var count: Int { memory.slotHighWaterMark - free.count }
 
     @inline(__always)
     func contains(_ key: SlabKey) -> Bool {
         // Occupied slots, and therefore valid keys, have odd generations.
-        Int(key.slot) < memory.used && memory.generations[Int(key.slot)] == key.generation && key.generation & 1 == 1
+        Int(key.slot) < memory.slotHighWaterMark && memory.generations[Int(key.slot)] == key.generation
+            && key.generation & 1 == 1
     }
 
     /// The number of slots, including empty ones.
-    var slotCount: Int { memory.used }
+    var slotCount: Int { memory.slotHighWaterMark }
 
-    var allocatedSlotCount: Int { memory.allocated }
+    var allocatedSlotCount: Int { memory.allocatedSlotCount }
 
     func key(at slot: UInt32) -> SlabKey { SlabKey(slot: slot, generation: memory.generations[Int(slot)]) }
 

@@ -12,18 +12,18 @@ final class SlabMemory<Element: ~Copyable> {
     /// invalid.
     private(set) var generations = UnsafeMutablePointer<UInt32>.allocate(capacity: slotsPerPage)
     private var pages = UnsafeMutablePointer<Page>.allocate(capacity: 1)
-    private var capacity = 1
+    private var pageCapacity = 1
     /// The page that became empty last. It is kept, so that adding and removing one element does not allocate each
     /// time.
     private var sparePageIndex = 0
 
     /// The number of slots that have ever been used. They are the lowest ones.
-    private(set) var used = 0
-    private var usedPages: Int { (used + Self.slotsPerPage - 1) / Self.slotsPerPage }
-    var allocated: Int { (0..<usedPages).count { pages[$0].elements != nil } * Self.slotsPerPage }
+    private(set) var slotHighWaterMark = 0
+    private var usedPages: Int { (slotHighWaterMark + Self.slotsPerPage - 1) / Self.slotsPerPage }
+    var allocatedSlotCount: Int { (0..<usedPages).count { pages[$0].elements != nil } * Self.slotsPerPage }
 
     deinit {
-        for slot in 0..<used where generations[slot] & 1 == 1 { address(slot).deinitialize(count: 1) }
+        for slot in 0..<slotHighWaterMark where generations[slot] & 1 == 1 { address(slot).deinitialize(count: 1) }
         for page in 0..<usedPages { pages[page].elements?.deallocate() }
         pages.deallocate()
         generations.deallocate()
@@ -36,15 +36,15 @@ final class SlabMemory<Element: ~Copyable> {
     }
 
     func addSlot() -> Int {
-        if used == capacity * Self.slotsPerPage {
-            generations = generations.doubled(used)
-            pages = pages.doubled(capacity)
-            capacity *= 2
+        if slotHighWaterMark == pageCapacity * Self.slotsPerPage {
+            generations = generations.doubled(slotHighWaterMark)
+            pages = pages.doubled(pageCapacity)
+            pageCapacity *= 2
         }
-        if used.isMultiple(of: Self.slotsPerPage) { (pages + usedPages).initialize(to: Page()) }
-        (generations + used).initialize(to: 0)
-        used += 1
-        return used - 1
+        if slotHighWaterMark.isMultiple(of: Self.slotsPerPage) { (pages + usedPages).initialize(to: Page()) }
+        (generations + slotHighWaterMark).initialize(to: 0)
+        slotHighWaterMark += 1
+        return slotHighWaterMark - 1
     }
 
     /// Marks an empty slot as occupied, and returns the address that the caller must initialize.
@@ -73,7 +73,7 @@ final class SlabMemory<Element: ~Copyable> {
 extension SlabMemory where Element: Copyable {
     convenience init(copying other: SlabMemory) {
         self.init()
-        while used < other.used {
+        while slotHighWaterMark < other.slotHighWaterMark {
             let slot = addSlot()
             let generation = other.generations[slot]
             if generation & 1 == 1 { occupy(slot).initialize(to: other.address(slot).pointee) }

@@ -10,31 +10,31 @@ struct StalledMessages: Sendable {
     /// The stalled messages in order of arrival. Some may have been finished or tried since.
     private var messages = Deque<MessageKey>()
     /// The number of messages that wait for each upstream.
-    private var counts: [Int]
+    private var countsByUpstream: [Int]
     /// The same counts per journal, without zeros.
     private var countsByJournal: [JournalID: [Int: Int]] = [:]
     /// The upstreams that have recovered, and those that have failed again, since the current pass began.
-    private(set) var recoveredUpstreams: Router.Mask = 0
-    private(set) var failedUpstreams: Router.Mask = 0
+    private(set) var recoveredUpstreams: Router.UpstreamMask = 0
+    private(set) var failedUpstreams: Router.UpstreamMask = 0
     /// The number of messages that the current pass still has to check.
     private(set) var uncheckedCount = 0
 
-    init(upstreams: Int) { counts = Array(repeating: 0, count: upstreams) }
+    init(upstreams: Int) { countsByUpstream = Array(repeating: 0, count: upstreams) }
 
-    mutating func addUpstream() { counts.append(0) }
+    mutating func addUpstream() { countsByUpstream.append(0) }
 
-    func count(for upstream: Int) -> Int { counts[upstream] }
+    func count(for upstream: Int) -> Int { countsByUpstream[upstream] }
 
     mutating func append(_ key: MessageKey, of queue: inout MessageQueue) {
         messages.append(key)
         queue[key].setInStalledMessages(true)
     }
 
-    private mutating func count(_ change: Int, for upstreams: Router.Mask, in journal: JournalID) {
+    private mutating func adjustCounts(_ change: Int, for upstreams: Router.UpstreamMask, in journal: JournalID) {
         var ofJournal = countsByJournal.removeValue(forKey: journal) ?? [:]
-        for upstream in counts.indices where upstreams.has(upstream: upstream) {
-            counts[upstream] += change
-            assert(counts[upstream] >= 0)
+        for upstream in countsByUpstream.indices where upstreams.has(upstream: upstream) {
+            countsByUpstream[upstream] += change
+            assert(countsByUpstream[upstream] >= 0)
             let count = ofJournal[upstream, default: 0] + change
             ofJournal[upstream] = count == 0 ? nil : count
         }
@@ -42,11 +42,11 @@ struct StalledMessages: Sendable {
     }
 
     /// The upstreams that each journal's messages wait for.
-    var upstreamsByJournal: [JournalID: Router.Mask] {
-        countsByJournal.mapValues { $0.keys.reduce(0) { $0 | Router.Mask.only($1) } }
+    var upstreamsByJournal: [JournalID: Router.UpstreamMask] {
+        countsByJournal.mapValues { $0.keys.reduce(0) { $0 | Router.UpstreamMask.only($1) } }
     }
 
-    mutating func beginPass(returned: Router.Mask = 0, failed: Router.Mask = 0) {
+    mutating func beginPass(returned: Router.UpstreamMask = 0, failed: Router.UpstreamMask = 0) {
         self.recoveredUpstreams |= returned
         self.failedUpstreams |= failed
         uncheckedCount = messages.count
@@ -63,9 +63,9 @@ struct StalledMessages: Sendable {
     }
 
     /// Stalls a job's recipients until one of these upstreams recovers.
-    mutating func stall(_ key: JobKey, of queue: inout MessageQueue, awaiting upstreams: Router.Mask) {
+    mutating func stall(_ key: JobKey, of queue: inout MessageQueue, awaiting upstreams: Router.UpstreamMask) {
         let message = queue.jobs[key].message
-        count(1, for: upstreams & ~queue[message].stalledBy, in: queue[message].journal)
+        adjustCounts(1, for: upstreams & ~queue[message].stalledBy, in: queue[message].journal)
         queue[message].stall(queue.jobs[key].recipients, awaiting: upstreams)
         if !queue[message].isInStalledMessages { append(message, of: &queue) }
     }
@@ -73,21 +73,22 @@ struct StalledMessages: Sendable {
     /// Makes the message's stalled recipients due again, without counting the try that stalled.
     mutating func endStall(of key: MessageKey, in queue: inout MessageQueue, _ now: Now) {
         guard queue[key].stalledBy != 0 else { return }
-        count(-1, for: queue[key].stalledBy, in: queue[key].journal)
+        adjustCounts(-1, for: queue[key].stalledBy, in: queue[key].journal)
         queue[key].endStall(at: now.instant)
     }
 }
 
 extension Node {
     /// The most messages checked in one turn.
-    private static let stalledPerTurn = 1000
+    private static let maximumStalledPerTurn = 1000
 
     /// Ends a job that has no usable upstream. Its recipients are stalled until one recovers.
     mutating func stall(_ key: JobKey) {
         let message = queue.jobs[key].message
         let isNullSender = queue[message].reversePath == nil
         let upstreams =
-            router.mask(route: queue.jobs[key].route, isNullSender: isNullSender) & ~queue.jobs[key].incapableUpstreams
+            router.upstreamMask(route: queue.jobs[key].route, isNullSender: isNullSender) & ~queue.jobs[key]
+            .incapableUpstreams
         waits.stalled.stall(key, of: &queue, awaiting: upstreams)
         endJob(key)
     }
@@ -96,7 +97,7 @@ extension Node {
     /// again may expire or get a delay warning.
     mutating func reviewStalledMessages() {
         guard state == .serving else { return }
-        var turns = Node.stalledPerTurn
+        var turns = Node.maximumStalledPerTurn
         while turns > 0, let key = waits.stalled.next() {
             turns -= 1
             guard queue.contains(key) else { continue }
@@ -115,7 +116,7 @@ extension Node {
         }
     }
 
-    private mutating func expireOrWarnStalled(_ key: MessageKey, after failed: Router.Mask) {
+    private mutating func expireOrWarnStalled(_ key: MessageKey, after failed: Router.UpstreamMask) {
         let reply = outbound.unreachableReply(failed.trailingZeroBitCount, router)
         let waiting = queue[key].recipients.indices.filter { queue[key].recipients[$0].state == .stalled }
         waits.stalled.endStall(of: key, in: &queue, now)
@@ -126,7 +127,7 @@ extension Node {
             if waits.lifetimes.isExpired(queue[key], route: lifetime, begun: now.wall, clock, now) {
                 end(job, with: recipients.map { ($0, .expired(reply)) })
             } else if waits.lifetimes.isWarningDue(queue[key], clock, now) {
-                // Only the first job warns, because that sets `hasWarned` for the whole message.
+                // Only the first job warns, because that sets `isDelayWarningDone` for the whole message.
                 end(job, with: recipients.map { ($0, .stillWaiting(reply)) })
             } else {
                 stall(job)

@@ -11,13 +11,13 @@ struct UpstreamWaits: Sendable {
     /// The waiting messages. Some may have been finished or tried since.
     private var messages = Deque<MessageKey>()
     /// The upstreams whose messages are being made due, and how many of `messages` remain to be checked.
-    private var upstreamsBeingRetried: Router.Mask = 0
+    private var upstreamsBeingRetried: Router.UpstreamMask = 0
     private var uncheckedCount = 0
     /// For each upstream that denied access, when the next message is tried as a probe.
-    private var probes: [Int: Instant] = [:]
+    private var nextProbeByUpstream: [Int: Instant] = [:]
     private var lastRetried: [Int: Instant] = [:]
     /// The upstreams to which mail could not fail over, because they were down or disabled.
-    private var missedFailoverUpstreams: Router.Mask = 0
+    private var missedFailoverUpstreams: Router.UpstreamMask = 0
 
     /// Retries the waiting mail after the upstream has granted access again. This happens at most once a minute, since some of the
     /// mail may be refused again. Returns false if it is too soon.
@@ -31,69 +31,69 @@ struct UpstreamWaits: Sendable {
 
     /// Starts making all messages due that wait because of this upstream.
     mutating func endWaits(for lane: Int, _ now: Now) {
-        probes[lane] = nil
-        upstreamsBeingRetried |= 1 << Router.Mask(lane)
+        nextProbeByUpstream[lane] = nil
+        upstreamsBeingRetried |= 1 << Router.UpstreamMask(lane)
         uncheckedCount = messages.count
     }
 
     /// The most messages checked in one turn.
-    private static let waitsPerTurn = 1000
+    private static let maximumChecksPerTurn = 1000
 
     /// Records that a message is deferred because of these upstreams.
-    mutating func add(_ key: MessageKey, of queue: inout MessageQueue, awaiting upstreams: Router.Mask) {
+    mutating func add(_ key: MessageKey, of queue: inout MessageQueue, awaiting upstreams: Router.UpstreamMask) {
         queue[key].awaitUpstreams(upstreams)
         if !queue[key].isInUpstreamWaits {
             queue[key].setInUpstreamWaits(true)
             messages.append(key)
             // Start a pass over the list, which drops the entries of finished messages.
-            if messages.count > 2 * queue.count + Self.waitsPerTurn {
+            if messages.count > 2 * queue.count + Self.maximumChecksPerTurn {
                 uncheckedCount = messages.count
             }
         }
     }
 
     /// Schedules the probes of upstreams that have denied access.
-    mutating func scheduleProbes(of upstreams: Router.Mask, among lanes: Range<Int>, _ now: Now) {
-        for lane in lanes where upstreams.has(upstream: lane) && probes[lane] == nil {
-            probes[lane] = now.instant + UpstreamWaits.probeInterval
+    mutating func scheduleProbes(of upstreams: Router.UpstreamMask, among lanes: Range<Int>, _ now: Now) {
+        for lane in lanes where upstreams.has(upstream: lane) && nextProbeByUpstream[lane] == nil {
+            nextProbeByUpstream[lane] = now.instant + UpstreamWaits.probeInterval
         }
     }
 
-    mutating func recordMissedFailover(_ upstreams: Router.Mask) { missedFailoverUpstreams |= upstreams }
+    mutating func recordMissedFailover(_ upstreams: Router.UpstreamMask) { missedFailoverUpstreams |= upstreams }
 
     /// Retries the mail that could not fail over to this upstream. Returns false if there is none, or it is too soon.
     mutating func retryMissedFailovers(at lane: Int, _ now: Now) -> Bool {
         guard missedFailoverUpstreams.has(upstream: lane), retryRefusedMail(by: lane, now) else { return false }
-        missedFailoverUpstreams &= ~Router.Mask.only(lane)
+        missedFailoverUpstreams &= ~Router.UpstreamMask.only(lane)
         return true
     }
 
     /// When `tick` has something to do.
-    func nextDeadline(at now: Instant) -> Instant? { uncheckedCount > 0 ? now : probes.values.min() }
+    func nextDeadline(at now: Instant) -> Instant? { uncheckedCount > 0 ? now : nextProbeByUpstream.values.min() }
 
     mutating func tick(_ queue: inout MessageQueue, _ now: Now) {
-        var turns = Self.waitsPerTurn
+        var turns = Self.maximumChecksPerTurn
         while uncheckedCount > 0, turns > 0 {
             turns -= 1
             uncheckedCount -= 1
             _ = tryNext(of: upstreamsBeingRetried, &queue, now)
         }
         if uncheckedCount == 0 { upstreamsBeingRetried = 0 }
-        for (lane, at) in probes.sorted(by: { $0.key < $1.key }) where at <= now.instant {
-            var looks = min(messages.count, Self.waitsPerTurn)
+        for (lane, at) in nextProbeByUpstream.sorted(by: { $0.key < $1.key }) where at <= now.instant {
+            var looks = min(messages.count, Self.maximumChecksPerTurn)
             var isTried = false
             while looks > 0, !isTried {
                 looks -= 1
-                isTried = tryNext(of: 1 << Router.Mask(lane), &queue, now)
+                isTried = tryNext(of: 1 << Router.UpstreamMask(lane), &queue, now)
             }
-            probes[lane] =
+            nextProbeByUpstream[lane] =
                 messages.isEmpty ? nil : now.instant + UpstreamWaits.probeInterval
         }
     }
 
     /// Makes the first message due if it waits for one of these upstreams, or moves it to the back. Returns true if it
     /// became due.
-    private mutating func tryNext(of upstreams: Router.Mask, _ queue: inout MessageQueue, _ now: Now) -> Bool {
+    private mutating func tryNext(of upstreams: Router.UpstreamMask, _ queue: inout MessageQueue, _ now: Now) -> Bool {
         guard let key = messages.popFirst(), queue.contains(key) else { return false }
         guard queue[key].awaitedUpstreams != 0 else {
             queue[key].setInUpstreamWaits(false)

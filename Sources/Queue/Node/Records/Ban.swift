@@ -23,7 +23,7 @@ package struct Ban: Hashable, Sendable {
 
     /// Nil for a record that this version does not understand.
     package init?(_ record: ClusterRecord) {
-        guard record.key.hasPrefix(Ban.prefix), let texts = RecordTexts(record.value), let until = record.expiry else {
+        guard record.key.hasPrefix(Ban.prefix), let texts = RecordFields(record.value), let until = record.expiry else {
             return nil
         }
         self.init(
@@ -31,7 +31,7 @@ package struct Ban: Hashable, Sendable {
     }
 
     package var write: RecordWrite {
-        var texts = RecordTexts()
+        var texts = RecordFields()
         texts[.reason] = reason
         texts.at = at
         return RecordWrite(key: Ban.prefix + address, value: texts.bytes, expiry: until)
@@ -47,7 +47,7 @@ extension Node {
 
     /// The values that the other live nodes have published by gossip under this key.
     package func gossipValues(_ key: String, at now: Now) -> [[UInt8]] {
-        cluster.live(at: now.instant).filter { $0 != configuration.replica }
+        cluster.liveNodes(at: now.instant).filter { $0 != configuration.replica }
             .compactMap { cluster.gossip.value(key, of: $0) }
     }
 }

@@ -29,10 +29,10 @@ package struct KeyFilter: Sendable {
     var isEmpty: Bool { count == 0 }
 
     func mayContain(_ hash: Hash) -> Bool {
-        let (first, second) = (KeyFilter.bits(hash.first), KeyFilter.bits(hash.second))
+        let (first, second) = (KeyFilter.bitMask(hash.first), KeyFilter.bitMask(hash.second))
         return layers.contains { words in
-            words[KeyFilter.word(hash.first, of: words.count)] & first == first
-                && words[KeyFilter.word(hash.second, of: words.count)] & second == second
+            words[KeyFilter.wordIndex(hash.first, of: words.count)] & first == first
+                && words[KeyFilter.wordIndex(hash.second, of: words.count)] & second == second
         }
     }
 
@@ -45,14 +45,14 @@ package struct KeyFilter: Sendable {
         }
         count += 1
         let (last, words) = (layers.count - 1, layers[layers.count - 1].count)
-        layers[last][KeyFilter.word(hash.first, of: words)] |= KeyFilter.bits(hash.first)
-        layers[last][KeyFilter.word(hash.second, of: words)] |= KeyFilter.bits(hash.second)
+        layers[last][KeyFilter.wordIndex(hash.first, of: words)] |= KeyFilter.bitMask(hash.first)
+        layers[last][KeyFilter.wordIndex(hash.second, of: words)] |= KeyFilter.bitMask(hash.second)
     }
 
     /// The word that a hash selects. `count` is a power of two.
-    private static func word(_ hash: UInt64, of count: Int) -> Int { Int(hash >> 24) & (count - 1) }
+    private static func wordIndex(_ hash: UInt64, of count: Int) -> Int { Int(hash >> 24) & (count - 1) }
 
-    private static func bits(_ hash: UInt64) -> UInt64 {
+    private static func bitMask(_ hash: UInt64) -> UInt64 {
         var bits: UInt64 = 1 &<< hash
         bits |= 1 &<< (hash >> 6)
         bits |= 1 &<< (hash >> 12)

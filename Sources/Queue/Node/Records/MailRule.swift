@@ -11,9 +11,9 @@ package struct MailRule: Hashable, Sendable {
         case from(String)
         case toDomain(String)
         /// An authenticated user's mail to one mailbox provider, or to a domain without a known provider.
-        case userAt(String, provider: String)
-        /// Like `userAt`, for an unauthenticated client's IP address.
-        case clientAt(String, provider: String)
+        case userToProvider(String, provider: String)
+        /// Like `userToProvider`, for an unauthenticated client's IP address.
+        case clientToProvider(String, provider: String)
         /// Mail that is held for its sender's reputation, including queued mail. It needs cluster version 3.
         case sender(SenderScope)
     }
@@ -64,7 +64,7 @@ package struct MailRule: Hashable, Sendable {
 
     /// Nil for a record that this version does not understand.
     package init?(_ record: ClusterRecord) {
-        guard let texts = RecordTexts(record.value) else { return nil }
+        guard let texts = RecordFields(record.value) else { return nil }
         let isRedirection = record.key.hasPrefix(bytes: MailRule.redirectionKeyPrefix)
         guard isRedirection || record.key.hasPrefix(bytes: MailRule.suspensionKeyPrefix) else { return nil }
         let prefix = isRedirection ? MailRule.redirectionKeyPrefix : MailRule.suspensionKeyPrefix
@@ -87,7 +87,7 @@ package struct MailRule: Hashable, Sendable {
     }
 
     package var write: RecordWrite {
-        var texts = RecordTexts()
+        var texts = RecordFields()
         texts[.action] = action.keyword
         if case .redirect(let upstream) = action { texts[.upstream] = upstream }
         if case .sender(let scope) = subject { texts.set(scope) }
@@ -133,7 +133,8 @@ extension MailRule.Subject {
             let place = value.split(bytes: "/", maxSplits: 1)
             guard place.count == 2 else { return nil }
             self =
-                parts[0] == "userat" ? .userAt(place[1], provider: place[0]) : .clientAt(place[1], provider: place[0])
+                parts[0] == "userat"
+                ? .userToProvider(place[1], provider: place[0]) : .clientToProvider(place[1], provider: place[0])
         default: return nil
         }
     }
@@ -143,8 +144,8 @@ extension MailRule.Subject {
         case .user(let name): "user/" + name
         case .from(let sender): "from/" + sender
         case .toDomain(let domain): "to/" + domain
-        case .userAt(let name, let provider): "userat/\(provider)/\(name)"
-        case .clientAt(let address, let provider): "clientat/\(provider)/\(address)"
+        case .userToProvider(let name, let provider): "userat/\(provider)/\(name)"
+        case .clientToProvider(let address, let provider): "clientat/\(provider)/\(address)"
         case .sender(let scope): "sender/" + scope.key
         }
     }
@@ -155,8 +156,8 @@ extension MailRule.Subject {
         case .user(let name): "of user \(name)"
         case .from(let sender): "from \(sender.removing(prefix: "@") ?? sender)"
         case .toDomain(let domain): "to \(domain)"
-        case .userAt(let name, let provider): "of user \(name) to \(provider)"
-        case .clientAt(let address, let provider): "from client \(address) to \(provider)"
+        case .userToProvider(let name, let provider): "of user \(name) to \(provider)"
+        case .clientToProvider(let address, let provider): "from client \(address) to \(provider)"
         case .sender(let scope): scope.descriptionPhrase
         }
     }
@@ -214,7 +215,7 @@ struct MailRules: Sendable {
     func suspension(user: String, client: @autoclosure () -> String, at place: String, at now: WallTime) -> MailRule? {
         guard !suspensions.isEmpty else { return nil }
         let subject: MailRule.Subject =
-            user.isEmpty ? .clientAt(client(), provider: place) : .userAt(user, provider: place)
+            user.isEmpty ? .clientToProvider(client(), provider: place) : .userToProvider(user, provider: place)
         return suspension(subject, at: now)
     }
 

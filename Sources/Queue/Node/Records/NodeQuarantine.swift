@@ -27,11 +27,11 @@ extension Node {
             if items != before { turn.emit(.quarantineChanged(items)) }
             // A quarantined message that could not be held has no due time, so schedule it when its quarantine ends.
             for id in before.subtracting(items).sorted() {
-                if let key = queue.ownMessage(id, cluster) { queue.schedule(key) }
+                if let key = queue.ownedMessageKey(id, cluster) { queue.schedule(key) }
             }
         }
         for id in quarantined.current.entries.keys.sorted() {
-            if let key = queue.ownMessage(id, cluster) { holdQuarantined(key) }
+            if let key = queue.ownedMessageKey(id, cluster) { holdQuarantined(key) }
         }
     }
 
@@ -43,7 +43,7 @@ extension Node {
         guard !isHeld else { return }
         let hold = Command(
             .hold, queue[key].id, by: Node.systemActorName, reason: "quarantined because it crashed a node")
-        command(turn.makeTicket(), hold)
+        handleCommand(turn.makeTicket(), hold)
     }
 
 }

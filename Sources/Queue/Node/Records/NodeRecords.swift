@@ -9,14 +9,14 @@ extension Node {
         if let file { records = try ClusterRecords(me: configuration.replica, file: file) }
     }
 
-    mutating func record(_ ticket: Ticket, _ writes: [RecordWrite], by: String, ignoringDeadNodes: Bool = false) {
+    mutating func writeRecords(_ ticket: Ticket, _ writes: [RecordWrite], by: String, ignoringDeadNodes: Bool = false) {
         do throws(RecordsError) {
             let version = try records.set(writes, at: now.wall)
             recordsExchange.awaitMajority(for: version, ticket, ignoringDeadNodes: ignoringDeadNodes)
             if let logEvent = LogEvent(suppressionsIn: writes, by: by) { turn.log(logEvent) }
             recordsChanged()
         } catch {
-            turn.emit(.recorded(ticket, refused: error.description))
+            turn.emit(.writeAnswer(ticket, refused: error.description))
         }
     }
 
@@ -31,10 +31,10 @@ extension Node {
     /// Once per heartbeat: expires and applies records, and sends each peer a digest of those on this disk.
     mutating func exchangeRecords() {
         guard recordsExchange.beginRound(every: cluster.settings.heartbeatInterval, at: now.instant) else { return }
-        if clock.isAgreed { records.expire(at: now.wall) }
+        if clock.isAgreedByMajority { records.expire(at: now.wall) }
         applyQuarantine()
         readRules()
-        reviewOutages()
+        withdrawOutageSuppressions()
         suppressions.recount(records, now)
         recordsExchange.store(&records, &turn)
         recordsExchange.sendDigests(cluster, records, &turn)
@@ -46,7 +46,7 @@ extension Node {
         switch records.merge(delta, from: peer) {
         case .nothing: break
         case .changed: recordsChanged()
-        case .wantsMore:
+        case .needsNextPart:
             turn.send(.recordsDigest(records.digest(for: peer)), to: peer)
             recordsChanged()
         }
@@ -74,9 +74,9 @@ extension Node {
         }
         applyGivenUpDisks()
         for disk in cluster.knownDisks where isForgotten(disk, at: now) {
-            carryOut(cluster.forget(disk, at: now.instant))
+            perform(cluster.forget(disk, at: now.instant))
             records.forget(disk)
-            turn.emit(.forgotten(disk))
+            turn.emit(.diskForgotten(disk))
         }
         members.review(&cluster, records, peers, now)
         applyDrainRequest(record: records.value(RecordKey.drain(configuration.replica.node), at: now.wall))

@@ -22,7 +22,7 @@ extension Node {
         waits.stalled.beginPass(returned: .max)
         // A sender's hold can begin while a transaction's results are being processed, so leave its jobs to the next turn.
         guard !domains.isEmpty else { return }
-        reviewJobs()
+        restartOutdatedJobs()
         reviewStalledMessages()
     }
 
@@ -39,7 +39,7 @@ extension Node {
     // MARK: At a try
 
     /// Holds the due recipients that a rule suspends, and fails those that are suppressed or unsubscribed.
-    mutating func applyRules(to key: MessageKey, stored: StoredSuppressions = StoredSuppressions()) {
+    mutating func applyRules(to key: MessageKey, stored: SuppressionLookupResult = SuppressionLookupResult()) {
         let looksForSuppressions =
             configuration.checksSuppressionsAtTry(key, queue) && suppressions.maySuppress(stored, records)
         let isRestricted = configuration.recipients.isRestricted
@@ -70,7 +70,7 @@ extension Node {
         let job = queue.add(
             Job(
                 message: key, recipients: suppressed.map(\.recipient), route: 0, provider: .other, isRetry: false,
-                begun: now.wall,
+                tryStartedAt: now.wall,
                 queued: now.instant, fairKey: queue[key].fairKey(to: 0)))
         end(job, with: suppressed)
     }

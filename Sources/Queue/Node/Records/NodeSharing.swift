@@ -10,18 +10,19 @@ extension Node {
     /// The longest time between two runs of `shareRouting`. A standalone node uses this interval while no mail waits for a limit.
     private static let maximumSharingInterval = Duration.seconds(1)
     /// For this long after its start, a node assumes that the listed peers are running even if it has never met them.
-    private static let discoveryTime = Duration.seconds(5)
+    private static let peerDiscoveryPeriod = Duration.seconds(5)
 
     /// Once per heartbeat: reads the peers' routing state, publishes this node's, and writes the durable counts.
     mutating func shareRouting() {
-        guard now.instant >= sharing.next else { return }
-        let live = cluster.live(at: now.instant)
+        guard now.instant >= sharing.nextExchangeAt else { return }
+        let live = cluster.liveNodes(at: now.instant)
         // After a node's disk is replaced, both disks briefly appear alive. Count the node once.
         let peers = cluster.otherNodes.filter { live.contains($0) }
         let names = (peers + [configuration.replica]).map(\.node).sorted()
         divideLimits(among: names)
         let isIdle =
-            sharing.isAlone(router, cluster) && outbound.lanes.indices.allSatisfy { !outbound.lanes[$0].isPaced }
+            sharing.isAlone(router, cluster)
+            && outbound.lanes.indices.allSatisfy { !outbound.lanes[$0].hasRateLimitedJobs }
         let interval =
             isIdle ? Node.maximumSharingInterval : min(cluster.settings.heartbeatInterval, Node.maximumSharingInterval)
         sharing.schedule(at: now.instant + interval)
@@ -29,7 +30,7 @@ extension Node {
         clients.updateNodes(alive: names)
         // Read only live peers, because a dead one's last report would be taken as current.
         for peer in peers { mergePeerGossip(peer) }
-        router.planBudgets(at: now)
+        router.updateDailyBudgetLimits(at: now)
         outbound.publishDemand(&router)
         sharing.publish(&router, &cluster, &clients, now)
         // This node's share of a limit may have grown since waiting jobs were given their retry time, so ask again.
@@ -37,13 +38,13 @@ extension Node {
             for lane in outbound.lanes.indices { outbound.lanes[lane].recheckLimits(at: now.instant) }
         }
         writeRoutingRecords()
-        applyBlockChanges()
+        applyProviderBlockChanges()
         if watchesSenders { reviewSenders() }
     }
 
     /// Tells the limits which nodes share them.
     mutating func divideLimits(among alive: [String]) {
-        let listed = now.instant - began < Node.discoveryTime ? configuration.listedNodes : 1
+        let listed = now.instant - began < Node.peerDiscoveryPeriod ? configuration.listedNodes : 1
         router.limits.configure(heartbeat: cluster.settings.heartbeatInterval, quorum: configuration.replicas / 2 + 1)
         router.limits.updateNodes(alive: alive, known: max(cluster.otherNodes.count + 1, listed), at: now.instant)
     }
@@ -55,10 +56,10 @@ extension Node {
             if record.key.hasPrefix(Node.limitsPrefix) {
                 router.limits.absorb(from: name, key: record.key, value: record.value, at: now)
             } else if record.key == ClientUsage.gossipKey {
-                clients.absorb(from: name, record.value)
+                clients.replacePeerCounts(from: name, record.value)
             } else if record.key == SenderGossip.gossipKey, watchesSenders {
-                senders.absorb(record.value, from: name, at: now)
-            } else if record.key == EgressReport.key {
+                senders.mergeGossip(record.value, from: name, at: now)
+            } else if record.key == EgressReport.gossipKey {
                 egressReportReceived(record.value, from: peer)
             } else {
                 router.monitor.absorb(
@@ -67,7 +68,7 @@ extension Node {
         }
     }
 
-    private mutating func applyBlockChanges() {
+    private mutating func applyProviderBlockChanges() {
         for event in router.monitor.takeBlockChanges() {
             let upstream = outbound.lanes[event.upstream].upstream.name
             let provider = router.providers.name(event.provider)
@@ -76,7 +77,7 @@ extension Node {
                 turn.log(.upstreamBlocked(upstream, provider: provider, reply: reply))
                 rerouteBlockedJobs(event.upstream, event.provider)
             case .returning(let percent):
-                turn.log(.upstreamReturning(upstream, provider: provider, percent: percent))
+                turn.log(.upstreamRampingUp(upstream, provider: provider, percent: percent))
             case .unblocked: turn.log(.upstreamUnblocked(upstream, provider: provider))
             }
         }

@@ -3,7 +3,7 @@ internal import Primitives
 package import SMTP
 
 /// What a lookup in the store found, including removed and expired entries.
-package struct StoredSuppressions: Sendable {
+package struct SuppressionLookupResult: Sendable {
     private(set) var records: [String: ClusterRecord] = [:]
 
     package init() {}
@@ -16,19 +16,19 @@ package enum SuppressionEvent: Sendable {
     /// From now on the list is in the store. Until `keysLoaded`, every address needs a lookup.
     case storeOpened
     /// These keys are in the store.
-    case keys([KeyFilter.Hash])
+    case keysStored([KeyFilter.Hash])
     case keysLoaded
     /// Whether other nodes may have keys that this node's store lacks. Every address then needs a lookup.
-    case behind(Bool)
+    case storeBehind(Bool)
     /// Some keys in the preceding `.keys` event belong to unsubscriptions.
     case unsubscribed
     /// These cluster records are now durable in the store, and can be dropped.
-    case moved([ClusterRecord])
-    case found(Ticket, StoredSuppressions)
+    case recordsMigrated([ClusterRecord])
+    case lookupCompleted(Ticket, SuppressionLookupResult)
 }
 
 package enum SuppressionRequest: Sendable {
-    /// Answered by `found`.
+    /// Answered by `lookupCompleted`.
     case find(Ticket, keys: [String])
     case change(SuppressionChange)
 }
@@ -39,14 +39,14 @@ extension Node {
     mutating func handle(_ event: SuppressionEvent) {
         switch event {
         case .storeOpened: suppressions.index.beginLoading()
-        case .keys(let hashes): for hash in hashes { suppressions.index.insert(hash) }
+        case .keysStored(let hashes): for hash in hashes { suppressions.index.insert(hash) }
         case .keysLoaded: suppressions.index.endLoading()
-        case .behind(let isBehind): suppressions.index.setBehind(isBehind)
+        case .storeBehind(let isBehind): suppressions.index.setBehind(isBehind)
         case .unsubscribed: suppressions.index.recordUnsubscription(at: now.instant)
-        case .moved(let moved):
+        case .recordsMigrated(let moved):
             records.drop(moved)
             recordsChanged()
-        case .found(let ticket, let stored):
+        case .lookupCompleted(let ticket, let stored):
             guard let (key, forced) = suppressions.index.resumeTry(ticket), queue.contains(key)
             else { return }
             guard state == .serving else { return queue.schedule(key) }
@@ -59,7 +59,7 @@ extension Node {
 
     /// The keys to look up for `blockedRecipientReply`; nearly always none.
     package mutating func keysToCheck(atRCPT address: Address) -> [String] {
-        suppressions.index.mayHaveEntries && configuration.checksAtSubmission
+        suppressions.index.mayHaveEntries && configuration.checksSuppressionsAtSubmission
             ? suppressions.index.storedKeys(of: address) : []
     }
 

@@ -6,7 +6,7 @@ package import SMTP
 extension Node {
     /// The entry of this address or of its whole domain. An operator's entry takes precedence over an automatic one.
     package mutating func suppression(
-        of address: Address, stored: StoredSuppressions = StoredSuppressions(), at now: Now
+        of address: Address, stored: SuppressionLookupResult = SuppressionLookupResult(), at now: Now
     ) -> Suppression? {
         suppressions.suppression(of: address, stored: stored, at: now, records)
     }
@@ -32,7 +32,7 @@ extension Node {
         expiry: Duration? = nil
     ) {
         guard configuration.suppressions.check != .off,
-            canonicalAddress(address.bytes).utf8.count <= Suppression.maximumAddress,
+            canonicalAddress(address.bytes).utf8.count <= Suppression.maximumAddressBytes,
             !address.domain.isEmpty
         else { return }
         let until = now.wall + (expiry ?? configuration.suppressions.expiry)
@@ -40,7 +40,7 @@ extension Node {
             address: address.description, cause: cause, reason: reason, by: Node.systemActorName, upstream: upstream,
             at: now.wall, until: until)
         entry.user = user
-        if suppressions.index.isInUse {
+        if suppressions.index.isListInStore {
             // Update the filter now, so that the next message to this address does a lookup, which runs after the
             // write.
             suppressions.index.insert(KeyFilter.Hash(Suppression.key(entry.address)))
@@ -57,8 +57,8 @@ extension Node {
     }
 
     private mutating func apply(_ change: SuppressionChange) {
-        guard !suppressions.index.isInUse else { return turn.emit(.suppressions(.change(change))) }
-        let effect = change.effect { StoredSuppressions().entry(key: $0, orIn: records, at: now) }
+        guard !suppressions.index.isListInStore else { return turn.emit(.suppressions(.change(change))) }
+        let effect = change.effect { SuppressionLookupResult().entry(key: $0, orIn: records, at: now) }
         if let (writes, event) = effect { writeInternalRecords(writes, logging: event) }
     }
 
@@ -69,11 +69,11 @@ extension Node {
     }
 
     /// A counter that increases whenever a record of this kind changes.
-    package func recordChanges(ofKind kind: String) -> UInt64 { records.changeCount(ofKind: kind) }
+    package func recordChangeCount(ofKind kind: String) -> UInt64 { records.changeCount(ofKind: kind) }
 
     /// The reply to RCPT; nil if the recipient may be accepted.
     package mutating func blockedRecipientReply(
-        for address: Address, stored: StoredSuppressions = StoredSuppressions(), at now: Now
+        for address: Address, stored: SuppressionLookupResult = SuppressionLookupResult(), at now: Now
     ) -> Reply? {
         if let refusal = suspensionReply(to: address, at: now) { return refusal }
         guard let entry = suppression(atSubmissionTo: address, stored: stored, at: now),
@@ -89,9 +89,10 @@ extension Node {
 
     /// The entry that suppresses this address at submission; nil if there is none, or `suppressions.check` skips that check.
     package mutating func suppression(
-        atSubmissionTo address: Address, stored: StoredSuppressions, at now: Now
+        atSubmissionTo address: Address, stored: SuppressionLookupResult, at now: Now
     ) -> Suppression? {
-        configuration.checksAtSubmission ? suppressions.suppression(of: address, stored: stored, at: now, records) : nil
+        configuration.checksSuppressionsAtSubmission
+            ? suppressions.suppression(of: address, stored: stored, at: now, records) : nil
     }
 
     // MARK: Bouncing at acceptance
@@ -124,7 +125,9 @@ extension Node {
         settlement.needsDeliveryReport = configuration.bounces.send && settlement.isReportDue(queue[settlement.message])
         let journal = queue[key].journal
         let acceptEnd = journals.end(of: journal)
-        write(settlement, original: Array((prefix + content).prefix(settlement.quotedLimit(queue[settlement.message]))))
+        write(
+            settlement,
+            original: Array((prefix + content).prefix(settlement.maximumQuotedBytes(queue[settlement.message]))))
         journals.commitTogether(from: acceptEnd, in: journal)
     }
 }

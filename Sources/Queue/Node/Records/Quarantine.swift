@@ -12,18 +12,18 @@ package struct Quarantine: Sendable {
         /// When the quarantine expires; nil if only an operator can end it.
         package fileprivate(set) var until: WallTime?
 
-        package var item: Crash.Item? { crashes[0].item }
+        package var item: Crash.SuspectItem? { crashes[0].item }
         package var isCancelled: Bool { crashes.allSatisfy(\.isCancelled) }
 
-        package var release: [RecordWrite] { crashes.map { RecordWrite(key: $0.key, value: nil) } }
+        package var releaseWrites: [RecordWrite] { crashes.map { RecordWrite(key: $0.key, value: nil) } }
 
         /// The writes that mark the item as cancelled. The crash records are kept, because readers must skip the item's frames for
         /// as long as any journal file contains them.
-        package func cancellation(at now: WallTime) -> [RecordWrite] {
+        package func cancellationWrites(at now: WallTime) -> [RecordWrite] {
             crashes.map { crash in
                 var crash = crash
                 crash.isCancelled = true
-                return RecordWrite(key: crash.key, value: crash.line, expiry: until ?? now + .days(30))
+                return RecordWrite(key: crash.key, value: crash.encodedLine, expiry: until ?? now + .days(30))
             }
         }
     }
@@ -61,7 +61,7 @@ package struct Quarantine: Sendable {
             case .request, .submission: isRepeat ? .days(7) : .hours(1)
             case nil: .days(1)
             }
-        return RecordWrite(key: crash.key, value: crash.line, expiry: duration.map { now + $0 })
+        return RecordWrite(key: crash.key, value: crash.encodedLine, expiry: duration.map { now + $0 })
     }
 }
 
@@ -77,11 +77,11 @@ extension Crash {
 }
 
 extension Quarantine {
-    private static let listedProblems = 10
+    private static let maximumListedProblems = 10
 
     var problems: [Problem] {
         let open = sorted.filter { !$0.isCancelled }
-        let problems = open.prefix(Quarantine.listedProblems).map(\.problem)
+        let problems = open.prefix(Quarantine.maximumListedProblems).map(\.problem)
         guard open.count > problems.count else { return problems }
         return problems + [
             Problem(

@@ -10,7 +10,7 @@ extension ClusterRecords {
     }
 
     var problems: [Problem] {
-        ClusterRecords.Budget.allCases.compactMap { budget in
+        ClusterRecords.SizeBudget.allCases.compactMap { budget in
             let fullness = fullness(of: budget)
             guard fullness > 0.9 else { return nil }
             let effect =

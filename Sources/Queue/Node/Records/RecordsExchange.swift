@@ -3,39 +3,40 @@ internal import Primitives
 
 /// The time of the next digest of cluster records, and the writes that wait for a majority.
 struct RecordsExchange: Sendable {
-    private struct Write: Sendable {
+    private struct PendingWrite: Sendable {
         let ticket: Ticket
         let version: RecordVersion
         /// After a disaster, a majority of the live nodes confirms the write.
         let ignoresDeadNodes: Bool
     }
 
-    private var next: Instant
-    private var writes: [Write] = []
+    private var nextDigestAt: Instant
+    private var writesAwaitingMajority: [PendingWrite] = []
 
-    init(at now: Instant) { next = now }
+    init(at now: Instant) { nextDigestAt = now }
 
-    var hasWaitingWrites: Bool { !writes.isEmpty }
+    var hasWaitingWrites: Bool { !writesAwaitingMajority.isEmpty }
 
     /// Returns false if no digest is due.
     mutating func beginRound(every interval: Duration, at now: Instant) -> Bool {
-        guard now >= next else { return false }
-        next = now + interval
+        guard now >= nextDigestAt else { return false }
+        nextDigestAt = now + interval
         return true
     }
 
     mutating func awaitMajority(for version: RecordVersion, _ ticket: Ticket, ignoringDeadNodes: Bool) {
-        writes.append(Write(ticket: ticket, version: version, ignoresDeadNodes: ignoringDeadNodes))
+        writesAwaitingMajority.append(
+            PendingWrite(ticket: ticket, version: version, ignoresDeadNodes: ignoringDeadNodes))
     }
 
     /// Responds to the writes that a majority has stored.
     mutating func confirmWrites(
         _ records: ClusterRecords, known: Set<ReplicaID>, alive: Set<ReplicaID>, _ turn: inout Turn
     ) {
-        writes.removeAll { write in
+        writesAwaitingMajority.removeAll { write in
             let voters = write.ignoresDeadNodes ? known.intersection(alive) : known
-            guard records.isHeld(write.version, byMajorityOf: voters) else { return false }
-            turn.emit(.recorded(write.ticket, refused: nil))
+            guard records.isStored(write.version, byMajorityOf: voters) else { return false }
+            turn.emit(.writeAnswer(write.ticket, refused: nil))
             return true
         }
     }
@@ -56,7 +57,7 @@ struct RecordsExchange: Sendable {
     }
 
     func store(_ records: inout ClusterRecords, _ turn: inout Turn) {
-        guard let writing = records.fileToStore() else { return }
+        guard let writing = records.takeNextFileWrite() else { return }
         turn.emit(.cluster(.disk(.storeRecords(writing.bytes, at: writing.offset, version: writing.mark.number))))
     }
 
@@ -64,7 +65,7 @@ struct RecordsExchange: Sendable {
         _ version: UInt64, _ cluster: ClusterNode, _ records: inout ClusterRecords, _ peers: SeenPeers,
         _ turn: inout Turn
     ) {
-        records.markStored(through: DiskMark(version))
+        records.markStored(through: DiskWriteSequence(version))
         store(&records, &turn)
         for peer in cluster.knownDisks.sorted() {
             turn.send(.recordsDigest(records.digest(for: peer)), to: peer)

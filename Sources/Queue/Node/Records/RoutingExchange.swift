@@ -7,18 +7,18 @@ internal import Routing
 struct RoutingExchange: Sendable {
     /// How far each peer's gossip has been read.
     private var readGossipDigests: [ReplicaID: GossipDigest] = [:]
-    private(set) var next: Instant
+    private(set) var nextExchangeAt: Instant
     /// For each kind of routing record, the change count at which it was last read.
-    private var recordsRead: [String: UInt64] = [:]
+    private var readChangeCountsByKind: [String: UInt64] = [:]
 
     /// Kinds of the router's cluster records.
     private static let recordKinds = ["count", "spent", "warmup"]
 
-    init(at now: Instant) { next = now }
+    init(at now: Instant) { nextExchangeAt = now }
 
-    mutating func schedule(at time: Instant) { next = time }
+    mutating func schedule(at time: Instant) { nextExchangeAt = time }
     mutating func rereadGossip() { readGossipDigests = [:] }
-    mutating func rereadRecords() { recordsRead = [:] }
+    mutating func rereadRecords() { readChangeCountsByKind = [:] }
 
     mutating func takeUnreadGossip(of peer: ReplicaID, _ gossip: Gossip) -> [GossipRecord] {
         let (news, seen) = gossip.changedRecords(of: peer, since: readGossipDigests[peer])
@@ -28,14 +28,14 @@ struct RoutingExchange: Sendable {
 
     /// Passes changed routing records to the router: the peers' counts, and this node's own from before a restart.
     mutating func applyRecords(_ router: inout Router, _ records: ClusterRecords, _ now: Now) {
-        for kind in Self.recordKinds where records.changeCount(ofKind: kind) != recordsRead[kind] {
-            recordsRead[kind] = records.changeCount(ofKind: kind)
+        for kind in Self.recordKinds where records.changeCount(ofKind: kind) != readChangeCountsByKind[kind] {
+            readChangeCountsByKind[kind] = records.changeCount(ofKind: kind)
             for record in records.records(prefix: kind + "/", at: now.wall) {
                 router.limits.recordChanged(key: record.key, value: record.value, at: now)
                 router.cost.recordChanged(key: record.key, value: record.value, at: now)
             }
         }
-        router.planBudgets(at: now)
+        router.updateDailyBudgetLimits(at: now)
     }
 
     func publish(_ router: inout Router, _ cluster: inout ClusterNode, _ clients: inout ClientUsage, _ now: Now) {
@@ -43,7 +43,7 @@ struct RoutingExchange: Sendable {
             cluster.publishGossip(key, value)
         }
         for (key, value) in router.limits.publish(at: now) { cluster.publishGossip(key, value) }
-        if let value = clients.publish(at: now.wall) { cluster.publishGossip(ClientUsage.gossipKey, value) }
+        if let value = clients.makeGossipValue(at: now.wall) { cluster.publishGossip(ClientUsage.gossipKey, value) }
         for (key, value) in router.monitor.publishFailures(at: now.instant) { cluster.publishGossip(key, value) }
     }
 
@@ -53,6 +53,6 @@ struct RoutingExchange: Sendable {
 
     /// When `shareRouting` must run next; nil on a standalone node whose router needs no timer.
     func nextDeadline(_ router: Router, _ cluster: ClusterNode) -> Instant? {
-        isAlone(router, cluster) && !router.hasTimeBasedAccounting ? nil : next
+        isAlone(router, cluster) && !router.hasTimeBasedAccounting ? nil : nextExchangeAt
     }
 }

@@ -21,14 +21,18 @@ extension MailRules {
 
     /// The rule that holds this recipient, if any. A rule does not apply to a recipient that an operator released after the rule
     /// was created.
-    func hold(on recipient: Recipient, of message: borrowing Message, _ providers: Providers, _ now: Now) -> MailRule? {
+    func holdRule(on recipient: Recipient, of message: borrowing Message, _ providers: Providers, _ now: Now)
+        -> MailRule?
+    {
         if let rule = senders.rule(for: recipient, of: message) { return rule }
-        func holds(_ rule: MailRule?) -> Bool { rule.map { $0.action == .hold && $0.at > recipient.released } ?? false }
+        func holds(_ rule: MailRule?) -> Bool {
+            rule.map { $0.action == .hold && $0.at > recipient.releasedAt } ?? false
+        }
         if let rule = suspension(to: recipient.address, at: now.wall), holds(rule) { return rule }
         let domain = recipient.address.domainKey
         let provider = providers.peekProvider(domain)
         let place = provider == .other ? domain : providers.name(provider)
-        let sender = suspension(user: message.userName, client: message.clientName, at: place, at: now.wall)
+        let sender = suspension(user: message.userName, client: message.clientIP, at: place, at: now.wall)
         if let sender, holds(sender) { return sender }
         guard recipient.tries == 0 || message.wasResent else { return nil }
         let rule = suspension(user: message.userName, sender: message.reversePath, at: now.wall)
@@ -64,7 +68,7 @@ extension MailRules {
             return "the recipient is not in recipients.allow"
         }
         guard !isEmpty else { return nil }
-        return hold(on: recipient, of: queue[key], router.providers, now).map { rule in
+        return holdRule(on: recipient, of: queue[key], router.providers, now).map { rule in
             "mail \(rule.subject.descriptionPhrase) is suspended by \(rule.by)\(rule.reason.isEmpty ? "" : ": \(rule.reason)")"
         }
     }

@@ -16,7 +16,7 @@ package struct Suppression: Hashable, Sendable {
     package static let kind = "suppression"
     package static let prefix = "suppression/"
     /// The longest address, in bytes, that fits into a record's key.
-    package static let maximumAddress = ClusterRecords.maximumKey - prefix.utf8.count
+    package static let maximumAddressBytes = ClusterRecords.maximumKeyBytes - prefix.utf8.count
 
     /// The address in its original case, or `@example.com` for a whole domain.
     package var address: String
@@ -51,7 +51,7 @@ package struct Suppression: Hashable, Sendable {
 
     /// Nil for a record that this version does not understand.
     package init?(_ record: ClusterRecord) {
-        guard let key = record.key.removing(prefix: Suppression.prefix), let texts = RecordTexts(record.value) else {
+        guard let key = record.key.removing(prefix: Suppression.prefix), let texts = RecordFields(record.value) else {
             return nil
         }
         let spelled = texts[.address]
@@ -66,10 +66,10 @@ package struct Suppression: Hashable, Sendable {
     }
 
     package var write: RecordWrite {
-        var texts = RecordTexts()
+        var texts = RecordFields()
         if address != canonicalAddress(address) { texts[.address] = address }
         texts[.cause] = cause.rawValue
-        texts[.reason] = String(reason.prefix(Suppression.maximumReason))
+        texts[.reason] = String(reason.prefix(Suppression.maximumReasonLength))
         texts[.by] = String(by.prefix(64))
         texts[.upstream] = upstream
         texts[.user] = user
@@ -86,7 +86,7 @@ package struct Suppression: Hashable, Sendable {
     package func isCaused(by user: String) -> Bool { isAutomatic && !user.isEmpty && self.user == user }
 
     /// The longest reason that is stored, in characters.
-    package static let maximumReason = 400
+    package static let maximumReasonLength = 400
 
     /// The reply to RCPT, or the reason in the bounce, for a suppressed recipient.
     package var refusal: Reply {

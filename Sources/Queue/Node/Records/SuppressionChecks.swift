@@ -5,7 +5,8 @@ internal import SMTP
 /// Looks addresses up in the suppression list, and among those who have unsubscribed.
 extension SuppressionList {
     func suppression(
-        of address: Address, stored: StoredSuppressions = StoredSuppressions(), at now: Now, _ records: ClusterRecords
+        of address: Address, stored: SuppressionLookupResult = SuppressionLookupResult(), at now: Now,
+        _ records: ClusterRecords
     ) -> Suppression? {
         guard maySuppress(stored, records) else { return nil }
         let entry = stored.entry(named: address.description, orIn: records, at: now)
@@ -15,7 +16,7 @@ extension SuppressionList {
 
     /// The entry that stops a try. Someone who wants no mail still learns of their own bounces, if their address exists.
     func suppression(
-        of address: Address, for key: MessageKey, _ stored: StoredSuppressions, at now: Now,
+        of address: Address, for key: MessageKey, _ stored: SuppressionLookupResult, at now: Now,
         _ queue: borrowing MessageQueue, _ records: ClusterRecords, _ configuration: NodeConfiguration
     ) -> Suppression? {
         guard queue[key].isOwnReport, configuration.suppressions.check != .routing else {
@@ -26,13 +27,13 @@ extension SuppressionList {
         }
     }
 
-    func maySuppress(_ stored: StoredSuppressions, _ records: ClusterRecords) -> Bool {
+    func maySuppress(_ stored: SuppressionLookupResult, _ records: ClusterRecords) -> Bool {
         !stored.isEmpty || records.has(kind: Suppression.kind)
     }
 
     /// Whether new messages have to be checked for suppressed recipients.
     func mayBounceSuppressed(_ records: ClusterRecords, _ configuration: NodeConfiguration) -> Bool {
-        configuration.checksAtSubmission
+        configuration.checksSuppressionsAtSubmission
             && (index.mayHaveEntries || records.has(kind: Suppression.kind))
     }
 
@@ -50,7 +51,7 @@ extension SuppressionList {
         _ turn: inout Turn
     ) -> Bool {
         let checksList = configuration.checksSuppressionsAtTry(key, queue)
-        guard checksList || queue[key].list != nil, index.mayHaveEntries else {
+        guard checksList || queue[key].mailingList != nil, index.mayHaveEntries else {
             return false
         }
         let keys = index.keys(forTryOf: queue[key], checksList: checksList)
@@ -62,7 +63,8 @@ extension SuppressionList {
     }
 
     func isUnsubscribed(
-        _ position: Int, _ key: MessageKey, _ stored: StoredSuppressions, _ queue: borrowing MessageQueue, _ now: Now
+        _ position: Int, _ key: MessageKey, _ stored: SuppressionLookupResult, _ queue: borrowing MessageQueue,
+        _ now: Now
     ) -> Bool {
         !stored.isEmpty
             && index.unsubscriptionKeys(of: position, queue[key]).contains {
@@ -73,7 +75,7 @@ extension SuppressionList {
     /// Whether a recipient may have unsubscribed while the job waited for a connection.
     func mayHaveUnsubscribed(_ job: JobKey, _ queue: borrowing MessageQueue) -> Bool {
         let message = queue.jobs[job].message
-        guard queue[message].list != nil, index.unsubscribedAt >= queue.jobs[job].queued else {
+        guard queue[message].mailingList != nil, index.lastUnsubscriptionAt >= queue.jobs[job].queued else {
             return false
         }
         return queue.jobs[job].recipients.contains {

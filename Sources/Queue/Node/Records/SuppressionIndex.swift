@@ -7,32 +7,34 @@ struct SuppressionIndex: Sendable {
     private enum State { case unused, loading, loaded }
 
     private var state = State.unused
-    private var isBehind = false
+    private var isStoreBehindPeers = false
     private var filter = KeyFilter()
-    private(set) var unsubscribedAt = Instant(nanoseconds: .min)
+    private(set) var lastUnsubscriptionAt = Instant(nanoseconds: .min)
     /// Tries that wait for a lookup.
-    private var tries: [Ticket: (message: MessageKey, forced: [Int])] = [:]
+    private var triesAwaitingLookup: [Ticket: (message: MessageKey, forced: [Int])] = [:]
 
-    var mayHaveEntries: Bool { state == .loading || isBehind || !filter.isEmpty }
+    var mayHaveEntries: Bool { state == .loading || isStoreBehindPeers || !filter.isEmpty }
 
-    func mayContain(_ key: String) -> Bool { state == .loading || isBehind || filter.mayContain(KeyFilter.Hash(key)) }
+    func mayContain(_ key: String) -> Bool {
+        state == .loading || isStoreBehindPeers || filter.mayContain(KeyFilter.Hash(key))
+    }
 
     /// Whether the list is in the store, and no longer in the cluster records.
-    var isInUse: Bool { state != .unused }
+    var isListInStore: Bool { state != .unused }
 
     mutating func beginLoading() { state = .loading }
     mutating func endLoading() { state = .loaded }
-    mutating func setBehind(_ isBehind: Bool) { self.isBehind = isBehind }
+    mutating func setBehind(_ isBehind: Bool) { self.isStoreBehindPeers = isBehind }
     mutating func insert(_ hash: KeyFilter.Hash) { filter.insert(hash) }
-    mutating func recordUnsubscription(at now: Instant) { unsubscribedAt = now }
+    mutating func recordUnsubscription(at now: Instant) { lastUnsubscriptionAt = now }
 
     mutating func suspendTry(of key: MessageKey, forced: [Int], until ticket: Ticket) {
-        assert(tries[ticket] == nil)
-        tries[ticket] = (key, forced)
+        assert(triesAwaitingLookup[ticket] == nil)
+        triesAwaitingLookup[ticket] = (key, forced)
     }
 
     mutating func resumeTry(_ ticket: Ticket) -> (message: MessageKey, forced: [Int])? {
-        tries.removeValue(forKey: ticket)
+        triesAwaitingLookup.removeValue(forKey: ticket)
     }
 
     // MARK: Keys to look up
@@ -54,7 +56,7 @@ struct SuppressionIndex: Sendable {
 
     /// The keys to look up before list mail goes to this recipient; nearly always none.
     func unsubscriptionKeys(of position: Int, _ message: borrowing Message, includingErased: Bool = true) -> [String] {
-        guard let list = message.list, mayHaveEntries else { return [] }
+        guard let list = message.mailingList, mayHaveEntries else { return [] }
         // Unsubscribe links name the recipient as it was submitted, which an alias may have replaced.
         let original = message.options.recipient(position).originalAddress
         let addresses = [message.recipients[position].address, original].compactMap { $0?.description }
@@ -66,7 +68,7 @@ struct SuppressionIndex: Sendable {
             .flatMap { list in
                 addresses.flatMap { address in
                     let entry = Unsubscription(user: user, list: list, address: address)
-                    return entry.formerEntry(spelled: address).map { [entry, $0] } ?? [entry]
+                    return entry.legacyEntry(spelled: address).map { [entry, $0] } ?? [entry]
                 }
             }
             .filter {

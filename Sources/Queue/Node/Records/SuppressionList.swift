@@ -43,7 +43,7 @@ struct SuppressionList: Sendable {
     }
 }
 
-extension StoredSuppressions {
+extension SuppressionLookupResult {
     func entry(named name: String, orIn cluster: ClusterRecords, at now: Now) -> Suppression? {
         let entries = Suppression.keys(name).compactMap { entry(key: $0, orIn: cluster, at: now) }
         return entries.first { !$0.isAutomatic } ?? entries.first

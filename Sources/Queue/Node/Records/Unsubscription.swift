@@ -19,10 +19,10 @@ package struct Unsubscription: Hashable, Sendable {
     }
 
     /// The entry that releases up to 0.3.0 stored for a spelling with invisible characters; nil for any other spelling.
-    package func formerEntry(spelled spelling: String) -> Unsubscription? {
+    package func legacyEntry(spelled spelling: String) -> Unsubscription? {
         guard spelling.withoutInvisibles != spelling else { return nil }
         var former = self
-        former.address = asciiSpelling(of: spelling)
+        former.address = legacyCanonicalForm(of: spelling)
         return former == self ? nil : former
     }
 
@@ -39,7 +39,7 @@ package struct Unsubscription: Hashable, Sendable {
     }
 }
 
-extension StoredSuppressions {
+extension SuppressionLookupResult {
     package var values: [[UInt8]] { records.values.map(\.value) }
 }
 

@@ -13,7 +13,7 @@ struct CategoryNames: Sendable {
         if names.count >= Self.capacity {
             names = names.largerHalf(by: \.uses).mapValues { ($0.name, $0.uses / 2 + 1) }
         }
-        names[name.key, default: (name, 0)].uses += 1
+        names[name.stableHash, default: (name, 0)].uses += 1
     }
 }
 

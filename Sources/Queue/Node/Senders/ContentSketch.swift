@@ -7,14 +7,14 @@ package struct ContentSketch: Sendable {
     private var header = CRC32C()
     private var body = CRC32C()
     /// The time of day in the `Date` field, in seconds.
-    private(set) var date: Int32?
-    private var unreadHeader = 0
+    private(set) var dateHeaderSecondOfDay: Int32?
+    private var unreadHeaderByteCount = 0
     private var partialLine: [UInt8] = []
 
     /// Reads the header, which must be complete in the message's first piece. The caller must then pass that piece to `add`.
     package init(header piece: [UInt8]) {
         var (isVisible, length) = (false, 0)
-        _ = ContentSketch.lines(of: piece[...]) { line in
+        _ = ContentSketch.forEachLine(of: piece[...]) { line in
             length += line.count
             if line[0] != 0x20, line[0] != 0x09 {
                 isVisible =
@@ -23,27 +23,29 @@ package struct ContentSketch: Sendable {
                     || line.hasCaseInsensitivePrefix("reply-to:")
             }
             if isVisible { header.update(line) }
-            if line.hasCaseInsensitivePrefix("date:") { date = ContentSketch.timeOfDay(line.dropFirst(5)) }
+            if line.hasCaseInsensitivePrefix("date:") {
+                dateHeaderSecondOfDay = ContentSketch.timeOfDay(line.dropFirst(5))
+            }
             return line.count > 2
         }
-        unreadHeader = length
+        unreadHeaderByteCount = length
     }
 
     /// Hashes of the header, and of header and body. The multiplication spreads them over all bits.
-    var headerKey: UInt64 { (UInt64(header.value) + 1) &* 0x9e37_79b9_7f4a_7c15 }
-    package var key: UInt64 { (headerKey ^ UInt64(body.value)) &* 0x9e37_79b9_7f4a_7c15 }
+    var headerHash: UInt64 { (UInt64(header.value) + 1) &* 0x9e37_79b9_7f4a_7c15 }
+    package var contentHash: UInt64 { (headerHash ^ UInt64(body.value)) &* 0x9e37_79b9_7f4a_7c15 }
 
     package mutating func add(_ piece: [UInt8]) {
-        let text = partialLine.isEmpty ? piece.dropFirst(unreadHeader) : (partialLine + piece)[...]
-        let end = ContentSketch.lines(of: text) { line in
+        let text = partialLine.isEmpty ? piece.dropFirst(unreadHeaderByteCount) : (partialLine + piece)[...]
+        let end = ContentSketch.forEachLine(of: text) { line in
             let isGenerated =
-                line.isBoundary || line.hasCaseInsensitivePrefix("content-type:")
+                line.isMIMEBoundary || line.hasCaseInsensitivePrefix("content-type:")
                 || line.hasCaseInsensitivePrefix("content-id:")
                 || line.hasCaseInsensitivePrefix(" boundary=") || line.hasCaseInsensitivePrefix("\tboundary=")
             if !isGenerated { body.update(line) }
             return true
         }
-        (unreadHeader, partialLine) = (0, Array(text.dropFirst(end).prefix(1000)))
+        (unreadHeaderByteCount, partialLine) = (0, Array(text.dropFirst(end).prefix(1000)))
     }
 
     /// Adds the envelope of a message that is split into one copy for each recipient.
@@ -52,7 +54,7 @@ package struct ContentSketch: Sendable {
     }
 
     /// Visits complete lines while `visit` returns true, and returns their total length.
-    private static func lines(of text: ArraySlice<UInt8>, _ visit: (UnsafeBufferPointer<UInt8>) -> Bool) -> Int {
+    private static func forEachLine(of text: ArraySlice<UInt8>, _ visit: (UnsafeBufferPointer<UInt8>) -> Bool) -> Int {
         text.withUnsafeBufferPointer { bytes in
             guard let base = bytes.baseAddress else { return 0 }
             var start = 0
@@ -76,7 +78,7 @@ package struct ContentSketch: Sendable {
 extension UnsafeBufferPointer<UInt8> {
     /// Whether the line looks like a MIME delimiter, unlike `--> https://example.com/7` or `-- host 7 is down`.
     @inline(__always)
-    fileprivate var isBoundary: Bool { hasCaseInsensitivePrefix("--") && !contains(0x20) }
+    fileprivate var isMIMEBoundary: Bool { hasCaseInsensitivePrefix("--") && !contains(0x20) }
 
     /// Whether the line starts with this word, in any case.
     @inline(__always)

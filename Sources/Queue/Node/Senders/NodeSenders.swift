@@ -10,10 +10,10 @@ extension Node {
 
     // MARK: Loops
 
-    mutating func count(_ repetition: Repetition, of key: MessageKey) {
+    mutating func count(_ repetition: RepeatedContent, of key: MessageKey) {
         let (user, client) = (queue[key].userName, queue[key].clientAddress)
         senders.count(
-            repetition, origin: queue[key].originKey,
+            repetition, origin: queue[key].userOrClientHash,
             sender: { configuration.senderReputation.scope(user: user, client: client) },
             nodes: cluster.otherNodes.count + 1, at: now)
         holdSenders()
@@ -26,11 +26,11 @@ extension Node {
         guard senders.blamesSender(address, queue.jobs[job].provider, router, records, configuration, now) else {
             return
         }
-        senders.report(
+        senders.countBounceOrComplaint(
             .init(
                 scope: senders.watchedScope(key, queue, journals, configuration), time: now.wall.unixSeconds,
                 counts: .init(bounced: 1),
-                categories: queue[key].categories, deadDomain: isDomainDead ? address.destinationKey : nil),
+                categories: queue[key].categories, nonexistentDomainHash: isDomainDead ? address.domainHash : nil),
             accepted: queue[key].accepted,
             at: now)
         holdSenders()
@@ -45,8 +45,8 @@ extension Node {
         let entry = SenderWatch.Entry(
             scope: senders.scope(of: sender, journal: event.journal, sentAt: sentAt), time: sentAt.unixSeconds,
             counts: event.kind == .complained ? .init(complained: 1) : .init(bounced: 1), categories: event.categories,
-            deadDomain: isDomainDead ? event.recipient.destinationKey : nil)
-        senders.report(entry, accepted: event.message?.ulid.time ?? sentAt, at: now)
+            nonexistentDomainHash: isDomainDead ? event.recipient.domainHash : nil)
+        senders.countBounceOrComplaint(entry, accepted: event.message?.ulid.time ?? sentAt, at: now)
         holdSenders()
     }
 
@@ -55,7 +55,7 @@ extension Node {
     /// Once per heartbeat: publishes this node's counts and applies holds. Every ten seconds it also checks for unusual volume.
     mutating func reviewSenders() {
         let nodes = cluster.otherNodes.count + 1
-        if let value = senders.publish(incarnation: configuration.incarnation, nodes: nodes, at: now) {
+        if let value = senders.takeGossipUpdate(incarnation: configuration.incarnation, nodes: nodes, at: now) {
             cluster.publishGossip(SenderGossip.gossipKey, value)
         }
         holdSenders()

@@ -7,8 +7,10 @@ internal import SMTP
 /// Attributes a node's mail to senders, and describes the findings.
 extension SenderWatch {
 
-    mutating func findRepetition(in submission: Submission, _ arrivals: Arrivals, _ configuration: NodeConfiguration)
-        -> Repetition?
+    mutating func findRepetition(
+        in submission: Submission, _ arrivals: PendingAccepts, _ configuration: NodeConfiguration
+    )
+        -> RepeatedContent?
     {
         var sketch: ContentSketch?
         if case .streamed(let stream) = submission.content { sketch = arrivals.streams[stream]?.sketch }
@@ -24,7 +26,7 @@ extension SenderWatch {
     }
 
     /// Adds a piece to the stream's `ContentSketch`, before the recipients are known. Call this before appending the piece.
-    mutating func sketch(_ piece: [UInt8], of stream: StreamID, _ arrivals: inout Arrivals) {
+    mutating func sketch(_ piece: [UInt8], of stream: StreamID, _ arrivals: inout PendingAccepts) {
         var sketch = arrivals.streams[stream]?.sketch
         if arrivals.streams[stream]?.pieces.isEmpty == true {
             sketch = beginSketch(piece)
@@ -36,7 +38,7 @@ extension SenderWatch {
     /// Counts a transaction's recipients as tried, whatever their replies. Otherwise an outage that defers the valid recipients
     /// would raise the bounce rate.
     mutating func countTried(
-        _ assignment: LaneConnection.Assignment, of key: MessageKey, _ queue: borrowing MessageQueue,
+        _ assignment: LaneConnection.AssignedTransaction, of key: MessageKey, _ queue: borrowing MessageQueue,
         _ journals: JournalTable,
         _ configuration: NodeConfiguration, _ now: Now
     ) {
@@ -49,7 +51,8 @@ extension SenderWatch {
         // Retries and mail over an hour old do not count towards the sender's hourly volume.
         let isNew = !assignment.isRetry && now.wall.milliseconds - queue[key].earliestSendTime.milliseconds < 3_600_000
         let (first, time) = (isNew ? tried : 0, now.wall.unixSeconds)
-        let hash = (queue[key].originKey ^ queue[key].journal.ulid.low) &* 0x1_0000_0001 &+ UInt64(clamping: time)
+        let hash =
+            (queue[key].userOrClientHash ^ queue[key].journal.ulid.low) &* 0x1_0000_0001 &+ UInt64(clamping: time)
         if count(tried: tried, first: first, key: hash) { return }
         count(
             .init(
@@ -69,14 +72,14 @@ extension SenderWatch {
         _ key: MessageKey, _ queue: borrowing MessageQueue, _ journals: JournalTable, _ configuration: NodeConfiguration
     ) -> SenderScope? {
         let journal = queue[key].journal
-        return configuration.senderReputation.scope(user: queue[key].userName, client: queue[key].clientName)?
-            .narrowed(broadcast: journals[journal]?.producer.isUsed == true ? journal : nil)
+        return configuration.senderReputation.scope(user: queue[key].userName, client: queue[key].clientIP)?
+            .narrowed(broadcast: journals[journal]?.producer.isProducerJournal == true ? journal : nil)
     }
 
     /// Looks for unusual volumes, and returns the records of the usual ones to write.
     mutating func reviewVolumes(_ records: ClusterRecords, _ clock: ClockState, _ now: Now) -> [RecordWrite] {
         guard beginReview(at: now.instant) else { return [] }
-        for (sender, count) in volumes where count >= UsualVolume.minimumUnusualVolume {
+        for (sender, count) in recipientsThisHour where count >= PeakHourlyVolume.minimumUnusualVolume {
             guard let usual = usualVolume(of: sender, records, now), usual.isExceeded(by: count, at: now.wall) else {
                 continue
             }
@@ -84,28 +87,31 @@ extension SenderWatch {
             recordFinding(sender, reason, isSevere: false, at: now)
         }
         let volumes = expire(at: now)
-        return !volumes.isEmpty && clock.isAgreed ? volumeRecords(volumes, records, now) : []
+        return !volumes.isEmpty && clock.isAgreedByMajority ? volumeRecords(volumes, records, now) : []
     }
 
-    private func usualVolume(of sender: SenderScope, _ records: ClusterRecords, _ now: Now) -> UsualVolume? {
-        records.value(UsualVolume.key(sender), at: now.wall).flatMap { UsualVolume($0) }
+    private func usualVolume(of sender: SenderScope, _ records: ClusterRecords, _ now: Now) -> PeakHourlyVolume? {
+        records.value(PeakHourlyVolume.key(sender), at: now.wall).flatMap { PeakHourlyVolume($0) }
     }
 
     private func volumeRecords(_ volumes: [SenderScope: Int], _ records: ClusterRecords, _ now: Now) -> [RecordWrite] {
-        var room = SenderWatch.maximumSenders - records.count(ofKind: UsualVolume.kind, at: now.wall)
+        var room = SenderWatch.maximumSenders - records.count(ofKind: PeakHourlyVolume.kind, at: now.wall)
         var writes: [RecordWrite] = []
         for (sender, count) in volumes.sorted(by: { $0.value > $1.value }) {
-            let (key, old) = (UsualVolume.key(sender), usualVolume(of: sender, records, now))
-            var new = old ?? UsualVolume(count, at: now.wall)
+            let (key, old) = (PeakHourlyVolume.key(sender), usualVolume(of: sender, records, now))
+            var new = old ?? PeakHourlyVolume(count, at: now.wall)
             new.add(hour: count, at: now.wall)
             if old == nil { room -= 1 }
             guard new != old, old != nil || room >= 0 else { continue }
-            writes.append(RecordWrite(key: key, value: new.value, expiry: now.wall + UsualVolume.peakRetention * 2))
+            writes.append(
+                RecordWrite(key: key, value: new.recordValue, expiry: now.wall + PeakHourlyVolume.peakRetention * 2))
         }
         return writes
     }
 
-    func problems(at now: Now, _ versions: ClusterVersion, _ rules: MailRules, _ configuration: NodeConfiguration)
+    func problems(
+        at now: Now, _ versions: ClusterVersionNegotiator, _ rules: MailRules, _ configuration: NodeConfiguration
+    )
         -> [Problem]
     {
         findings.sorted { $0.key.key < $1.key.key }.compactMap { scope, finding in

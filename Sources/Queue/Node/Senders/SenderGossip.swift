@@ -5,12 +5,12 @@ internal import Primitives
 package struct SenderGossip: Sendable {
     package struct PeerUpdate {
         var entries: [SenderWatch.Entry] = []
-        var copies: [(key: UInt64, count: Int)] = []
-        var names: [MailCategories.Name] = []
+        var copyCountsByHash: [(key: UInt64, count: Int)] = []
+        var categoryNames: [MailCategories.Name] = []
         /// Some of the peer's counts were missed.
         var hasGap = false
 
-        package var isEmpty: Bool { entries.isEmpty && copies.isEmpty }
+        package var isEmpty: Bool { entries.isEmpty && copyCountsByHash.isEmpty }
     }
 
     static let gossipKey = "senders"
@@ -19,7 +19,7 @@ package struct SenderGossip: Sendable {
     private static let maximumBytes = 24 << 10
 
     private var entries: [SenderWatch.Entry] = []
-    private var copies: [UInt64: Int] = [:]
+    private var copyCountsByHash: [UInt64: Int] = [:]
     private var batches: [[UInt8]] = []
     private var nextBatchNumber: UInt64 = 0
     private var peerReadPositions: [String: (incarnation: UInt64, next: UInt64)] = [:]
@@ -37,16 +37,18 @@ package struct SenderGossip: Sendable {
         }
     }
 
-    mutating func add(copy key: UInt64) { if copies.count < 256 || copies[key] != nil { copies[key, default: 0] += 1 } }
+    mutating func add(copy key: UInt64) {
+        if copyCountsByHash.count < 256 || copyCountsByHash[key] != nil { copyCountsByHash[key, default: 0] += 1 }
+    }
 
     /// The record's next value; nil if there is nothing new.
     ///
     /// - Parameter names: Nil before cluster version 4, whose nodes cannot read the details of a report.
-    mutating func publish(incarnation: UInt64, nodes: Int, names: CategoryNames? = nil) -> [UInt8]? {
-        guard !entries.isEmpty || !copies.isEmpty else { return nil }
+    mutating func takeGossipUpdate(incarnation: UInt64, nodes: Int, names: CategoryNames? = nil) -> [UInt8]? {
+        guard !entries.isEmpty || !copyCountsByHash.isEmpty else { return nil }
         var batch = ByteWriter()
         let budget = max(1024, SenderGossip.maximumBytes / nodes)
-        let frequent = copies.sorted { ($0.value, $0.key) > ($1.value, $1.key) }.prefix(budget / 100)
+        let frequent = copyCountsByHash.sorted { ($0.value, $0.key) > ($1.value, $1.key) }.prefix(budget / 100)
         batch.writeVarint(UInt64(frequent.count))
         for (key, count) in frequent {
             batch.write(key)
@@ -55,7 +57,7 @@ package struct SenderGossip: Sendable {
         var written = 0
         for entry in entries where batch.bytes.count < budget / 4 {
             let (scope, counts) = (entry.scope, entry.counts)
-            let details: [String] = [scope?.broadcast ?? ""] + (names.map(entry.details) ?? [])
+            let details: [String] = [scope?.broadcast ?? ""] + (names.map(entry.encodedDetails) ?? [])
             for text in [scope?.user, scope?.client] { batch.writeString(text ?? "") }
             batch.writeString(details.joined(separator: "\0"))
             for number in [entry.time, counts.tried, counts.firstTries, counts.bounced, counts.complained] {
@@ -63,7 +65,7 @@ package struct SenderGossip: Sendable {
             }
             written += 1
         }
-        (entries, copies, nextBatchNumber) = (Array(entries[written...]), [:], nextBatchNumber + 1)
+        (entries, copyCountsByHash, nextBatchNumber) = (Array(entries[written...]), [:], nextBatchNumber + 1)
         batches = batches.suffix(SenderGossip.maximumBatches - 1) + [batch.bytes]
         while batches.reduce(0, { $0 + $1.count }) > budget { batches.removeFirst() }
         var value = ByteWriter()
@@ -87,14 +89,14 @@ package struct SenderGossip: Sendable {
                 peerReadPositions[node] = (incarnation, number &+ 1)
                 var batch = ByteReader(value, in: range)
                 func count() throws(MalformedBytes) -> Int { Int(UInt32(clamping: try batch.readVarint())) }
-                for _ in 0..<(try count()) { news.copies.append((try batch.read(UInt64.self), try count())) }
+                for _ in 0..<(try count()) { news.copyCountsByHash.append((try batch.read(UInt64.self), try count())) }
                 while !batch.isAtEnd {
                     let (user, client) = try (batch.readText(), batch.readText())
                     let details = try batch.readText().split(bytes: "\0", omittingEmptySubsequences: false)
                     var entry = try SenderWatch.Entry(
                         scope: SenderScope(user: user, client: client, broadcast: details.first ?? ""), time: count(),
                         counts: .init(tried: count(), firstTries: count(), bounced: count(), complained: count()))
-                    news.names += entry.read(details: details.dropFirst())
+                    news.categoryNames += entry.read(details: details.dropFirst())
                     news.entries.append(entry)
                 }
             }
@@ -107,16 +109,16 @@ package struct SenderGossip: Sendable {
 
 extension SenderWatch.Entry {
     fileprivate func canMerge(with other: Self) -> Bool {
-        time == other.time && scope == other.scope && categories == other.categories && deadDomain == nil
-            && other.deadDomain == nil
+        time == other.time && scope == other.scope && categories == other.categories && nonexistentDomainHash == nil
+            && other.nonexistentDomainHash == nil
     }
 
     /// A report's details follow the broadcast's id in the same text, each after a NUL and a letter that says what it is.
-    fileprivate func details(_ names: CategoryNames) -> [String] {
-        var details = deadDomain.map { ["d\($0)"] } ?? []
+    fileprivate func encodedDetails(_ names: CategoryNames) -> [String] {
+        var details = nonexistentDomainHash.map { ["d\($0)"] } ?? []
         guard let categories else { return details }
         details.append("c\(categories.rawValue)")
-        for key in categories.keys {
+        for key in categories.nameHashes {
             switch names[key] {
             case .list(let name): details.append("l" + name)
             case .tag(let name): details.append("t" + name)
@@ -128,7 +130,7 @@ extension SenderWatch.Entry {
 
     fileprivate mutating func read(details: ArraySlice<String>) -> [MailCategories.Name] {
         func values(_ letter: String) -> [String] { details.compactMap { $0.removing(prefix: letter) } }
-        deadDomain = values("d").first.flatMap { UInt64($0) }
+        nonexistentDomainHash = values("d").first.flatMap { UInt64($0) }
         categories = values("c").first.flatMap { UInt64($0) }.map { MailCategories(rawValue: $0) }
         return values("l").map { .list($0) } + values("t").map { .tag($0) }
     }

@@ -15,17 +15,17 @@ struct SenderHolds: Sendable {
 
     mutating func add(_ rule: MailRule, for scope: SenderScope) {
         scopes.insert(scope)
-        bySender[scope.sender, default: []].append((scope, rule))
+        bySender[scope.wholeSenderScope, default: []].append((scope, rule))
     }
 
     func scopes(of sender: SenderScope) -> [SenderScope] { bySender[sender]?.map(\.scope) ?? [] }
 
-    func contains(_ scope: SenderScope) -> Bool { scopes(of: scope.sender).contains { $0.contains(scope) } }
+    func contains(_ scope: SenderScope) -> Bool { scopes(of: scope.wholeSenderScope).contains { $0.contains(scope) } }
 
     /// The rule that holds this recipient, unless the operator has released it since.
     func rule(for recipient: Recipient, of message: borrowing Message) -> MailRule? {
         guard !isEmpty, let sender = message.sender else { return nil }
-        for (scope, rule) in bySender[sender] ?? [] where rule.at > recipient.released {
+        for (scope, rule) in bySender[sender] ?? [] where rule.at > recipient.releasedAt {
             if scope.selects(message, to: recipient.address) { return rule }
         }
         return nil
@@ -41,7 +41,7 @@ struct SenderHolds: Sendable {
 
     /// The scope to hold after a finding: a wider one, if narrow holds have not stopped the sender.
     func widened(_ scope: SenderScope, at now: WallTime) -> SenderScope {
-        let (sender, held) = (scope.sender, scopes(of: scope.sender))
+        let (sender, held) = (scope.wholeSenderScope, scopes(of: scope.wholeSenderScope))
         if scope.content != nil {
             let contents = Set(held.compactMap(\.content))
             return contents.count < Self.maximumNarrowHolds ? scope : sender.narrowed(traffic: .repeated)
@@ -49,7 +49,7 @@ struct SenderHolds: Sendable {
         let isExhausted =
             scope.hasCategories
             ? recentCategoryHoldCount(of: sender, at: now) >= Self.maximumCategoryHolds
-            : held.count { $0.version == 3 } >= Self.maximumNarrowHolds
+            : held.count { $0.minimumClusterVersion == 3 } >= Self.maximumNarrowHolds
         guard isExhausted else { return scope }
         return scope.categories.isBulk ? sender.narrowed(traffic: .bulk) : sender
     }

@@ -38,12 +38,12 @@ package struct SenderScope: Codable, Hashable, Sendable {
     }
 
     /// All mail of the same sender.
-    package var sender: SenderScope { SenderScope(senderOf: self) }
+    package var wholeSenderScope: SenderScope { SenderScope(senderOf: self) }
 
     func narrowed(to: Address? = nil, broadcast: JournalID? = nil, content: UInt32? = nil, traffic: Traffic? = nil)
         -> SenderScope
     {
-        var part = sender
+        var part = wholeSenderScope
         part.to = to?.description.lowercased()
         part.broadcast = broadcast?.description
         part.content = content.map { String($0, radix: 16) }
@@ -54,10 +54,10 @@ package struct SenderScope: Codable, Hashable, Sendable {
     /// Whether it selects mail by its list or tag, or because it is bulk mail.
     var hasCategories: Bool { list != nil || tag != nil || traffic == .bulk }
     /// Whether it selects mail as the hold for a loop does.
-    var isLoop: Bool { to != nil || content != nil || traffic == .repeated }
+    var selectsLoopingMail: Bool { to != nil || content != nil || traffic == .repeated }
 
     /// The cluster version from which all nodes understand this scope.
-    package var version: UInt32 { list == nil && tag == nil && content == nil && traffic == nil ? 3 : 4 }
+    package var minimumClusterVersion: UInt32 { list == nil && tag == nil && content == nil && traffic == nil ? 3 : 4 }
 
     /// Whether all mail in `other` is in this scope.
     package func contains(_ other: SenderScope) -> Bool {
@@ -79,8 +79,8 @@ package struct SenderScope: Codable, Hashable, Sendable {
     func selects(_ message: borrowing Message, to address: Address) -> Bool {
         if let to, to != address.description.lowercased() { return false }
         if let broadcast, broadcast != message.journal.description { return false }
-        if let content, UInt32(content, radix: 16) != message.repeatedContent { return false }
-        if traffic == .repeated, message.repeatedContent == 0 { return false }
+        if let content, UInt32(content, radix: 16) != message.repeatedContentHash { return false }
+        if traffic == .repeated, message.repeatedContentHash == 0 { return false }
         guard hasCategories else { return true }
         return categories.isSubset(of: message.categories)
     }
@@ -124,5 +124,5 @@ package struct SenderScope: Codable, Hashable, Sendable {
 }
 
 extension Message {
-    var sender: SenderScope? { SenderScope(user: userName, client: clientName) }
+    var sender: SenderScope? { SenderScope(user: userName, client: clientIP) }
 }

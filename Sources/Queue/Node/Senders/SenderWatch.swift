@@ -18,11 +18,11 @@ struct SenderWatch: Sendable {
     struct Entry: Sendable {
         let scope: SenderScope?
         let time: Int
-        var counts = Cohorts.Counts()
+        var counts = SendTimeCohorts.Counts()
         /// In a report: those of the message; nil if they are unknown.
         var categories: MailCategories?
-        /// In a bounce because the whole domain does not exist: its `Address.destinationKey`.
-        var deadDomain: UInt64?
+        /// In a bounce because the whole domain does not exist: its `Address.domainHash`.
+        var nonexistentDomainHash: UInt64?
     }
 
     static let maximumSenders = 2048
@@ -31,13 +31,13 @@ struct SenderWatch: Sendable {
     /// The seconds after a delivery during which a bounce or complaint about it is counted.
     private static let retentionSeconds = 7 * 86400
 
-    private(set) var cohorts: [SenderScope: Cohorts] = [:]
+    private(set) var cohorts: [SenderScope: SendTimeCohorts] = [:]
     /// Each sender's recipients in the current hour.
-    private(set) var volumes: [SenderScope: Int] = [:]
+    private(set) var recipientsThisHour: [SenderScope: Int] = [:]
     private(set) var findings: [SenderScope: Finding] = [:]
     /// The severe findings on which the node has yet to act.
     private var pendingSevereFindings: [(scope: SenderScope, reason: String)] = []
-    private var copies = CopyCounter()
+    private var loopDetector = MailLoopDetector()
     private var gossip = SenderGossip()
     private var names = CategoryNames()
     private var holds = SenderHolds()
@@ -45,51 +45,58 @@ struct SenderWatch: Sendable {
     private var deadDomains: Set<UInt64> = []
     private var nextReview: Instant
     /// By sender: when each of its holds ended.
-    private var releases: [SenderScope: [SenderScope: WallTime]] = [:]
+    private var holdReleaseTimes: [SenderScope: [SenderScope: WallTime]] = [:]
     /// Whether cluster version 4 is active, so that a finding can name a list, a tag or a message.
-    private var hasNarrowScopes = false
+    private var allowsNarrowScopes = false
     /// Mail tried before this time is ignored: its counts may be incomplete, which would inflate bounce and complaint rates.
-    private var completeSince: Instant
+    private var countsCompleteSince: Instant
     private var hour = 0
     /// Tries that are not added to `cohorts` yet, by a hash of sender, journal and time.
-    private var recent: [UInt64: Entry] = [:]
+    private var unflushedEntries: [UInt64: Entry] = [:]
 
-    init(at now: Instant) { (completeSince, nextReview) = (now, now) }
+    init(at now: Instant) { (countsCompleteSince, nextReview) = (now, now) }
 
-    mutating func allowNarrowScopes() { hasNarrowScopes = true }
+    mutating func allowNarrowScopes() { allowsNarrowScopes = true }
 
     // MARK: Loops
 
     /// Begins the sketch of a streamed message, unless its header shows that it is not repeated.
     mutating func beginSketch(_ piece: [UInt8]) -> ContentSketch? {
         let sketch = ContentSketch(header: piece)
-        return copies.recordSighting(sketch.headerKey) ? sketch : nil
+        return loopDetector.recordSighting(sketch.headerHash) ? sketch : nil
     }
 
     mutating func findRepetition(in submission: Submission, streamed: ContentSketch?, isExempt: (Address) -> Bool)
-        -> Repetition?
+        -> RepeatedContent?
     {
-        Repetition(submission, streamed: streamed, &copies, isExempt: isExempt)
+        RepeatedContent(submission, streamed: streamed, &loopDetector, isExempt: isExempt)
     }
 
     /// - Parameters:
     ///   - origin: A hash of the sender.
     ///   - sender: Nil if the sender is exempt. It is costly, and rarely needed.
-    mutating func count(_ repetition: Repetition, origin: UInt64, sender: () -> SenderScope?, nodes: Int, at now: Now) {
-        for (address, copy) in repetition.copies {
+    mutating func count(
+        _ repetition: RepeatedContent, origin: UInt64, sender: () -> SenderScope?, nodes: Int, at now: Now
+    ) {
+        for (address, copy) in repetition.repeatRecipients {
             let key = copy ^ origin
-            if !releases.isEmpty, let scope = sender()?.narrowed(to: address, content: repetition.content) {
-                copies.forget(
+            if !holdReleaseTimes.isEmpty, let scope = sender()?.narrowed(to: address, content: repetition.contentHash) {
+                loopDetector.forget(
                     key,
-                    before: now.seconds - Double(now.wall.milliseconds - lastReleaseTime(of: scope).milliseconds) / 1000
+                    before: now.monotonicSeconds - Double(
+                        now.wall.milliseconds - lastReleaseTime(of: scope).milliseconds) / 1000
                 )
             }
-            guard let isLoop = copies.add(key, date: repetition.date, nodes: nodes, at: now.seconds) else { continue }
+            guard
+                let isLoop = loopDetector.add(
+                    key, date: repetition.sendTimeSeconds, nodes: nodes, at: now.monotonicSeconds)
+            else { continue }
             gossip.add(copy: key)
             guard isLoop, let sender = sender() else { continue }
             let scope =
-                hasNarrowScopes
-                ? sender.narrowed(to: repetition.isForAll ? nil : address, content: repetition.content)
+                allowsNarrowScopes
+                ? sender.narrowed(
+                    to: repetition.repeatsForAllRecipients ? nil : address, content: repetition.contentHash)
                 : sender.narrowed(to: address)
             recordFinding(scope, "the same message is submitted again and again", isSevere: true, at: now)
         }
@@ -97,22 +104,26 @@ struct SenderWatch: Sendable {
 
     // MARK: Counting
 
-    mutating func learn(_ categories: [MailCategories.Name]) { for name in categories { names.add(name) } }
+    mutating func recordCategoryNames(_ categories: [MailCategories.Name]) {
+        for name in categories { names.add(name) }
+    }
 
     /// The fast path of each transaction. Returns false if the key is new; the caller then uses `count(_:key:at:)`.
     mutating func count(tried: Int, first: Int, key: UInt64) -> Bool {
-        recent[key]?.counts.add(Cohorts.Counts(tried: tried, firstTries: first)) != nil
+        unflushedEntries[key]?.counts.add(SendTimeCohorts.Counts(tried: tried, firstTries: first)) != nil
     }
 
     mutating func count(_ entry: Entry, key: UInt64, at now: Now) {
-        if recent.count >= 256 { flush(at: now) }
-        recent[key] = entry
+        if unflushedEntries.count >= 256 { flush(at: now) }
+        unflushedEntries[key] = entry
     }
 
     /// Counts a bounce or complaint, unless the operator has reviewed the sender's mail since the message was accepted.
-    mutating func report(_ entry: Entry, accepted: WallTime, at now: Now) {
+    mutating func countBounceOrComplaint(_ entry: Entry, accepted: WallTime, at now: Now) {
         guard let scope = entry.scope,
-            releases[scope.sender]?.contains(where: { $1 >= accepted && ($0.contains(scope) || entry.mayBe(in: $0)) })
+            holdReleaseTimes[scope.wholeSenderScope]?.contains(where: {
+                $1 >= accepted && ($0.contains(scope) || entry.mayBe(in: $0))
+            })
                 != true
         else { return }
         flush(at: now)
@@ -123,7 +134,7 @@ struct SenderWatch: Sendable {
 
     /// Records a bounce for a domain that does not exist, and returns whether one has been counted already.
     private mutating func markDeadDomain(_ entry: Entry) -> Bool {
-        guard let domain = entry.deadDomain, let scope = entry.scope else { return false }
+        guard let domain = entry.nonexistentDomainHash, let scope = entry.scope else { return false }
         if deadDomains.count >= SenderWatch.maximumDeadDomains { deadDomains = [] }
         return !deadDomains.insert(domain ^ caseInsensitiveHash("\(entry.time / 86400) \(scope.key)".utf8)).inserted
     }
@@ -138,26 +149,26 @@ struct SenderWatch: Sendable {
     }
 
     /// The next value of this node's gossip record; nil if there is nothing new.
-    mutating func publish(incarnation: UInt64, nodes: Int, at now: Now) -> [UInt8]? {
+    mutating func takeGossipUpdate(incarnation: UInt64, nodes: Int, at now: Now) -> [UInt8]? {
         flush(at: now)
-        return gossip.publish(incarnation: incarnation, nodes: nodes, names: hasNarrowScopes ? names : nil)
+        return gossip.takeGossipUpdate(incarnation: incarnation, nodes: nodes, names: allowsNarrowScopes ? names : nil)
     }
 
     private mutating func flush(at now: Now) {
-        for (_, entry) in recent.sorted(by: { ($0.value.time, $0.key) < ($1.value.time, $1.key) }) {
+        for (_, entry) in unflushedEntries.sorted(by: { ($0.value.time, $0.key) < ($1.value.time, $1.key) }) {
             add(entry, at: now)
             gossip.add(entry)
         }
-        recent.removeAll(keepingCapacity: true)
+        unflushedEntries.removeAll(keepingCapacity: true)
     }
 
-    mutating func absorb(_ value: [UInt8], from node: String, at now: Now) {
+    mutating func mergeGossip(_ value: [UInt8], from node: String, at now: Now) {
         let news = gossip.read(value, from: node)
-        if news.hasGap { (completeSince, cohorts) = (now.instant, [:]) }
+        if news.hasGap { (countsCompleteSince, cohorts) = (now.instant, [:]) }
         flush(at: now)
-        learn(news.names)
+        recordCategoryNames(news.categoryNames)
         for entry in news.entries where !markDeadDomain(entry) { add(entry, at: now) }
-        for (key, count) in news.copies { copies.addFromPeer(count, of: key, at: now.seconds) }
+        for (key, count) in news.copyCountsByHash { loopDetector.addFromPeer(count, of: key, at: now.monotonicSeconds) }
     }
 
     private mutating func add(_ entry: Entry, at now: Now) {
@@ -167,14 +178,19 @@ struct SenderWatch: Sendable {
         if cohorts[scope] == nil, cohorts.count >= SenderWatch.maximumSenders {
             cohorts = cohorts.largerHalf(by: \.tried)
         }
-        if volumes.count >= SenderWatch.maximumSenders { volumes = volumes.largerHalf { $0 } }
-        if entry.counts.firstTries > 0 { volumes[scope.sender, default: 0] += entry.counts.firstTries }
+        if recipientsThisHour.count >= SenderWatch.maximumSenders {
+            recipientsThisHour = recipientsThisHour.largerHalf { $0 }
+        }
+        if entry.counts.firstTries > 0 {
+            recipientsThisHour[scope.wholeSenderScope, default: 0] += entry.counts.firstTries
+        }
         var counts = entry.counts
         // Reports on a list that is held already must not count against the sender's other mail.
         if scope.broadcast == nil, holds.scopes(of: scope).contains(where: entry.mayBe) {
-            counts = Cohorts.Counts(tried: counts.tried, firstTries: counts.firstTries)
+            counts = SendTimeCohorts.Counts(tried: counts.tried, firstTries: counts.firstTries)
         }
-        guard let index = cohorts[scope, default: Cohorts()].add(counts, of: entry.categories, at: entry.time) else {
+        guard let index = cohorts[scope, default: SendTimeCohorts()].add(counts, of: entry.categories, at: entry.time)
+        else {
             return
         }
         checkBounceAndComplaintRates(scope, after: counts, in: index, at: now)
@@ -182,13 +198,15 @@ struct SenderWatch: Sendable {
 
     /// Judges all of a sender's mail together, as providers do, so that changing tags hide nothing.
     private mutating func checkBounceAndComplaintRates(
-        _ scope: SenderScope, after added: Cohorts.Counts, in index: Int, at now: Now
+        _ scope: SenderScope, after added: SendTimeCohorts.Counts, in index: Int, at now: Now
     ) {
-        func check(_ measure: (Cohorts.Counts) -> Int, _ count: Int, _ rate: Double, _ words: String, isSevere: Bool)
+        func check(
+            _ measure: (SendTimeCohorts.Counts) -> Int, _ count: Int, _ rate: Double, _ words: String, isSevere: Bool
+        )
             -> Bool
         {
             guard measure(added) > 0,
-                let run = cohorts[scope]?.run(around: index, count: count, rate: rate, of: measure)
+                let run = cohorts[scope]?.highRateSpan(around: index, count: count, rate: rate, of: measure)
             else {
                 return false
             }
@@ -206,10 +224,12 @@ struct SenderWatch: Sendable {
     }
 
     /// The part of the scope's mail that caused most of the run's reports.
-    private func responsibleScope(of run: Cohorts.Run, by measure: (Cohorts.Counts) -> Int, in scope: SenderScope)
+    private func responsibleScope(
+        of run: SendTimeCohorts.HighRateSpan, by measure: (SendTimeCohorts.Counts) -> Int, in scope: SenderScope
+    )
         -> SenderScope
     {
-        guard hasNarrowScopes, scope.broadcast == nil,
+        guard allowsNarrowScopes, scope.broadcast == nil,
             let majority = cohorts[scope]?.majorityCategories(in: run, by: measure)
         else { return scope }
         var part = scope
@@ -228,7 +248,7 @@ struct SenderWatch: Sendable {
 
     /// The range of try times, in Unix seconds, for which mail is counted. A later time can only come from a wrong clock.
     private func countedTimeRange(at now: Now) -> ClosedRange<Int> {
-        let known = Int(max(0, (now.instant - completeSince).inSeconds.rounded(.up)))
+        let known = Int(max(0, (now.instant - countsCompleteSince).inSeconds.rounded(.up)))
         return now.wall.unixSeconds - min(known, SenderWatch.retentionSeconds)...now.wall.unixSeconds + 60
     }
 
@@ -237,7 +257,7 @@ struct SenderWatch: Sendable {
     mutating func recordFinding(_ scope: SenderScope, _ reason: String, isSevere: Bool, at now: Now) {
         if isSevere { pendingSevereFindings.append((scope, reason)) }
         // Mail loops get only a tenth of `maximumFindings`, so that they cannot crowd out findings about whole senders.
-        let limit = SenderWatch.maximumFindings / (scope.isLoop ? 10 : 1)
+        let limit = SenderWatch.maximumFindings / (scope.selectsLoopingMail ? 10 : 1)
         guard findings[scope].map({ isSevere || !$0.isSevere }) ?? (findings.count < limit) else { return }
         findings[scope] = Finding(reason: reason, isSevere: isSevere, until: now.instant + .hours(1))
     }
@@ -248,30 +268,35 @@ struct SenderWatch: Sendable {
             guard !holds.contains(scope) else { continue }
             let wider = holds.widened(scope, at: now.wall)
             guard wider != scope else { return (scope, reason) }
-            return (hasNarrowScopes ? wider : scope.sender, "\(reason), and narrower holds have not stopped it")
+            return (
+                allowsNarrowScopes ? wider : scope.wholeSenderScope, "\(reason), and narrower holds have not stopped it"
+            )
         }
         return nil
     }
 
     /// Forgets the reports on mail whose hold has begun or ended.
     mutating func updateHolds(_ current: SenderHolds, at now: Now) {
-        for scope in current.scopes.subtracting(holds.scopes) where scope.hasCategories && !scope.isLoop {
-            cohorts[scope.sender]?.discountReports(on: scope.categories)
-            findings = findings.filter { $0.key.sender != scope.sender || $0.key.isLoop || $0.key.broadcast != nil }
+        for scope in current.scopes.subtracting(holds.scopes) where scope.hasCategories && !scope.selectsLoopingMail {
+            cohorts[scope.wholeSenderScope]?.discountReports(on: scope.categories)
+            findings = findings.filter {
+                $0.key.wholeSenderScope != scope.wholeSenderScope || $0.key.selectsLoopingMail
+                    || $0.key.broadcast != nil
+            }
         }
         for scope in holds.scopes.subtracting(current.scopes) {
-            if releases.count >= SenderWatch.maximumSenders {
-                releases = releases.largerHalf { $0.values.max()?.unixSeconds ?? 0 }
+            if holdReleaseTimes.count >= SenderWatch.maximumSenders {
+                holdReleaseTimes = holdReleaseTimes.largerHalf { $0.values.max()?.unixSeconds ?? 0 }
             }
-            releases[scope.sender, default: [:]][scope] = now.wall
+            holdReleaseTimes[scope.wholeSenderScope, default: [:]][scope] = now.wall
             findings = findings.filter { !scope.contains($0.key) }
-            for known in cohorts.keys.filter(scope.contains) { cohorts[known] = Cohorts() }
+            for known in cohorts.keys.filter(scope.contains) { cohorts[known] = SendTimeCohorts() }
         }
         holds = current
     }
 
     private func lastReleaseTime(of scope: SenderScope) -> WallTime {
-        releases[scope.sender]?.lazy.filter { $0.key.contains(scope) }.map(\.value).max() ?? .epoch
+        holdReleaseTimes[scope.wholeSenderScope]?.lazy.filter { $0.key.contains(scope) }.map(\.value).max() ?? .epoch
     }
 
     /// True every ten seconds.
@@ -289,11 +314,11 @@ struct SenderWatch: Sendable {
         let times = countedTimeRange(at: now)
         for index in cohorts.values.indices { cohorts.values[index].keep(times) }
         cohorts = cohorts.filter { !$0.value.all.isEmpty }
-        releases = releases.mapValues { $0.filter { times.contains($0.value.unixSeconds) } }.filter {
+        holdReleaseTimes = holdReleaseTimes.mapValues { $0.filter { times.contains($0.value.unixSeconds) } }.filter {
             !$0.value.isEmpty
         }
-        defer { volumes = [:] }
-        return volumes
+        defer { recipientsThisHour = [:] }
+        return recipientsThisHour
     }
 }
 
@@ -302,12 +327,12 @@ extension WallTime {
 }
 
 extension Now {
-    fileprivate var seconds: Double { Double(instant.nanoseconds) / 1e9 }
+    fileprivate var monotonicSeconds: Double { Double(instant.nanoseconds) / 1e9 }
 }
 
 extension SenderWatch.Entry {
     /// Whether the reported message may be of the list, the tags or the bulk mail that this scope of its sender selects.
     fileprivate func mayBe(in scope: SenderScope) -> Bool {
-        scope.hasCategories && !scope.isLoop && categories.map(scope.categories.isSubset) != false
+        scope.hasCategories && !scope.selectsLoopingMail && categories.map(scope.categories.isSubset) != false
     }
 }

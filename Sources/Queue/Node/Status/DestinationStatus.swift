@@ -1,22 +1,24 @@
 internal import Primitives
 
 /// Reports backed-off destinations for `status`.
-extension Destinations {
+extension DestinationBackOffs {
     /// `status` reports a problem when at least this many messages are parked.
     static let parkedProblemThreshold = 100
 
     /// The number of domains that are backed off. Most tracked domains are not.
     var backedOffCount: Int {
         var count = 0
-        all.forEach { _, destination in if destination.phase != .counting { count += 1 } }
+        all.forEach { _, destination in if destination.phase != .belowThreshold { count += 1 } }
         return count
     }
 
     /// The backed-off destinations with the most parked messages.
-    func worst(_ most: Int, at now: Now) -> [NodeStatus.DestinationStatus] {
+    func mostBacklogged(_ most: Int, at now: Now) -> [NodeStatus.DestinationStatus] {
         var found: [(parked: Int, since: Instant, key: DestinationKey)] = []
         all.forEach { key, destination in
-            if destination.phase != .counting { found.append((destination.parked.count, destination.since, key)) }
+            if destination.phase != .belowThreshold {
+                found.append((destination.parked.count, destination.firstFailureAt, key))
+            }
         }
         found.sort { ($1.parked, $0.since, $0.key.slot) < ($0.parked, $1.since, $1.key.slot) }
         return found.prefix(most).map { status(of: $0.key, at: now) }
@@ -27,7 +29,7 @@ extension Destinations {
         var state = NodeStatus.DestinationStatus.State.opening
         var nextProbe: Duration?
         switch destination.phase {
-        case .counting: break
+        case .belowThreshold: break
         case .closed(let until):
             state = .closed
             nextProbe = max(.zero, until - now.instant)
@@ -36,21 +38,22 @@ extension Destinations {
         return NodeStatus.DestinationStatus(
             domain: String(decoding: destination.domain, as: UTF8.self), state: state,
             parked: destination.parked.count, failures: destination.failures,
-            since: now.wall + (destination.since - now.instant), nextProbe: nextProbe,
+            since: now.wall + (destination.firstFailureAt - now.instant), nextProbe: nextProbe,
             lastReply: destination.lastReply.description)
     }
 
     /// A single problem for all backed-off destinations, which names the worst and counts the others.
     func problem(at now: Now) -> Problem? {
-        guard parkedCount >= Destinations.parkedProblemThreshold, let worst = worst(1, at: now).first else {
+        guard parkedCount >= DestinationBackOffs.parkedProblemThreshold, let worst = mostBacklogged(1, at: now).first
+        else {
             return nil
         }
         let others = backedOffCount - 1
-        let duration = (now.wall - worst.since).short
+        let duration = (now.wall - worst.since).shortDescription
         let automaticAction: String
         switch worst.state {
         case .closed:
-            let next = (worst.nextProbe ?? .zero).short
+            let next = (worst.nextProbe ?? .zero).shortDescription
             automaticAction =
                 "probes it with one message at a time, next in \(next); sends the rest as soon as it accepts mail"
         case .probing: automaticAction = "is probing it with one message; sends the rest as soon as it accepts mail"
@@ -60,7 +63,7 @@ extension Destinations {
             .destinationDeferred, severity: .warning, subject: "queue",
             summary: "\(worst.domain) has been deferring mail for \(duration): \(worst.lastReply)"
                 + (others > 0 ? " · \(others) other domain\(others == 1 ? "" : "s") too" : ""),
-            messages: parkedCount,
+            affectedMessageCount: parkedCount,
             effect: "messages wait without delaying other mail; none bounces before its lifetime ends",
             automaticAction: automaticAction, remedy: "list all destinations: baton queue summary --by destination")
     }

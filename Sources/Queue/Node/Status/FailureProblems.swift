@@ -3,7 +3,7 @@ internal import Routing
 internal import SMTP
 
 /// The problems of an upstream that accepts connections, but fails or delays mail.
-extension UpstreamReport {
+extension UpstreamSnapshot {
     func failureProblem(isOnlyUpstream: Bool) -> Problem? {
         guard let trouble else { return nil }
         var symptoms: [String] = []
@@ -20,9 +20,9 @@ extension UpstreamReport {
         if let delay = trouble.delaySeconds {
             // Omit the usual time if the upstream has always been about this slow.
             let usual = trouble.usualSeconds.flatMap {
-                $0 < delay / 2 ? " (usually \(Duration.seconds($0).short))" : nil
+                $0 < delay / 2 ? " (usually \(Duration.seconds($0).shortDescription))" : nil
             }
-            symptoms.append("takes \(Duration.seconds(delay).short) or more to reply\(usual ?? "")")
+            symptoms.append("takes \(Duration.seconds(delay).shortDescription) or more to reply\(usual ?? "")")
         }
         var automaticAction = "tries other upstreams at once, and ejects this one if they do better"
         var effect = effect(of: trouble)
@@ -38,12 +38,14 @@ extension UpstreamReport {
             let more = trouble.ejectedFor.count > 3 ? " and more" : ""
             automaticAction =
                 "has ejected it for \(trouble.ejectedFor.prefix(3).joined(separator: ", "))\(more); "
-                + (left > 0 ? "tries it again in \(Duration.seconds(left).short)" : "is restoring its share")
+                + (left > 0 ? "tries it again in \(Duration.seconds(left).shortDescription)" : "is restoring its share")
         }
-        let isStuck = inRow > 0 && trouble.failureShare > 0.9 && router.monitor.results[lane].isCurrent(at: now.instant)
+        let isStuck =
+            inRow > 0 && trouble.failureShare > 0.9 && router.monitor.results[lane].hasRecentResults(at: now.instant)
         // A port that waits for a TLS handshake looks slow until the greeting times out.
         let isSilent = health.lastContact == nil && trouble.reply == nil && trouble.delaySeconds != nil
-        let mistake = isSilent ? upstream.likelyMistake(behind: .init(stage: .greeting, text: "timed out")) : nil
+        let mistake =
+            isSilent ? upstream.likelyMisconfiguration(behind: .init(stage: .greeting, text: "timed out")) : nil
         return Problem(
             .upstreamFailing, severity: trouble.movedTo.isEmpty && isStuck ? .degraded : .warning, subject: name,
             summary: "\(name) "
@@ -54,7 +56,7 @@ extension UpstreamReport {
                 + "baton upstreams reset \(name)")
     }
 
-    private func effect(of trouble: UpstreamStatus.Trouble?) -> String {
+    private func effect(of trouble: UpstreamStatus.Degradation?) -> String {
         guard let others = trouble?.movedTo, !others.isEmpty else {
             return "mail that no other upstream accepts is delayed or bounces"
         }
@@ -70,7 +72,8 @@ extension UpstreamReport {
         let prefersOthers = hasOthers && !router.monitor.authoritativeUpstreams.has(upstream: lane)
         return Problem(
             .upstreamRefusing,
-            severity: hasOthers || !router.monitor.results[lane].isCurrent(at: now.instant) ? .warning : .degraded,
+            severity: hasOthers || !router.monitor.results[lane].hasRecentResults(at: now.instant)
+                ? .warning : .degraded,
             subject: name,
             summary: "\(name) rejected the last \(run.failures) transactions", remoteReply: run.lastReply?.description,
             effect: effect(of: trouble),
@@ -103,7 +106,7 @@ extension UpstreamReport {
             return Problem(
                 .senderRejected, severity: .warning, subject: "\(sender.name) at \(name) \(reason)",
                 summary: "\(name) keeps rejecting mail from \(sender.name) \(reason)", remoteReply: sender.reply,
-                messages: sender.count, effect: "attempts were rejected", automaticAction: automaticAction,
+                affectedMessageCount: sender.count, effect: "attempts were rejected", automaticAction: automaticAction,
                 remedy: (sender.objection == .sender
                     ? "verify the address at the provider, and check its SPF and DKIM records"
                     : "check what this sender sends") + ": baton explain sender-rejected")
@@ -111,10 +114,12 @@ extension UpstreamReport {
     }
 
     /// Reports a bounce storm that has held mail. The report stays while mail is held, up to a day after the storm's last hold.
-    func stormProblem(hasHeldMail: Bool) -> Problem? {
+    func bounceStormProblem(hasHeldMail: Bool) -> Problem? {
         let results = router.monitor.results[lane]
         let isStorm = results.isBounceStorm(at: now.instant)
-        guard let hold = results.lastHold, isStorm || hasHeldMail && now.instant - hold < .days(1) else { return nil }
+        guard let hold = results.lastBounceStormHoldAt, isStorm || hasHeldMail && now.instant - hold < .days(1) else {
+            return nil
+        }
         return Problem(
             .bounceStorm, severity: hasHeldMail ? .degraded : .warning, subject: name,
             summary: isStorm
@@ -129,14 +134,14 @@ extension UpstreamReport {
     }
 
     /// The problem is reported while the upstream is silent, and afterwards while unconfirmed mail from that period is kept.
-    func silenceProblem(_ queue: QueueStatus) -> Problem? {
+    func missingFeedbackProblem(_ queue: QueueStatus) -> Problem? {
         let state = router.monitor.confirmations[lane].state
         let overdue = queue.overdue?[name] ?? 0
-        guard let silence = state.silence, overdue > 0 || state.isSilent && !health.isOff else {
+        guard let silence = state.silence, overdue > 0 || state.isSilent && !health.isDisabledOrRemoved else {
             return nil
         }
         let hasOther = router.upstreams.indices.contains {
-            router.monitor.health[$0].isUsable && !router.monitor.silentUpstreams.has(upstream: $0)
+            router.monitor.health[$0].isUsable && !router.monitor.upstreamsWithOverdueReports.has(upstream: $0)
         }
         var routing =
             hasOther
@@ -153,17 +158,19 @@ extension UpstreamReport {
                 summary: "\(name) has not yet reported on its latest mail "
                     + (silence.isDomainSpecific
                         ? "to one domain, which may be deferring it" : "from one sender or to one domain"),
-                messages: overdue, effect: "kept messages are unconfirmed; other mail is not affected",
+                affectedMessageCount: overdue, effect: "kept messages are unconfirmed; other mail is not affected",
                 automaticAction: "\(routing), until a report on it arrives",
                 remedy: "see the mail: baton queue list --state unconfirmed --upstream \(name)")
         }
         let age = silence.end.map { " --older-than \(max(1, Int((now.wall - $0).inSeconds)))s" } ?? ""
         return Problem(
             .upstreamSilent, severity: state.isSilent ? .degraded : .warning, subject: name,
-            summary: silence.end.map { "\(name) reports again, but was silent for up to \(($0 - silence.start).short)" }
-                ?? "\(name) accepts mail, but has reported on none for up to \((now.wall - silence.start).short); "
-                + "it usually takes \((state.usualReportDelay ?? .zero).short)",
-            messages: overdue, effect: "kept messages are unconfirmed, and may not have arrived",
+            summary: silence.end.map {
+                "\(name) reports again, but was silent for up to \(($0 - silence.start).shortDescription)"
+            }
+                ?? "\(name) accepts mail, but has reported on none for up to \((now.wall - silence.start).shortDescription); "
+                + "it usually takes \((state.usualReportDelay ?? .zero).shortDescription)",
+            affectedMessageCount: overdue, effect: "kept messages are unconfirmed, and may not have arrived",
             automaticAction: "\(routing); never resends this mail by itself",
             remedy: "check the account and its webhook at the provider · if the mail was lost: baton queue resend "
                 + "--unconfirmed --upstream \(name)\(age) · if it arrived: baton upstreams reset \(name)")

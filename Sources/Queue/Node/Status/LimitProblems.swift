@@ -2,30 +2,31 @@ internal import Primitives
 internal import Routing
 
 /// The problems of an upstream whose limits delay mail.
-extension UpstreamReport {
+extension UpstreamSnapshot {
     /// Connections are blamed only if the median transaction takes this long. Below it, the CPU is the more likely bottleneck.
-    private static let slowTransaction = Duration.milliseconds(20)
+    private static let slowTransactionThreshold = Duration.milliseconds(20)
     private static let connectionHeadroom = 1.25
 
     func saturationProblem() -> Problem? {
         // Limits are divided among the nodes by demand, so this node's load is about the same as the whole cluster's.
-        let utilization = router.monitor.congestion[lane].backlog.load
+        let utilization = router.monitor.congestion[lane].backlog.arrivalToDepartureRatio
         // Report nothing if the upstream has stalled, because more connections would not help.
         guard utilization > 1.02, router.monitor.congestion[lane].stalledFor == nil,
             health.isUsable,
-            !health.isRefusing, let cause = cause(of: utilization)
+            !health.isRefusing, let cause = saturationCause(of: utilization)
         else { return nil }
         return Problem(
             .upstreamSaturated, severity: cause.severity, subject: name,
             summary: "the queue for \(name) grows, because \(cause.limit) only \(Int(100 / utilization))% of its mail",
-            messages: load.waiting, effect: "messages are delayed",
+            affectedMessageCount: load.waiting, effect: "messages are delayed",
             automaticAction: "keeps to the limit, and sends mail of a higher priority first", remedy: cause.remedy)
     }
 
-    private func cause(of utilization: Double) -> (severity: Problem.Severity, limit: String, remedy: String)? {
+    private func saturationCause(of utilization: Double) -> (severity: Problem.Severity, limit: String, remedy: String)?
+    {
         let alternative = "or add another upstream to the route: baton upstreams show \(upstream.name)"
         guard router.monitor.congestion[lane].backlog.lacksConnections(at: now.instant) else {
-            guard load.isPaced else { return nil }
+            guard load.hasRateLimitedJobs else { return nil }
             // This is only a warning: a queue behind a rate limit is normal while bulk mail arrives.
             return (.warning, "its sending limits allow", "raise the limit if the provider allows it, \(alternative)")
         }
@@ -36,8 +37,8 @@ extension UpstreamReport {
             )
         }
         // One connection below the limit counts as full, because a closed connection takes a moment to reopen.
-        guard load.connections + 1 >= router.limits.connections(upstream: lane, at: now.instant),
-            let median = router.monitor.congestion[lane].medianTransaction, median >= Self.slowTransaction
+        guard load.connections + 1 >= router.limits.allowedConnections(upstream: lane, at: now.instant),
+            let median = router.monitor.congestion[lane].medianTransaction, median >= Self.slowTransactionThreshold
         else { return nil }
         let wanted = Double(upstream.maximumConnections) * utilization * Self.connectionHeadroom
         let needed = Int(min(wanted, Double(Upstream.connectionRange.upperBound)).rounded(.up))
@@ -49,9 +50,9 @@ extension UpstreamReport {
         )
     }
 
-    /// Reports that mail waits for quota. Such mail is retried within twice `quotaRetry`, which keeps the problem active.
+    /// Reports that mail waits for quota. Such mail is retried within twice `quotaRetryInterval`, which keeps the problem active.
     func quotaProblem() -> Problem? {
-        guard let (provider, time) = load.lackedQuota, now.instant - time < Node.quotaRetry * 3,
+        guard let (provider, time) = load.lastQuotaExhaustion, now.instant - time < Node.quotaRetryInterval * 3,
             router.isQuotaExhausted(upstream: lane, provider: provider, recipients: 1, priority: 0)
         else { return nil }
         let isRolling = router.limits.isRollingQuotaSpent(upstream: lane, provider: provider)

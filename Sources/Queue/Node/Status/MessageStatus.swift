@@ -35,21 +35,21 @@ package struct MessageStatus: Sendable {
     package var due: WallTime?
     package var content: ContentReference
     /// Where `StoredField.read` finds the message's stored fields; nil if it has none.
-    package var acceptFrame: UInt64?
+    package var acceptFrameOffset: UInt64?
     /// The positions of the unfinished recipients that match the filter; nil when no filter was applied.
-    package var selected: [Int]?
+    package var matchingRecipientIndices: [Int]?
 }
 
 extension Node {
     package func message(_ id: MessageID, at now: Now) -> MessageStatus? {
         queue.key(of: id).flatMap {
-            queue[$0].isOnlyKept ? nil : queue.status(of: queue[$0], waits.destinations, at: now)
+            queue[$0].isFinishedButKept ? nil : queue.status(of: queue[$0], waits.destinations, at: now)
         }
     }
 }
 
 extension MessageQueue {
-    func status(of message: borrowing Message, _ destinations: Destinations, at now: Now) -> MessageStatus {
+    func status(of message: borrowing Message, _ destinations: DestinationBackOffs, at now: Now) -> MessageStatus {
         MessageStatus(
             id: message.id, journal: message.journal, state: state(of: message, at: now), accepted: message.accepted,
             sender: message.reversePath?.description ?? "<>", user: message.userName,
@@ -63,7 +63,7 @@ extension MessageQueue {
             messageIDField: String(decoding: message.messageIDField, as: UTF8.self), attempts: Int(message.attempts),
             isUncertain: message.isPossibleDuplicate,
             due: (message.nextTry ?? message.nextDue).map { now.wall + ($0 - now.instant) },
-            content: content(of: message), acceptFrame: message.acceptFrame)
+            content: content(of: message), acceptFrameOffset: message.acceptFrameOffset)
     }
 
     func state(of message: borrowing Message, at now: Now) -> MessageStatus.State {
@@ -92,7 +92,7 @@ extension Message {
         case .parked: .due
         case .busy: .sending
         case .stalled: .waitingForUpstream
-        case .held: removal(of: recipient) == nil ? .held : .cancelled
+        case .held: scheduledRemoval(of: recipient) == nil ? .held : .cancelled
         case .finished: nil
         }
     }
@@ -103,11 +103,11 @@ extension Message {
     }
 }
 
-extension Destinations {
+extension DestinationBackOffs {
     fileprivate func due(of recipient: Recipient, at now: Now) -> WallTime? {
         switch recipient.state {
         case .waiting(let at): now.wall + (at - now.instant)
-        case .parked(let entry): now.wall + (wait(of: entry, at: now.instant) ?? .zero)
+        case .parked(let entry): now.wall + (timeUntilProbe(of: entry, at: now.instant) ?? .zero)
         case .busy, .stalled, .held, .finished: nil
         }
     }

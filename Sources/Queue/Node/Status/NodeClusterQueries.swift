@@ -7,14 +7,14 @@ extension Node {
 
     /// The offset up to which this node knows each journal to be committed.
     package var committedJournals: [(journal: JournalID, committed: UInt64)] {
-        cluster.journals.keys.map { ($0, cluster.journals[$0]?.committed ?? 0) }
+        cluster.journals.keys.map { ($0, cluster.journals[$0]?.committedOffset ?? 0) }
     }
 
-    package func owns(_ journal: JournalID) -> Bool { cluster.isActive(journal) }
+    package func owns(_ journal: JournalID) -> Bool { cluster.isActiveOwner(journal) }
 
     /// Whether this node's own disk has the whole content. A commit proves only that some majority of the replicas has it.
     package func hasStored(_ content: ContentReference) -> Bool {
-        let end = content.byteRanges.map { $0.offset + UInt64($0.count) }.max() ?? 0
+        let end = content.byteRanges.map { $0.offset + UInt64($0.byteCount) }.max() ?? 0
         return cluster.storedEnd(of: content.journal) >= end
     }
 

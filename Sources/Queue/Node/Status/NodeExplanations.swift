@@ -7,12 +7,12 @@ internal import SMTP
 package struct RouteExplanation: Sendable {
     package struct Upstream: Sendable {
         package var name: String
-        package var why: RoutingExplanation
+        package var explanation: RoutingExplanation
         /// Nil for a relay host.
         package var siteLimits: SiteLimits?
     }
 
-    package enum Matched: Hashable, Sendable {
+    package enum RouteMatch: Hashable, Sendable {
         /// A configured route, by its index.
         case configured(Int)
         /// `delivery.bounces.upstreams`.
@@ -23,16 +23,16 @@ package struct RouteExplanation: Sendable {
         case redirected
     }
 
-    package var matched: Matched
+    package var matched: RouteMatch
     /// The mailbox provider's name; `other` if the domain has no known provider.
     package var provider: String
     package var upstreams: [Upstream]
     /// The upstream that would get the message; nil if none can take it now.
-    package var next: String?
+    package var chosenUpstream: String?
     /// With direct delivery, a line for each of the domain's mail hosts. The caller fills this in.
     package var mailHosts: [String] = []
     /// When the route's delivery window opens; nil if it is open now.
-    package var opening: WallTime?
+    package var windowOpensAt: WallTime?
     /// The reference time for `upstreams[].why.nextProbe`.
     package var now: Instant
 }
@@ -41,7 +41,7 @@ package struct RouteExplanation: Sendable {
 package struct UpstreamTrust: Sendable {
     package struct Provider: Sendable {
         package var name: String
-        package var trust: Trust
+        package var trust: ReputationStatus
     }
 
     package var name: String
@@ -59,13 +59,13 @@ package struct UpstreamTrust: Sendable {
 
 extension Node {
     /// - Parameter mxHost: The first MX host of the recipient's domain, if the caller knows it.
-    package mutating func explain(_ subject: RouteSubject, mxHost: String? = nil, at now: Now) -> RouteExplanation {
+    package mutating func explain(_ subject: RouteMatchInput, mxHost: String? = nil, at now: Now) -> RouteExplanation {
         let recipient = Recipient(subject.recipient, until: now.instant)
-        let redirection = router.redirection(of: recipient, now, rules)
+        let redirection = router.redirectRouteIndex(of: recipient, now, rules)
         let route = redirection ?? router.route(for: subject)
         return RouteExplanation(
             subject, mxHost: mxHost, route: route,
-            matched: redirection == nil ? configuration.matched(route, router) : .redirected, router,
+            matched: redirection == nil ? configuration.routeMatch(route, router) : .redirected, router,
             idle: outbound.lanes.idleMask, random: random, at: now)
     }
 
@@ -86,7 +86,7 @@ extension Node {
         }
         for index in router.upstreams.indices where upstream == nil || router.upstreams[index].name == upstream {
             router.monitor.reset(index, provider: id, at: now.instant)
-            outbound.lanes[index].sites.reset()
+            outbound.lanes[index].sites.forgetFailuresAndLookups()
             waits.upstreams.endWaits(for: index, now)
             guard id == nil else { continue }
             resetConfirmations(of: index)
@@ -99,28 +99,30 @@ extension Node {
 
 extension RouteExplanation {
     init(
-        _ subject: RouteSubject, mxHost: String?, route: Int, matched: Matched, _ router: Router, idle: Router.Mask,
+        _ subject: RouteMatchInput, mxHost: String?, route: Int, matched: RouteMatch, _ router: Router,
+        idle: Router.UpstreamMask,
         random: SeededRandom, at now: Now
     ) {
         // Use a copy, because a lookup caches its result and a query must not change the node.
         var providers = router.providers
         if let mxHost { providers.learn(domain: subject.recipient.domainKey, mxHost: mxHost) }
         let provider = providers.provider(of: subject.recipient.domainKey)
-        let mail = MailKey(
-            sender: subject.sender?.senderKey(user: subject.facts.user) ?? 0, domain: subject.recipient.destinationKey,
+        let mail = SenderDestinationKey(
+            senderHash: subject.sender?.senderKey(user: subject.facts.user) ?? 0,
+            domainHash: subject.recipient.domainHash,
             provider: provider)
         let request = RoutingRequest(route: route, mail: mail, isNullSender: subject.sender == nil)
         let next = router.predictedUpstream(request, idle: idle, random: random, at: now.instant)
         let upstreams = router.explain(request, at: now.instant).map { why in
             let upstream = router.upstreams[why.upstream]
             let limits = upstream.kind == .mx ? SiteLimits(of: upstream, at: providers.name(provider)) : nil
-            return RouteExplanation.Upstream(name: upstream.name, why: why, siteLimits: limits)
+            return RouteExplanation.Upstream(name: upstream.name, explanation: why, siteLimits: limits)
         }
         self.init(
             matched: matched, provider: providers.name(provider),
             upstreams: upstreams,
-            next: next.map { router.upstreams[$0].name },
-            opening: router.nextWindowOpening(route: route, after: now.wall),
+            chosenUpstream: next.map { router.upstreams[$0].name },
+            windowOpensAt: router.nextWindowOpening(route: route, after: now.wall),
             now: now.instant)
     }
 }

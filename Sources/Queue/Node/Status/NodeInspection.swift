@@ -4,13 +4,13 @@ package import Primitives
 /// Internal state that the simulator reads to check its invariants. No decision of the node depends on these queries.
 extension Node {
     /// Visits each journal that this node owns or is taking over.
-    package func eachOwned(_ body: (JournalID, [ReplicaID], _ epoch: UInt64) -> Void) {
+    package func forEachOwnedJournal(_ body: (JournalID, [ReplicaID], _ epoch: UInt64) -> Void) {
         cluster.journals.forEachOwned(body)
     }
 
     /// Visits each journal that this process has owned, with its last epoch as the owner and the commit offset it
     /// reached.
-    package func eachCommitted(_ body: (JournalID, _ epoch: UInt64, _ end: UInt64) -> Void) {
+    package func forEachCommitOffset(_ body: (JournalID, _ epoch: UInt64, _ end: UInt64) -> Void) {
         journals.forEachCommitted(body)
     }
 
@@ -24,5 +24,5 @@ extension Node {
     }
 
     /// Whether this node's copy ends with a `retire` frame, or once did.
-    package func holdsRetired(_ id: JournalID) -> Bool { cluster.journals[id]?.copy.retiredEnd != nil }
+    package func holdsRetiredCopy(_ id: JournalID) -> Bool { cluster.journals[id]?.copy.retireFrameEnd != nil }
 }

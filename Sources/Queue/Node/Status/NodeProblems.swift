@@ -13,7 +13,7 @@ extension Node {
                 hasHeldMail: counts.held > 0, isDiskSlow: diskProblem != nil,
                 isOnlyUpstream: configuration.upstreams.count == 1)
             problems += found.map { $0.concerning(upstream: report.name) }
-            if let problem = report.silenceProblem(counts) { problems.append(problem) }
+            if let problem = report.missingFeedbackProblem(counts) { problems.append(problem) }
         }
         if configuration.upstreams.isEmpty {
             problems.append(
@@ -41,7 +41,7 @@ extension Node {
         }
         problems += damage.problems(at: now.instant)
         problems += quarantine.problems + records.problems
-        for id in cluster.journals.keys where cluster.journals[id]?.copy.hasUnknownKinds == true {
+        for id in cluster.journals.keys where cluster.journals[id]?.copy.hasUnknownFrameKinds == true {
             problems.append(
                 Problem(
                     .journalNewer, severity: .degraded,

@@ -7,7 +7,7 @@ package struct NodeStatus: Sendable {
     /// A `drained` node only stores copies. A `stalled` one has withdrawn because its disk completes no writes.
     package enum State: String, Sendable { case starting, serving, draining, drained, stalled }
 
-    package struct PairTrust: Hashable, Sendable {
+    package struct UpstreamProviderTrust: Hashable, Sendable {
         package var upstream: String
         package var provider: String
         /// The upstream's reputation at the provider, from 0 to 100.
@@ -44,7 +44,7 @@ package struct NodeStatus: Sendable {
         package struct Copy: Sendable {
             package var replica: ReplicaID
             /// The offset up to which the owner knows this copy to be durable; nil if this node does not know.
-            package var acknowledged: UInt64?
+            package var acknowledgedOffset: UInt64?
             package var isAlive: Bool
             /// Whether it has lacked committed frames for seconds; nil if this node is not the owner.
             package var isBehind: Bool?
@@ -63,9 +63,9 @@ package struct NodeStatus: Sendable {
         package var unfinished: Int
         package var copies: [Copy]
         /// The node that is receiving a copy in order to replace a lost one.
-        package var joining: Copy?
+        package var replacementCopy: Copy?
         /// False while a copy that start-up found damaged has not caught up.
-        package var isWhole: Bool
+        package var isCopyIntact: Bool
         /// Whether it holds the position of a producer, such as a broadcast that has not finished.
         package var hasProducer = false
     }
@@ -95,7 +95,7 @@ package struct NodeStatus: Sendable {
         package var messages: Int
         package var uncertain: Int
         /// The time from the takeover to the first delivery.
-        package var firstDelivery: Duration?
+        package var timeToFirstDelivery: Duration?
     }
 
     package var state: State
@@ -107,14 +107,14 @@ package struct NodeStatus: Sendable {
     package var sentPerSecond = 0.0
     package var upstreams: [UpstreamStatus]
     /// The pairs of upstream and provider with a reduced reputation.
-    package var trust: [PairTrust]
-    /// The backed-off destinations with the most parked messages, at most `destinationsShown` of them. `destinationsDeferred` is
+    package var reducedTrustScores: [UpstreamProviderTrust]
+    /// The backed-off destinations with the most parked messages, at most `maximumDestinationsShown` of them. `destinationsDeferred` is
     /// the number of all backed-off destinations.
-    package var destinations: [DestinationStatus] = []
+    package var backedOffDestinations: [DestinationStatus] = []
     package var destinationsDeferred = 0
     /// The number of parked messages, each counted once per destination.
     package var parked = 0
-    package static let destinationsShown = 20
+    package static let maximumDestinationsShown = 20
     package var journals: [JournalStatus]
     package var peers: [PeerStatus]
     package var takeovers: [Takeover]
@@ -130,7 +130,7 @@ package struct NodeStatus: Sendable {
     /// The number of addresses that are banned from logging in.
     package var bans = 0
     /// The number of replicas that a new journal would have; 0 if none can be opened.
-    package var replicas: Int
+    package var newJournalReplicaCount: Int
     package var diskFree: ByteCount
     package var diskTotal: ByteCount
     package var problems: [Problem]
@@ -154,7 +154,7 @@ package struct NodeCounters: Sendable {
 
     package var accepted: UInt64 = 0
     /// The resubmissions that were recognised and answered with the original's id.
-    package var repeated: UInt64 = 0
+    package var resubmissions: UInt64 = 0
     package var results: [ResultKey: UInt64] = [:]
     package var takeovers: UInt64 = 0
     package var uncertain: UInt64 = 0
@@ -162,7 +162,7 @@ package struct NodeCounters: Sendable {
     /// Recipients that were queued again after an upstream had accepted them.
     package var resent: UInt64 = 0
     /// Unconfirmed recipients whose message was discarded early, for lack of disk space or memory.
-    package var keptDropped: UInt64 = 0
+    package var unconfirmedDroppedEarly: UInt64 = 0
     /// Recipients refused or failed because they are on the suppression list.
     package var suppressed: UInt64 = 0
     package var acceptTime = Histogram()
@@ -172,7 +172,7 @@ package struct NodeCounters: Sendable {
 extension Node {
     /// - Parameter counted: A recent count of the queue. If nil, the whole queue is counted now, in time proportional to
     ///   its length.
-    package mutating func status(at now: Now, counted: QueueCount? = nil) -> NodeStatus {
+    package mutating func status(at now: Now, counted: IncrementalQueueCount? = nil) -> NodeStatus {
         let count = counted ?? countQueue(at: now)
         let queue = count.status
         let sent = outbound.lanes.indices.reduce(0) { $0 + outbound.lanes[$1].recent.total(.sent, at: now.instant) }
@@ -185,21 +185,21 @@ extension Node {
                 report(onUpstream: $0, at: now).status(
                     sentByAll: sent, node: replica.node, hostname: configuration.hostname)
             },
-            trust: router.monitor.reputation.degradedPairs(at: now.instant).map {
-                NodeStatus.PairTrust(
+            reducedTrustScores: router.monitor.reputation.degradedPairs(at: now.instant).map {
+                NodeStatus.UpstreamProviderTrust(
                     upstream: outbound.lanes[$0.upstream].upstream.name, provider: router.providers.name($0.provider),
-                    trust: $0.trust.trust)
+                    trust: $0.trust.score)
             },
-            destinations: waits.destinations.worst(NodeStatus.destinationsShown, at: now),
+            backedOffDestinations: waits.destinations.mostBacklogged(NodeStatus.maximumDestinationsShown, at: now),
             destinationsDeferred: waits.destinations.backedOffCount, parked: waits.destinations.parkedCount,
             journals: journals.statuses(at: now, cluster, pastCommits),
             peers: cluster.peerStatuses(at: now, records, peers), takeovers: statistics.takeovers,
             drainedNodes: records.names(prefix: "drain/", at: now),
             leavingNodes: members.leaving.map(\.node).sorted(),
-            disabledUpstreams: records.names(prefix: RecordKey.upstream, suffix: "/off", at: now),
+            disabledUpstreams: records.names(prefix: RecordKey.upstreamPrefix, suffix: "/off", at: now),
             rules: rulesInForce(at: now), suppressions: suppressions.count, versions: versions.gate,
             bans: banCount(at: now),
-            replicas: replicasForNewJournal(now)?.count ?? 0,
+            newJournalReplicaCount: replicasForNewJournal(now)?.count ?? 0,
             diskFree: diskSpace.free, diskTotal: diskSpace.total,
             problems: problems(queue, at: now),
             counters: statistics.allCounters(namedBy: router),
@@ -207,9 +207,9 @@ extension Node {
             zone: configuration.zone, needsMajority: mayWrite(4) && !configuration.isStandalone)
     }
 
-    func report(onUpstream lane: Int, at now: Now) -> UpstreamReport {
-        UpstreamReport(
+    func report(onUpstream lane: Int, at now: Now) -> UpstreamSnapshot {
+        UpstreamSnapshot(
             lane: lane, router: router, checks: checks, load: .init(outbound.lanes[lane]),
-            stalled: waits.stalled.count(for: lane), now: now)
+            stalledMessageCount: waits.stalled.count(for: lane), now: now)
     }
 }

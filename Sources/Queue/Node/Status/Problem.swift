@@ -100,22 +100,22 @@ package struct Problem: Hashable, Sendable {
     /// The remote server's reply, if the problem has one.
     package var remoteReply: String?
     /// The number of affected messages. If it is set, the text of `effect` begins with this number.
-    package var messages: Int?
+    package var affectedMessageCount: Int?
     package var effect: String
     package var automaticAction: String
     package var remedy: String
 
     package init(
         _ kind: Kind, severity: Severity, subject: String? = nil, summary: String, remoteReply: String? = nil,
-        messages: Int? = nil, effect: String, automaticAction: String, remedy: String
+        affectedMessageCount: Int? = nil, effect: String, automaticAction: String, remedy: String
     ) {
         self.kind = kind
         self.severity = severity
         self.subject = subject
         self.summary = summary
         self.remoteReply = remoteReply
-        self.messages = messages
-        self.effect = messages.map { "\($0) \(effect)" } ?? effect
+        self.affectedMessageCount = affectedMessageCount
+        self.effect = affectedMessageCount.map { "\($0) \(effect)" } ?? effect
         self.automaticAction = automaticAction
         self.remedy = remedy
     }

@@ -87,7 +87,7 @@ package struct QueueStatus: Codable, Hashable, Sendable {
 }
 
 /// A count of the queue in progress. A long queue is counted over several turns of the event loop.
-package struct QueueCount: Sendable {
+package struct IncrementalQueueCount: Sendable {
     package fileprivate(set) var status = QueueStatus()
     fileprivate(set) var overdue = OverdueMail()
     fileprivate var oldest: MessageID?
@@ -97,15 +97,15 @@ package struct QueueCount: Sendable {
 }
 
 extension Node {
-    func countQueue(at now: Now) -> QueueCount {
-        var whole = QueueCount()
-        _ = count(&whole, most: .max, at: now)
+    func countQueue(at now: Now) -> IncrementalQueueCount {
+        var whole = IncrementalQueueCount()
+        _ = advanceQueueCount(&whole, most: .max, at: now)
         return whole
     }
 
     /// Counts the next `most` slots, and returns true when the count is complete. A queue of up to `most` messages
     /// takes one call.
-    package func count(_ count: inout QueueCount, most: Int, at now: Now) -> Bool {
+    package func advanceQueueCount(_ count: inout IncrementalQueueCount, most: Int, at now: Now) -> Bool {
         let end = queue.count <= most ? queue.slotCount : min(queue.slotCount, count.nextSlot + most)
         let listed = journals.journalsReportedHere(at: now, cluster)
         var status = count.status
@@ -114,7 +114,7 @@ extension Node {
         var cancelled = status.cancelled ?? 0
         var oldest: (id: MessageID, key: MessageKey)?
         queue.forEach(in: count.nextSlot..<end) { key, message in
-            if message.keptCount > 0, listed.contains(message.journal) {
+            if message.keptRecipientCount > 0, listed.contains(message.journal) {
                 let overdue = Dictionary(uniqueKeysWithValues: router.overdueUpstreams(of: message).map { ($0, 1) })
                 status.addKept(1, bytes: message.size, overdue: overdue)
             }

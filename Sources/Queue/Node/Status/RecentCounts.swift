@@ -6,20 +6,20 @@ struct RecentCounts: Sendable {
     enum Kind: Int, CaseIterable, Sendable {
         case accepted, sent, deferred, bounced, uncertain
         /// Mail that was sent, and that its upstream then reported as failed for a reason of its own.
-        case failedLate
+        case failedAfterAcceptance
     }
 
     private static let slotSeconds: Int64 = 5
     private static let slotCount = 60
 
     private var slots = [[UInt32]](repeating: .init(repeating: 0, count: Kind.allCases.count), count: slotCount)
-    private var stamps = [Int64](repeating: -1, count: slotCount)
+    private var slotPeriodNumbers = [Int64](repeating: -1, count: slotCount)
 
     mutating func add(_ kind: Kind, at now: Instant) {
         let stamp = now.nanoseconds / 1_000_000_000 / RecentCounts.slotSeconds
         let slot = Int(stamp % Int64(RecentCounts.slotCount))
-        if stamps[slot] != stamp {
-            stamps[slot] = stamp
+        if slotPeriodNumbers[slot] != stamp {
+            slotPeriodNumbers[slot] = stamp
             for index in slots[slot].indices { slots[slot][index] = 0 }
         }
         slots[slot][kind.rawValue] += 1
@@ -28,7 +28,8 @@ struct RecentCounts: Sendable {
     func total(_ kind: Kind, at now: Instant) -> Int {
         let stamp = now.nanoseconds / 1_000_000_000 / RecentCounts.slotSeconds
         var total = 0
-        for slot in slots.indices where stamps[slot] > stamp - Int64(RecentCounts.slotCount) && stamps[slot] >= 0 {
+        for slot in slots.indices
+        where slotPeriodNumbers[slot] > stamp - Int64(RecentCounts.slotCount) && slotPeriodNumbers[slot] >= 0 {
             total += Int(slots[slot][kind.rawValue])
         }
         return total
@@ -38,7 +39,8 @@ struct RecentCounts: Sendable {
     func perSecond(_ kind: Kind, at now: Instant) -> Double {
         let stamp = now.nanoseconds / 1_000_000_000 / RecentCounts.slotSeconds
         var total = 0
-        for slot in slots.indices where stamps[slot] < stamp && stamps[slot] >= stamp - 2 && stamps[slot] >= 0 {
+        for slot in slots.indices
+        where slotPeriodNumbers[slot] < stamp && slotPeriodNumbers[slot] >= stamp - 2 && slotPeriodNumbers[slot] >= 0 {
             total += Int(slots[slot][kind.rawValue])
         }
         return Double(total) / Double(2 * RecentCounts.slotSeconds)

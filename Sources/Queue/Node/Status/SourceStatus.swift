@@ -15,7 +15,7 @@ package struct SourceStatus: Codable, Hashable, Sendable {
     package var blockedAt: [String]
 }
 
-extension SourceWatch {
+extension SourceAddressMonitor {
     /// Every sender meets some odd or dead receivers, so it takes this many affected messages to make a problem.
     private static let blockedProblemThreshold = 3
     private static let unreachableProblemThreshold = 10
@@ -25,7 +25,8 @@ extension SourceWatch {
             let own = statisticsByAddress[address]
             return SourceStatus(
                 node: node, address: address, helo: upstream.helo(from: address) ?? hostname, sent: own?.sent ?? 0,
-                deferred: own?.deferred ?? 0, failed: own?.failed ?? 0, trust: Int(((own?.trust ?? 1) * 100).rounded()),
+                deferred: own?.deferred ?? 0, failed: own?.failed ?? 0,
+                trust: Int(((own?.recentDeliveryRate ?? 1) * 100).rounded()),
                 blockedAt: blocks(of: address, at: now).filter(\.isExplicit).prefix(10).map(\.receiver.name))
         }
     }
@@ -46,7 +47,7 @@ extension SourceWatch {
                 .sourceBlocked, severity: .warning, subject: source,
                 summary:
                     "\(source) \(isNotable ? "is blocked at" : "gets no session at") \(worst.receiver.name)\(more), "
-                    + "since \((now - worst.since).short) ago",
+                    + "since \((now - worst.since).shortDescription) ago",
                 remoteReply: worst.reply,
                 effect: "that mail takes another address or upstream; without one, it waits"
                     + (isNotable ? " or bounces" : ""),

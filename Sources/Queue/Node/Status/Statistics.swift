@@ -36,7 +36,7 @@ struct Statistics: Sendable {
     /// Records the time from a takeover to its first delivery.
     mutating func recordFirstDelivery(_ journal: JournalID, epoch: UInt64, after time: Duration) {
         if let position = takeovers.lastIndex(where: { $0.journal == journal && $0.epoch == epoch }) {
-            takeovers[position].firstDelivery = time
+            takeovers[position].timeToFirstDelivery = time
         }
     }
 
@@ -52,7 +52,7 @@ struct Statistics: Sendable {
     }
 
     mutating func record(
-        _ result: Journal.RecipientResult, of key: MessageKey, _ record: OutcomeRecord, _ facts: DeliveryFacts,
+        _ result: Journal.RecipientResult, of key: MessageKey, _ record: OutcomeRecord, _ facts: DeliveryLogDetails,
         _ labels: (lane: Int?, provider: ProviderID, replyClass: ReplyClass?), _ queue: borrowing MessageQueue,
         _ journals: JournalTable, _ outbound: inout Outbound, _ turn: inout Turn
     ) {
@@ -77,21 +77,21 @@ struct Statistics: Sendable {
         recent.add(kind, at: turn.now.instant)
         if let lane {
             // The upstream's statistics count a 5xx reply as a bounce, even if the mail fails over or is held.
-            outbound.lanes[lane].adjustDemand(status, as: result.code >= 500 ? .bounced : kind, at: turn.now.instant)
+            outbound.lanes[lane].countResult(status, as: result.code >= 500 ? .bounced : kind, at: turn.now.instant)
         }
-        let recipient = queue[key].recipients.read(Int(result.recipient)) { $0.address }
+        let recipient = queue[key].recipients.read(Int(result.recipientIndex)) { $0.address }
         add(ResultKind(lane: lane ?? -1, provider: provider, status: status, replyClass: replyClass))
         turn.log(
             .result(
                 LogEvent.Result(
                     id: record.message, to: recipient.bytes,
-                    upstream: record.upstream, remote: record.remote, status: status, code: result.code,
-                    enhanced: result.enhanced, reply: result.reply, attempt: record.attempt, delay: delay,
-                    queued: facts.queued, transaction: facts.transaction,
+                    upstream: record.upstream, remote: record.remoteEndpoint, status: status, code: result.code,
+                    enhanced: result.enhanced, reply: result.reply, attempt: record.attempt, timeSinceAcceptance: delay,
+                    queueDuration: facts.queueDuration, transactionDuration: facts.transactionDuration,
                     epoch: journals.epoch(of: queue[key].journal),
-                    next: result.due.map { max(.zero, $0 - turn.now.wall) },
+                    retryDelay: result.retryAt.map { max(.zero, $0 - turn.now.wall) },
                     replyClass: replyClass?.rawValue ?? "", messageIDField: queue[key].messageIDField,
-                    recipient: result.recipient, journal: queue[key].journal, user: queue[key].userName,
+                    recipientIndex: result.recipientIndex, journal: queue[key].journal, user: queue[key].userName,
                     client: queue[key].clientAddress, categories: queue[key].categories)))
     }
 
@@ -127,8 +127,9 @@ struct Statistics: Sendable {
                         id: queue[key].id, to: recipient.address.bytes, upstream: recipient.upstream, remote: "",
                         status: .uncertain, code: 0, enhanced: "",
                         reply: Array(reason.utf8),
-                        attempt: recipient.openAttempt, delay: turn.now.wall - queue[key].accepted, queued: .zero,
-                        transaction: .zero, epoch: journals[queue[key].journal]?.epoch ?? 0, next: nil)))
+                        attempt: recipient.openAttemptNumber, timeSinceAcceptance: turn.now.wall - queue[key].accepted,
+                        queueDuration: .zero,
+                        transactionDuration: .zero, epoch: journals[queue[key].journal]?.epoch ?? 0, retryDelay: nil)))
         }
     }
 
@@ -139,7 +140,8 @@ struct Statistics: Sendable {
         LogEvent.Result(
             id: queue[key].id, to: queue[key].recipients[recipient].address.bytes, upstream: "", remote: "",
             status: verb == .hold ? .held : .cancelled, code: 0, enhanced: "",
-            reply: text, attempt: 0, delay: now.wall - queue[key].accepted,
-            queued: .zero, transaction: .zero, epoch: journals[queue[key].journal]?.epoch ?? 0, next: nil)
+            reply: text, attempt: 0, timeSinceAcceptance: now.wall - queue[key].accepted,
+            queueDuration: .zero, transactionDuration: .zero, epoch: journals[queue[key].journal]?.epoch ?? 0,
+            retryDelay: nil)
     }
 }

@@ -3,22 +3,22 @@ internal import Routing
 internal import SMTP
 
 /// Collects an upstream's problems, and describes those that keep mail from reaching it.
-extension UpstreamReport {
+extension UpstreamSnapshot {
     /// - Parameters:
     ///   - denial: The finding that the upstream refuses only this node.
     ///   - isDiskSlow: Whether the disk explains a growing queue.
     func problems(denial: Problem?, hasHeldMail: Bool, isDiskSlow: Bool, isOnlyUpstream: Bool) -> [Problem] {
-        guard !health.isOff else { return [] }
+        guard !health.isDisabledOrRemoved else { return [] }
         let problems: [Problem?] = [
             circuitProblem() ?? refusalProblem() ?? denial
-                ?? failureProblem(isOnlyUpstream: isOnlyUpstream) ?? checkProblem(),
+                ?? failureProblem(isOnlyUpstream: isOnlyUpstream) ?? failedCheckProblem(),
             isDiskSlow ? nil : saturationProblem(),
-            stormProblem(hasHeldMail: hasHeldMail),
+            bounceStormProblem(hasHeldMail: hasHeldMail),
             budgetProblem() ?? quotaProblem(),
             certificateProblem(),
         ]
         return problems.compactMap { $0 } + rejectionProblems() + senderCheckProblems()
-            + router.monitor.sources[lane].problems(of: upstream, at: now.instant)
+            + router.monitor.sourceAddressMonitors[lane].problems(of: upstream, at: now.instant)
     }
 
     private func certificateProblem() -> Problem? {
@@ -27,7 +27,8 @@ extension UpstreamReport {
         return Problem(
             .upstreamCertificate, severity: .warning, subject: upstream.name,
             summary: "the certificate of \(upstream.name) "
-                + (left > .zero ? "expires in \(left.short)" : "expired \((.zero - left).short) ago"),
+                + (left > .zero
+                    ? "expires in \(left.shortDescription)" : "expired \((.zero - left).shortDescription) ago"),
             effect: upstream.tls == .verify
                 ? "once it has expired, mail uses the other upstreams or waits"
                 : "none yet, because the certificate is not verified",
@@ -40,25 +41,26 @@ extension UpstreamReport {
         var since = ""
         var next = "as soon as mail needs it"
         if case .down(let began, let probe) = health.condition {
-            since = " for \((now.instant - began).short)"
-            next = "in \(max(.zero, probe - now.instant).short)"
+            since = " for \((now.instant - began).shortDescription)"
+            next = "in \(max(.zero, probe - now.instant).shortDescription)"
         }
         let others = hasOtherUsableUpstream
-        let severity: Problem.Severity = others && stalled == 0 ? .warning : .degraded
-        let messages = stalled > 0 ? stalled : nil
+        let severity: Problem.Severity = others && stalledMessageCount == 0 ? .warning : .degraded
+        let messages = stalledMessageCount > 0 ? stalledMessageCount : nil
         let effect =
-            stalled > 0
+            stalledMessageCount > 0
             ? "messages wait for it; none bounces before its lifetime ends"
             : others ? "its mail uses the other upstreams" : "new mail will wait for it"
         switch problem {
         case .unreachable:
             // Settings that have worked are not the cause.
-            let failure = UpstreamFailure(stage: health.failingStage ?? .mail, text: health.lastFailure ?? "")
-            let mistake = health.lastContact == nil ? upstream.likelyMistake(behind: failure) : nil
+            let failure = ConnectionSetupFailure(
+                stage: health.failingStage ?? .mail, text: health.lastFailureReason ?? "")
+            let mistake = health.lastContact == nil ? upstream.likelyMisconfiguration(behind: failure) : nil
             return Problem(
                 .upstreamDown, severity: severity, subject: name,
-                summary: "\(name) has been unavailable\(since): \(health.lastFailure ?? "unreachable")",
-                messages: messages,
+                summary: "\(name) has been unavailable\(since): \(health.lastFailureReason ?? "unreachable")",
+                affectedMessageCount: messages,
                 effect: effect,
                 automaticAction: "retries \(next), with at most one connection per second from the whole cluster",
                 remedy: (mistake.map { "\($0) · " } ?? "") + "see its last replies: baton upstreams show \(name)")
@@ -66,7 +68,7 @@ extension UpstreamReport {
             return Problem(
                 .upstreamUnreachableHere, severity: .warning,
                 summary: "\(name) has been unreachable from this node\(since), although other nodes reach it: "
-                    + (health.lastFailure ?? "unreachable"),
+                    + (health.lastFailureReason ?? "unreachable"),
                 effect: "this node's mail uses the other upstreams, or is delayed by a few seconds; it is still "
                     + "used by \(working.joined(separator: " and "))",
                 automaticAction: "hands mail that has no other upstream to a node that reaches it, and retries \(next)",
@@ -76,7 +78,8 @@ extension UpstreamReport {
         case .loginFailed(let reply):
             return Problem(
                 .upstreamLoginFailed, severity: severity, subject: name,
-                summary: "\(name) has been denying Baton access\(since)", remoteReply: reply, messages: messages,
+                summary: "\(name) has been denying Baton access\(since)", remoteReply: reply,
+                affectedMessageCount: messages,
                 effect: effect,
                 automaticAction: "does not bounce mail because of this; retries \(next), then once a minute",
                 remedy: "check the account, password and source address; then: baton upstreams reset \(name)")
@@ -84,7 +87,7 @@ extension UpstreamReport {
     }
 
     /// Whether the refusals come from the mailbox provider. A relay host's reply is its own, unless it blames the sending address.
-    private func isBlockedByProvider(_ trust: Trust) -> Bool {
+    private func isBlockedByProvider(_ trust: ReputationStatus) -> Bool {
         let against = router.classifier.classify(
             code: nil, enhanced: "", text: trust.lastReply, provider: nil, stage: nil
         ).attribution
@@ -92,19 +95,21 @@ extension UpstreamReport {
             || trust.refusedInBlockByFeedback > 0 && !against.deniesAccess
     }
 
-    func blockProblem(at provider: String, _ trust: Trust) -> Problem {
+    func blockProblem(at provider: String, _ trust: ReputationStatus) -> Problem {
         let finding =
             isBlockedByProvider(trust) ? "\(provider) is blocking \(name)" : "\(name) refuses mail to \(provider)"
         var since = ""
         if let began = trust.since {
             let ago = now.instant - began
-            since = ", since \((now.wall + (.zero - ago)).timeOfDayText) (\(ago.short))"
+            since = ", since \((now.wall + (.zero - ago)).timeOfDayText) (\(ago.shortDescription))"
         }
         let fed = trust.refusedInBlockByFeedback
         let source = "\(trust.refusedInBlock - fed) in SMTP replies, \(fed) in \(name)'s event feed"
         var effect = "only probes are sent to \(provider) via \(name); other providers are not affected"
         var automaticAction = "probes \(name) with 1 message a minute"
-        if let probe = trust.nextProbe { automaticAction += ", next in \(max(.zero, probe - now.instant).short)" }
+        if let probe = trust.nextProbe {
+            automaticAction += ", next in \(max(.zero, probe - now.instant).shortDescription)"
+        }
         automaticAction += "; restores its share in steps of 10 %, each after 20 successful deliveries"
         if case .returning(let percent) = trust.state {
             effect = "\(percent) % of its share at \(provider) is sent via \(name) again"
@@ -129,19 +134,19 @@ extension UpstreamReport {
 
     private var hasOtherUsableUpstream: Bool {
         router.upstreams.indices.contains {
-            $0 != lane && router.monitor.health[$0].isUsable && checks[$0]?.finding == nil
+            $0 != lane && router.monitor.health[$0].isUsable && checks[$0]?.confirmedFailure == nil
         }
     }
 
-    private func checkProblem() -> Problem? {
-        guard let finding = checks[lane]?.finding else { return nil }
+    private func failedCheckProblem() -> Problem? {
+        guard let finding = checks[lane]?.confirmedFailure else { return nil }
         let hasOthers = hasOtherUsableUpstream
         let isLogin = finding.failure.stage == .login
-        let mistake = upstream.likelyMistake(behind: finding.failure) ?? "check the provider's status page"
+        let mistake = upstream.likelyMisconfiguration(behind: finding.failure) ?? "check the provider's status page"
         return Problem(
             finding.isRefusal ? .upstreamLoginFailed : .upstreamDown, severity: hasOthers ? .warning : .degraded,
             subject: name,
-            summary: "\(name) has failed its check for \((now.instant - finding.since).short): "
+            summary: "\(name) has failed its check for \((now.instant - finding.since).shortDescription): "
                 + "\(finding.failure.stage): \(finding.failure.text)",
             remoteReply: finding.failure.reply?.shortened.description,
             effect: hasOthers ? "it cannot take mail when it is needed" : "new mail will wait for it",
@@ -152,7 +157,7 @@ extension UpstreamReport {
     }
 
     private func senderCheckProblems() -> [Problem] {
-        return (checks[lane]?.senders ?? [:]).sorted { $0.key < $1.key }.compactMap { _, sender -> Problem? in
+        return (checks[lane]?.resultsBySender ?? [:]).sorted { $0.key < $1.key }.compactMap { _, sender -> Problem? in
             guard let reply = sender.rejection else { return nil }
             return Problem(
                 .senderRejected, severity: .warning, subject: "\(sender.address.domainKey) at \(name) in a check",

@@ -21,13 +21,13 @@ package struct UpstreamStatus: Codable, Hashable, Sendable {
     }
 
     /// The mailbox provider at which the upstream has the lowest reputation.
-    package struct Lowest: Codable, Hashable, Sendable {
+    package struct LowestProviderTrust: Codable, Hashable, Sendable {
         package var provider: String
         package var trust: Int
     }
 
     /// How an upstream that accepts connections fails or delays mail (`upstream-failing`).
-    package struct Trouble: Codable, Hashable, Sendable {
+    package struct Degradation: Codable, Hashable, Sendable {
         /// The share of recent transactions that failed, from 0 to 1, and the last such reply.
         package var failureShare: Double
         package var reply: String?
@@ -79,13 +79,13 @@ package struct UpstreamStatus: Codable, Hashable, Sendable {
     package var confirmationSeconds: Double?
     /// How long the upstream has reported nothing; nil unless its reports are overdue.
     package var silentSeconds: Double?
-    package var lowestAt: Lowest?
+    package var lowestAt: LowestProviderTrust?
     /// The whole cluster's use of the upstream's limits.
     package var limits: [LimitUse] = []
     /// The whole cluster's spending, in the currency of the configured price; nil without a price.
     package var spentToday: Double?
     package var spentThisMonth: Double?
-    package var trouble: Trouble?
+    package var trouble: Degradation?
     /// During a bounce storm, the upstream's last rejection.
     package var bounceStorm: String?
     /// For each other upstream, how often mail went there because this one failed or was slow. Nil if none did.

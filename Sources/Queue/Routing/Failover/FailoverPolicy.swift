@@ -15,8 +15,8 @@ package enum FailoverPolicy {
         package var softBounce = false
         /// Whether another node could take the mail over.
         package var hasPeers = false
-        /// The time since the first judgement of this recipient that had `beginsGrace`.
-        package var graceUsed = Duration.zero
+        /// The time since the first judgement of this recipient that had `startsBounceGracePeriod`.
+        package var elapsedGracePeriod = Duration.zero
         /// Whether the upstream has accepted other mail in that time.
         package var hasDeliveredInGrace = false
 
@@ -31,32 +31,32 @@ package enum FailoverPolicy {
         case bounceUnlessStorm
         case retryLater, hold
         /// `decide` says what comes next. With `isPermanent`, the recipient bounces if no other upstream accepts it.
-        case failOver(Failure.Cause, isPermanent: Bool)
+        case failOver(TransactionFailure.Cause, isPermanent: Bool)
     }
 
     /// The action for the recipient, and what the reply shows about the upstream.
     package struct Judgement: Hashable, Sendable {
         package var action = Action.retryLater
         /// Whether the reply may show a fault of the upstream, and not only of this recipient or message.
-        package var isRefusal = true
+        package var mayBeUpstreamFault = true
         /// Whether the upstream rejected Baton's account or denied relaying.
         package var deniesAccess = false
         /// Whether the refusal may concern only this node's address.
-        package var deniesNode = false
+        package var mayBlockOnlyThisNode = false
         package var blamesDestination = false
         package var lowersReputation = false
         package var throttles = false
         /// Whether this permanent reply is believed only if it is repeated later.
-        package var beginsGrace = false
+        package var startsBounceGracePeriod = false
         /// What the upstream has against this sender or its mail.
-        package var objection: RejectedSenders.Objection?
+        package var objection: RejectedSenders.RejectionReason?
     }
 
     /// After this time, "relaying denied" from an upstream that accepts other mail is blamed on the message, not the upstream.
-    private static let accessGrace = Duration.hours(1)
+    private static let relayDeniedGracePeriod = Duration.hours(1)
     /// How long a node defers a blocked recipient instead of bouncing it, so that a peer can take the mail over. The block may
     /// apply only to this node's IP address, and the reply cannot show that, since NAT may hide the address.
-    private static let blockGrace = Duration.minutes(1)
+    private static let blockHandoverGracePeriod = Duration.minutes(1)
 
     package static func judge(_ reply: Reply, at stage: Stage, _ meaning: Classification, _ context: Context)
         -> Judgement
@@ -65,17 +65,17 @@ package enum FailoverPolicy {
         let isFinal = reply.isPermanent && !context.softBounce
         let concernsRecipient = meaning.concernsRecipient(reply, at: stage, isDirect: isDirect)
         var result = Judgement(
-            isRefusal: !concernsRecipient, blamesDestination: meaning.blamesDestination(reply, at: stage))
+            mayBeUpstreamFault: !concernsRecipient, blamesDestination: meaning.blamesDestination(reply, at: stage))
         // With direct delivery, one domain's denial of access says nothing about other domains.
         result.deniesAccess = !isDirect && meaning.deniesAccess(reply, at: stage, needsProof: context.isAuthoritative)
         switch meaning.attribution {
         case .forbidden where reply.isPermanent:
             // A retry could take another upstream.
             return Judgement(
-                action: isFinal ? .bounceUnlessStorm : .hold, isRefusal: false, objection: .forbiddenContent)
+                action: isFinal ? .bounceUnlessStorm : .hold, mayBeUpstreamFault: false, objection: .forbiddenContent)
         case _ where result.deniesAccess:
-            result.beginsGrace = isFinal
-            let isBelieved = context.graceUsed >= accessGrace && context.hasDeliveredInGrace
+            result.startsBounceGracePeriod = isFinal
+            let isBelieved = context.elapsedGracePeriod >= relayDeniedGracePeriod && context.hasDeliveredInGrace
             result.action = .failOver(
                 .permission, isPermanent: isFinal && isBelieved && meaning.attribution != .account)
         case _ where isDirect && meaning.attribution.isThrottling:
@@ -88,30 +88,31 @@ package enum FailoverPolicy {
         case .pace:
             result.lowersReputation = true
             result.throttles = true
-            result.deniesNode = reply.namesIPAddress
+            result.mayBlockOnlyThisNode = reply.mentionsIPAddress
             result.action = .failOver(.permission, isPermanent: false)
         case _ where context.isAuthoritative && reply.isPermanent && !concernsRecipient:
-            result.isRefusal = meaning.attribution != .message
+            result.mayBeUpstreamFault = meaning.attribution != .message
             result.objection =
                 meaning.mentionsSpam ? .spam : meaning.replyClass == .badRecipient && stage == .rcpt ? nil : .policy
             result.action = isFinal ? .bounceUnlessStorm : .retryLater
         case .upstream:
             // A provider's customers can have blocks of their own.
-            result.lowersReputation = !isDirect || meaning.blocksAddress(reply, at: stage)
-            result.beginsGrace = isFinal && context.hasPeers
-            result.deniesNode = !isFinal || context.hasPeers && context.graceUsed < blockGrace
-            result.action = .failOver(.block, isPermanent: !result.deniesNode)
+            result.lowersReputation = !isDirect || meaning.blocksSourceIPAddress(reply, at: stage)
+            result.startsBounceGracePeriod = isFinal && context.hasPeers
+            result.mayBlockOnlyThisNode =
+                !isFinal || context.hasPeers && context.elapsedGracePeriod < blockHandoverGracePeriod
+            result.action = .failOver(.block, isPermanent: !result.mayBlockOnlyThisNode)
         case .sender:
             result.objection = .sender
             result.action = .failOver(.sender, isPermanent: isFinal)
         case _ where concernsRecipient, _ where isDirect && meaning.replyClass == .sizeOrLimits:
-            result.action = isFinal ? bounce(for: meaning.replyClass) : .retryLater
+            result.action = isFinal ? bounceAction(for: meaning.replyClass) : .retryLater
         case _
         where reply.isTransient && stage != .mail
             && (isDirect && !context.hasOtherUpstream || meaning.isCertainGreylisting):
             result.action = .retryLater
         case _ where reply.isPermanent && meaning.mentionsSpam:
-            result.isRefusal = !context.deliversOtherMail
+            result.mayBeUpstreamFault = !context.deliversOtherMail
             result.objection = .spam
             result.action = .failOver(.spam, isPermanent: isFinal)
         default: result.action = .failOver(.unknown, isPermanent: isFinal)
@@ -121,7 +122,7 @@ package enum FailoverPolicy {
         return result
     }
 
-    private static func bounce(for replyClass: ReplyClass) -> Action {
+    private static func bounceAction(for replyClass: ReplyClass) -> Action {
         switch replyClass {
         case .badRecipient: .bounceUnknownUser
         case .badDomain: .bounceUnknownDomain
@@ -134,7 +135,8 @@ package enum FailoverPolicy {
     /// The cause of a reported failure that is specific to the upstream; nil if another upstream would fare no better.
     ///
     /// - Parameter meaning: The meaning of the receiver's reply, if the report has one.
-    package static func cause(ofReport reply: Reply, typed type: ReportedCause?, _ meaning: Classification?) -> Failure
+    package static func cause(ofReport reply: Reply, typed type: ReportedCause?, _ meaning: Classification?)
+        -> TransactionFailure
         .Cause?
     {
         switch type {
@@ -146,7 +148,7 @@ package enum FailoverPolicy {
         }
     }
 
-    package static func cause(ofReport reply: Reply, _ meaning: Classification) -> Failure.Cause? {
+    package static func cause(ofReport reply: Reply, _ meaning: Classification) -> TransactionFailure.Cause? {
         switch meaning.attribution {
         case .upstream: .block
         case .pace, .concurrency: reply.containsIPAddress ? .block : nil
@@ -170,12 +172,12 @@ package enum FailoverPolicy {
     }
 
     /// Whether a second upstream has rejected mail that the first called spam. That mail bounces.
-    package static func confirmsSpam(_ failure: Failure, after earlier: [Failure]) -> Bool {
+    package static func confirmsSpam(_ failure: TransactionFailure, after earlier: [TransactionFailure]) -> Bool {
         failure.isUnexplainedRejection && earlier.contains { $0.cause == .spam }
     }
 
     /// - Parameter wereAllPermanent: Whether all earlier failures of this try were permanent.
-    package static func decide(after failure: Failure, remaining: RemainingUpstreams, wereAllPermanent: Bool)
+    package static func decide(after failure: TransactionFailure, remaining: RemainingUpstreams, wereAllPermanent: Bool)
         -> Decision
     {
         switch remaining {

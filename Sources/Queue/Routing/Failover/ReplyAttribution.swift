@@ -24,7 +24,7 @@ extension Classification {
     }
 
     /// Whether an MX host refuses the client's IP address, so that it may accept the same mail from another.
-    package func blocksAddress(_ reply: Reply, at stage: Stage) -> Bool {
+    package func blocksSourceIPAddress(_ reply: Reply, at stage: Stage) -> Bool {
         guard !attribution.isThrottling, replyClass != .greylisted else { return false }
         // Before MAIL, the host knows nothing else. 521 means that it accepts no mail at all (RFC 7504 §3).
         if stage.isBeforeMail { return attribution == .upstream || reply.isPermanent && reply.code != 521 }
@@ -63,7 +63,7 @@ package func concernsDestination(_ reply: Reply, at stage: Stage) -> Bool {
 extension Reply {
     /// - Parameter words: In lower case.
     func mentions(_ words: String...) -> Bool {
-        let folded = ReplyWords.fold(text)
+        let folded = ReplyTokenizer.foldCaseAndAccents(text)
         return words.contains { folded.contains(Array($0.utf8)) }
     }
 

@@ -2,7 +2,7 @@
 /// whole.
 enum Apportionment {
     /// Divides in proportion to the weights by the largest remainder method. Earlier entries win ties.
-    static func proportional(_ whole: Int, _ weights: [Double]) -> [Int] {
+    static func proportionalShares(_ whole: Int, _ weights: [Double]) -> [Int] {
         let sum = weights.reduce(0, +)
         guard whole > 0, sum > 0 else { return weights.map { _ in 0 } }
         var parts: [Int] = []
@@ -24,26 +24,26 @@ enum Apportionment {
 
     /// Gives each node a minimum share, and divides the rest in proportion to demand. A node with demand gets at least a tenth of
     /// an equal share. An idle node keeps up to a hundredth of the whole, so that its first message need not wait.
-    static func divided(_ whole: Int, wants: [Double]) -> [Int] {
+    static func sharesByDemand(_ whole: Int, wants: [Double]) -> [Int] {
         guard !wants.isEmpty, wants.contains(where: { $0 > 0 }) else {
-            return proportional(whole, wants.map { _ in 1 })
+            return proportionalShares(whole, wants.map { _ in 1 })
         }
         let tenth = whole / (10 * wants.count)
         let floors = wants.map { $0 > 0 ? tenth : min(tenth, whole / 100) }
-        let rest = proportional(whole - floors.reduce(0, +), wants)
+        let rest = proportionalShares(whole - floors.reduce(0, +), wants)
         return zip(floors, rest).map { $0 + $1 }
     }
 
     /// Divides a connection limit. First each node with demand gets one connection, in the given `order`, until none is left.
     /// Further connections go in proportion to the unmet demand, and any surplus is divided equally.
-    static func connections(_ whole: Int, wants: [Int], order: [Int]) -> [Int] {
+    static func connectionShares(_ whole: Int, wants: [Int], order: [Int]) -> [Int] {
         var parts = wants.map { _ in 0 }
         var left = max(0, whole)
         for index in order where wants[index] > 0 && left > 0 {
             parts[index] = 1
             left -= 1
         }
-        let more = proportional(left, zip(wants, parts).map { Double(max(0, $0 - $1)) })
+        let more = proportionalShares(left, zip(wants, parts).map { Double(max(0, $0 - $1)) })
         for index in parts.indices {
             let used = min(more[index], wants[index] - parts[index])
             guard used > 0 else { continue }
@@ -51,7 +51,7 @@ enum Apportionment {
             left -= used
         }
         // All demand is now met, apart from rounding, so spread the remainder evenly.
-        for (index, spare) in proportional(left, wants.map { _ in 1 }).enumerated() { parts[index] += spare }
+        for (index, spare) in proportionalShares(left, wants.map { _ in 1 }).enumerated() { parts[index] += spare }
         return parts
     }
 }

@@ -7,7 +7,7 @@ package import Primitives
 /// `spent/UPSTREAM/2026-12-01/NODE` and `spent/UPSTREAM/2026-12/NODE`. Their sum is the cluster's spending. The sum
 /// lags by some seconds, so `LimitsQuotas` enforces the budgets in advance.
 package struct CostTracker: Sendable {
-    package enum Budget: String, Hashable, Sendable { case day, month }
+    package enum BudgetPeriod: String, Hashable, Sendable { case day, month }
 
     /// The cluster's known spending in the current UTC day and month, in the prices' currency.
     package struct Spent: Hashable, Sendable {
@@ -16,7 +16,7 @@ package struct CostTracker: Sendable {
     }
 
     /// Each node's spending at one upstream in one day or month.
-    fileprivate struct Account: Hashable, Sendable {
+    fileprivate struct PeriodSpending: Hashable, Sendable {
         /// `2026-12-01` or `2026-12`.
         var period = ""
         var ownSpending: UInt64 = 0
@@ -28,28 +28,28 @@ package struct CostTracker: Sendable {
         var sum: UInt64 { ownSpending &+ totalPeerSpending }
     }
 
-    private struct Entry: Sendable {
+    private struct UpstreamCosts: Sendable {
         let name: String
         /// The price of one message or recipient, in millionths.
         let unitPriceInMillionths: Double
-        let counted: Rate.CountedUnit
+        let billedUnit: Rate.CountedUnit
         let budgets: (day: UInt64?, month: UInt64?)
         let preferenceFactor: Double
-        var day = Account()
-        var month = Account()
+        var day = PeriodSpending()
+        var month = PeriodSpending()
         /// The fraction of a millionth that is carried over to the next transaction.
         var fractionalCarry = 0.0
     }
 
-    private static let millionths = 1_000_000.0
+    private static let millionthsPerUnit = 1_000_000.0
     private static let writeInterval = Duration.seconds(5)
-    fileprivate static let maximumWriters = 256
+    fileprivate static let maximumTrackedNodes = 256
     /// The cap on amounts. It is far above any real spending, and low enough that sums cannot overflow.
     private static let maximumAmount: UInt64 = 1 << 53
 
     private let me: String
-    private var entries: [Entry]
-    private var periods = (day: "", month: "")
+    private var entries: [UpstreamCosts]
+    private var currentPeriodKeys = (day: "", month: "")
     private var dayEnd = WallTime(milliseconds: .min)
     private var dayStart = WallTime(milliseconds: .max)
     private var nextWrite: Instant?
@@ -63,13 +63,14 @@ package struct CostTracker: Sendable {
         let least = prices.filter { $0 > 0 }.min() ?? 0
         let floor = prices.contains { $0 <= 0 } ? least / 4 : least
         func limit(_ budget: Double?) -> UInt64? {
-            budget.map { UInt64(min(max($0, 0) * CostTracker.millionths, Double(CostTracker.maximumAmount))) }
+            budget.map { UInt64(min(max($0, 0) * CostTracker.millionthsPerUnit, Double(CostTracker.maximumAmount))) }
         }
         entries = upstreams.map { upstream in
             let price = max(upstream.price?.each ?? 0, floor)
-            return Entry(
-                name: upstream.name, unitPriceInMillionths: max(0, upstream.price?.each ?? 0) * CostTracker.millionths,
-                counted: upstream.price?.counted ?? .recipients,
+            return UpstreamCosts(
+                name: upstream.name,
+                unitPriceInMillionths: max(0, upstream.price?.each ?? 0) * CostTracker.millionthsPerUnit,
+                billedUnit: upstream.price?.counted ?? .recipients,
                 budgets: (limit(upstream.budgetPerDay), limit(upstream.budgetPerMonth)),
                 preferenceFactor: price > 0 && preference > 0 ? pow(floor / price, preference) : 1)
         }
@@ -91,7 +92,7 @@ package struct CostTracker: Sendable {
     package mutating func recordSent(upstream: Int, recipients: Int, at now: Now) {
         guard entries[upstream].unitPriceInMillionths > 0 else { return }
         updatePeriods(now.wall)
-        let count = entries[upstream].counted == .messages ? 1 : max(1, recipients)
+        let count = entries[upstream].billedUnit == .messages ? 1 : max(1, recipients)
         let amount = entries[upstream].unitPriceInMillionths * Double(count) + entries[upstream].fractionalCarry
         let whole = min(amount.rounded(.down), Double(CostTracker.maximumAmount))
         entries[upstream].fractionalCarry = amount - whole
@@ -102,12 +103,12 @@ package struct CostTracker: Sendable {
     }
 
     /// The cost factor of the upstream's weight: 1 for the cheapest upstream, and 0 if a budget is used up.
-    package func factor(upstream: Int) -> Double {
+    package func weightFactor(upstream: Int) -> Double {
         exhaustedBudget(upstream: upstream) == nil ? entries[upstream].preferenceFactor : 0
     }
 
     /// The budget that is used up, for the problem `upstream-budget-spent`. If both are used up, returns the monthly budget.
-    package func exhaustedBudget(upstream: Int) -> Budget? {
+    package func exhaustedBudget(upstream: Int) -> BudgetPeriod? {
         let entry = entries[upstream]
         if let month = entry.budgets.month, entry.month.sum >= month { return .month }
         if let day = entry.budgets.day, entry.day.sum >= day { return .day }
@@ -115,18 +116,20 @@ package struct CostTracker: Sendable {
     }
 
     /// The total that may be spent today under both budgets, in the prices' currency; nil without a budget.
-    mutating func allowance(upstream: Int, at now: Now) -> Double? {
+    mutating func spendingLimitToday(upstream: Int, at now: Now) -> Double? {
         updatePeriods(now.wall)
         let entry = entries[upstream]
         let earlierDays = entry.month.sum - min(entry.month.sum, entry.day.sum)
         let restOfMonth = entry.budgets.month.map { $0 - min($0, earlierDays) }
-        return [entry.budgets.day, restOfMonth].compactMap(\.self).min().map { Double($0) / CostTracker.millionths }
+        return [entry.budgets.day, restOfMonth].compactMap(\.self).min().map {
+            Double($0) / CostTracker.millionthsPerUnit
+        }
     }
 
     package func spent(upstream: Int) -> Spent {
         Spent(
-            day: Double(entries[upstream].day.sum) / CostTracker.millionths,
-            month: Double(entries[upstream].month.sum) / CostTracker.millionths)
+            day: Double(entries[upstream].day.sum) / CostTracker.millionthsPerUnit,
+            month: Double(entries[upstream].month.sum) / CostTracker.millionthsPerUnit)
     }
 
     // MARK: Records
@@ -163,9 +166,9 @@ package struct CostTracker: Sendable {
         let period = String(parts[parts.count - 2])
         let node = String(parts[parts.count - 1])
         guard let index = entries.firstIndex(where: { $0.name == name }) else { return }
-        if period == periods.day {
+        if period == currentPeriodKeys.day {
             entries[index].day.absorb(amount, from: node, me)
-        } else if period == periods.month {
+        } else if period == currentPeriodKeys.month {
             entries[index].month.absorb(amount, from: node, me)
         }
     }
@@ -174,18 +177,22 @@ package struct CostTracker: Sendable {
         guard wall < dayStart || wall >= dayEnd else { return }
         let civil = wall.civil
         func two(_ number: Int) -> String { number < 10 ? "0\(number)" : "\(number)" }
-        periods.month = "\(civil.year)-\(two(civil.month))"
-        periods.day = "\(periods.month)-\(two(civil.day))"
+        currentPeriodKeys.month = "\(civil.year)-\(two(civil.month))"
+        currentPeriodKeys.day = "\(currentPeriodKeys.month)-\(two(civil.day))"
         dayStart = UTCDay.start(of: UTCDay.number(of: wall))
         dayEnd = dayStart + .days(1)
         for index in entries.indices {
-            if entries[index].day.period != periods.day { entries[index].day = Account(period: periods.day) }
-            if entries[index].month.period != periods.month { entries[index].month = Account(period: periods.month) }
+            if entries[index].day.period != currentPeriodKeys.day {
+                entries[index].day = PeriodSpending(period: currentPeriodKeys.day)
+            }
+            if entries[index].month.period != currentPeriodKeys.month {
+                entries[index].month = PeriodSpending(period: currentPeriodKeys.month)
+            }
         }
     }
 }
 
-extension CostTracker.Account {
+extension CostTracker.PeriodSpending {
     fileprivate mutating func takeRecordToWrite(
         _ name: String, _ me: String, expiry: WallTime
     ) -> (key: String, value: [UInt8], expiry: WallTime)? {
@@ -204,7 +211,7 @@ extension CostTracker.Account {
             persistedSpending = amount
             return
         }
-        guard peerSpending[node] != nil || peerSpending.count < CostTracker.maximumWriters else { return }
+        guard peerSpending[node] != nil || peerSpending.count < CostTracker.maximumTrackedNodes else { return }
         peerSpending[node] = amount
         totalPeerSpending = peerSpending.values.reduce(0, +)
     }

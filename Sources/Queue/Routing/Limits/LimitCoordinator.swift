@@ -12,7 +12,7 @@ struct LimitsMember: Sendable {
     var usesEqualShare = false
     /// True if the node has restarted since the previous round.
     var hasRestarted = false
-    var wants: [UInt64: LimitWant] = [:]
+    var demandByLimit: [UInt64: NodeLimitReport] = [:]
 }
 
 /// Divides each limit that is in demand among the nodes.
@@ -45,14 +45,14 @@ struct LimitCoordinator: Sendable {
         var lastDemandAt: Instant
         var changedAt: Instant
         /// The number of unreachable nodes, and the total share withheld for them in case they are cut off but still sending.
-        var withheld = (nodes: 0, amount: 0)
+        var withheldForUnreachable = (nodes: 0, amount: 0)
     }
 
     /// How long a round waits for acknowledgements before it continues without them.
-    private static let publishInterval = Duration.milliseconds(750)
+    private static let acknowledgementTimeout = Duration.milliseconds(750)
     /// A limit without demand for this long reverts to equal shares.
     private static let idleTimeout = Duration.seconds(10)
-    private static let rememberedVersions = 8
+    private static let shareHistoryLength = 8
 
     let term: UInt64
     private(set) var version: UInt64 = 0
@@ -77,27 +77,27 @@ struct LimitCoordinator: Sendable {
     mutating func allocate(
         to members: [LimitsMember], known: Int, quorum: Int, elsewhere: (UInt64, Int) -> Int, at now: Instant
     ) -> Bool {
-        acknowledge(members)
+        applyAcknowledgements(members)
         let membership = members.map(\.name)
         var isChanged = membership != memberNames
         let isSettled = members.allSatisfy { $0.isSilent || $0.acknowledgedVersion == version || $0.name == me }
         guard
-            isChanged || isSettled || now - publishedAt >= LimitCoordinator.publishInterval
+            isChanged || isSettled || now - publishedAt >= LimitCoordinator.acknowledgementTimeout
                 || members.contains(where: \.isSilent)
         else { return false }
         memberNames = membership
 
         var wanted: Set<UInt64> = []
         for member in members {
-            for (id, want) in member.wants where want.isActive || allocations[id] != nil || want.kind == .day {
+            for (id, want) in member.demandByLimit where want.hasDemand || allocations[id] != nil || want.kind == .day {
                 wanted.insert(id)
             }
         }
         for id in wanted.sorted() {
-            let wants = members.map { $0.wants[id] }
+            let wants = members.map { $0.demandByLimit[id] }
             guard let whole = LimitCoordinator.mergedDemand(of: wants) else { continue }
             if allocations[id] == nil {
-                guard allocations.count < LimitsGrants.maximumLimits, wants.contains(where: { $0?.isActive ?? false })
+                guard allocations.count < LimitsGrants.maximumLimits, wants.contains(where: { $0?.hasDemand ?? false })
                 else {
                     continue
                 }
@@ -108,14 +108,17 @@ struct LimitCoordinator: Sendable {
                 isChanged = true
             }
             guard var entry = allocations[id] else { continue }
-            entry.total = whole.total
-            if wants.contains(where: { $0?.isActive ?? false }) { entry.lastDemandAt = now }
+            entry.total = whole.clusterTotal
+            if wants.contains(where: { $0?.hasDemand ?? false }) { entry.lastDemandAt = now }
             let isIdle = entry.kind != .day && now - entry.lastDemandAt >= LimitCoordinator.idleTimeout
             let used = elsewhere(id, entry.day)
             let missing = known - members.count
-            LimitCoordinator.withhold(&entry, for: missing >= quorum ? missing : 0, of: known, wants, elsewhere: used)
+            LimitCoordinator.withholdUnreachableShares(
+                &entry, for: missing >= quorum ? missing : 0, of: known, wants, elsewhere: used)
             if !isIdle,
-                divide(&entry, id, wants, members, known: known, elsewhere: used + entry.withheld.amount, at: now)
+                divide(
+                    &entry, id, wants, members, known: known, elsewhere: used + entry.withheldForUnreachable.amount,
+                    at: now)
             {
                 isChanged = true
             }
@@ -149,8 +152,8 @@ struct LimitCoordinator: Sendable {
     // MARK: Steps of a round
 
     /// Merges the nodes' views of one limit: the latest day, and the lowest total that any node has configured.
-    private static func mergedDemand(of wants: [LimitWant?]) -> LimitWant? {
-        var whole: LimitWant?
+    private static func mergedDemand(of wants: [NodeLimitReport?]) -> NodeLimitReport? {
+        var whole: NodeLimitReport?
         for case let want? in wants {
             guard var best = whole else {
                 whole = want
@@ -159,7 +162,7 @@ struct LimitCoordinator: Sendable {
             if want.day > best.day {
                 best = want
             } else if want.day == best.day {
-                best.total = min(best.total, want.total)
+                best.clusterTotal = min(best.clusterTotal, want.clusterTotal)
             }
             whole = best
         }
@@ -168,27 +171,27 @@ struct LimitCoordinator: Sendable {
 
     /// Sets aside an equal share for each unreachable node. For a daily limit, the shares are computed from the quota that was left
     /// when the number of unreachable nodes last changed.
-    private static func withhold(
-        _ entry: inout Allocation, for nodes: Int, of known: Int, _ wants: [LimitWant?], elsewhere: Int
+    private static func withholdUnreachableShares(
+        _ entry: inout Allocation, for nodes: Int, of known: Int, _ wants: [NodeLimitReport?], elsewhere: Int
     ) {
         var left = entry.total
         if entry.kind == .day {
-            guard nodes != entry.withheld.nodes else { return }
-            left -= wants.reduce(elsewhere) { $0 + ($1?.day == entry.day ? $1?.use ?? 0 : 0) }
+            guard nodes != entry.withheldForUnreachable.nodes else { return }
+            left -= wants.reduce(elsewhere) { $0 + ($1?.day == entry.day ? $1?.currentUsage ?? 0 : 0) }
         }
-        entry.withheld = (nodes, max(0, left) / max(1, known) * nodes)
+        entry.withheldForUnreachable = (nodes, max(0, left) / max(1, known) * nodes)
     }
 
     private mutating func rememberShares() {
         for (id, entry) in allocations where entry.kind == .rate {
             for (name, holding) in entry.nodeShares {
                 allocations[id]?.nodeShares[name]?.publishedShares =
-                    holding.publishedShares.suffix(Self.rememberedVersions - 1) + [holding.granted]
+                    holding.publishedShares.suffix(Self.shareHistoryLength - 1) + [holding.granted]
             }
         }
     }
 
-    private mutating func acknowledge(_ members: [LimitsMember]) {
+    private mutating func applyAcknowledgements(_ members: [LimitsMember]) {
         let present = Dictionary(uniqueKeysWithValues: members.map { ($0.name, $0) })
         for id in allocations.keys {
             guard var entry = allocations[id] else { continue }
@@ -197,7 +200,9 @@ struct LimitCoordinator: Sendable {
                     entry.nodeShares[name] = nil
                     continue
                 }
-                let use = member.wants[id].map { $0.day == entry.day && entry.kind != .rate ? $0.use : 0 } ?? 0
+                let use =
+                    member.demandByLimit[id].map { $0.day == entry.day && entry.kind != .rate ? $0.currentUsage : 0 }
+                    ?? 0
                 if member.acknowledgedVersion == version || name == me {
                     holding.maximumShareInUse = holding.granted
                 } else if member.acknowledgedVersion < version,
@@ -219,14 +224,17 @@ struct LimitCoordinator: Sendable {
 
     /// Starts managing a limit. Each node begins with the share that it reports having.
     private mutating func startManaging(
-        _ id: UInt64, _ whole: LimitWant, _ members: [LimitsMember], known: Int, at now: Instant
+        _ id: UInt64, _ whole: NodeLimitReport, _ members: [LimitsMember], known: Int, at now: Instant
     ) {
         var entry = Allocation(
-            kind: whole.kind, total: whole.total, day: whole.day, lastDemandAt: now, changedAt: .init(nanoseconds: 0))
+            kind: whole.kind, total: whole.clusterTotal, day: whole.day, lastDemandAt: now,
+            changedAt: .init(nanoseconds: 0))
         for member in members {
             var has = LimitCoordinator.assumedShare(of: member, id, whole, known: known)
             // A node that was waiting for a coordinator may since have applied older grants, which give it an equal share.
-            if version > 0, !member.usesEqualShare, whole.kind != .day { has = max(has, whole.total / max(1, known)) }
+            if version > 0, !member.usesEqualShare, whole.kind != .day {
+                has = max(has, whole.clusterTotal / max(1, known))
+            }
             entry.nodeShares[member.name] = NodeShare(
                 granted: has, maximumShareInUse: has, lastHeldAt: now, heldSince: now)
         }
@@ -235,19 +243,19 @@ struct LimitCoordinator: Sendable {
 
     /// The share that a node may be using before this coordinator has granted it any.
     private static func assumedShare(
-        of member: LimitsMember, _ id: UInt64, _ whole: LimitWant, known: Int
+        of member: LimitsMember, _ id: UInt64, _ whole: NodeLimitReport, known: Int
     ) -> Int {
-        if let want = member.wants[id], want.day == whole.day {
-            return max(want.share, whole.kind == .rate ? 0 : want.use)
+        if let want = member.demandByLimit[id], want.day == whole.day {
+            return max(want.share, whole.kind == .rate ? 0 : want.currentUsage)
         }
-        return member.usesEqualShare ? whole.total / max(1, known) : 0
+        return member.usesEqualShare ? whole.clusterTotal / max(1, known) : 0
     }
 
     private func divide(
-        _ entry: inout Allocation, _ id: UInt64, _ wants: [LimitWant?], _ members: [LimitsMember], known: Int,
+        _ entry: inout Allocation, _ id: UInt64, _ wants: [NodeLimitReport?], _ members: [LimitsMember], known: Int,
         elsewhere: Int, at now: Instant
     ) -> Bool {
-        let whole = LimitWant(kind: entry.kind, total: entry.total, day: entry.day)
+        let whole = NodeLimitReport(kind: entry.kind, clusterTotal: entry.total, day: entry.day)
         var holdings = members.map { member in
             entry.nodeShares[member.name]
                 ?? NodeShare(
@@ -255,7 +263,7 @@ struct LimitCoordinator: Sendable {
                     maximumShareInUse: LimitCoordinator.assumedShare(of: member, id, whole, known: known),
                     lastHeldAt: Instant(nanoseconds: 0), heldSince: now)
         }
-        let targets = self.targets(entry, wants, members, holdings, elsewhere: elsewhere, at: now)
+        let targets = self.targetShares(entry, wants, members, holdings, elsewhere: elsewhere, at: now)
         var isChanged = false
         let isOverLimit = holdings.reduce(elsewhere) { $0 + $1.granted } > entry.total
         if isOverLimit || shouldRebalance(entry, targets, holdings, wants, at: now) {
@@ -266,7 +274,8 @@ struct LimitCoordinator: Sendable {
                     isChanged = true
                 }
                 if members[index].name == me {
-                    let open = entry.kind == .rate ? 0 : wants[index].map { $0.day == entry.day ? $0.use : 0 } ?? 0
+                    let open =
+                        entry.kind == .rate ? 0 : wants[index].map { $0.day == entry.day ? $0.currentUsage : 0 } ?? 0
                     holdings[index].maximumShareInUse = max(holdings[index].granted, open)
                 }
                 room -= holdings[index].maximumShareInUse
@@ -294,7 +303,7 @@ struct LimitCoordinator: Sendable {
     /// Whether to change the grants to the target shares. Small differences are ignored, unless a node has no share or part of the
     /// limit is unassigned.
     private func shouldRebalance(
-        _ entry: Allocation, _ targets: [Int], _ holdings: [NodeShare], _ wants: [LimitWant?], at now: Instant
+        _ entry: Allocation, _ targets: [Int], _ holdings: [NodeShare], _ wants: [NodeLimitReport?], at now: Instant
     ) -> Bool {
         var largest = 0
         var isStarved = false
@@ -309,7 +318,8 @@ struct LimitCoordinator: Sendable {
         case .day:
             return largest > max(1, entry.total / 50)
                 || zip(wants, holdings).contains {
-                    ($0?.largestRefusedAmount ?? 0) > 0 && $1.granted - ($0?.use ?? 0) < ($0?.largestRefusedAmount ?? 0)
+                    ($0?.largestRefusedAmount ?? 0) > 0
+                        && $1.granted - ($0?.currentUsage ?? 0) < ($0?.largestRefusedAmount ?? 0)
                 }
         case .connections, .transactions:
             return largest > entry.total / 10 && now - entry.changedAt >= .seconds(2)
@@ -317,24 +327,27 @@ struct LimitCoordinator: Sendable {
         }
     }
 
-    private func targets(
-        _ entry: Allocation, _ wants: [LimitWant?], _ members: [LimitsMember], _ holdings: [NodeShare], elsewhere: Int,
+    private func targetShares(
+        _ entry: Allocation, _ wants: [NodeLimitReport?], _ members: [LimitsMember], _ holdings: [NodeShare],
+        elsewhere: Int,
         at now: Instant
     ) -> [Int] {
-        let counted = zip(members, wants).map { member, want -> LimitWant? in
+        let counted = zip(members, wants).map { member, want -> NodeLimitReport? in
             member.isSilent || want?.day ?? 0 != entry.day ? nil : want
         }
         let responsive = members.indices.filter { !members[$0].isSilent }
         var targets = members.map { _ in 0 }
         switch entry.kind {
         case .rate:
-            let parts = Apportionment.divided(
+            let parts = Apportionment.sharesByDemand(
                 entry.total - elsewhere,
-                wants: responsive.map { Double(counted[$0]?.waitingCount ?? 0) + Double(counted[$0]?.use ?? 0) / 1000 })
+                wants: responsive.map {
+                    Double(counted[$0]?.waitingCount ?? 0) + Double(counted[$0]?.currentUsage ?? 0) / 1000
+                })
             for (index, part) in zip(responsive, parts) { targets[index] = part }
         case .day:
             let used = members.indices.map {
-                max(counted[$0]?.use ?? 0, members[$0].isSilent ? holdings[$0].maximumShareInUse : 0)
+                max(counted[$0]?.currentUsage ?? 0, members[$0].isSilent ? holdings[$0].maximumShareInUse : 0)
             }
             var left = max(0, entry.total - elsewhere - used.reduce(0, +))
             // First grant each node enough for its largest waiting transaction, or nothing: a smaller amount would be useless.
@@ -344,10 +357,11 @@ struct LimitCoordinator: Sendable {
                 targets[index] = used[index] + extra
                 left -= extra
             }
-            let parts = Apportionment.divided(left, wants: responsive.map { Double(counted[$0]?.waitingCount ?? 0) })
+            let parts = Apportionment.sharesByDemand(
+                left, wants: responsive.map { Double(counted[$0]?.waitingCount ?? 0) })
             for (index, part) in zip(responsive, parts) { targets[index] += part }
         case .connections, .transactions:
-            let parts = connections(
+            let parts = connectionShares(
                 entry.total - elsewhere, responsive.map { counted[$0] }, responsive.map { holdings[$0] }, at: now)
             for (index, part) in zip(responsive, parts) { targets[index] = part }
         }
@@ -356,10 +370,12 @@ struct LimitCoordinator: Sendable {
 
     /// Divides a connection limit. If it is too low to give each node one, the nodes take turns: when a turn ends, the connection
     /// goes to the node that has waited longest.
-    private func connections(_ total: Int, _ wants: [LimitWant?], _ holdings: [NodeShare], at now: Instant) -> [Int] {
+    private func connectionShares(_ total: Int, _ wants: [NodeLimitReport?], _ holdings: [NodeShare], at now: Instant)
+        -> [Int]
+    {
         // If connections are plentiful, an idle node keeps one, so that its next message need not wait for a new grant.
         let least = total >= 4 * wants.count ? 1 : 0
-        let sizes = wants.map { min(total, max(least, $0?.use ?? 0, $0?.waitingCount ?? 0)) }
+        let sizes = wants.map { min(total, max(least, $0?.currentUsage ?? 0, $0?.waitingCount ?? 0)) }
         let wanting = sizes.indices.filter { sizes[$0] > 0 }
         let turn = LimitCoordinator.turnDuration(of: total, among: wanting.count)
         func isInTurn(_ index: Int) -> Bool { holdings[index].granted > 0 && now - holdings[index].heldSince < turn }
@@ -371,7 +387,7 @@ struct LimitCoordinator: Sendable {
             if held.0 { return (holdings[one].heldSince, one) > (holdings[another].heldSince, another) }
             return (holdings[one].lastHeldAt, one) < (holdings[another].lastHeldAt, another)
         }
-        return Apportionment.connections(total, wants: sizes, order: order)
+        return Apportionment.connectionShares(total, wants: sizes, order: order)
     }
 
     /// How long a node keeps a connection slot that other nodes are waiting for, chosen so that no node waits 5 s. Handing the slot

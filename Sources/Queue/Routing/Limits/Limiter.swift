@@ -20,7 +20,7 @@ struct Limiter: Sendable {
     /// The hash of `key`, which identifies the limit on every node.
     let id: UInt64
     let kind: Kind
-    let counted: Rate.CountedUnit
+    let countedUnit: Rate.CountedUnit
     let period: Duration
     /// The cluster-wide limit: per period, per day, or for simultaneous use. Throttling, warm-up plans and budgets
     /// change it.
@@ -34,10 +34,10 @@ struct Limiter: Sendable {
     var isRolling = false
 
     private(set) var bucket: TokenBucket
-    private(set) var usage = Usage()
-    var count = DayCount()
+    private(set) var rateMeter = EventRateMeter()
+    var dailyUsage = DailyQuotaUsage()
     /// For a rolling limit, this node's exact count for yesterday, until it is written to the cluster record.
-    var finalCount: (day: Int, record: CountRecord)?
+    var unwrittenPreviousDayCount: (day: Int, record: DailyUsageRecord)?
     /// For a rolling limit, the cluster's use yesterday that still falls within the last 24 hours, rounded up to whole hours.
     var usageFromYesterday = 0
     /// The sum of the other nodes' recorded counts for today, plus `usageFromYesterday`.
@@ -47,21 +47,21 @@ struct Limiter: Sendable {
     /// The mail waiting on this node, as reported since the last `publish`.
     var waitingCount = 0
     /// How many requests had to wait since the last `publish`. `need` is the largest of their amounts.
-    private(set) var refusals = 0
+    private(set) var refusalCount = 0
     private(set) var largestRefusedAmount = 0
     /// When this node last had demand for the limit. Only limits with recent demand or a grant are published.
     var lastDemandAt: Instant?
     /// The demand at the last `publish`.
     private(set) var lastPublishedDemand = 0
 
-    init(key: String, kind: Kind, counted: Rate.CountedUnit, period: Duration, limit: Double) {
+    init(key: String, kind: Kind, countedUnit: Rate.CountedUnit, period: Duration, limit: Double) {
         self.key = key
         self.kind = kind
-        self.counted = counted
+        self.countedUnit = countedUnit
         self.period = period
         self.limit = limit
         id = Limiter.hash(key)
-        bucket = TokenBucket(window: max(10, period.inSeconds))
+        bucket = TokenBucket(repaymentSeconds: max(10, period.inSeconds))
     }
 
     /// FNV-1a, 64 bits.
@@ -70,19 +70,19 @@ struct Limiter: Sendable {
     }
 
     /// The sum of shares that the cluster can hand out, in the units of `kind`.
-    var total: Int { kind == .rate ? Limiter.fullRateShare : Int(min(max(limit, 0), 1e12)) }
+    var totalShares: Int { kind == .rate ? Limiter.fullRateShare : Int(min(max(limit, 0), 1e12)) }
 
-    /// The part of `total` that the nodes can divide now.
-    var available: Int { max(0, total - usageFromYesterday) }
+    /// The part of `totalShares` that the nodes can divide now.
+    var availableShares: Int { max(0, totalShares - usageFromYesterday) }
 
     /// The largest part of a daily limit that a node reserves in advance. Only a single larger transaction can exceed it.
-    var largestReservation: Int { max(10, total / 20) }
+    var largestReservation: Int { max(10, totalShares / 20) }
 
-    func amount(_ recipients: Int) -> Int { counted == .messages ? 1 : max(1, recipients) }
+    func chargedAmount(_ recipients: Int) -> Int { countedUnit == .messages ? 1 : max(1, recipients) }
 
     /// Takes over the use and share of the limiter that had this key before a reload, keeping the new limit.
     mutating func inheritState(_ before: Limiter) {
-        guard before.kind == kind, before.period == period, before.counted == counted else { return }
+        guard before.kind == kind, before.period == period, before.countedUnit == countedUnit else { return }
         let (limit, isRolling) = (limit, isRolling)
         self = before
         (self.limit, self.isRolling) = (limit, isRolling)
@@ -91,7 +91,7 @@ struct Limiter: Sendable {
     // MARK: This node's share
 
     /// The equal share of each of `known` nodes, rounded down so that their sum does not exceed the limit.
-    func equalShare(known: Int) -> Int { total / max(1, known) }
+    func equalShare(known: Int) -> Int { totalShares / max(1, known) }
 
     mutating func set(share: Int, at now: Instant) {
         self.share = share
@@ -106,14 +106,14 @@ struct Limiter: Sendable {
     // MARK: Consuming
 
     /// Nil if `amount` is available now; otherwise the time at which to ask again.
-    mutating func wait(for amount: Int, at now: Instant) -> Instant? {
+    mutating func blockedUntil(for amount: Int, at now: Instant) -> Instant? {
         let until: Instant?
         switch kind {
-        case .rate: until = bucket.wait(for: Double(amount), at: now)
+        case .rate: until = bucket.blockedUntil(for: Double(amount), at: now)
         case .day:
             // A transaction larger than the whole daily limit counts as the limit, or it could never be sent.
-            let needed = count.used + min(amount, max(1, total))
-            if needed <= share, needed <= count.reserved(at: now) {
+            let needed = dailyUsage.used + min(amount, max(1, totalShares))
+            if needed <= share, needed <= dailyUsage.reserved(at: now) {
                 until = nil
             } else {
                 until = now + Limits.retryInterval
@@ -122,7 +122,7 @@ struct Limiter: Sendable {
         case .transactions: until = openCount < share ? nil : now + Limits.retryInterval
         }
         guard until != nil else { return nil }
-        refusals += 1
+        refusalCount += 1
         largestRefusedAmount = max(largestRefusedAmount, amount)
         return until
     }
@@ -130,21 +130,21 @@ struct Limiter: Sendable {
     mutating func consume(_ amount: Int, at now: Instant) {
         switch kind {
         case .rate: bucket.consume(Double(amount))
-        case .day: count.consume(min(amount, max(1, total)))
+        case .day: dailyUsage.consume(min(amount, max(1, totalShares)))
         case .connections: return
         case .transactions: openCount += 1
         }
-        usage.add(amount, at: now)
+        rateMeter.add(amount, at: now)
     }
 
     mutating func giveBack(_ amount: Int) {
         switch kind {
         case .rate: bucket.giveBack(Double(amount))
-        case .day: count.giveBack(min(amount, max(1, total)))
+        case .day: dailyUsage.giveBack(min(amount, max(1, totalShares)))
         case .connections: return
         case .transactions: openCount = max(0, openCount - 1)
         }
-        usage.remove(amount)
+        rateMeter.remove(amount)
     }
 
     /// This node's demand for a rate limit, which the coordinator uses as its weight. A backlog counts as at most one second of the
@@ -152,17 +152,17 @@ struct Limiter: Sendable {
     /// mail has been sent, so the factor of 10 makes current demand outweigh that average.
     func rateDemand(due: Int, at now: Instant) -> Int {
         let secondsWorth = max(2, Int(limit / period.inSeconds))
-        return 10 * min(due + usage.lastSecondCount(at: now), secondsWorth)
+        return 10 * min(due + rateMeter.lastSecondCount(at: now), secondsWorth)
     }
 
     /// Returns the demand accumulated since the last call, and resets it.
     mutating func takeDemand() -> (due: Int, need: Int) {
         defer {
             waitingCount = 0
-            refusals = 0
+            refusalCount = 0
             largestRefusedAmount = 0
         }
-        lastPublishedDemand = max(waitingCount, refusals)
+        lastPublishedDemand = max(waitingCount, refusalCount)
         return (lastPublishedDemand, largestRefusedAmount)
     }
 }

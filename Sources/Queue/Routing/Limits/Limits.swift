@@ -11,7 +11,7 @@ package import Primitives
 /// The caller passes on cluster events through `nodes`, `absorb` and `recordChanged`. At every heartbeat it reports
 /// waiting mail through `recordDemand`, and then calls `publish` and `recordsToWrite`.
 package struct Limits: Sendable {
-    package enum Reservation: Hashable, Sendable {
+    package enum ReservationResult: Hashable, Sendable {
         case granted
         /// Nothing was reserved. Retry at the given time.
         case wait(until: Instant)
@@ -24,39 +24,39 @@ package struct Limits: Sendable {
     /// Once this many limiters exist, new pairs share the limits of the provider `other`.
     static let maximumLimiters = 4096
 
-    struct Scope: Sendable {
+    struct AccountScope: Sendable {
         let name: String
-        var members: [Int] = []
+        var upstreamIndices: [Int] = []
         var limiterIndices: [Int] = []
         var connectionLimiterIndex = 0
         var warmup: (limiter: Int, plan: WarmUp)?
-        var usage = Usage()
+        var rateMeter = EventRateMeter()
     }
 
-    struct Pair: Sendable {
+    struct UpstreamProviderPair: Sendable {
         var isInitialized = false
         var limiterIndices: [Int] = []
         var transactionLimiterIndex: Int?
-        var usage = Usage()
+        var rateMeter = EventRateMeter()
     }
 
     let me: String
     let processStartOrder: UInt64
-    var scopes: [Scope] = []
+    var scopes: [AccountScope] = []
     var scopeIndexByUpstream: [Int] = []
     /// `maximumProviders` entries per upstream, indexed by `pairIndex`.
-    var pairs: [Pair]
+    var upstreamProviderPairs: [UpstreamProviderPair]
     /// Per upstream, whether any limit applies to its transactions. This is a fast path: most upstreams have none.
-    var isLimited: [Bool]
+    var hasLimitsByUpstream: [Bool]
     /// Per upstream, the daily limiter that enforces its budget (`LimitsQuotas`).
     var budgetLimiterIndices: [Int?] = []
-    let perProvider: [[String: ProviderLimits]]
+    let providerLimitsByUpstream: [[String: ProviderLimits]]
     let maximumConnections: [Int]
     let providerNumbers: [String: ProviderID]
     private let providerNames: [ProviderID: String]
 
     var limiters: [Limiter] = []
-    private(set) var limiterOfKey: [String: Int] = [:]
+    private(set) var limiterIndexByKey: [String: Int] = [:]
     var openConnectionsByUpstream: [Int]
     /// Per upstream, the amount of mail that was waiting at the last `publish`. `nextWaitingCountByUpstream` accumulates it for the next `publish`.
     var waitingCountByUpstream: [Int]
@@ -69,7 +69,7 @@ package struct Limits: Sendable {
     /// The smallest group of nodes that can keep delivering when cut off from the rest: a majority of a journal's replicas.
     package internal(set) var quorum = Int.max
     /// How often the nodes exchange gossip.
-    package internal(set) var heartbeat = Duration.milliseconds(250)
+    package internal(set) var heartbeatInterval = Duration.milliseconds(250)
     var shareMode = ShareMode.alone
     var peers: [String: LimitsPeer] = [:]
     var followedCoordinator: FollowedCoordinator?
@@ -79,23 +79,23 @@ package struct Limits: Sendable {
     var coordinatorWaitDeadline: Instant?
     var publishSequence: UInt64 = 0
     /// The next time at which the passing of time alone can change the shares, for example because the grants expire.
-    var reviewAt = Instant.distantFuture
+    var nextShareUpdateAt = Instant.distantFuture
     /// The last published value of each gossip record, by key.
-    var published: [String: [UInt8]] = [:]
+    var publishedGossipByKey: [String: [UInt8]] = [:]
 
     // State of the cluster records (`LimitsRecords.swift`).
-    var counts: [String: [Int: [String: CountRecord]]] = [:]
-    var clock: (offset: Int64, day: Int, hour: Int)?
+    var dailyUsageRecords: [String: [Int: [String: DailyUsageRecord]]] = [:]
+    var wallClockState: (offset: Int64, day: Int, hour: Int)?
     var startedAt: Instant?
-    var warmupStarts: [String: Int] = [:]
+    var warmupStartDays: [String: Int] = [:]
     var warmupsWritten: Set<String> = []
     var dailyEqualShares: [Int: Int] = [:]
-    private let layout = AddressOnly()
+    private let layout = InPlaceAccessMarker()
 
     /// - Parameters:
     ///   - me: This node's name, in the form in which `absorb` receives its peers' names.
     ///   - start: Orders the cluster's processes, approximately, by start time. The oldest becomes the coordinator.
-    ///   - providers: Provider numbers by name, including all those in `perProvider`. An unlisted provider is named `#NUMBER`.
+    ///   - providers: Provider numbers by name, including all those in `providerLimitsByUpstream`. An unlisted provider is named `#NUMBER`.
     package init(
         upstreams: [Upstream], me: String, processStartOrder: UInt64 = 0, providers: [String: ProviderID] = [:]
     ) {
@@ -104,10 +104,11 @@ package struct Limits: Sendable {
         liveNodeNames = [me]
         providerNumbers = providers.merging(["other": .other]) { given, _ in given }
         providerNames = Dictionary(providerNumbers.map { ($1, $0) }, uniquingKeysWith: { min($0, $1) })
-        perProvider = upstreams.map(\.perProvider)
+        providerLimitsByUpstream = upstreams.map(\.perProvider)
         maximumConnections = upstreams.map { max(1, $0.maximumConnections) }
-        pairs = Array(repeating: Pair(), count: upstreams.count * Limits.maximumProviders)
-        isLimited = upstreams.map { _ in false }
+        upstreamProviderPairs = Array(
+            repeating: UpstreamProviderPair(), count: upstreams.count * Limits.maximumProviders)
+        hasLimitsByUpstream = upstreams.map { _ in false }
         openConnectionsByUpstream = upstreams.map { _ in 0 }
         waitingCountByUpstream = openConnectionsByUpstream
         nextWaitingCountByUpstream = openConnectionsByUpstream
@@ -121,8 +122,8 @@ package struct Limits: Sendable {
     private mutating func add(_ upstream: Upstream, _ index: Int) {
         let name = upstream.account.map { "account:\($0)" } ?? upstream.name
         let scope = scopes.firstIndex { $0.name == name } ?? scopes.count
-        if scope == scopes.count { scopes.append(Scope(name: name)) }
-        scopes[scope].members.append(index)
+        if scope == scopes.count { scopes.append(AccountScope(name: name)) }
+        scopes[scope].upstreamIndices.append(index)
         scopeIndexByUpstream.append(scope)
         scopes[scope].connectionLimiterIndex = findOrCreateLimiter(
             "\(name) connections", .connections, .messages, period: .zero,
@@ -133,7 +134,7 @@ package struct Limits: Sendable {
         }
         if let plan = upstream.warmup {
             let limiter = findOrCreateLimiter(
-                "\(name) warmup", .day, plan.from.counted, period: .days(1), limit: plan.from.perSecond * 86_400)
+                "\(name) warmup", .day, plan.from.countedUnit, period: .days(1), limit: plan.from.perSecond * 86_400)
             if !scopes[scope].limiterIndices.contains(limiter) { scopes[scope].limiterIndices.append(limiter) }
             scopes[scope].warmup = (limiter, plan)
         }
@@ -145,8 +146,8 @@ package struct Limits: Sendable {
         let unit = isDay ? "d" : rate.period >= .hours(1) ? "h" : rate.period >= .minutes(1) ? "m" : "s"
         // `/d` and `/24h` share a key, so the counts survive a change between them, and nodes that differ in this share one limit.
         let index = findOrCreateLimiter(
-            "\(owner) \(rate.counted == .messages ? "messages" : "recipients")-\(unit)", isDay ? .day : .rate,
-            rate.counted, period: rate.period, limit: rate.count)
+            "\(owner) \(rate.countedUnit == .messages ? "messages" : "recipients")-\(unit)", isDay ? .day : .rate,
+            rate.countedUnit, period: rate.period, limit: rate.count)
         if rate.isRolling {
             limiters[index].isRolling = true
             updateUsageElsewhere(index)
@@ -159,14 +160,14 @@ package struct Limits: Sendable {
     mutating func findOrCreateLimiter(
         _ key: String, _ kind: Limiter.Kind, _ counted: Rate.CountedUnit, period: Duration, limit: Double
     ) -> Int {
-        if let index = limiterOfKey[key] {
+        if let index = limiterIndexByKey[key] {
             limiters[index].limit = min(limiters[index].limit, limit)
             return index
         }
-        limiters.append(Limiter(key: key, kind: kind, counted: counted, period: period, limit: limit))
-        limiterOfKey[key] = limiters.count - 1
+        limiters.append(Limiter(key: key, kind: kind, countedUnit: counted, period: period, limit: limit))
+        limiterIndexByKey[key] = limiters.count - 1
         let index = limiters.count - 1
-        if kind == .day, let clock { beginCount(of: index, day: clock.day) }
+        if kind == .day, let wallClockState { loadDailyUsage(of: index, day: wallClockState.day) }
         return index
     }
 
@@ -180,10 +181,10 @@ package struct Limits: Sendable {
         return ProviderID(number: number)
     }
 
-    /// The pair's index in `pairs`. Creates its limiters on first use.
+    /// The pair's index in `upstreamProviderPairs`. Creates its limiters on first use.
     mutating func findOrCreatePair(_ upstream: Int, _ provider: ProviderID, at now: Instant) -> Int {
         let index = Limits.pairIndex(upstream, provider)
-        if !pairs[index].isInitialized { createPairLimiters(upstream, index, at: now) }
+        if !upstreamProviderPairs[index].isInitialized { createPairLimiters(upstream, index, at: now) }
         return index
     }
 
@@ -193,35 +194,39 @@ package struct Limits: Sendable {
 
     mutating func markLimited(_ upstream: Int) {
         let scope = scopeIndexByUpstream[upstream]
-        isLimited[upstream] =
-            !scopes[scope].limiterIndices.isEmpty || !perProvider[upstream].isEmpty
+        hasLimitsByUpstream[upstream] =
+            !scopes[scope].limiterIndices.isEmpty || !providerLimitsByUpstream[upstream].isEmpty
             || budgetLimiterIndices[upstream] != nil
-            || throttles.keys.contains { $0.scope == scope }
+            || throttles.keys.contains { $0.scopeIndex == scope }
     }
 
     private mutating func createPairLimiters(_ upstream: Int, _ index: Int, at now: Instant) {
-        pairs[index].isInitialized = true
-        if let budget = budgetLimiterIndices[upstream] { pairs[index].limiterIndices.append(budget) }
+        upstreamProviderPairs[index].isInitialized = true
+        if let budget = budgetLimiterIndices[upstream] { upstreamProviderPairs[index].limiterIndices.append(budget) }
         let provider = ProviderID(number: UInt16(index % Limits.maximumProviders))
         let named = name(of: provider)
         let owner = "\(scopes[scopeIndexByUpstream[upstream]].name)@\(named)"
-        if let limits = perProvider[upstream][named] ?? perProvider[upstream]["*"] {
+        if let limits = providerLimitsByUpstream[upstream][named] ?? providerLimitsByUpstream[upstream]["*"] {
             guard limiters.count + limits.rates.count < Limits.maximumLimiters else {
-                if provider != .other { pairs[index] = pairs[findOrCreatePair(upstream, .other, at: now)] }
+                if provider != .other {
+                    upstreamProviderPairs[index] = upstreamProviderPairs[findOrCreatePair(upstream, .other, at: now)]
+                }
                 return
             }
-            for rate in limits.rates { pairs[index].limiterIndices.append(findOrCreateLimiter(owner, rate)) }
+            for rate in limits.rates {
+                upstreamProviderPairs[index].limiterIndices.append(findOrCreateLimiter(owner, rate))
+            }
             if let maximum = limits.maximumConnections {
                 let limiter = findOrCreateLimiter(
                     "\(owner) connections", .transactions, .messages, period: .zero, limit: Double(max(1, maximum)))
-                pairs[index].limiterIndices.append(limiter)
-                pairs[index].transactionLimiterIndex = limiter
+                upstreamProviderPairs[index].limiterIndices.append(limiter)
+                upstreamProviderPairs[index].transactionLimiterIndex = limiter
             }
         }
-        if let pace = throttles[ThrottleKey(scope: scopeIndexByUpstream[upstream], provider: provider)] {
-            pairs[index].limiterIndices.append(pace.limiter)
+        if let pace = throttles[ThrottleKey(scopeIndex: scopeIndexByUpstream[upstream], provider: provider)] {
+            upstreamProviderPairs[index].limiterIndices.append(pace.limiterIndex)
         }
-        for limiter in pairs[index].limiterIndices { applyShare(limiter, at: now) }
+        for limiter in upstreamProviderPairs[index].limiterIndices { applyShare(limiter, at: now) }
     }
 
     // MARK: Reserving
@@ -231,7 +236,9 @@ package struct Limits: Sendable {
 
     /// Whether mail for this provider is subject to limits that the upstream's other mail is not.
     package func hasOwnLimits(upstream: Int, provider: ProviderID) -> Bool {
-        pairs[Limits.pairIndex(upstream, provider)].limiterIndices.contains { $0 != budgetLimiterIndices[upstream] }
+        upstreamProviderPairs[Limits.pairIndex(upstream, provider)].limiterIndices.contains {
+            $0 != budgetLimiterIndices[upstream]
+        }
     }
 
     /// Reserves capacity for one transaction from every limit that applies, or from none if one of them is exhausted.
@@ -239,42 +246,42 @@ package struct Limits: Sendable {
     /// - Parameter isPaced: Whether to honour throttling after rate-limit replies. Other senders' mail may have caused those.
     package mutating func reserve(
         upstream: Int, provider: ProviderID, recipients: Int, isPaced: Bool = true, at now: Instant
-    ) -> Reservation {
-        if now >= reviewAt { updateShareMode(at: now) }
+    ) -> ReservationResult {
+        if now >= nextShareUpdateAt { updateShareMode(at: now) }
         let scope = scopeIndexByUpstream[upstream]
         let pair = findOrCreatePair(upstream, provider, at: now)
-        if isLimited[upstream] {
+        if hasLimitsByUpstream[upstream] {
             var until: Instant?
             for index in scopes[scope].limiterIndices where isPaced || !limiters[index].isThrottle {
                 extendWaitForLimiter(index, recipients, &until, at: now)
             }
-            for index in pairs[pair].limiterIndices where isPaced || !limiters[index].isThrottle {
+            for index in upstreamProviderPairs[pair].limiterIndices where isPaced || !limiters[index].isThrottle {
                 extendWaitForLimiter(index, recipients, &until, at: now)
             }
             if let until { return .wait(until: max(until, now + .milliseconds(1))) }
             for index in scopes[scope].limiterIndices {
-                limiters[index].consume(limiters[index].amount(recipients), at: now)
+                limiters[index].consume(limiters[index].chargedAmount(recipients), at: now)
             }
-            for index in pairs[pair].limiterIndices {
-                limiters[index].consume(limiters[index].amount(recipients), at: now)
+            for index in upstreamProviderPairs[pair].limiterIndices {
+                limiters[index].consume(limiters[index].chargedAmount(recipients), at: now)
             }
         }
-        scopes[scope].usage.add(recipients, at: now)
-        pairs[pair].usage.add(recipients, at: now)
+        scopes[scope].rateMeter.add(recipients, at: now)
+        upstreamProviderPairs[pair].rateMeter.add(recipients, at: now)
         return .granted
     }
 
     private mutating func extendWaitForLimiter(
         _ index: Int, _ recipients: Int, _ until: inout Instant?, at now: Instant
     ) {
-        let amount = limiters[index].amount(recipients)
-        guard var wait = limiters[index].wait(for: amount, at: now) else { return }
+        let amount = limiters[index].chargedAmount(recipients)
+        guard var wait = limiters[index].blockedUntil(for: amount, at: now) else { return }
         // Recheck within a minute rather than at midnight, because other nodes may return unused reservations.
         if limiters[index].kind == .day, isDailyLimitExhausted(index), let end = dayEnd {
             wait = max(wait, min(end, now + .minutes(1)))
         }
         // Cap the wait, because the coordinator may soon enlarge this node's share in response to its demand.
-        if limiters[index].kind == .rate, limiters[index].share < limiters[index].total {
+        if limiters[index].kind == .rate, limiters[index].share < limiters[index].totalShares {
             let part = min(1, Double(limiters[index].share) / Double(limiters[index].equalShare(known: knownNodeCount)))
             let expected = max(min(wait - now, .days(1)) * part, Limits.retryInterval)
             wait = min(wait, now + min(expected, .minutes(1)))
@@ -286,10 +293,14 @@ package struct Limits: Sendable {
     package mutating func giveBack(upstream: Int, provider: ProviderID, recipients: Int, at now: Instant) {
         let scope = scopeIndexByUpstream[upstream]
         let pair = findOrCreatePair(upstream, provider, at: now)
-        for index in scopes[scope].limiterIndices { limiters[index].giveBack(limiters[index].amount(recipients)) }
-        for index in pairs[pair].limiterIndices { limiters[index].giveBack(limiters[index].amount(recipients)) }
-        scopes[scope].usage.remove(recipients)
-        pairs[pair].usage.remove(recipients)
+        for index in scopes[scope].limiterIndices {
+            limiters[index].giveBack(limiters[index].chargedAmount(recipients))
+        }
+        for index in upstreamProviderPairs[pair].limiterIndices {
+            limiters[index].giveBack(limiters[index].chargedAmount(recipients))
+        }
+        scopes[scope].rateMeter.remove(recipients)
+        upstreamProviderPairs[pair].rateMeter.remove(recipients)
     }
 
     /// Returns the reservation for recipients that were taken out of a transaction.
@@ -297,19 +308,19 @@ package struct Limits: Sendable {
         guard recipients > 0 else { return }
         let scope = scopeIndexByUpstream[upstream]
         let pair = findOrCreatePair(upstream, provider, at: now)
-        for index in scopes[scope].limiterIndices + pairs[pair].limiterIndices
-        where limiters[index].counted != .messages {
+        for index in scopes[scope].limiterIndices + upstreamProviderPairs[pair].limiterIndices
+        where limiters[index].countedUnit != .messages {
             limiters[index].giveBack(recipients)
         }
-        scopes[scope].usage.remove(recipients)
-        pairs[pair].usage.remove(recipients)
+        scopes[scope].rateMeter.remove(recipients)
+        upstreamProviderPairs[pair].rateMeter.remove(recipients)
     }
 
     /// Ends a transaction that `reserve` granted, whatever its result, and frees its place in the provider's
     /// `maximumConnections`. Do not call this after `giveBack`.
     package mutating func finishTransaction(upstream: Int, provider: ProviderID, at now: Instant) {
         let pair = findOrCreatePair(upstream, provider, at: now)
-        guard let index = pairs[pair].transactionLimiterIndex else { return }
+        guard let index = upstreamProviderPairs[pair].transactionLimiterIndex else { return }
         limiters[index].openCount = max(0, limiters[index].openCount - 1)
     }
 
@@ -317,13 +328,13 @@ package struct Limits: Sendable {
 
     /// The number of connections that this node may have open to the upstream. Surplus connections must be closed as
     /// soon as they are idle, because another node is waiting for them.
-    package func connections(upstream: Int, at now: Instant) -> Int {
+    package func allowedConnections(upstream: Int, at now: Instant) -> Int {
         let scope = scopes[scopeIndexByUpstream[upstream]]
         let share = limiters[scope.connectionLimiterIndex].share
-        guard scope.members.count > 1 else { return min(share, maximumConnections[upstream]) }
+        guard scope.upstreamIndices.count > 1 else { return min(share, maximumConnections[upstream]) }
         // The upstreams of an account share its connections. Each upstream with waiting mail gets at least one connection. If there
         // are too few connections for that, the upstreams take turns.
-        let wanting = scope.members.filter {
+        let wanting = scope.upstreamIndices.filter {
             $0 == upstream || waitingCountByUpstream[$0] > 0 || openConnectionsByUpstream[$0] > 0
         }
         let others = wanting.filter { $0 != upstream }
@@ -341,7 +352,7 @@ package struct Limits: Sendable {
     package mutating func connectionsChanged(upstream: Int, open: Int, at now: Instant) {
         openConnectionsByUpstream[upstream] = max(0, open)
         let scope = scopes[scopeIndexByUpstream[upstream]]
-        limiters[scope.connectionLimiterIndex].openCount = scope.members.reduce(0) {
+        limiters[scope.connectionLimiterIndex].openCount = scope.upstreamIndices.reduce(0) {
             $0 + openConnectionsByUpstream[$1]
         }
     }
@@ -355,11 +366,11 @@ package struct Limits: Sendable {
         limiters[scopes[scope].connectionLimiterIndex].waitingCount += due
         for index in scopes[scope].limiterIndices { limiters[index].waitingCount += due }
         let pair = findOrCreatePair(upstream, provider, at: Instant(nanoseconds: 0))
-        for index in pairs[pair].limiterIndices { limiters[index].waitingCount += due }
+        for index in upstreamProviderPairs[pair].limiterIndices { limiters[index].waitingCount += due }
     }
 
     package mutating func configure(heartbeat: Duration, quorum: Int) {
-        self.heartbeat = heartbeat
+        self.heartbeatInterval = heartbeat
         self.quorum = quorum
     }
 }

@@ -18,75 +18,76 @@ extension Limits {
         publishSequence += 1
         var records: [(key: String, value: [UInt8])] = []
         func publish(_ key: String, _ value: [UInt8]) {
-            guard published[key] != value else { return }
-            published[key] = value
+            guard publishedGossipByKey[key] != value else { return }
+            publishedGossipByKey[key] = value
             records.append((key, value))
         }
         if coordinator != nil {
             let grants = allocate(wants, at: now.instant)
             publish(LimitsGrants.key, grants.encoded())
-        } else if published[LimitsGrants.key] != nil {
+        } else if publishedGossipByKey[LimitsGrants.key] != nil {
             var none = LimitsGrants()
             none.isCoordinating = false
             none.term = highestTerm
             publish(LimitsGrants.key, none.encoded())
         }
         publish(LimitsDemand.key, demand(wants).encoded())
-        if !throttles.isEmpty || published[LimitsThrottles.key] != nil {
+        if !throttles.isEmpty || publishedGossipByKey[LimitsThrottles.key] != nil {
             publish(LimitsThrottles.key, throttlesToPublish().encoded())
         }
         return records
     }
 
-    private func demand(_ wants: [UInt64: LimitWant]) -> LimitsDemand {
+    private func demand(_ wants: [UInt64: NodeLimitReport]) -> LimitsDemand {
         var demand = LimitsDemand()
         demand.processStartOrder = processStartOrder
         demand.publishSequence = publishSequence
         demand.usesEqualShare = shareMode != .awaitingCoordinator
-        if shareMode == .following, let followedCoordinator {
+        if shareMode == .followingCoordinator, let followedCoordinator {
             demand.term = followedCoordinator.grants.term
             demand.coordinator = followedCoordinator.name
-            demand.version = followedCoordinator.grants.version
+            demand.appliedGrantsVersion = followedCoordinator.grants.version
         }
-        demand.wants = wants
+        demand.demandByLimit = wants
         return demand
     }
 
     /// This node's demand, use and share for each limit that it recently needed or has a grant for.
-    private mutating func collectOwnDemand(at now: Instant) -> [UInt64: LimitWant] {
-        var wants: [UInt64: LimitWant] = [:]
+    private mutating func collectOwnDemand(at now: Instant) -> [UInt64: NodeLimitReport] {
+        var wants: [UInt64: NodeLimitReport] = [:]
         var spare: [(due: Int, id: UInt64)] = []
         for index in limiters.indices {
             let (due, need) = limiters[index].takeDemand()
             guard knownNodeCount > 1 else { continue }
             let limiter = limiters[index]
-            let rate = limiter.usage.rate(at: now)
+            let rate = limiter.rateMeter.rate(at: now)
             if due > 0 || limiter.openCount > 0 || (limiter.kind == .rate && rate > 0.01) {
                 limiters[index].lastDemandAt = now
             }
             let isRecent = limiter.lastDemandAt.map { now - $0 < .seconds(10) } ?? false
-            guard isRecent || (shareMode == .following && followedCoordinator?.shares[limiter.id] != nil) else {
+            guard isRecent || (shareMode == .followingCoordinator && followedCoordinator?.shares[limiter.id] != nil)
+            else {
                 continue
             }
-            var want = LimitWant(kind: limiter.kind, total: limiter.available)
+            var want = NodeLimitReport(kind: limiter.kind, clusterTotal: limiter.availableShares)
             want.waitingCount = due
             want.largestRefusedAmount = need
             want.share = limiter.share
             switch limiter.kind {
             case .rate:
-                want.use = Int(min(rate * 1000, 1e12))
+                want.currentUsage = Int(min(rate * 1000, 1e12))
                 want.waitingCount = limiter.rateDemand(due: due, at: now)
             case .day:
-                want.day = max(0, limiter.count.day ?? 0)
-                want.use = limiter.count.used
-            case .connections, .transactions: want.use = limiter.openCount
+                want.day = max(0, limiter.dailyUsage.day ?? 0)
+                want.currentUsage = limiter.dailyUsage.used
+            case .connections, .transactions: want.currentUsage = limiter.openCount
             }
             wants[limiter.id] = want
             spare.append((due, limiter.id))
         }
-        guard wants.count > LimitsDemand.maximumWants else { return wants }
+        guard wants.count > LimitsDemand.maximumReportedLimits else { return wants }
         spare.sort { $0.due == $1.due ? $0.id < $1.id : $0.due > $1.due }
-        for (_, id) in spare.dropFirst(LimitsDemand.maximumWants) { wants[id] = nil }
+        for (_, id) in spare.dropFirst(LimitsDemand.maximumReportedLimits) { wants[id] = nil }
         return wants
     }
 
@@ -122,7 +123,7 @@ extension Limits {
         coordinatorVacantSince = nil
     }
 
-    private mutating func allocate(_ wants: [UInt64: LimitWant], at now: Instant) -> LimitsGrants {
+    private mutating func allocate(_ wants: [UInt64: NodeLimitReport], at now: Instant) -> LimitsGrants {
         guard var coordinator else { return LimitsGrants() }
         var members: [LimitsMember] = []
         var heard = 1
@@ -131,16 +132,16 @@ extension Limits {
             if name == me {
                 member.acknowledgedVersion = coordinator.version
                 member.usesEqualShare = shareMode != .awaitingCoordinator
-                member.wants = wants
+                member.demandByLimit = wants
             } else {
                 guard let peer = peers[name], now - peer.updatedAt < shareReleaseTimeout else { continue }
                 heard += 1
                 member.isSilent = now - peer.updatedAt >= peerSilenceTimeout
                 member.hasRestarted = peer.hasRestarted
                 member.usesEqualShare = peer.demand.usesEqualShare
-                member.wants = peer.demand.wants
+                member.demandByLimit = peer.demand.demandByLimit
                 if peer.demand.coordinator == me, peer.demand.term == coordinator.term {
-                    member.acknowledgedVersion = peer.demand.version
+                    member.acknowledgedVersion = peer.demand.appliedGrantsVersion
                 }
                 peers[name]?.hasRestarted = false
             }
@@ -152,7 +153,9 @@ extension Limits {
             to: members, known: knownNodeCount, quorum: quorum,
             elsewhere: { id, day in
                 guard let key = keys[id] else { return 0 }
-                return counts[key]?[day]?.reduce(0) { present.contains($1.key) ? $0 : $0 + $1.value.value } ?? 0
+                return dailyUsageRecords[key]?[day]?.reduce(0) {
+                    present.contains($1.key) ? $0 : $0 + $1.value.usageUpperBound
+                } ?? 0
             }, at: now)
         self.coordinator = coordinator
         var grants = coordinator.grants
@@ -226,8 +229,8 @@ extension Limits {
                 self.followedCoordinator?.grants.publishSequence = grants.publishSequence
                 self.followedCoordinator?.heardAt = now
                 coordinatorVacantSince = nil
-                if shareMode == .following {
-                    reviewAt = min(dayEnd ?? .distantFuture, now + grantValidity)
+                if shareMode == .followingCoordinator {
+                    nextShareUpdateAt = min(dayEnd ?? .distantFuture, now + grantValidity)
                 } else {
                     updateShareMode(at: now)
                 }

@@ -1,28 +1,28 @@
 internal import Primitives
 
 /// One node's demand, use and share for one limit.
-struct LimitWant: Hashable, Sendable {
+struct NodeLimitReport: Hashable, Sendable {
     var kind: Limiter.Kind
     /// The cluster-wide total to divide, in the units of `kind`.
-    var total: Int
+    var clusterTotal: Int
     /// For a daily limit, the day that these numbers refer to.
     var day = 0
     /// The number of waiting recipients or messages.
     var waitingCount = 0
     /// The current use: thousandths per second for a rate, today's count for a daily limit, otherwise the number open.
-    var use = 0
+    var currentUsage = 0
     /// The size of the largest transaction that this limit made wait.
     var largestRefusedAmount = 0
     /// The share that the node currently applies.
     var share = 0
 
-    var isActive: Bool { waitingCount > 0 || (kind != .day && use > 0) }
+    var hasDemand: Bool { waitingCount > 0 || (kind != .day && currentUsage > 0) }
 }
 
 /// The gossip record `limits/demand`: a node's demand for each limit, and which version of whose grants the node uses.
 struct LimitsDemand: Hashable, Sendable {
     static let key = "limits/demand"
-    static let maximumWants = 256
+    static let maximumReportedLimits = 256
 
     var processStartOrder: UInt64 = 0
     var publishSequence: UInt64 = 0
@@ -30,22 +30,25 @@ struct LimitsDemand: Hashable, Sendable {
     var usesEqualShare = false
     var term: UInt64 = 0
     var coordinator = ""
-    var version: UInt64 = 0
-    var wants: [UInt64: LimitWant] = [:]
+    var appliedGrantsVersion: UInt64 = 0
+    var demandByLimit: [UInt64: NodeLimitReport] = [:]
 
     func encoded() -> [UInt8] {
-        var writer = ByteWriter(reserving: 64 + wants.count * 28)
+        var writer = ByteWriter(reserving: 64 + demandByLimit.count * 28)
         writer.write(LimitsFormat.version)
         writer.writeVarint(processStartOrder)
         writer.writeVarint(publishSequence)
         writer.write(UInt8(usesEqualShare ? 1 : 0))
         writer.writeVarint(term)
         writer.writeString(coordinator)
-        writer.writeVarint(version)
-        for (id, want) in wants.sorted(by: { $0.key < $1.key }).prefix(LimitsDemand.maximumWants) {
+        writer.writeVarint(appliedGrantsVersion)
+        for (id, want) in demandByLimit.sorted(by: { $0.key < $1.key }).prefix(LimitsDemand.maximumReportedLimits) {
             writer.write(id)
             writer.write(want.kind.rawValue)
-            for number in [want.total, want.day, want.waitingCount, want.use, want.largestRefusedAmount, want.share] {
+            for number in [
+                want.clusterTotal, want.day, want.waitingCount, want.currentUsage, want.largestRefusedAmount,
+                want.share,
+            ] {
                 writer.writeVarint(UInt64(max(0, number)))
             }
         }
@@ -62,16 +65,17 @@ struct LimitsDemand: Hashable, Sendable {
         usesEqualShare = try reader.read(UInt8.self) != 0
         term = try LimitsFormat.readTerm(&reader)
         coordinator = try reader.readText()
-        version = try reader.readVarint()
-        while !reader.isAtEnd, wants.count < LimitsDemand.maximumWants {
+        appliedGrantsVersion = try reader.readVarint()
+        while !reader.isAtEnd, demandByLimit.count < LimitsDemand.maximumReportedLimits {
             let id = try reader.read(UInt64.self)
             let kind = Limiter.Kind(rawValue: try reader.read())
             var numbers: [Int] = []
             for _ in 0..<6 { numbers.append(try LimitsFormat.readNumber(&reader)) }
             // Skip a kind that a newer version added. Its entry has the same length.
             guard let kind else { continue }
-            wants[id] = LimitWant(
-                kind: kind, total: numbers[0], day: numbers[1], waitingCount: numbers[2], use: numbers[3],
+            demandByLimit[id] = NodeLimitReport(
+                kind: kind, clusterTotal: numbers[0], day: numbers[1], waitingCount: numbers[2],
+                currentUsage: numbers[3],
                 largestRefusedAmount: numbers[4],
                 share: numbers[5])
         }
@@ -190,7 +194,7 @@ enum LimitsFormat {
     /// record from using up all term numbers.
     static let highestTerm: UInt64 = 1 << 40
     /// The cap on decoded numbers, which keeps their sums far from overflow.
-    static let highestNumber = 1_000_000_000_000
+    static let maximumDecodedNumber = 1_000_000_000_000
 
     static func checkVersion(_ reader: inout ByteReader) throws(MalformedBytes) {
         guard try reader.read(UInt8.self) == version else { throw MalformedBytes("unsupported version") }
@@ -203,6 +207,6 @@ enum LimitsFormat {
     }
 
     static func readNumber(_ reader: inout ByteReader) throws(MalformedBytes) -> Int {
-        Int(min(try reader.readVarint(), UInt64(highestNumber)))
+        Int(min(try reader.readVarint(), UInt64(maximumDecodedNumber)))
     }
 }

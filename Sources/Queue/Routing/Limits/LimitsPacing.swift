@@ -1,7 +1,7 @@
 package import Primitives
 
 struct ThrottleKey: Hashable, Sendable {
-    var scope: Int
+    var scopeIndex: Int
     /// Nil if the throttling applies to all providers.
     var provider: ProviderID?
 }
@@ -11,7 +11,7 @@ struct RateThrottle: Sendable {
     /// The lowest rate: one recipient in five seconds. Some mail must flow to show that the rate can rise again.
     static let minimumRate = 0.2
 
-    let limiter: Int
+    let limiterIndex: Int
     /// The allowed cluster-wide rate, in recipients per second.
     var allowedRate: Double
     /// The rate at which the upstream started to refuse mail.
@@ -21,7 +21,7 @@ struct RateThrottle: Sendable {
 
     /// Whether the throttling can end. The rate takes half a minute to return to `peak`, and another half to reach 150%
     /// of it.
-    var isOver: Bool { allowedRate >= rateAtRefusal * 1.5 }
+    var hasRecovered: Bool { allowedRate >= rateAtRefusal * 1.5 }
 
     mutating func lower(from used: Double, at now: Instant) {
         rateAtRefusal = max(min(used, allowedRate), RateThrottle.minimumRate)
@@ -46,16 +46,16 @@ extension Limits {
 
     /// Halves the cluster's rate after a rate-limit reply. A nil provider throttles all of the upstream's mail.
     package mutating func recordRateLimitReply(upstream: Int, provider: ProviderID?, at now: Instant) {
-        var key = ThrottleKey(scope: scopeIndexByUpstream[upstream], provider: provider)
+        var key = ThrottleKey(scopeIndex: scopeIndexByUpstream[upstream], provider: provider)
         if throttles[key] == nil, throttles.count >= Limits.maximumThrottles { key.provider = nil }
         guard var pace = throttles[key] else {
             // The other nodes' rates are not known yet, so assume that each sends as much as this node.
             let used: Double
             if let provider = key.provider {
                 let pair = findOrCreatePair(upstream, provider, at: now)
-                used = pairs[pair].usage.peak(at: now) * Double(max(1, liveNodeNames.count))
+                used = upstreamProviderPairs[pair].rateMeter.peakRate(at: now) * Double(max(1, liveNodeNames.count))
             } else {
-                used = scopes[key.scope].usage.peak(at: now) * Double(max(1, liveNodeNames.count))
+                used = scopes[key.scopeIndex].rateMeter.peakRate(at: now) * Double(max(1, liveNodeNames.count))
             }
             beginThrottle(
                 key, ceiling: max(RateThrottle.minimumRate, used / 2), peak: max(RateThrottle.minimumRate, used),
@@ -63,55 +63,57 @@ extension Limits {
             return
         }
         guard now - pace.loweredAt >= Limits.reductionInterval else { return }
-        pace.lower(from: clusterUse(of: pace.limiter, at: now), at: now)
+        pace.lower(from: clusterUse(of: pace.limiterIndex, at: now), at: now)
         throttles[key] = pace
-        limiters[pace.limiter].limit = pace.allowedRate
-        applyShare(pace.limiter, at: now)
+        limiters[pace.limiterIndex].limit = pace.allowedRate
+        applyShare(pace.limiterIndex, at: now)
     }
 
     package mutating func recordSuccess(upstream: Int, provider: ProviderID, at now: Instant) {
         guard !throttles.isEmpty else { return }
-        raise(ThrottleKey(scope: scopeIndexByUpstream[upstream], provider: nil), at: now)
-        raise(ThrottleKey(scope: scopeIndexByUpstream[upstream], provider: provider), at: now)
+        raiseThrottledRate(ThrottleKey(scopeIndex: scopeIndexByUpstream[upstream], provider: nil), at: now)
+        raiseThrottledRate(ThrottleKey(scopeIndex: scopeIndexByUpstream[upstream], provider: provider), at: now)
     }
 
-    private mutating func raise(_ key: ThrottleKey, at now: Instant) {
+    private mutating func raiseThrottledRate(_ key: ThrottleKey, at now: Instant) {
         guard var pace = throttles[key], now - pace.raisedAt >= .milliseconds(250) else { return }
         pace.raise(at: now)
-        if pace.isOver { return endThrottle(key, at: now) }
+        if pace.hasRecovered { return endThrottle(key, at: now) }
         throttles[key] = pace
-        limiters[pace.limiter].limit = pace.allowedRate
-        applyShare(pace.limiter, at: now)
+        limiters[pace.limiterIndex].limit = pace.allowedRate
+        applyShare(pace.limiterIndex, at: now)
     }
 
     mutating func beginThrottle(_ key: ThrottleKey, ceiling: Double, peak: Double, at now: Instant) {
-        let scope = scopes[key.scope]
+        let scope = scopes[key.scopeIndex]
         let owner = key.provider.map { "\(scope.name)@\(name(of: $0))" } ?? scope.name
         let limiter = findOrCreateLimiter("\(owner) pace", .rate, .recipients, period: .seconds(1), limit: ceiling)
         limiters[limiter].limit = ceiling
         limiters[limiter].isThrottle = true
         throttles[key] = RateThrottle(
-            limiter: limiter, allowedRate: ceiling, rateAtRefusal: peak, loweredAt: now, raisedAt: now)
+            limiterIndex: limiter, allowedRate: ceiling, rateAtRefusal: peak, loweredAt: now, raisedAt: now)
         if let provider = key.provider {
-            for member in scope.members {
+            for member in scope.upstreamIndices {
                 let index = findOrCreatePair(member, provider, at: now)
-                if !pairs[index].limiterIndices.contains(limiter) { pairs[index].limiterIndices.append(limiter) }
+                if !upstreamProviderPairs[index].limiterIndices.contains(limiter) {
+                    upstreamProviderPairs[index].limiterIndices.append(limiter)
+                }
             }
         } else if !scope.limiterIndices.contains(limiter) {
-            scopes[key.scope].limiterIndices.append(limiter)
+            scopes[key.scopeIndex].limiterIndices.append(limiter)
         }
-        for member in scope.members { markLimited(member) }
+        for member in scope.upstreamIndices { markLimited(member) }
         applyShare(limiter, at: now)
     }
 
     private mutating func endThrottle(_ key: ThrottleKey, at now: Instant) {
         guard let pace = throttles.removeValue(forKey: key) else { return }
-        scopes[key.scope].limiterIndices.removeAll { $0 == pace.limiter }
-        for member in scopes[key.scope].members {
+        scopes[key.scopeIndex].limiterIndices.removeAll { $0 == pace.limiterIndex }
+        for member in scopes[key.scopeIndex].upstreamIndices {
             markLimited(member)
             guard let provider = key.provider else { continue }
             let index = findOrCreatePair(member, provider, at: now)
-            pairs[index].limiterIndices.removeAll { $0 == pace.limiter }
+            upstreamProviderPairs[index].limiterIndices.removeAll { $0 == pace.limiterIndex }
         }
     }
 
@@ -120,12 +122,12 @@ extension Limits {
     func throttlesToPublish() -> LimitsThrottles {
         var published = LimitsThrottles()
         let sorted = throttles.sorted {
-            ($0.key.scope, $0.key.provider?.number ?? .max) < ($1.key.scope, $1.key.provider?.number ?? .max)
+            ($0.key.scopeIndex, $0.key.provider?.number ?? .max) < ($1.key.scopeIndex, $1.key.provider?.number ?? .max)
         }
         for (key, pace) in sorted.prefix(LimitsThrottles.maximumEntries) {
             published.entries.append(
                 LimitsThrottles.Entry(
-                    scope: scopes[key.scope].name, provider: key.provider.map { name(of: $0) },
+                    scope: scopes[key.scopeIndex].name, provider: key.provider.map { name(of: $0) },
                     allowedRate: Int(min(pace.allowedRate * 1000, 1e12)),
                     rateAtRefusal: Int(min(pace.rateAtRefusal * 1000, 1e12))))
         }
@@ -145,12 +147,12 @@ extension Limits {
             else { continue }
             let provider = entry.provider.flatMap { self.provider(named: $0) }
             guard entry.provider == nil || provider != nil else { continue }
-            lower(ThrottleKey(scope: scope, provider: provider), to: entry, at: now)
+            lowerThrottledRate(ThrottleKey(scopeIndex: scope, provider: provider), to: entry, at: now)
         }
         peers[node] = peer
     }
 
-    private mutating func lower(_ key: ThrottleKey, to entry: LimitsThrottles.Entry, at now: Instant) {
+    private mutating func lowerThrottledRate(_ key: ThrottleKey, to entry: LimitsThrottles.Entry, at now: Instant) {
         let ceiling = max(RateThrottle.minimumRate, Double(entry.allowedRate) / 1000)
         guard var pace = throttles[key] else {
             guard throttles.count < Limits.maximumThrottles else { return }
@@ -162,7 +164,7 @@ extension Limits {
         pace.loweredAt = now
         pace.raisedAt = now
         throttles[key] = pace
-        limiters[pace.limiter].limit = ceiling
-        applyShare(pace.limiter, at: now)
+        limiters[pace.limiterIndex].limit = ceiling
+        applyShare(pace.limiterIndex, at: now)
     }
 }

@@ -11,21 +11,21 @@ extension Limits {
         else { return budgetLimiterIndices.append(nil) }
         let key = "\(upstream.name) budget"
         budgetLimiterIndices.append(
-            findOrCreateLimiter(key, .day, price.counted, period: .days(1), limit: price.count(for: budget)))
+            findOrCreateLimiter(key, .day, price.counted, period: .days(1), limit: price.unitCount(for: budget)))
     }
 
     /// Returns the rejected part of a transaction to the budget, because only accepted mail costs money.
     package mutating func refundBudget(upstream: Int, recipients: Int, accepted: @autoclosure () -> Int) {
         guard let index = budgetLimiterIndices[upstream] else { return }
         let accepted = accepted()
-        let paid = accepted > 0 ? limiters[index].amount(accepted) : 0
-        limiters[index].giveBack(limiters[index].amount(recipients) - paid)
+        let paid = accepted > 0 ? limiters[index].chargedAmount(accepted) : 0
+        limiters[index].giveBack(limiters[index].chargedAmount(recipients) - paid)
     }
 
     /// Whether a rolling 24-hour limit is used up. Unlike a daily limit, it does not reset at midnight.
     package func isRollingQuotaSpent(upstream: Int, provider: ProviderID) -> Bool {
         (scopes[scopeIndexByUpstream[upstream]].limiterIndices
-            + pairs[Limits.pairIndex(upstream, provider)].limiterIndices)
+            + upstreamProviderPairs[Limits.pairIndex(upstream, provider)].limiterIndices)
             .contains { limiters[$0].isRolling && isDailyLimitExhausted($0) }
     }
 
@@ -33,33 +33,33 @@ extension Limits {
     fileprivate func isQuotaExhausted(upstream: Int, provider: ProviderID, recipients: Int, reserve: Double) -> Bool {
         func isExhausted(_ index: Int) -> Bool {
             guard limiters[index].kind == .day else { return false }
-            let (total, used) = (limiters[index].total, limiters[index].count.used)
+            let (total, used) = (limiters[index].totalShares, limiters[index].dailyUsage.used)
             let usable = total - Int(Double(total) * reserve)
-            let needed = used + min(limiters[index].amount(recipients), max(1, usable))
+            let needed = used + min(limiters[index].chargedAmount(recipients), max(1, usable))
             guard usable < total else {
-                return limiters[index].count.day != nil && needed + limiters[index].usageElsewhere > total
+                return limiters[index].dailyUsage.day != nil && needed + limiters[index].usageElsewhere > total
                     && needed > limiters[index].share
             }
             // `elsewhere` includes the other nodes' known reservations. Also allow for reservations still in transit (`mayConflictWithPeer`).
             let unseen =
-                limiters[index].count.mayConflictWithPeer
+                limiters[index].dailyUsage.mayConflictWithPeer
                 ? (liveNodeNames.count - 1) * limiters[index].largestReservation : 0
             return needed + limiters[index].usageElsewhere + unseen > usable
         }
         return scopes[scopeIndexByUpstream[upstream]].limiterIndices.contains(where: isExhausted)
             || budgetLimiterIndices[upstream].map(isExhausted) == true
-            || pairs[Limits.pairIndex(upstream, provider)].limiterIndices.contains(where: isExhausted)
+            || upstreamProviderPairs[Limits.pairIndex(upstream, provider)].limiterIndices.contains(where: isExhausted)
     }
 }
 
 extension Router {
     /// Sets each budget's limit for today, which depends on what earlier days of the month have cost.
-    package mutating func planBudgets(at now: Now) {
+    package mutating func updateDailyBudgetLimits(at now: Now) {
         for upstream in limits.budgetLimiterIndices.indices {
             guard let index = limits.budgetLimiterIndices[upstream], let price = upstreams[upstream].price,
-                let allowance = cost.allowance(upstream: upstream, at: now)
+                let allowance = cost.spendingLimitToday(upstream: upstream, at: now)
             else { continue }
-            limits.limiters[index].limit = price.count(for: allowance)
+            limits.limiters[index].limit = price.unitCount(for: allowance)
             limits.applyShare(index, at: now.instant)
         }
     }
@@ -67,7 +67,7 @@ extension Router {
     /// Whether the cluster has used up a quota that this transaction needs, so that waiting at this upstream is pointless.
     /// Mail with a negative priority may not use the upstream's `quotaReserve`.
     package func isQuotaExhausted(upstream: Int, provider: ProviderID, recipients: Int, priority: Int8) -> Bool {
-        guard limits.isLimited[upstream] else { return false }
+        guard limits.hasLimitsByUpstream[upstream] else { return false }
         let reserve = priority < 0 ? upstreams[upstream].quotaReserve : 0
         return limits.isQuotaExhausted(upstream: upstream, provider: provider, recipients: recipients, reserve: reserve)
             || cost.exhaustedBudget(upstream: upstream) != nil
@@ -76,5 +76,5 @@ extension Router {
 
 extension Price {
     /// How many messages or recipients it takes to spend `amount`, rounded up. Subtracting 1e-6 absorbs floating-point error.
-    fileprivate func count(for amount: Double) -> Double { max(0, (amount / each - 1e-6).rounded(.up)) }
+    fileprivate func unitCount(for amount: Double) -> Double { max(0, (amount / each - 1e-6).rounded(.up)) }
 }

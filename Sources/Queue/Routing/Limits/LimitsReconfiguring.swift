@@ -9,7 +9,7 @@ extension Limits {
         self = Limits(
             upstreams: upstreams, me: before.me, processStartOrder: before.processStartOrder,
             providers: providers.merging(before.providerNumbers) { new, _ in new })
-        carryOverExchange(of: before)
+        carryOverGossipState(of: before)
         carryOverRecords(of: before)
         for upstream in before.openConnectionsByUpstream.indices {
             openConnectionsByUpstream[upstream] = before.openConnectionsByUpstream[upstream]
@@ -18,33 +18,33 @@ extension Limits {
         }
         for scope in scopes.indices {
             guard let same = before.scopes.first(where: { $0.name == scopes[scope].name }) else { continue }
-            scopes[scope].usage = same.usage
+            scopes[scope].rateMeter = same.rateMeter
         }
         // Recreate the pairs that were in use, because they may have transactions in flight.
-        for place in before.pairs.indices where before.pairs[place].isInitialized {
+        for place in before.upstreamProviderPairs.indices where before.upstreamProviderPairs[place].isInitialized {
             let provider = ProviderID(number: UInt16(place % Limits.maximumProviders))
             let pair = findOrCreatePair(place / Limits.maximumProviders, provider, at: now)
-            pairs[pair].usage = before.pairs[place].usage
+            upstreamProviderPairs[pair].rateMeter = before.upstreamProviderPairs[place].rateMeter
         }
         carryOverThrottles(of: before, at: now)
         for index in limiters.indices {
-            if let same = before.limiterOfKey[limiters[index].key] {
+            if let same = before.limiterIndexByKey[limiters[index].key] {
                 limiters[index].inheritState(before.limiters[same])
             }
-            if limiters[index].kind == .day, limiters[index].count.day == nil, let clock {
-                beginCount(of: index, day: clock.day)
+            if limiters[index].kind == .day, limiters[index].dailyUsage.day == nil, let wallClockState {
+                loadDailyUsage(of: index, day: wallClockState.day)
             }
         }
         for scope in scopes {
-            limiters[scope.connectionLimiterIndex].openCount = scope.members.reduce(0) {
+            limiters[scope.connectionLimiterIndex].openCount = scope.upstreamIndices.reduce(0) {
                 $0 + openConnectionsByUpstream[$1]
             }
         }
-        planWarmups(at: now)
+        updateWarmupLimits(at: now)
         // Keep the cached equal shares. Dividing the remaining quota again would give this node more than its equal share.
         for (same, equalShare) in before.dailyEqualShares {
-            guard let index = limiterOfKey[before.limiters[same].key],
-                limiters[index].total == before.limiters[same].total
+            guard let index = limiterIndexByKey[before.limiters[same].key],
+                limiters[index].totalShares == before.limiters[same].totalShares
             else { continue }
             dailyEqualShares[index] = equalShare
         }
@@ -52,7 +52,7 @@ extension Limits {
         updateShareMode(at: now)
     }
 
-    private mutating func carryOverExchange(of before: Limits) {
+    private mutating func carryOverGossipState(of before: Limits) {
         (liveNodeNames, knownNodeCount, shareMode, peers) = (
             before.liveNodeNames, before.knownNodeCount, before.shareMode, before.peers
         )
@@ -62,19 +62,23 @@ extension Limits {
         (coordinatorVacantSince, coordinatorWaitDeadline) = (
             before.coordinatorVacantSince, before.coordinatorWaitDeadline
         )
-        (publishSequence, published, quorum) = (before.publishSequence, before.published, before.quorum)
+        (publishSequence, publishedGossipByKey, quorum) = (
+            before.publishSequence, before.publishedGossipByKey, before.quorum
+        )
     }
 
     private mutating func carryOverRecords(of before: Limits) {
-        (counts, clock, startedAt) = (before.counts, before.clock, before.startedAt)
-        (warmupStarts, warmupsWritten) = (before.warmupStarts, before.warmupsWritten)
+        (dailyUsageRecords, wallClockState, startedAt) = (
+            before.dailyUsageRecords, before.wallClockState, before.startedAt
+        )
+        (warmupStartDays, warmupsWritten) = (before.warmupStartDays, before.warmupsWritten)
     }
 
     private mutating func carryOverThrottles(of before: Limits, at now: Instant) {
         for (key, pace) in before.throttles {
-            let name = before.scopes[key.scope].name
+            let name = before.scopes[key.scopeIndex].name
             guard let scope = scopes.firstIndex(where: { $0.name == name }) else { continue }
-            let same = ThrottleKey(scope: scope, provider: key.provider)
+            let same = ThrottleKey(scopeIndex: scope, provider: key.provider)
             beginThrottle(same, ceiling: pace.allowedRate, peak: pace.rateAtRefusal, at: now)
             throttles[same]?.loweredAt = pace.loweredAt
             throttles[same]?.raisedAt = pace.raisedAt

@@ -6,14 +6,14 @@ extension Limits {
     ///
     /// - Parameter isPaced: See `reserve`.
     package func headroom(upstream: Int, provider: ProviderID, isPaced: Bool = true, at now: Instant) -> Double {
-        guard isLimited[upstream] else { return 1 }
+        guard hasLimitsByUpstream[upstream] else { return 1 }
         let scope = scopeIndexByUpstream[upstream]
         let pair = Limits.pairIndex(upstream, provider)
         var headroom = 1.0
         for index in scopes[scope].limiterIndices where isPaced || !limiters[index].isThrottle {
             headroom = min(headroom, limiters[index].remainingFraction(at: now))
         }
-        for index in pairs[pair].limiterIndices where isPaced || !limiters[index].isThrottle {
+        for index in upstreamProviderPairs[pair].limiterIndices where isPaced || !limiters[index].isThrottle {
             headroom = min(headroom, limiters[index].remainingFraction(at: now))
         }
         return headroom
@@ -36,7 +36,8 @@ extension Limits {
     private func limiterIndices(of upstream: Int) -> [Int] {
         let scope = scopes[scopeIndexByUpstream[upstream]]
         var indices = [scope.connectionLimiterIndex] + scope.limiterIndices
-        for pair in pairs[upstream * Limits.maximumProviders..<(upstream + 1) * Limits.maximumProviders] {
+        for pair in upstreamProviderPairs[upstream * Limits.maximumProviders..<(upstream + 1) * Limits.maximumProviders]
+        {
             for index in pair.limiterIndices where !indices.contains(index) { indices.append(index) }
         }
         return indices
@@ -52,11 +53,11 @@ extension Limits {
     /// open.
     func clusterUse(of index: Int, at now: Instant) -> Double {
         let limiter = limiters[index]
-        if limiter.kind == .day { return Double(limiter.count.used + limiter.usageElsewhere) }
-        var use = limiter.kind == .rate ? limiter.usage.rate(at: now) : Double(limiter.openCount)
+        if limiter.kind == .day { return Double(limiter.dailyUsage.used + limiter.usageElsewhere) }
+        var use = limiter.kind == .rate ? limiter.rateMeter.rate(at: now) : Double(limiter.openCount)
         for name in liveNodeNames where name != me {
-            guard let want = peers[name]?.demand.wants[limiter.id] else { continue }
-            use += limiter.kind == .rate ? Double(want.use) / 1000 : Double(want.use)
+            guard let want = peers[name]?.demand.demandByLimit[limiter.id] else { continue }
+            use += limiter.kind == .rate ? Double(want.currentUsage) / 1000 : Double(want.currentUsage)
         }
         return use
     }
@@ -70,10 +71,10 @@ extension Limiter {
         switch kind {
         case .rate:
             guard bucket.hasToken(within: 1, at: now) else { return 0 }
-            return min(1, max(Limiter.minimumHeadroom, 1 - usage.rate(at: now) / bucket.rate))
+            return min(1, max(Limiter.minimumHeadroom, 1 - rateMeter.rate(at: now) / bucket.rate))
         case .day:
-            guard count.used < share else { return 0 }
-            return min(1, max(Limiter.minimumHeadroom, 1 - Double(count.used + usageElsewhere) / max(1, limit)))
+            guard dailyUsage.used < share else { return 0 }
+            return min(1, max(Limiter.minimumHeadroom, 1 - Double(dailyUsage.used + usageElsewhere) / max(1, limit)))
         case .transactions: return openCount < share ? 1 : 0
         case .connections: return 1
         }

@@ -9,7 +9,7 @@ enum ShareMode: Hashable, Sendable {
     /// There is no coordinator, or the node sees no majority. Every known node has an equal share.
     case equalShare
     /// The node applies the coordinator's grants, and has an equal share of limits without a grant.
-    case following
+    case followingCoordinator
 }
 
 struct FollowedCoordinator: Sendable {
@@ -43,7 +43,7 @@ struct LimitsPeer: Sendable {
 
 extension Limits {
     /// The waits for gossip below assume the default heartbeat. With a slower one, they would take every peer for silent.
-    var heartbeatScaleFactor: Double { max(1, heartbeat.inSeconds / 0.25) }
+    var heartbeatScaleFactor: Double { max(1, heartbeatInterval.inSeconds / 0.25) }
 
     /// Grants stay valid for this long after the coordinator's last update. A new coordinator is elected sooner.
     var grantValidity: Duration { .milliseconds(1500) * heartbeatScaleFactor }
@@ -56,7 +56,7 @@ extension Limits {
     var peerSilenceTimeout: Duration { .milliseconds(800) * heartbeatScaleFactor }
     var shareReleaseTimeout: Duration { .milliseconds(1400) * heartbeatScaleFactor }
     /// How long a node that has started or lost its coordinator waits for one before it falls back to equal shares.
-    static let settlingTime = Duration.seconds(2)
+    static let coordinatorWaitTimeout = Duration.seconds(2)
 
     package var isAlone: Bool { knownNodeCount == 1 }
     var hasMajority: Bool { liveNodeNames.count * 2 > knownNodeCount }
@@ -74,7 +74,7 @@ extension Limits {
         self.liveNodeNames = alive
         self.knownNodeCount = known
         if known > 1, coordinatorWaitDeadline == nil || (hasMajority && !hadMajority) {
-            coordinatorWaitDeadline = now + Limits.settlingTime
+            coordinatorWaitDeadline = now + Limits.coordinatorWaitTimeout
         }
         if let followedCoordinator, !alive.contains(followedCoordinator.name), coordinatorVacantSince == nil {
             coordinatorVacantSince = now
@@ -91,24 +91,24 @@ extension Limits {
     /// The next time at which the passing of time alone can change the shares. It is never in the past, because the next mutating
     /// call performs an overdue `updateShareMode` anyway.
     package func nextDeadline(at now: Instant) -> Instant? {
-        if reviewAt == .distantFuture { return nil }
-        return reviewAt > now ? reviewAt : now + Limits.retryInterval
+        if nextShareUpdateAt == .distantFuture { return nil }
+        return nextShareUpdateAt > now ? nextShareUpdateAt : now + Limits.retryInterval
     }
 
     /// Applies the changes that depend on time alone: a new day, expired grants, the end of the wait for a coordinator.
     mutating func updateShareMode(at now: Instant) {
         rollOverDay(at: now)
         let (shareMode, until) = shareMode(at: now)
-        if self.shareMode == .following, shareMode == .equalShare || shareMode == .awaitingCoordinator {
+        if self.shareMode == .followingCoordinator, shareMode == .equalShare || shareMode == .awaitingCoordinator {
             // The coordinator is lost, and its successor may have granted this node's shares to others.
-            coordinatorWaitDeadline = max(coordinatorWaitDeadline ?? now, now + Limits.settlingTime)
+            coordinatorWaitDeadline = max(coordinatorWaitDeadline ?? now, now + Limits.coordinatorWaitTimeout)
             self.shareMode = .awaitingCoordinator
         } else {
             self.shareMode = shareMode
         }
-        reviewAt = min(until ?? .distantFuture, dayEnd ?? .distantFuture)
+        nextShareUpdateAt = min(until ?? .distantFuture, dayEnd ?? .distantFuture)
         if self.shareMode == .awaitingCoordinator, let coordinatorWaitDeadline {
-            reviewAt = min(reviewAt, coordinatorWaitDeadline)
+            nextShareUpdateAt = min(nextShareUpdateAt, coordinatorWaitDeadline)
         }
         applyShares(at: now)
     }
@@ -116,7 +116,7 @@ extension Limits {
     private func shareMode(at now: Instant) -> (ShareMode, until: Instant?) {
         if knownNodeCount == 1 { return (.alone, nil) }
         if let followedCoordinator, now - followedCoordinator.heardAt < grantValidity {
-            return (.following, followedCoordinator.heardAt + grantValidity)
+            return (.followingCoordinator, followedCoordinator.heardAt + grantValidity)
         }
         if let coordinatorWaitDeadline, now < coordinatorWaitDeadline {
             return (.awaitingCoordinator, coordinatorWaitDeadline)
@@ -138,10 +138,10 @@ extension Limits {
         let limiter = limiters[index]
         if limiter.kind == .day { return dayShare(index) }
         switch shareMode {
-        case .alone: return limiter.total
+        case .alone: return limiter.totalShares
         case .awaitingCoordinator: return 0
         case .equalShare: return limiter.equalShare(known: knownNodeCount)
-        case .following:
+        case .followingCoordinator:
             return followedCoordinator?.shares[limiter.id]?.share ?? limiter.equalShare(known: knownNodeCount)
         }
     }
@@ -149,11 +149,11 @@ extension Limits {
     /// This node's share of a daily limit: the value that its own count may reach today.
     private mutating func dayShare(_ index: Int) -> Int {
         let limiter = limiters[index]
-        guard let day = limiter.count.day else { return 0 }
+        guard let day = limiter.dailyUsage.day else { return 0 }
         switch shareMode {
-        case .alone: return max(0, limiter.total - limiter.usageElsewhere)
-        case .awaitingCoordinator: return limiter.count.used
-        case .following:
+        case .alone: return max(0, limiter.totalShares - limiter.usageElsewhere)
+        case .awaitingCoordinator: return limiter.dailyUsage.used
+        case .followingCoordinator:
             if let granted = followedCoordinator?.shares[limiter.id], granted.day == day {
                 dailyEqualShares[index] = nil
                 return granted.share
@@ -161,9 +161,9 @@ extension Limits {
         case .equalShare: break
         }
         // Cache the equal share. If it were recomputed from the remaining quota, it would grow with this node's own use.
-        if let equalShare = dailyEqualShares[index], equalShare <= limiter.total { return equalShare }
-        let left = max(0, limiter.total - limiter.usageElsewhere - limiter.count.used)
-        let equalShare = limiter.count.used + left / max(1, knownNodeCount)
+        if let equalShare = dailyEqualShares[index], equalShare <= limiter.totalShares { return equalShare }
+        let left = max(0, limiter.totalShares - limiter.usageElsewhere - limiter.dailyUsage.used)
+        let equalShare = limiter.dailyUsage.used + left / max(1, knownNodeCount)
         dailyEqualShares[index] = equalShare
         return equalShare
     }
@@ -171,6 +171,6 @@ extension Limits {
     /// Whether the whole cluster has used up the daily limit.
     func isDailyLimitExhausted(_ index: Int) -> Bool {
         let limiter = limiters[index]
-        return limiter.count.day != nil && limiter.count.used + limiter.usageElsewhere >= limiter.total
+        return limiter.dailyUsage.day != nil && limiter.dailyUsage.used + limiter.usageElsewhere >= limiter.totalShares
     }
 }

@@ -5,7 +5,7 @@ package import Primitives
 /// Any node may receive the report on mail that another node sent, so the nodes gossip their counts. The resulting `State` is
 /// stored in a cluster record, and so survives restarts.
 package struct ConfirmationWatch: Sendable {
-    package struct Silence: Hashable, Sendable {
+    package struct ReportOutage: Hashable, Sendable {
         package var start: WallTime
         package var end: WallTime?
         /// The sender and the domain that all unanswered transactions had in common. Only such mail moves.
@@ -25,14 +25,16 @@ package struct ConfirmationWatch: Sendable {
         /// The 90th percentile of the delay until a confirmation arrives; nil unless the upstream reports on most of its mail.
         package var usualReportDelay: Duration?
         /// The current or most recent period in which the upstream's reports were missing.
-        package var silence: Silence?
+        package var silence: ReportOutage?
 
         package init() {}
 
         package var isSilent: Bool { silence != nil && silence?.end == nil }
         package var isWhollySilent: Bool { isSilent && silence?.isDomainSpecific == false }
 
-        func covers(_ mail: MailKey) -> Bool { covers(Scope(sender: mail.sender, destination: mail.domain)) }
+        func covers(_ mail: SenderDestinationKey) -> Bool {
+            covers(Scope(sender: mail.senderHash, destination: mail.domainHash))
+        }
         fileprivate func covers(_ scope: Scope) -> Bool { isSilent && silence?.scope.contains(scope) == true }
 
         /// A report is overdue after this time.
@@ -53,23 +55,25 @@ package struct ConfirmationWatch: Sendable {
     }
 
     /// Recognises the reports on mail that a silence covers. A report does not name the sender, but has the time of the 250.
-    private struct CoveredMail {
+    private struct OutageMailSample {
         private var firstUncoveredAt: WallTime?
         /// A sample of the covered mail since then.
-        private var times: [WallTime] = []
+        private var acceptanceTimes: [WallTime] = []
 
         mutating func add(_ time: WallTime, isCovered: Bool, limit: Duration) {
             guard isCovered else { return firstUncoveredAt = firstUncoveredAt ?? time }
-            guard times.last.map({ time < $0 || time - $0 >= limit / 16 }) ?? true else { return }
-            times = times.suffix(63) + [time]
+            guard acceptanceTimes.last.map({ time < $0 || time - $0 >= limit / 16 }) ?? true else { return }
+            acceptanceTimes = acceptanceTimes.suffix(63) + [time]
         }
 
-        func contains(_ time: WallTime) -> Bool { firstUncoveredAt.map { time < $0 } ?? true || times.contains(time) }
+        func contains(_ time: WallTime) -> Bool {
+            firstUncoveredAt.map { time < $0 } ?? true || acceptanceTimes.contains(time)
+        }
     }
 
     /// The upstream counts as silent once the reports for this many consecutive transactions are overdue.
     private static let overdueCountForSilence = 5
-    private static let sampleCounts = 10...64
+    private static let delaySampleCountRange = 10...64
     private static let minimumReportedShare = 0.75
     /// Gossip about an accepted transaction can arrive this much later than the upstream's report on it.
     private static let gossipDelay = Duration.seconds(2)
@@ -80,74 +84,78 @@ package struct ConfirmationWatch: Sendable {
     private var changedAt: Instant?
     /// The accepted transactions and the reports that this node (`ownCounts`) and each peer have counted since they started.
     private var ownCounts = (accepted: UInt64(0), reported: UInt64(0))
-    private var senders = Streak()
-    private var domains = Streak()
+    private var senderStreak = Streak()
+    private var domainStreak = Streak()
     /// What all counted transactions have in common.
     private var commonScope: Scope?
-    private var peers: [String: (accepted: UInt64, reported: UInt64)] = [:]
+    private var peerCounts: [String: (accepted: UInt64, reported: UInt64)] = [:]
     /// The cluster's counts of accepted transactions and of reports. Both are halved when the reports exceed 1,000.
-    private var recent = (accepted: 0.0, reported: 0.0)
+    private var recentClusterCounts = (accepted: 0.0, reported: 0.0)
     /// The first `overdueCountForSilence` transactions that the upstream accepted after its last report, apart from those that a silence covers.
-    private var unanswered: [(at: Now, scope: Scope)] = []
+    private var unreportedTransactions: [(at: Now, scope: Scope)] = []
     private var lastReport: Instant?
     private var lastAccepted: Instant?
-    private var covered = CoveredMail()
+    private var outageMailSample = OutageMailSample()
     private var hasResumed = false
-    private var delays = Deque<Duration>()
+    private var reportDelays = Deque<Duration>()
 
     package init() {}
 
     // MARK: Counting
 
     /// The upstream has accepted a transaction.
-    package mutating func recordAccepted(_ mail: MailKey, at now: Now) {
+    package mutating func recordAccepted(_ mail: SenderDestinationKey, at now: Now) {
         ownCounts.accepted += 1
-        if state.isSilent { covered.add(now.wall, isCovered: state.covers(mail), limit: state.reportTimeout) }
-        senders.add(mail.sender)
-        domains.add(mail.domain)
-        countAccepted(1, Scope(sender: mail.sender, destination: mail.domain), at: now)
+        if state.isSilent { outageMailSample.add(now.wall, isCovered: state.covers(mail), limit: state.reportTimeout) }
+        senderStreak.add(mail.senderHash)
+        domainStreak.add(mail.domainHash)
+        countAccepted(1, Scope(sender: mail.senderHash, destination: mail.domainHash), at: now)
     }
 
     /// The upstream has reported on mail that it accepted at `sent`.
     package mutating func recordReport(domain: UInt64, sent: WallTime, isConfirmation: Bool, at now: Now) {
         let delay = max(.zero, now.wall - sent)
         if isConfirmation {
-            delays.append(min(delay, state.reportTimeout))
-            if delays.count > ConfirmationWatch.sampleCounts.upperBound { _ = delays.popFirst() }
+            reportDelays.append(min(delay, state.reportTimeout))
+            if reportDelays.count > ConfirmationWatch.delaySampleCountRange.upperBound { _ = reportDelays.popFirst() }
         }
         // Reports on older mail do not show that new mail is delivered: even a suspended account still sends them.
         guard delay <= state.reportTimeout || state.silence?.contains(sent) == true else { return }
         ownCounts.reported += 1
         countReported(1, at: now.instant)
         guard state.isSilent, let silence = state.silence else { return }
-        if silence.isDomainSpecific ? silence.concerns(domain: domain) : covered.contains(sent) { hasResumed = true }
+        if silence.isDomainSpecific ? silence.concerns(domain: domain) : outageMailSample.contains(sent) {
+            hasResumed = true
+        }
     }
 
     private mutating func countAccepted(_ count: UInt64, _ scope: Scope, at now: Now) {
-        recent.accepted += Double(count)
+        recentClusterCounts.accepted += Double(count)
         commonScope = commonScope?.widened(toContain: scope) ?? scope
         guard !state.covers(scope) else { return lastAccepted = now.instant }
         guard lastReport.map({ now.instant - $0 > ConfirmationWatch.gossipDelay }) ?? true else { return }
-        unanswered += repeatElement(
+        unreportedTransactions += repeatElement(
             (at: now, scope: scope),
-            count: min(Int(clamping: count), ConfirmationWatch.overdueCountForSilence - unanswered.count))
+            count: min(Int(clamping: count), ConfirmationWatch.overdueCountForSilence - unreportedTransactions.count))
     }
 
     private mutating func countReported(_ count: UInt64, at now: Instant) {
-        (unanswered, lastReport) = ([], now)
-        recent.reported += Double(count)
-        if recent.reported > 1000 { recent = (recent.accepted / 2, recent.reported / 2) }
+        (unreportedTransactions, lastReport) = ([], now)
+        recentClusterCounts.reported += Double(count)
+        if recentClusterCounts.reported > 1000 {
+            recentClusterCounts = (recentClusterCounts.accepted / 2, recentClusterCounts.reported / 2)
+        }
     }
 
     // MARK: Conclusions
 
     /// Re-evaluates the state. Returns the new state for the caller to store, or nil if it is unchanged.
-    package func review(at now: Now) -> State? {
+    package func reevaluateState(at now: Now) -> State? {
         var new = state
         if state.isSilent, hasResumed {
             new.silence?.end = now.wall
-        } else if state.usualReportDelay != nil, isUnanswered(for: state.reportTimeout, at: now.instant) {
-            new.silence = silenceOfUnanswered
+        } else if state.usualReportDelay != nil, areReportsMissing(for: state.reportTimeout, at: now.instant) {
+            new.silence = outageForUnreportedMail
         } else if !state.isSilent, let measuredReportDelay {
             if let usual = state.usualReportDelay {
                 // Adapt slowly, or a backlog of late reports would become the norm.
@@ -155,36 +163,38 @@ package struct ConfirmationWatch: Sendable {
                 if isDue, measuredReportDelay > usual * 1.5 || measuredReportDelay < usual / 1.5 {
                     new.usualReportDelay = measuredReportDelay
                 }
-            } else if recent.reported >= recent.accepted * ConfirmationWatch.minimumReportedShare {
+            } else if recentClusterCounts.reported >= recentClusterCounts.accepted
+                * ConfirmationWatch.minimumReportedShare
+            {
                 new.usualReportDelay = measuredReportDelay
             }
         }
         return new == state ? nil : new
     }
 
-    private var silenceOfUnanswered: Silence {
+    private var outageForUnreportedMail: ReportOutage {
         // Backdate the start: reports on earlier mail may have kept arriving after the first message was lost.
-        var silence = Silence(start: unanswered[0].at.wall + (.zero - state.reportTimeout))
-        silence.scope = unanswered[0].scope
+        var silence = ReportOutage(start: unreportedTransactions[0].at.wall + (.zero - state.reportTimeout))
+        silence.scope = unreportedTransactions[0].scope
         // Without a report in between, this is the same silence, and it concerns more mail than it seemed to.
         if state.isSilent, let current = state.silence, !hasReportedInSilence { silence = current }
-        silence.scope = unanswered.reduce(silence.scope) { $0.widened(toContain: $1.scope) }
+        silence.scope = unreportedTransactions.reduce(silence.scope) { $0.widened(toContain: $1.scope) }
         silence.isDomainSpecific = silence.scope.destination != 0 && commonScope?.destination == 0
         return silence
     }
 
     /// Whether a report on this mail, which the upstream accepted at `time`, is missing because of the last silence.
-    package func isOverdue(_ mail: MailKey, accepted time: WallTime) -> Bool {
+    package func isOverdue(_ mail: SenderDestinationKey, accepted time: WallTime) -> Bool {
         guard let silence = state.silence, silence.contains(time) else { return false }
-        return hasReportedInSilence ? state.covers(mail) : silence.concerns(domain: mail.domain)
+        return hasReportedInSilence ? state.covers(mail) : silence.concerns(domain: mail.domainHash)
     }
 
     /// Whether the upstream has reported on other mail during the current silence.
     package var hasReportedInSilence: Bool { state.isSilent && lastReport.map { $0 > changedAt ?? $0 } ?? false }
 
     /// Whether reports have been missing for half of the time after which the upstream counts as silent.
-    package func isSuspected(at now: Instant) -> Bool {
-        state.usualReportDelay != nil && isUnanswered(for: state.reportTimeout / 2, at: now)
+    package func isSilenceSuspected(at now: Instant) -> Bool {
+        state.usualReportDelay != nil && areReportsMissing(for: state.reportTimeout / 2, at: now)
     }
 
     /// Whether to send a probe message through a silent upstream. Without probes, its recovery would go unnoticed.
@@ -195,14 +205,15 @@ package struct ConfirmationWatch: Sendable {
     /// Records that a message was routed to the upstream, which postpones the next probe.
     package mutating func recordProbe(at now: Instant) { lastAccepted = now }
 
-    private func isUnanswered(for time: Duration, at now: Instant) -> Bool {
-        unanswered.count == ConfirmationWatch.overdueCountForSilence
-            && unanswered.allSatisfy { now - $0.at.instant >= time }
+    private func areReportsMissing(for time: Duration, at now: Instant) -> Bool {
+        unreportedTransactions.count == ConfirmationWatch.overdueCountForSilence
+            && unreportedTransactions.allSatisfy { now - $0.at.instant >= time }
     }
 
     private var measuredReportDelay: Duration? {
-        guard ConfirmationWatch.sampleCounts.contains(delays.count) else { return nil }
-        return max(.seconds(1), (0..<delays.count).map { delays[$0] }.sorted()[(delays.count - 1) * 9 / 10])
+        guard ConfirmationWatch.delaySampleCountRange.contains(reportDelays.count) else { return nil }
+        return max(
+            .seconds(1), (0..<reportDelays.count).map { reportDelays[$0] }.sorted()[(reportDelays.count - 1) * 9 / 10])
     }
 
     // MARK: Sharing
@@ -210,11 +221,11 @@ package struct ConfirmationWatch: Sendable {
     package mutating func change(to new: State, at now: Instant) {
         guard new != state else { return }
         if new.silence != state.silence {
-            unanswered = []
+            unreportedTransactions = []
             hasResumed = false
-            covered = CoveredMail()
+            outageMailSample = OutageMailSample()
         }
-        if new.usualReportDelay == nil { (delays, recent) = (Deque(), (0, 0)) }
+        if new.usualReportDelay == nil { (reportDelays, recentClusterCounts) = (Deque(), (0, 0)) }
         (state, changedAt) = (new, now)
     }
 
@@ -226,12 +237,16 @@ package struct ConfirmationWatch: Sendable {
     }
 
     package var encodedCounts: [UInt8] {
-        encode([ownCounts.accepted, ownCounts.reported, senders.value, senders.length, domains.value, domains.length])
+        encode([
+            ownCounts.accepted, ownCounts.reported, senderStreak.value, senderStreak.length, domainStreak.value,
+            domainStreak.length,
+        ])
     }
 
     package mutating func absorb(_ published: [UInt8], from peer: String, at now: Now) {
         // A peer's first counts are only a baseline, because their age is unknown. So are lower counts, which follow a restart.
-        guard let new = decode(2, from: published), let old = peers.updateValue((new[0], new[1]), forKey: peer) else {
+        guard let new = decode(2, from: published), let old = peerCounts.updateValue((new[0], new[1]), forKey: peer)
+        else {
             return
         }
         if new[0] > old.accepted {

@@ -6,10 +6,10 @@ package struct QueueSample {
     package var readyJobCount = 0
     package var waitingJobCount = 0
     /// Whether jobs wait for a limit while throttling has lowered some.
-    package var isPaced = false
+    package var isThrottled = false
     package var connections = 0
     /// How long each stalled connection has waited.
-    package var stalls: [Duration] = []
+    package var stallDurations: [Duration] = []
 
     package init() {}
 }
@@ -27,34 +27,34 @@ package struct CongestionWatch: Sendable {
     var lastThrottled: Instant?
     /// Since when jobs have been waiting without interruption.
     fileprivate var waitingSince: Instant?
-    private var durations = RecentDurations()
+    private var transactionDurations = RecentDurations()
 
-    package var medianTransaction: Duration? { durations.median }
+    package var medianTransaction: Duration? { transactionDurations.median }
 
     mutating func recordTransaction(
         after total: Duration, response: Duration?, isConnectionUsable: Bool, at now: Instant
     ) {
         if let response { responseTimes.add(response, at: now) }
         if isConnectionUsable { stalledFor = nil }
-        durations.record(total, at: now)
+        transactionDurations.record(total, at: now)
         backlog.finishedTransactionCount += 1
     }
 }
 
 extension UpstreamMonitor {
-    /// Jobs leave an impaired upstream after waiting for `congestionDelay`. New jobs then avoid it for `congestionPeriod`.
-    private var congestionDelay: Duration { targetDelay / 5 }
-    private static let congestionPeriod = Duration.seconds(5)
+    /// Jobs leave an impaired upstream after waiting for `maximumWaitWhenCongested`. New jobs then avoid it for `congestionAvoidancePeriod`.
+    private var maximumWaitWhenCongested: Duration { targetDelay / 5 }
+    private static let congestionAvoidancePeriod = Duration.seconds(5)
     /// How long a throttling reply is assumed to be the reason why jobs wait for limits.
     private static let throttlingAttributionPeriod = Duration.minutes(10)
 
     /// The age at which mail must leave a stalled connection, for another upstream to deliver it within `targetDelay`.
-    package var maximumAgeBeforeFailover: Duration { targetDelay - congestionDelay }
+    package var maximumAgeBeforeFailover: Duration { targetDelay - maximumWaitWhenCongested }
 
     /// The wait for a reply after which a connection counts as stalled.
-    package func stallLimit(of upstream: Int) -> Duration {
+    package func stallThreshold(of upstream: Int) -> Duration {
         // A time that makes mail late does not become acceptable by being usual.
-        guard let usual = congestion[upstream].responseTimes.usual, usual < maximumAgeBeforeFailover else {
+        guard let usual = congestion[upstream].responseTimes.baseline, usual < maximumAgeBeforeFailover else {
             return targetDelay / 3
         }
         return min(max(targetDelay / 3, usual * 2), maximumAgeBeforeFailover)
@@ -63,14 +63,17 @@ extension UpstreamMonitor {
     /// Takes the periodic sample of an upstream's queue. Returns true if the upstream is congested.
     ///
     /// - Parameter peers: The upstreams whose speed is comparable.
-    package mutating func review(_ sample: QueueSample, of upstream: Int, peers: [Int], at now: Instant) -> Bool {
+    package mutating func updateCongestion(_ sample: QueueSample, of upstream: Int, peers: [Int], at now: Instant)
+        -> Bool
+    {
         outliers[upstream].expire(at: now)
         congestion[upstream].backlog.sample(
             waiting: sample.waitingJobCount, hasReady: sample.readyJobCount > 0, at: now)
-        congestion[upstream].stalledFor = sample.stalls.count * 2 >= sample.connections ? sample.stalls.max() : nil
+        congestion[upstream].stalledFor =
+            sample.stallDurations.count * 2 >= sample.connections ? sample.stallDurations.max() : nil
         guard !directUpstreams.has(upstream: upstream) else { return false }
         let isThrottled =
-            sample.isPaced
+            sample.isThrottled
             && congestion[upstream].lastThrottled.map { now - $0 < UpstreamMonitor.throttlingAttributionPeriod } == true
         let since = sample.readyJobCount > 0 || isThrottled ? congestion[upstream].waitingSince ?? now : nil
         congestion[upstream].waitingSince = since
@@ -78,20 +81,21 @@ extension UpstreamMonitor {
         guard let since, !authoritativeUpstreams.has(upstream: upstream) || health[upstream].isRefusing else {
             return false
         }
-        let lastAnswer = health[upstream].lastAnswer ?? since
+        let lastAnswer = health[upstream].lastTransactionReplyAt ?? since
         let isHanging =
-            !sample.stalls.isEmpty && now - lastAnswer >= congestionDelay
+            !sample.stallDurations.isEmpty && now - lastAnswer >= maximumWaitWhenCongested
         let isImpaired =
-            isThrottled || isSlow(upstream, among: peers) || now - max(since, lastAnswer) >= stallLimit(of: upstream)
+            isThrottled || isSlow(upstream, among: peers)
+            || now - max(since, lastAnswer) >= stallThreshold(of: upstream)
             || congestion[upstream].stalledFor != nil || health[upstream].isRamping
-        guard isHanging || isImpaired, now - since >= congestionDelay else { return false }
-        congestion[upstream].congestedUntil = now + UpstreamMonitor.congestionPeriod
+        guard isHanging || isImpaired, now - since >= maximumWaitWhenCongested else { return false }
+        congestion[upstream].congestedUntil = now + UpstreamMonitor.congestionAvoidancePeriod
         return true
     }
 
     package func isCongested(_ upstream: Int, at now: Instant) -> Bool { now < congestion[upstream].congestedUntil }
 
     package func isSlow(_ upstream: Int, among peers: [Int]) -> Bool {
-        congestion[upstream].responseTimes.isSlow(among: peers.compactMap { congestion[$0].responseTimes.usual })
+        congestion[upstream].responseTimes.isSlow(among: peers.compactMap { congestion[$0].responseTimes.baseline })
     }
 }

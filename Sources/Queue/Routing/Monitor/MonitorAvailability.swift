@@ -8,7 +8,7 @@ package struct Availability: Hashable, Sendable {
     package var health: Double
     package var reputation: Double
     /// The part of its usual mail, from 0 to 1, that the upstream gets while another has capacity.
-    package var share = 1.0
+    package var trafficFraction = 1.0
     /// Why a factor is 0, or else why `share` is below 1.
     package var reason: Reason?
 }
@@ -17,12 +17,12 @@ extension UpstreamMonitor {
     /// The lowest health factor of a usable upstream, which must still get some mail so that its recovery is noticed.
     private static let minimumHealthFactor = 0.01
 
-    package func availability(of upstream: Int, for mail: MailKey, at now: Instant) -> Availability {
+    package func availability(of upstream: Int, for mail: SenderDestinationKey, at now: Instant) -> Availability {
         var result = Availability(
             health: healthFactor(of: upstream, at: now),
             reputation: reputationFactor(of: upstream, mail.provider, at: now))
         if let (share, reason) = restriction(of: upstream, for: mail, at: now) {
-            result.share = share
+            result.trafficFraction = share
             result.reason = reason
         }
         if result.reputation <= 0 { result.reason = .blocked }
@@ -35,38 +35,42 @@ extension UpstreamMonitor {
     func healthFactor(of upstream: Int, at now: Instant) -> Double {
         // An array subscript would copy the element, and this runs for every upstream and message.
         health.withUnsafeBufferPointer {
-            $0[upstream].isUsable ? max(UpstreamMonitor.minimumHealthFactor, $0[upstream].factor(at: now)) : 0
+            $0[upstream].isUsable ? max(UpstreamMonitor.minimumHealthFactor, $0[upstream].healthFactor(at: now)) : 0
         }
     }
 
     func reputationFactor(of upstream: Int, _ provider: ProviderID, at now: Instant) -> Double {
         authoritativeUpstreams.has(upstream: upstream)
-            ? 1 : reputation.factor(upstream: upstream, provider: provider, at: now)
+            ? 1 : reputation.weightFactor(upstream: upstream, provider: provider, at: now)
     }
 
-    func restriction(of upstream: Int, for mail: MailKey, at now: Instant) -> (
+    func restriction(of upstream: Int, for mail: SenderDestinationKey, at now: Instant) -> (
         share: Double, reason: Availability.Reason
     )? {
         if now < congestion[upstream].congestedUntil { return (0, .congested) }
-        if silentUpstreams != 0, isSilent(upstream, for: mail), !confirmations[upstream].isProbeDue(at: now) {
+        if upstreamsWithOverdueReports != 0, hasOverdueReports(upstream, for: mail),
+            !confirmations[upstream].isProbeDue(at: now)
+        {
             return (0, .silent)
         }
         guard !outliers[upstream].ejections.isEmpty else { return nil }
-        let share = outliers[upstream].share(of: mail.scope, at: now)
+        let share = outliers[upstream].trafficFraction(of: mail.outlierScope, at: now)
         return share < 1 ? (share, .ejected) : nil
     }
 
     /// The upstreams that are up and enabled.
-    package var usableUpstreams: Router.Mask { Router.Mask(health.indices) { health[$0].isUsable } }
+    package var usableUpstreams: Router.UpstreamMask { Router.UpstreamMask(health.indices) { health[$0].isUsable } }
 
     /// The upstreams that are disabled or removed.
-    package var disabledUpstreams: Router.Mask { Router.Mask(health.indices) { health[$0].isOff } }
+    package var disabledUpstreams: Router.UpstreamMask {
+        Router.UpstreamMask(health.indices) { health[$0].isDisabledOrRemoved }
+    }
 
     /// Reads in one call the health values that every message needs, and clears an expired hold on new connections. Reading them
     /// separately copies `UpstreamHealth` each time.
-    package mutating func checkConnections(to upstream: Int, at now: Instant) -> (
+    package mutating func connectionAllowance(to upstream: Int, at now: Instant) -> (
         isUsable: Bool, connections: Int, mayOpen: Bool
     ) {
-        (health[upstream].isUsable, health[upstream].allowedConnections, health[upstream].mayOpen(at: now))
+        (health[upstream].isUsable, health[upstream].allowedConnections, health[upstream].mayOpenConnection(at: now))
     }
 }

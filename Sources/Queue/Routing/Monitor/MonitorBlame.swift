@@ -4,23 +4,24 @@ internal import SMTP
 /// Counts the failures that an upstream is known to have caused, and ejects it for the mail that they explain.
 extension UpstreamMonitor {
     /// The sender and the destination of some mail, as an operator knows them.
-    package typealias Names = (sender: String, destination: String)
-    package typealias Ejected = (label: String, period: Duration)
+    package typealias MailDisplayNames = (sender: String, destination: String)
+    package typealias EjectionSummary = (label: String, period: Duration)
 
     /// The retry budget: the minimum time between two failovers to an upstream that is refusing mail.
-    private static let failoverInterval = Duration.seconds(1)
+    private static let minimumFailoverInterval = Duration.seconds(1)
 
     /// Counts a failure against its upstream. Ejects the upstream if it fails much more often than one of `alternatives`.
     ///
     /// - Parameter witness: The upstream that has accepted the same mail, if any.
     package mutating func blame(
-        _ failure: Failure, for mail: MailKey, _ names: Names, witness: Int?, alternatives: Router.Mask, at now: Instant
-    ) -> Ejected? {
+        _ failure: TransactionFailure, for mail: SenderDestinationKey, _ names: MailDisplayNames, witness: Int?,
+        alternatives: Router.UpstreamMask, at now: Instant
+    ) -> EjectionSummary? {
         let upstream = failure.upstream
         let deliversOthers = deliversOtherMail(upstream, to: mail.provider, at: now)
         if failure.cause == .spam, deliversOthers { return nil }
         if let witness {
-            moves[upstream].add(to: witness, at: now)
+            reroutedMail[upstream].add(to: witness, at: now)
             if failure.isUnexplainedRejection, mail.provider != .other, !deliversOthers {
                 lowerReputation(of: upstream, for: mail, failure.reply.description, isReported: false, at: now)
             }
@@ -30,26 +31,28 @@ extension UpstreamMonitor {
             return nil
         }
         if failure.cause != .overdue { results[upstream].recordFailure(failure.reply, at: now) }
-        return countOutlier(failure, for: mail, names, alternatives: alternatives, at: now)
+        return recordOutlierFailure(failure, for: mail, names, alternatives: alternatives, at: now)
     }
 
     /// Like `blame`, for a failure that the upstream reported after its 250. `recipient` is a hash of the address.
     package mutating func blame(
-        reported failure: Failure, for mail: MailKey, _ names: Names, recipient: UInt64, alternatives: Router.Mask,
+        reported failure: TransactionFailure, for mail: SenderDestinationKey, _ names: MailDisplayNames,
+        recipient: UInt64, alternatives: Router.UpstreamMask,
         at now: Instant
-    ) -> Ejected? {
+    ) -> EjectionSummary? {
         // The complement keeps this apart from the same report's effect on the reputation.
-        guard recordReport(on: ~recipient, by: failure.upstream, at: now),
-            let ejected = countOutlier(failure, for: mail, names, alternatives: alternatives, at: now)
+        guard recordReportIfNew(on: ~recipient, by: failure.upstream, at: now),
+            let ejected = recordOutlierFailure(failure, for: mail, names, alternatives: alternatives, at: now)
         else { return nil }
         // `status` needs the reason, also if that is a deferral, or if another node records the report.
         results[failure.upstream].recordLateFailure(failure.reply, at: now)
         return ejected
     }
 
-    private mutating func countOutlier(
-        _ failure: Failure, for mail: MailKey, _ names: Names, alternatives: Router.Mask, at now: Instant
-    ) -> Ejected? {
+    private mutating func recordOutlierFailure(
+        _ failure: TransactionFailure, for mail: SenderDestinationKey, _ names: MailDisplayNames,
+        alternatives: Router.UpstreamMask, at now: Instant
+    ) -> EjectionSummary? {
         let upstream = failure.upstream
         // A block by a known mailbox provider is left to `Reputation`, which probes the block more carefully.
         guard failure.cause != .block || mail.provider == .other, !authoritativeUpstreams.has(upstream: upstream),
@@ -57,7 +60,8 @@ extension UpstreamMonitor {
         else { return nil }
         let share = outliers[upstream].failureShare(in: scope)
         let hasBetter = outliers.indices.contains {
-            $0 != upstream && alternatives.has(upstream: $0) && outliers[$0].share(of: mail.scope, at: now) > 0
+            $0 != upstream && alternatives.has(upstream: $0)
+                && outliers[$0].trafficFraction(of: mail.outlierScope, at: now) > 0
                 && outliers[$0].failureShare(in: scope) * 2 <= share
         }
         guard hasBetter else { return nil }
@@ -67,21 +71,24 @@ extension UpstreamMonitor {
         return (label, outliers[upstream].eject(scope, label: label, at: now))
     }
 
-    private func scopes(explaining failure: Failure, _ mail: MailKey) -> [OutlierDetector.Scope] {
+    private func scopes(explaining failure: TransactionFailure, _ mail: SenderDestinationKey) -> [OutlierDetector.Scope]
+    {
         // A failure at MAIL cannot depend on the destination, as no recipient was sent yet. With direct delivery, or if a known
         // provider may have rejected the content, the failure counts only for mail to the same destination.
         let isLocal =
             directUpstreams.has(upstream: failure.upstream)
             || failure.isUnexplainedRejection && failure.stage != .mail && mail.provider != .other
-        return mail.scope.enclosing.filter { $0.destination == 0 ? !isLocal : isLocal || failure.stage != .mail }
-            .filter { $0.sender != 0 || failure.cause != .sender }
+        return mail.outlierScope.enclosingScopes.filter {
+            $0.destination == 0 ? !isLocal : isLocal || failure.stage != .mail
+        }
+        .filter { $0.sender != 0 || failure.cause != .sender }
     }
 
     /// Whether the upstream is known to reject good mail, so that its calling this mail spam proves nothing.
-    package func rejectsGoodMail(_ upstream: Int, like mail: MailKey, at now: Instant) -> Bool {
+    package func rejectsGoodMail(_ upstream: Int, like mail: SenderDestinationKey, at now: Instant) -> Bool {
         guard !deliversOtherMail(upstream, to: mail.provider, at: now) else { return false }
         return reputation.trust(upstream: upstream, provider: mail.provider, at: now).state != .open
-            || outliers[upstream].isSuspected(for: mail.scope)
+            || outliers[upstream].wasRecentlyEjected(for: mail.outlierScope)
     }
 
     package func deliversOtherMail(_ upstream: Int, to provider: ProviderID, at now: Instant) -> Bool {
@@ -89,18 +96,19 @@ extension UpstreamMonitor {
             return watch.deliversOtherMail(at: now)
         }
         // Spam also goes to providers that ordinary mail does not. A relay host's filter is the same for all.
-        return !directUpstreams.has(upstream: upstream) && rejections[upstream].contains { $0.isRejectingSome(at: now) }
+        return !directUpstreams.has(upstream: upstream)
+            && rejections[upstream].contains { $0.isRejectingSelectively(at: now) }
     }
 
     /// Allows one failover per second to an upstream that is refusing mail and has refused this sender, so that a general outage
     /// does not multiply the traffic.
     package func allowsFailover(to upstream: Int, for sender: UInt64, at now: Instant) -> Bool {
-        !isRefusing(upstream, sender, at: now) || now >= results[upstream].nextFailover
+        !isRefusing(upstream, sender, at: now) || now >= results[upstream].nextFailoverAllowedAt
     }
 
     mutating func countFailover(to upstream: Int, for sender: UInt64, at now: Instant) {
         if isRefusing(upstream, sender, at: now) {
-            results[upstream].nextFailover = now + UpstreamMonitor.failoverInterval
+            results[upstream].nextFailoverAllowedAt = now + UpstreamMonitor.minimumFailoverInterval
         }
     }
 

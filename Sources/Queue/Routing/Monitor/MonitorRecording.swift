@@ -10,40 +10,40 @@ extension UpstreamMonitor {
         switch observation {
         case .connected(let connect, let greeting):
             if health[upstream].recordConnection(connect: connect, greeting: greeting, at: now) { return .cameUp }
-        case .tls(let description): health[upstream].tls = description
+        case .tls(let description): health[upstream].tlsDescription = description
         case .certificate(let expiry, let notice):
             health[upstream].certificateExpiry = expiry
             health[upstream].certificateWarningPeriod = notice
         case .unreachable(let reason, let stage, let spread):
             _ = health[upstream].recordFailure(reason, stage: stage, spread: spread, at: now)
         case .loginRefused(let reply, let stage): _ = health[upstream].recordLoginRefusal(reply, stage: stage, at: now)
-        case .connectionRefused(let working): health[upstream].recordRefusalOfMore(than: working, at: now)
-        case .concurrencyLimit(let others): health[upstream].reachedConcurrencyLimit(others: others, at: now)
+        case .connectionRefused(let working): health[upstream].recordRefusalOfMoreConnections(than: working, at: now)
+        case .concurrencyLimit(let others): health[upstream].recordConcurrencyLimit(others: others, at: now)
         case .probeBegan: health[upstream].recordProbeStart(at: now)
         case .timing(let total, let response, let isUsable):
             congestion[upstream].recordTransaction(
                 after: total, response: response, isConnectionUsable: isUsable, at: now)
-        case .result(let isUnexplained): results[upstream].add(isUnexplained: isUnexplained, at: now)
+        case .recipientResult(let isUnexplained): results[upstream].add(isUnexplained: isUnexplained, at: now)
         case .uncheckedRejection(let domain): results[upstream].recordUncheckedRejection(at: domain)
         case .uncheckedUnknownUser(let address): results[upstream].recordUnknownUser(address)
-        case .delayed(let reply): results[upstream].recordFailure(reply, at: now)
-        case .objection(let objection, let reply, let sender, let name):
+        case .undeliveredAfterFailure(let reply): results[upstream].recordFailure(reply, at: now)
+        case .senderRejected(let objection, let reply, let sender, let name):
             rejectedSenders[upstream].add(objection, to: sender, named: name, reply, at: now)
             results[upstream].failureStreak.lastReply = reply
-        case .source(let address, let receiver, let result):
-            sources[upstream].record(result, of: address, at: receiver, now)
-        case .diverted(let receiver): sources[upstream].recordDiversion(from: receiver)
+        case .sourceAddressResult(let address, let receiver, let result):
+            sourceAddressMonitors[upstream].record(result, of: address, at: receiver, now)
+        case .failedOverWithoutSession(let receiver): sourceAddressMonitors[upstream].recordDiversion(from: receiver)
         case .reportedFailure(let reply, let cause, let provider):
             // `upstream-blocked` reports the rest.
             if cause == .sender || provider == .other || authoritativeUpstreams.has(upstream: upstream) {
                 results[upstream].recordLateFailure(reply, at: now)
             }
-        case .confirmedKept(let mail): outliers[upstream].recordSuccess(mail.scope, at: now)
-        case .confirmed(let mail):
+        case .retainedMailConfirmed(let mail): outliers[upstream].recordSuccess(mail.outlierScope, at: now)
+        case .deliveryConfirmed(let mail):
             reputation.record(
                 .good, upstream: upstream, provider: mail.provider, reply: "", fromFeedback: true, at: now)
         case .reportedBlock(let mail, let reply, let recipient):
-            if recordReport(on: recipient, by: upstream, at: now) {
+            if recordReportIfNew(on: recipient, by: upstream, at: now) {
                 lowerReputation(of: upstream, for: mail, reply, isReported: true, at: now)
             }
         }
@@ -51,35 +51,37 @@ extension UpstreamMonitor {
     }
 
     /// Records the end of a transaction.
-    package mutating func record(_ evidence: TransactionEvidence, of upstream: Int, for mail: MailKey, at now: Now)
+    package mutating func record(
+        _ evidence: TransactionEvidence, of upstream: Int, for mail: SenderDestinationKey, at now: Now
+    )
         -> ConditionChanges
     {
         var changes: ConditionChanges = []
         let provider = Int(mail.provider.number)
         while rejections[upstream].count <= provider { rejections[upstream].append(RejectionWatch()) }
         if evidence.isMessageRejected {
-            rejections[upstream][provider].recordRejected(from: mail.sender, at: now.instant)
+            rejections[upstream][provider].recordRejected(from: mail.senderHash, at: now.instant)
         }
-        if evidence.delivered > 0 {
+        if evidence.deliveredRecipientCount > 0 {
             if results[upstream].recordDelivery(at: now.instant) { changes.insert(.stoppedDeferring) }
-            rejections[upstream][provider].recordAccepted(from: mail.sender, began: evidence.began)
-            rejectedSenders[upstream].recordAccepted(mail.sender)
+            rejections[upstream][provider].recordAccepted(from: mail.senderHash, began: evidence.began)
+            rejectedSenders[upstream].recordAccepted(mail.senderHash)
             // The sender's new mail no longer queues behind the retries.
-            refusedSenders.remove(mail.sender, at: .upstream(upstream))
-            if reportingUpstreams.has(upstream: upstream) { confirmations[upstream].recordAccepted(mail, at: now) }
+            refusedSenders.remove(mail.senderHash, at: .upstream(upstream))
+            if upstreamsWithFeedback.has(upstream: upstream) { confirmations[upstream].recordAccepted(mail, at: now) }
             if !outliers[upstream].isEmpty, !evidence.isOverdue {
-                outliers[upstream].recordSuccess(mail.scope, at: now.instant)
+                outliers[upstream].recordSuccess(mail.outlierScope, at: now.instant)
             }
         }
-        if evidence.throttledAt != nil { congestion[upstream].lastThrottled = now.instant }
-        if let reply = evidence.block, evidence.failed > evidence.delivered {
+        if evidence.throttledStage != nil { congestion[upstream].lastThrottled = now.instant }
+        if let reply = evidence.providerBlockReply, evidence.failedRecipientCount > evidence.deliveredRecipientCount {
             lowerReputation(of: upstream, for: mail, reply.description, isReported: false, at: now.instant)
-        } else if evidence.delivered > 0 {
+        } else if evidence.deliveredRecipientCount > 0 {
             reputation.record(
                 .good, upstream: upstream, provider: mail.provider, reply: "", fromFeedback: false, at: now.instant)
         }
-        if evidence.isAnswered || evidence.delivered > 0,
-            health[upstream].recordAnswer(at: now.instant)
+        if evidence.hasReplyAfterMailFrom || evidence.deliveredRecipientCount > 0,
+            health[upstream].recordTransactionReply(at: now.instant)
         {
             changes.insert(.cameUp)
         }
@@ -94,25 +96,27 @@ extension UpstreamMonitor {
     }
 
     /// Records that a bounce storm has held mail. Returns the addresses that the storm's first rejections called unknown.
-    package mutating func recordHold(by upstream: Int, at now: Instant) -> [Address] {
-        results[upstream].lastHold = now
+    package mutating func recordBounceStormHold(by upstream: Int, at now: Instant) -> [Address] {
+        results[upstream].lastBounceStormHoldAt = now
         defer { results[upstream].failureStreak.unknownUsers = [] }
         return results[upstream].failureStreak.unknownUsers
     }
 
-    private mutating func countRefusal(_ evidence: TransactionEvidence, of upstream: Int, for mail: MailKey)
+    private mutating func countRefusal(
+        _ evidence: TransactionEvidence, of upstream: Int, for mail: SenderDestinationKey
+    )
         -> ConditionChanges
     {
         let wasRefusing = health[upstream].isRefusing
-        if evidence.delivered > 0 {
+        if evidence.deliveredRecipientCount > 0 {
             health[upstream].isRefusing = false
             return wasRefusing ? .stoppedRefusing : []
         }
         guard let reply = evidence.refusal else { return [] }
         results[upstream].failureStreak.lastReply = reply
-        guard evidence.failed > 0 else { return [] }
+        guard evidence.failedRecipientCount > 0 else { return [] }
         // Retries prove nothing: the mail for dead domains becomes due together.
-        if reply.isTransient, evidence.isFirstTry { results[upstream].recordDeferral(at: mail.domain) }
+        if reply.isTransient, evidence.isFirstTry { results[upstream].recordDeferral(at: mail.domainHash) }
         if !evidence.isKnownDestinationFault { results[upstream].failureStreak.failures += 1 }
         guard results[upstream].isRefusing, !wasRefusing else { return [] }
         health[upstream].isRefusing = true
@@ -120,11 +124,11 @@ extension UpstreamMonitor {
     }
 
     mutating func lowerReputation(
-        of upstream: Int, for mail: MailKey, _ reply: String, isReported: Bool, at now: Instant
+        of upstream: Int, for mail: SenderDestinationKey, _ reply: String, isReported: Bool, at now: Instant
     ) {
         guard !authoritativeUpstreams.has(upstream: upstream) else { return }
         // The domains without a known provider share one reputation, which one of them must not decide for the others.
-        if mail.provider == .other, !results[upstream].recordBlock(at: mail.domain, now),
+        if mail.provider == .other, !results[upstream].recordBlock(at: mail.domainHash, now),
             reputation.trust(upstream: upstream, provider: .other, at: now).state != .blocked
         {
             return
@@ -135,9 +139,9 @@ extension UpstreamMonitor {
 
     /// Returns false for a recipient that has counted recently: one that forges reports or chooses its server's replies could
     /// otherwise move mail.
-    mutating func recordReport(on recipient: UInt64, by upstream: Int, at now: Instant) -> Bool {
-        guard !reportedRecipients.contains(recipient, at: .upstream(upstream), now) else { return false }
-        reportedRecipients.add(recipient, at: .upstream(upstream), now)
+    mutating func recordReportIfNew(on recipient: UInt64, by upstream: Int, at now: Instant) -> Bool {
+        guard !recipientsReportedFailed.contains(recipient, at: .upstream(upstream), now) else { return false }
+        recipientsReportedFailed.add(recipient, at: .upstream(upstream), now)
         return true
     }
 }

@@ -2,7 +2,7 @@ package import Primitives
 
 /// Exchanges observations with the other nodes, as gossip records.
 extension UpstreamMonitor {
-    private enum Prefix {
+    private enum GossipKeyPrefix {
         static let reputation = "reputation/"
         static let health = "health/"
         static let failures = "failures/"
@@ -14,7 +14,7 @@ extension UpstreamMonitor {
     }
 
     /// Sets whether a peer that cannot use the upstream has asked this node to publish each successful contact with it.
-    package mutating func setWatched(_ isWatched: Bool, _ upstream: Int) {
+    package mutating func setWatchedByPeer(_ isWatched: Bool, _ upstream: Int) {
         health[upstream].isWatchedByPeer = isWatched
     }
 
@@ -22,11 +22,11 @@ extension UpstreamMonitor {
     package mutating func absorb(
         from node: String, key: String, value: [UInt8], providers: inout Providers, at now: Instant
     ) {
-        if key.hasPrefix(Prefix.reputation) {
+        if key.hasPrefix(GossipKeyPrefix.reputation) {
             reputation.absorb(from: node, key: key, value: value, names: &providers, at: now)
-        } else if let upstream = upstream(in: key, after: Prefix.health) {
+        } else if let upstream = upstream(in: key, after: GossipKeyPrefix.health) {
             health[upstream].absorb(from: node, value: value, at: now)
-        } else if let upstream = upstream(in: key, after: Prefix.failures) {
+        } else if let upstream = upstream(in: key, after: GossipKeyPrefix.failures) {
             outliers[upstream].absorb(from: node, value: value, at: now)
         }
     }
@@ -38,8 +38,10 @@ extension UpstreamMonitor {
     package mutating func publishFailures(at now: Instant) -> [(key: String, value: [UInt8])] {
         var records: [(key: String, value: [UInt8])] = []
         for (upstream, name) in reputation.upstreams.enumerated() {
-            if let value = health[upstream].publish(at: now) { records.append((Prefix.health + name, value)) }
-            if let value = outliers[upstream].publish(at: now) { records.append((Prefix.failures + name, value)) }
+            if let value = health[upstream].publish(at: now) { records.append((GossipKeyPrefix.health + name, value)) }
+            if let value = outliers[upstream].publish(at: now) {
+                records.append((GossipKeyPrefix.failures + name, value))
+            }
         }
         return records
     }

@@ -15,31 +15,34 @@ extension UpstreamMonitor {
     ) -> ConfirmationWatch.State? {
         confirmations[upstream].adopt(record, at: now.instant)
         for peer in peers { confirmations[upstream].absorb(peer.counts, from: peer.name, at: now) }
-        updateSilent(at: now.instant)
-        return confirmations[upstream].review(at: now)
+        updateSilentUpstreams(at: now.instant)
+        return confirmations[upstream].reevaluateState(at: now)
     }
 
     package mutating func change(confirmations state: ConfirmationWatch.State, of upstream: Int, at now: Instant) {
         confirmations[upstream].change(to: state, at: now)
-        updateSilent(at: now)
+        updateSilentUpstreams(at: now)
     }
 
     /// For an upstream without a webhook.
     package mutating func forgetConfirmations(of upstream: Int) { confirmations[upstream] = ConfirmationWatch() }
 
     /// Whether this mail avoids the upstream, because reports on such mail are overdue.
-    func isSilent(_ upstream: Int, for mail: MailKey) -> Bool {
-        guard silentUpstreams.has(upstream: upstream), !authoritativeUpstreams.has(upstream: upstream) else {
+    func hasOverdueReports(_ upstream: Int, for mail: SenderDestinationKey) -> Bool {
+        guard upstreamsWithOverdueReports.has(upstream: upstream), !authoritativeUpstreams.has(upstream: upstream)
+        else {
             return false
         }
         let own = confirmations[upstream].state
         return own.isSilent ? own.covers(mail) : confirmations.contains { $0.state.covers(mail) }
     }
 
-    private mutating func updateSilent(at now: Instant) {
-        silentUpstreams = Router.Mask(confirmations.indices) { confirmations[$0].state.isSilent }
-        guard silentUpstreams != 0 else { return }
+    private mutating func updateSilentUpstreams(at now: Instant) {
+        upstreamsWithOverdueReports = Router.UpstreamMask(confirmations.indices) { confirmations[$0].state.isSilent }
+        guard upstreamsWithOverdueReports != 0 else { return }
         // Include suspected upstreams: if Baton's feedback listener fails, all upstreams fall silent, at slightly different times.
-        silentUpstreams |= Router.Mask(confirmations.indices) { confirmations[$0].isSuspected(at: now) }
+        upstreamsWithOverdueReports |= Router.UpstreamMask(confirmations.indices) {
+            confirmations[$0].isSilenceSuspected(at: now)
+        }
     }
 }

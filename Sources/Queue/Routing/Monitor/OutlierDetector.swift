@@ -19,7 +19,7 @@ package struct OutlierDetector: Sendable {
         }
 
         /// The scopes that contain this one, narrowest first.
-        package var enclosing: [Scope] {
+        package var enclosingScopes: [Scope] {
             [self, Scope(sender: sender, destination: 0), Scope(sender: 0, destination: destination), .all]
         }
 
@@ -47,37 +47,37 @@ package struct OutlierDetector: Sendable {
     }
 
     /// The last 64 results in one scope. The window is a count instead of a time span, so that it works at any mail volume.
-    struct Window: Hashable, Sendable {
+    struct ResultWindow: Hashable, Sendable {
         /// A bit is set for each failure. The newest result is the lowest bit.
-        var bits: UInt64 = 0
+        var failureBits: UInt64 = 0
         var count = 0
 
-        var failures: Int { bits.nonzeroBitCount }
-        var failuresInRow: Int { (~bits).trailingZeroBitCount }
+        var failures: Int { failureBits.nonzeroBitCount }
+        var failuresInRow: Int { (~failureBits).trailingZeroBitCount }
 
         mutating func add(isFailure: Bool) {
-            bits = bits << 1 | (isFailure ? 1 : 0)
+            failureBits = failureBits << 1 | (isFailure ? 1 : 0)
             count = min(count + 1, UInt64.bitWidth)
         }
     }
 
-    private struct Record: Sendable {
-        var window = Window()
+    private struct ScopeFailures: Sendable {
+        var window = ResultWindow()
         /// At high volume, `window` can have many failures by chance. This rate covers far more results, and must be high too.
         var rate = FailureRate(halfLife: .seconds(3))
         var lastFailure: Instant
     }
 
-    /// A scope is ejected after `failuresInRow` consecutive failures, or after `failuresInWindow` failures in its window.
-    private static let failuresInRow = 5
-    private static let failuresInWindow = 12
+    /// A scope is ejected after `failuresInRow` consecutive failures, or after `windowFailuresToEject` failures in its window.
+    private static let consecutiveFailuresToEject = 5
+    private static let windowFailuresToEject = 12
     private static let minimumFailureShare = 0.12
     private static let initialEjectionPeriod = Duration.seconds(30)
     private static let maximumEjectionPeriod = Duration.minutes(5)
     /// After an ejection ends, the upstream's traffic grows from 10 % to 100 % of its usual share within this time.
     private static let rampUpDuration = Duration.seconds(30)
     /// If the upstream works for this long after an ejection, its next ejection lasts only `initialEjectionPeriod` again.
-    private static let probation = Duration.minutes(10)
+    private static let backoffResetPeriod = Duration.minutes(10)
     /// How long failures count: long enough to detect a fault at one message a minute.
     private static let failureRetention = Duration.hours(3)
     /// The limits on `records` and `ejections`. Once one is reached, new scopes other than `Scope.all` are ignored.
@@ -85,9 +85,9 @@ package struct OutlierDetector: Sendable {
     private static let maximumEjections = 64
     private static let maximumPublishedScopes = 8
 
-    private var records: [Scope: Record] = [:]
+    private var records: [Scope: ScopeFailures] = [:]
     package private(set) var ejections: [Scope: Ejection] = [:]
-    private var peers: [String: (heard: Instant, windows: [Scope: Window])] = [:]
+    private var peerWindows: [String: (heard: Instant, windows: [Scope: ResultWindow])] = [:]
     private var hasChanged = false
     private var publishedAt = Instant(nanoseconds: 0)
     private var sweptAt = Instant(nanoseconds: 0)
@@ -100,9 +100,9 @@ package struct OutlierDetector: Sendable {
     // MARK: Results
 
     package mutating func recordSuccess(_ mail: Scope, at now: Instant) {
-        for scope in mail.enclosing {
+        for scope in mail.enclosingScopes {
             if let index = records.index(forKey: scope) {
-                hasChanged = hasChanged || records.values[index].window.bits != 0
+                hasChanged = hasChanged || records.values[index].window.failureBits != 0
                 records.values[index].window.add(isFailure: false)
                 records.values[index].rate.add(isFailure: false, at: now)
             }
@@ -116,7 +116,7 @@ package struct OutlierDetector: Sendable {
     package mutating func recordFailure(in scopes: [Scope], at now: Instant) -> Scope? {
         guard !scopes.contains(where: { ejections[$0].map { now < $0.until } == true }) else { return nil }
         for scope in scopes where records.count < Self.maximumRecords || records[scope] != nil || scope == .all {
-            var record = records[scope] ?? Record(lastFailure: now)
+            var record = records[scope] ?? ScopeFailures(lastFailure: now)
             record.window.add(isFailure: true)
             record.rate.add(isFailure: true, at: now)
             record.lastFailure = now
@@ -133,17 +133,19 @@ package struct OutlierDetector: Sendable {
     /// fault may affect a single node.
     private func isOutlier(_ scope: Scope) -> Bool {
         guard let own = records[scope], own.rate.share >= Self.minimumFailureShare else { return false }
-        let windows = [own.window] + peers.values.compactMap { $0.windows[scope] }
+        let windows = [own.window] + peerWindows.values.compactMap { $0.windows[scope] }
         let inRow = (own.window.failures == own.window.count ? windows : [own.window]).map(\.failuresInRow)
         let failing = windows.filter { Double($0.failures) >= Double($0.count) * Self.minimumFailureShare }
-        return inRow.reduce(0, +) >= Self.failuresInRow
-            || failing.first == own.window && own.window.failures >= Self.failuresInWindow / 3
-                && failing.map(\.failures).reduce(0, +) >= Self.failuresInWindow
+        return inRow.reduce(0, +) >= Self.consecutiveFailuresToEject
+            || failing.first == own.window && own.window.failures >= Self.windowFailuresToEject / 3
+                && failing.map(\.failures).reduce(0, +) >= Self.windowFailuresToEject
     }
 
     /// The share of failures, 0 to 1, in a scope's window. A window with few results is padded with successes to `failuresInRow`.
     package func failureShare(in scope: Scope) -> Double {
-        records[scope].map { Double($0.window.failures) / Double(max($0.window.count, Self.failuresInRow)) } ?? 0
+        records[scope].map {
+            Double($0.window.failures) / Double(max($0.window.count, Self.consecutiveFailuresToEject))
+        } ?? 0
     }
 
     // MARK: Ejections
@@ -160,14 +162,14 @@ package struct OutlierDetector: Sendable {
     }
 
     /// The factor, 0 to 1, for the upstream's usual share of this mail: 0 while it is ejected, and then rising over `rampUpDuration`.
-    package func share(of mail: Scope, at now: Instant) -> Double {
-        mail.enclosing.compactMap { ejections[$0]?.until }.map { until in
+    package func trafficFraction(of mail: Scope, at now: Instant) -> Double {
+        mail.enclosingScopes.compactMap { ejections[$0]?.until }.map { until in
             now < until ? 0 : min(1, 0.1 + (now - until).inSeconds / Self.rampUpDuration.inSeconds)
         }.min() ?? 1
     }
 
     /// Whether the upstream is ejected for this mail, or was recently.
-    package func isSuspected(for mail: Scope) -> Bool { mail.enclosing.contains { ejections[$0] != nil } }
+    package func wasRecentlyEjected(for mail: Scope) -> Bool { mail.enclosingScopes.contains { ejections[$0] != nil } }
 
     /// The ejections in force, and those after which the upstream's share is still being restored. The widest is first.
     package func activeEjections(at now: Instant) -> [Ejection] {
@@ -180,14 +182,15 @@ package struct OutlierDetector: Sendable {
         sweptAt = now
         let isFull = records.count >= Self.maximumRecords
         records = records.filter { _, record in
-            now - record.lastFailure < (record.window.bits == 0 ? Self.probation : Self.failureRetention)
-                && !(isFull && record.window.failures < Self.failuresInRow - 1
+            now - record.lastFailure
+                < (record.window.failureBits == 0 ? Self.backoffResetPeriod : Self.failureRetention)
+                && !(isFull && record.window.failures < Self.consecutiveFailuresToEject - 1
                     && now - record.lastFailure > .seconds(10))
         }
         ejections = ejections.filter {
-            now - $0.value.until < ($0.value.hasSucceeded ? Self.probation : Self.failureRetention)
+            now - $0.value.until < ($0.value.hasSucceeded ? Self.backoffResetPeriod : Self.failureRetention)
         }
-        peers = peers.filter { now - $0.value.heard < Self.failureRetention }
+        peerWindows = peerWindows.filter { now - $0.value.heard < Self.failureRetention }
     }
 
     /// Forgets all failures and ejections, at an operator's request or after a change of the upstream's settings.
@@ -203,14 +206,14 @@ package struct OutlierDetector: Sendable {
     package mutating func publish(at now: Instant) -> [UInt8]? {
         guard hasChanged, now - publishedAt >= .seconds(1) else { return nil }
         (hasChanged, publishedAt) = (false, now)
-        var windows = records.mapValues(\.window).filter { $0.value.bits != 0 }
+        var windows = records.mapValues(\.window).filter { $0.value.failureBits != 0 }
         for (scope, ejection) in ejections where !ejection.hasSucceeded {
-            windows[scope] = Window(bits: .max, count: UInt64.bitWidth)
+            windows[scope] = ResultWindow(failureBits: .max, count: UInt64.bitWidth)
         }
         var writer = ByteWriter(reserving: 64)
         let worst = windows.sorted { ($1.value.failures, $0.key) < ($0.value.failures, $1.key) }
         for (scope, window) in worst.prefix(Self.maximumPublishedScopes) {
-            for number in [scope.sender, scope.destination, window.bits] { writer.write(number) }
+            for number in [scope.sender, scope.destination, window.failureBits] { writer.write(number) }
             writer.write(UInt8(window.count))
         }
         return writer.bytes
@@ -219,13 +222,14 @@ package struct OutlierDetector: Sendable {
     /// Applies a peer's gossip record. An incomplete entry at its end is ignored.
     package mutating func absorb(from node: String, value: [UInt8], at now: Instant) {
         var reader = ByteReader(value)
-        var windows: [Scope: Window] = [:]
+        var windows: [Scope: ResultWindow] = [:]
         while windows.count < Self.maximumPublishedScopes, let sender = try? reader.read(UInt64.self),
             let destination = try? reader.read(UInt64.self), let bits = try? reader.read(UInt64.self),
             let count = try? reader.read(UInt8.self)
         {
-            windows[Scope(sender: sender, destination: destination)] = Window(bits: bits, count: Int(count))
+            windows[Scope(sender: sender, destination: destination)] = ResultWindow(
+                failureBits: bits, count: Int(count))
         }
-        peers[node] = windows.isEmpty ? nil : (now, windows)
+        peerWindows[node] = windows.isEmpty ? nil : (now, windows)
     }
 }

@@ -10,10 +10,10 @@ package struct RecentRefusals: Sendable {
         case upstream(Int)
         /// At a mailbox provider.
         case provider(ProviderID)
-        /// At a domain without a known provider, identified by its `destinationKey`.
+        /// At a domain without a known provider, identified by its `domainHash`.
         case domain(UInt64)
 
-        package var number: UInt64 {
+        package var hashKey: UInt64 {
             switch self {
             case .upstream(let upstream): UInt64(upstream) | 1 << 62
             case .provider(let provider): UInt64(provider.number) | 1 << 63
@@ -22,39 +22,41 @@ package struct RecentRefusals: Sendable {
         }
     }
 
-    /// Longer than the longest interval between probes of a domain (`Destinations`), so that entries last from probe to
+    /// Longer than the longest interval between probes of a domain (`DestinationBackOffs`), so that entries last from probe to
     /// probe.
     private static let retention = Duration.minutes(20)
     /// About 6 MB. Beyond it the oldest entries are dropped, and their senders are tried normally again.
-    private static let limit = 100_000
+    private static let maximumEntries = 100_000
     /// An entry is refreshed at most this often.
     private static let refreshInterval = Duration.minutes(1)
 
-    private var refused: [UInt64: Instant] = [:]
+    private var refusedAtByKey: [UInt64: Instant] = [:]
     private var order = Deque<(key: UInt64, at: Instant)>()
 
-    package var isEmpty: Bool { refused.isEmpty }
+    package var isEmpty: Bool { refusedAtByKey.isEmpty }
 
     mutating func add(_ subject: UInt64, at place: RefusalSource, _ now: Instant) {
         let key = RecentRefusals.key(subject, place)
-        if let last = refused[key], now - last < RecentRefusals.refreshInterval { return }
-        refused[key] = now
+        if let last = refusedAtByKey[key], now - last < RecentRefusals.refreshInterval { return }
+        refusedAtByKey[key] = now
         order.append((key, now))
-        while let first = order.first, order.count > RecentRefusals.limit || now - first.at > RecentRefusals.retention {
+        while let first = order.first,
+            order.count > RecentRefusals.maximumEntries || now - first.at > RecentRefusals.retention
+        {
             _ = order.popFirst()
-            if refused[first.key] == first.at { refused[first.key] = nil }
+            if refusedAtByKey[first.key] == first.at { refusedAtByKey[first.key] = nil }
         }
     }
 
     mutating func remove(_ subject: UInt64, at place: RefusalSource) {
-        if !refused.isEmpty { refused[RecentRefusals.key(subject, place)] = nil }
+        if !refusedAtByKey.isEmpty { refusedAtByKey[RecentRefusals.key(subject, place)] = nil }
     }
 
     package func contains(_ subject: UInt64, at place: RefusalSource, _ now: Instant) -> Bool {
-        refused[RecentRefusals.key(subject, place)].map { now - $0 <= RecentRefusals.retention } ?? false
+        refusedAtByKey[RecentRefusals.key(subject, place)].map { now - $0 <= RecentRefusals.retention } ?? false
     }
 
     private static func key(_ subject: UInt64, _ place: RefusalSource) -> UInt64 {
-        (subject ^ place.number &* 0x9e37_79b9_7f4a_7c15) &* 1_099_511_628_211
+        (subject ^ place.hashKey &* 0x9e37_79b9_7f4a_7c15) &* 1_099_511_628_211
     }
 }

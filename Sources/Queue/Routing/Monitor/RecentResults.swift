@@ -9,8 +9,8 @@ package struct RecentResults: Sendable {
         package var failures = 0
         package var lastReply: Reply?
         /// The number of permanent rejections that no other upstream could confirm, and up to `minimumDistinctDomains` of their domains.
-        fileprivate var rejections = 0
-        fileprivate var domains: Set<UInt64> = []
+        fileprivate var uncheckedRejectionCount = 0
+        fileprivate var rejectedDomains: Set<UInt64> = []
         /// The addresses that the unchecked rejections reported as unknown users.
         var unknownUsers: [Address] = []
         /// The number of deferred first tries, and up to `minimumDistinctDomains` of their domains.
@@ -19,17 +19,17 @@ package struct RecentResults: Sendable {
     }
 
     /// After this many failures in a row, an upstream is refusing.
-    static let refusalsInRow = 20
-    /// A bounce storm begins after `rejectionsInRow` consecutive unchecked rejections that span `minimumDistinctDomains` domains.
-    private static let rejectionsInRow = 5
+    static let refusingStreakThreshold = 20
+    /// A bounce storm begins after `bounceStormStreakThreshold` consecutive unchecked rejections that span `minimumDistinctDomains` domains.
+    private static let bounceStormStreakThreshold = 5
     private static let minimumDistinctDomains = 3
     /// The number of results remembered. A bounce storm also begins if more than half of them are unexplained rejections.
-    private static let window = 100
+    private static let resultWindowSize = 100
     /// Results are forgotten after this long without any.
     private static let retention = Duration.hours(1)
     /// Thresholds for reporting failures in `status` (`isFailing`). The report ends at most `failureReportPeriod` after the last failure.
-    private static let failuresToReport = 3
-    private static let shareToReport = 0.1
+    private static let minimumFailuresToReport = 3
+    private static let minimumFailureShareToReport = 0.1
     private static let failureReportPeriod = Duration.minutes(5)
 
     package var failureStreak = FailureStreak()
@@ -39,45 +39,51 @@ package struct RecentResults: Sendable {
     private var lastResultAt = Instant(nanoseconds: 0)
     private var lastDelivery: Instant?
     /// When a bounce storm last held mail.
-    package var lastHold: Instant?
+    package var lastBounceStormHoldAt: Instant?
     /// When mail may next fail over to the upstream, while it is refusing.
-    var nextFailover = Instant(nanoseconds: 0)
+    var nextFailoverAllowedAt = Instant(nanoseconds: 0)
     /// The fraction of transactions whose failure made their mail fail over or be deferred.
-    package private(set) var rate = FailureRate(halfLife: .seconds(20))
+    package private(set) var failureRate = FailureRate(halfLife: .seconds(20))
     package private(set) var lastFailure: (reply: String, at: Instant, isLate: Bool)?
     /// The last `minimumDistinctDomains` domains without a known provider that blocked the upstream.
-    private var blockedAt: [(domain: UInt64, at: Instant)] = []
+    private var recentDomainBlocks: [(domain: UInt64, at: Instant)] = []
 
     // MARK: Bounce storms
 
     /// Records a recipient's result. An unexplained one is a 5xx reply that does not clearly concern the recipient.
     mutating func add(isUnexplained: Bool, at now: Instant) {
         if now - lastResultAt > RecentResults.retention {
-            (unexplainedRejectionBits, count, failureStreak.rejections, failureStreak.domains) = (0, 0, 0, [])
+            (unexplainedRejectionBits, count, failureStreak.uncheckedRejectionCount, failureStreak.rejectedDomains) = (
+                0, 0, 0, []
+            )
         }
         lastResultAt = now
         unexplainedRejectionBits =
-            (unexplainedRejectionBits << 1 | (isUnexplained ? 1 : 0)) & (1 << RecentResults.window - 1)
-        count = min(count + 1, RecentResults.window)
+            (unexplainedRejectionBits << 1 | (isUnexplained ? 1 : 0)) & (1 << RecentResults.resultWindowSize - 1)
+        count = min(count + 1, RecentResults.resultWindowSize)
     }
 
     /// Records an unexplained rejection that no other upstream could check.
     mutating func recordUncheckedRejection(at domain: UInt64) {
-        failureStreak.rejections += 1
-        if failureStreak.domains.count < RecentResults.minimumDistinctDomains { failureStreak.domains.insert(domain) }
+        failureStreak.uncheckedRejectionCount += 1
+        if failureStreak.rejectedDomains.count < RecentResults.minimumDistinctDomains {
+            failureStreak.rejectedDomains.insert(domain)
+        }
     }
 
     /// Remembers an address that was rejected as unknown, so that its suppression can be withdrawn if a bounce storm follows.
     mutating func recordUnknownUser(_ address: Address) {
-        if failureStreak.unknownUsers.count < RecentResults.window { failureStreak.unknownUsers.append(address) }
+        if failureStreak.unknownUsers.count < RecentResults.resultWindowSize {
+            failureStreak.unknownUsers.append(address)
+        }
     }
 
     /// Whether the upstream permanently rejects an implausibly large share of mail. Rejected mail is then held, not bounced.
     package func isBounceStorm(at now: Instant) -> Bool {
         now - lastResultAt <= RecentResults.retention
-            && (unexplainedRejectionBits.nonzeroBitCount > RecentResults.window / 2
-                || failureStreak.rejections >= RecentResults.rejectionsInRow
-                    && failureStreak.domains.count >= RecentResults.minimumDistinctDomains)
+            && (unexplainedRejectionBits.nonzeroBitCount > RecentResults.resultWindowSize / 2
+                || failureStreak.uncheckedRejectionCount >= RecentResults.bounceStormStreakThreshold
+                    && failureStreak.rejectedDomains.count >= RecentResults.minimumDistinctDomains)
     }
 
     /// A summary such as `71 of the last 100`.
@@ -87,12 +93,14 @@ package struct RecentResults: Sendable {
 
     /// Returns true if this ends a run of deferrals.
     mutating func recordDelivery(at now: Instant) -> Bool {
-        let wasDeferring = defersEverything || failureStreak.deferrals >= RecentResults.rejectionsInRow
+        let wasDeferring = defersEverything || failureStreak.deferrals >= RecentResults.bounceStormStreakThreshold
         lastDelivery = now
         // This delivery ends an outage, so stop reporting the outage's last failure.
         if isRefusing { lastFailure = nil }
-        if failureStreak.lastReply != nil || failureStreak.rejections > 0 { failureStreak = FailureStreak() }
-        rate.add(isFailure: false, at: now)
+        if failureStreak.lastReply != nil || failureStreak.uncheckedRejectionCount > 0 {
+            failureStreak = FailureStreak()
+        }
+        failureRate.add(isFailure: false, at: now)
         return wasDeferring
     }
 
@@ -106,41 +114,41 @@ package struct RecentResults: Sendable {
 
     /// Returns true if unrelated domains have recently blocked the upstream.
     mutating func recordBlock(at domain: UInt64, _ now: Instant) -> Bool {
-        blockedAt.removeAll { $0.domain == domain || now - $0.at > RecentResults.failureReportPeriod }
-        blockedAt = blockedAt.suffix(RecentResults.minimumDistinctDomains - 1) + [(domain, now)]
-        return blockedAt.count == RecentResults.minimumDistinctDomains
+        recentDomainBlocks.removeAll { $0.domain == domain || now - $0.at > RecentResults.failureReportPeriod }
+        recentDomainBlocks = recentDomainBlocks.suffix(RecentResults.minimumDistinctDomains - 1) + [(domain, now)]
+        return recentDomainBlocks.count == RecentResults.minimumDistinctDomains
     }
 
     /// Records a failure that made mail move to another upstream, or wait.
     mutating func recordFailure(_ reply: Reply, at now: Instant) {
-        rate.add(isFailure: true, at: now)
+        failureRate.add(isFailure: true, at: now)
         lastFailure = (String(reply.description.prefix(256)), now, false)
     }
 
     /// Records the failure of mail that has already counted as delivered.
     mutating func recordLateFailure(_ reply: Reply, at now: Instant) {
-        rate.convertSuccessToFailure(at: now)
+        failureRate.convertSuccessToFailure(at: now)
         lastFailure = (String(reply.description.prefix(256)), now, true)
     }
 
     package func hasDelivered(since then: Instant) -> Bool { lastDelivery.map { $0 > then } ?? false }
 
     /// Whether any result is recent enough to say how mail fares now.
-    package func isCurrent(at now: Instant) -> Bool {
+    package func hasRecentResults(at now: Instant) -> Bool {
         now - max(lastResultAt, lastFailure?.at ?? lastResultAt) < .seconds(50)
     }
 
-    var isRefusing: Bool { failureStreak.failures >= RecentResults.refusalsInRow }
+    var isRefusing: Bool { failureStreak.failures >= RecentResults.refusingStreakThreshold }
 
     package func isFailing(at now: Instant) -> Bool {
         guard let lastFailure, now - lastFailure.at < RecentResults.failureReportPeriod else { return false }
-        return failureStreak.failures >= RecentResults.failuresToReport
-            || rate.share >= RecentResults.shareToReport
-                && rate.failures(at: now).rounded() >= Double(RecentResults.failuresToReport)
+        return failureStreak.failures >= RecentResults.minimumFailuresToReport
+            || failureRate.share >= RecentResults.minimumFailureShareToReport
+                && failureRate.failures(at: now).rounded() >= Double(RecentResults.minimumFailuresToReport)
     }
 
     /// Forgets all failures, which ends a storm.
-    mutating func forget() {
+    mutating func forgetFailures() {
         let delivery = lastDelivery
         self = RecentResults()
         lastDelivery = delivery

@@ -3,7 +3,7 @@ internal import SMTP
 
 /// The senders whose mail one upstream keeps rejecting, for the problem `sender-rejected`.
 package struct RejectedSenders: Sendable {
-    package enum Objection: Hashable, Sendable {
+    package enum RejectionReason: Hashable, Sendable {
         case forbiddenContent, spam
         /// Any other verdict of an authoritative upstream.
         case policy
@@ -13,7 +13,7 @@ package struct RejectedSenders: Sendable {
 
     package struct Entry: Sendable {
         package let name: String
-        package let objection: Objection
+        package let objection: RejectionReason
         package fileprivate(set) var count = 0
         package fileprivate(set) var reply = ""
         fileprivate var lastRejectedAt: Instant
@@ -21,13 +21,13 @@ package struct RejectedSenders: Sendable {
 
     private struct Key: Hashable {
         let sender: UInt64
-        let objection: Objection
+        let objection: RejectionReason
     }
 
-    private static let rejectionsToReport = 3
+    private static let minimumRejectionsToReport = 3
     /// An entry ends this long after its last rejection.
     private static let retention = Duration.minutes(10)
-    private static let limit = 256
+    private static let maximumEntries = 256
 
     private var entries: [Key: Entry] = [:]
 
@@ -36,17 +36,19 @@ package struct RejectedSenders: Sendable {
     /// Most rejections first.
     package func reportableEntries(at now: Instant) -> [Entry] {
         entries.values.filter {
-            $0.count >= RejectedSenders.rejectionsToReport && now - $0.lastRejectedAt < RejectedSenders.retention
+            $0.count >= RejectedSenders.minimumRejectionsToReport && now - $0.lastRejectedAt < RejectedSenders.retention
         }
         .sorted { ($1.count, $0.name) < ($0.count, $1.name) }
     }
 
-    mutating func add(_ objection: Objection, to sender: UInt64, named name: String, _ reply: Reply, at now: Instant) {
+    mutating func add(
+        _ objection: RejectionReason, to sender: UInt64, named name: String, _ reply: Reply, at now: Instant
+    ) {
         let key = Key(sender: sender, objection: objection)
         lastSender = sender
-        if entries.count >= RejectedSenders.limit, entries[key] == nil {
+        if entries.count >= RejectedSenders.maximumEntries, entries[key] == nil {
             entries = entries.filter { $0.value.count > 1 && now - $0.value.lastRejectedAt < RejectedSenders.retention }
-            guard entries.count < RejectedSenders.limit else { return }
+            guard entries.count < RejectedSenders.maximumEntries else { return }
         }
         let known = entries[key].flatMap { now - $0.lastRejectedAt < RejectedSenders.retention ? $0 : nil }
         var entry = known ?? Entry(name: name, objection: objection, lastRejectedAt: now)

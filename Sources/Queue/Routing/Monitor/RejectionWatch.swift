@@ -6,11 +6,11 @@ internal import Primitives
 /// used to accept are now rejected too.
 struct RejectionWatch: Sendable {
     /// Accepted senders are remembered for one to two of these periods.
-    private static let period = Duration.minutes(30)
+    private static let senderRotationInterval = Duration.minutes(30)
     private static let maximumSenders = 256
     /// Rejections that are further apart are unrelated.
     private static let maximumRejectionGap = Duration.minutes(10)
-    private static let rejectionsInRow = 5
+    private static let rejectionStreakThreshold = 5
 
     private var acceptedSenders: Set<UInt64> = []
     private var previouslyAcceptedSenders: Set<UInt64> = []
@@ -51,7 +51,7 @@ struct RejectionWatch: Sendable {
     var hasAcceptedSenders: Bool { !acceptedSenders.isEmpty || !previouslyAcceptedSenders.isEmpty }
 
     /// Whether the upstream is rejecting mail right now, while it delivers other mail.
-    func isRejectingSome(at now: Instant) -> Bool {
+    func isRejectingSelectively(at now: Instant) -> Bool {
         rejectionPeriod.map { now - $0.upperBound < RejectionWatch.maximumRejectionGap } == true
             && deliversOtherMail(at: now)
     }
@@ -63,15 +63,15 @@ struct RejectionWatch: Sendable {
             rejectionPeriod.map { $0.lowerBound < lastAccepted } == true
             && now - lastAccepted < RejectionWatch.maximumRejectionGap
         if newlyRejectedSenders.count == 2 {
-            return isFiltering && consecutiveRejectionCount < RejectionWatch.rejectionsInRow
+            return isFiltering && consecutiveRejectionCount < RejectionWatch.rejectionStreakThreshold
         }
         return isFiltering
             || [acceptedSenders, previouslyAcceptedSenders].joined().contains { !newlyRejectedSenders.contains($0) }
     }
 
     private mutating func expire(at now: Instant) {
-        guard now - periodBegan >= RejectionWatch.period else { return }
-        previouslyAcceptedSenders = now - periodBegan < RejectionWatch.period * 2 ? acceptedSenders : []
+        guard now - periodBegan >= RejectionWatch.senderRotationInterval else { return }
+        previouslyAcceptedSenders = now - periodBegan < RejectionWatch.senderRotationInterval * 2 ? acceptedSenders : []
         acceptedSenders = []
         lastSender = nil
         periodBegan = now

@@ -12,27 +12,27 @@ package struct UpstreamAverages: Hashable, Sendable {
     private static let toleratedFailureRate = 0.25
 
     /// The time for the TCP and TLS handshakes; nil before the first connection.
-    package private(set) var connect: Duration?
+    package private(set) var connectDuration: Duration?
     /// The time from the handshake until the reply to EHLO.
-    package private(set) var greeting: Duration?
-    private var failures = 0.0
-    private var failuresAt = Instant(nanoseconds: 0)
+    package private(set) var greetingDuration: Duration?
+    private var lastFailureRate = 0.0
+    private var failureRateUpdatedAt = Instant(nanoseconds: 0)
 
     /// The fraction of recent connections that failed, 0 to 1. Probes during an outage are not counted.
     package func failureRate(at now: Instant) -> Double {
-        failures * Decay.factor(now - failuresAt, halfLife: UpstreamAverages.failuresHalfLife)
+        lastFailureRate * Decay.factor(now - failureRateUpdatedAt, halfLife: UpstreamAverages.failuresHalfLife)
     }
 
     /// The health factor of the upstream's weight: 1, or the success rate if more than a quarter of the connections fail.
-    package func factor(at now: Instant) -> Double {
-        guard failures > UpstreamAverages.toleratedFailureRate else { return 1 }
+    package func healthFactor(at now: Instant) -> Double {
+        guard lastFailureRate > UpstreamAverages.toleratedFailureRate else { return 1 }
         let rate = failureRate(at: now)
         return rate > UpstreamAverages.toleratedFailureRate ? 1 - rate : 1
     }
 
     mutating func recordConnectionSuccess(connect: Duration?, greeting: Duration?, at now: Instant) {
-        if let connect { self.connect = UpstreamAverages.average(self.connect, connect) }
-        if let greeting { self.greeting = UpstreamAverages.average(self.greeting, greeting) }
+        if let connect { self.connectDuration = UpstreamAverages.average(self.connectDuration, connect) }
+        if let greeting { self.greetingDuration = UpstreamAverages.average(self.greetingDuration, greeting) }
         recordConnection(failed: 0, at: now)
     }
 
@@ -40,8 +40,8 @@ package struct UpstreamAverages: Hashable, Sendable {
 
     private mutating func recordConnection(failed: Double, at now: Instant) {
         let rate = failureRate(at: now)
-        failures = rate + (failed - rate) * UpstreamAverages.sampleWeight
-        failuresAt = now
+        lastFailureRate = rate + (failed - rate) * UpstreamAverages.sampleWeight
+        failureRateUpdatedAt = now
     }
 
     private static func average(_ old: Duration?, _ new: Duration) -> Duration {

@@ -30,9 +30,9 @@ package struct UpstreamHealth: Hashable, Sendable {
     /// The longest backoff for an upstream that accepts connections, but fails again before it answers a transaction.
     private static let maximumBackoff = Duration.seconds(30)
 
-    /// After the upstream reports its connection limit, one more is allowed after `initialGrowthDelay`, then one per `growthInterval`.
-    private static let initialGrowthDelay = Duration.seconds(5)
-    private static let growthInterval = Duration.seconds(1)
+    /// After the upstream reports its connection limit, one more is allowed after `firstConnectionIncreaseDelay`, then one per `connectionIncreaseInterval`.
+    private static let firstConnectionIncreaseDelay = Duration.seconds(5)
+    private static let connectionIncreaseInterval = Duration.seconds(1)
 
     private var maximumConnections: Int
     package private(set) var condition = Condition.up
@@ -43,13 +43,13 @@ package struct UpstreamHealth: Hashable, Sendable {
     /// True if a connection succeeded after an outage, but no transaction has been answered yet.
     private var isRecoveryUnconfirmed = false
     /// How often, in the current series of failures, the upstream accepted a connection and then failed again.
-    private var relapses = 0
+    private var failedRecoveryCount = 0
     /// When the upstream last answered a transaction.
-    package private(set) var lastAnswer: Instant?
+    package private(set) var lastTransactionReplyAt: Instant?
     /// When the upstream last replied to anything, including EHLO.
     package private(set) var lastContact: Instant?
     /// The reason for the latest failure. Cleared when the upstream is up again.
-    package private(set) var lastFailure: String?
+    package private(set) var lastFailureReason: String?
     package private(set) var failingStage: Stage?
     /// The reply that refused the login; kept until a login succeeds.
     package private(set) var loginRefusal: String?
@@ -58,7 +58,7 @@ package struct UpstreamHealth: Hashable, Sendable {
         didSet { if isRefusing { allowedConnections = 1 } }
     }
     /// No new connection is opened before this time, because the upstream refused a connection while others were working.
-    package private(set) var holdOpeningUntil: Instant?
+    package private(set) var newConnectionsPausedUntil: Instant?
     /// When `allowedConnections` may grow next; nil unless a concurrency limit has reduced it.
     private var nextConnectionIncreaseAt: Instant?
     package var isDisabled = false
@@ -69,7 +69,7 @@ package struct UpstreamHealth: Hashable, Sendable {
     /// How long before the certificate expires to start warning about it.
     package var certificateWarningPeriod = Duration.zero
     /// A description of the last connection's TLS. Empty for a plaintext connection, and before the first connection.
-    package var tls = ""
+    package var tlsDescription = ""
     var probes: UpstreamProbes
 
     /// - Parameter me: This node's name, in the form in which `absorb` receives its peers' names.
@@ -80,8 +80,8 @@ package struct UpstreamHealth: Hashable, Sendable {
     }
 
     /// Whether the upstream is disabled or removed, and so gets no mail even if it is up.
-    package var isOff: Bool { isDisabled || isRemoved }
-    package var isUsable: Bool { !isOff && condition == .up }
+    package var isDisabledOrRemoved: Bool { isDisabled || isRemoved }
+    package var isUsable: Bool { !isDisabledOrRemoved && condition == .up }
     package var isRamping: Bool { condition == .up && allowedConnections < maximumConnections }
     package var isConcurrencyLimited: Bool { nextConnectionIncreaseAt != nil }
 
@@ -91,13 +91,13 @@ package struct UpstreamHealth: Hashable, Sendable {
 
     /// The health factor of the upstream's weight, up to 1 (see `UpstreamAverages`). It is 0 if the upstream is not
     /// usable.
-    package func factor(at now: Instant) -> Double {
-        isUsable ? averages.factor(at: now) : 0
+    package func healthFactor(at now: Instant) -> Double {
+        isUsable ? averages.healthFactor(at: now) : 0
     }
 
     /// Whether the fault is specific to this node: the upstream has been down here for some seconds, while peers
     /// reached it.
-    package func isOwnFault(at now: Instant) -> Bool { !workingPeers(at: now).isEmpty }
+    package func isDownOnlyOnThisNode(at now: Instant) -> Bool { !workingPeers(at: now).isEmpty }
 
     package func problem(at now: Instant) -> Problem? {
         if let loginRefusal { return .loginFailed(reply: loginRefusal) }
@@ -125,7 +125,7 @@ package struct UpstreamHealth: Hashable, Sendable {
         -> Duration
     {
         if condition == .up, stage.map(\.isBeforeMail) ?? true { averages.recordConnectionFailure(at: now) }
-        lastFailure = reason
+        lastFailureReason = reason
         failingStage = stage
         // Failures before the next probe is due belong to the same round, and count once.
         if case .down(_, let probe) = condition, now < probe {
@@ -135,14 +135,14 @@ package struct UpstreamHealth: Hashable, Sendable {
         // After this failure it is unknown whether the login would still be rejected.
         loginRefusal = nil
         probes.probeInterval = UpstreamProbes.shortProbeInterval
-        goDown(notBefore: relapseWait(spread: spread).map { now + $0 }, at: now)
+        goDown(notBefore: failedRecoveryBackoff(spread: spread).map { now + $0 }, at: now)
         return timeUntilNextProbe(at: now)
     }
 
     /// Marks the upstream down because it rejected the login. That is a configuration error, which must not bounce any
     /// message. Returns the time until the next probe.
     package mutating func recordLoginRefusal(_ reply: String, stage: Stage, at now: Instant) -> Duration {
-        lastFailure = reply
+        lastFailureReason = reply
         failingStage = stage
         loginRefusal = reply
         if case .down(_, let probe) = condition, now < probe, probes.probeInterval >= UpstreamHealth.loginRetryInterval
@@ -156,11 +156,11 @@ package struct UpstreamHealth: Hashable, Sendable {
 
     /// The exponential backoff for an upstream that fails again before it answers a transaction; nil for other
     /// failures.
-    private mutating func relapseWait(spread: Double) -> Duration? {
+    private mutating func failedRecoveryBackoff(spread: Double) -> Duration? {
         guard isRecoveryUnconfirmed else { return nil }
         isRecoveryUnconfirmed = false
-        relapses += 1
-        return min(.seconds(1 << min(relapses, 5)), UpstreamHealth.maximumBackoff) * (0.8 + 0.4 * spread)
+        failedRecoveryCount += 1
+        return min(.seconds(1 << min(failedRecoveryCount, 5)), UpstreamHealth.maximumBackoff) * (0.8 + 0.4 * spread)
     }
 
     private mutating func goDown(notBefore floor: Instant?, at now: Instant) {
@@ -186,16 +186,16 @@ package struct UpstreamHealth: Hashable, Sendable {
     }
 
     /// Handles a refused connection while `open` other connections work: lowers the limit to `open`, and opens no more for 5 s.
-    package mutating func recordRefusalOfMore(than open: Int, at now: Instant) {
+    package mutating func recordRefusalOfMoreConnections(than open: Int, at now: Instant) {
         averages.recordConnectionFailure(at: now)
         allowedConnections = max(1, open)
-        holdOpeningUntil = now + .seconds(5)
+        newConnectionsPausedUntil = now + .seconds(5)
     }
 
     /// Lowers the connection limit to `others`, the number of other connections open when the upstream reported its limit.
-    package mutating func reachedConcurrencyLimit(others: Int, at now: Instant) {
+    package mutating func recordConcurrencyLimit(others: Int, at now: Instant) {
         allowedConnections = max(1, min(allowedConnections, others))
-        nextConnectionIncreaseAt = now + UpstreamHealth.initialGrowthDelay
+        nextConnectionIncreaseAt = now + UpstreamHealth.firstConnectionIncreaseDelay
     }
 
     /// Records a connection that became ready. `connect` is the time for TCP and TLS, `greeting` for the greeting and
@@ -212,10 +212,10 @@ package struct UpstreamHealth: Hashable, Sendable {
 
     /// Records an answered transaction, and allows one more connection, so the limit doubles with each round of transactions.
     /// Returns true if this ends an outage, which can happen on a connection that was opened before the outage.
-    package mutating func recordAnswer(at now: Instant) -> Bool {
-        lastAnswer = now
+    package mutating func recordTransactionReply(at now: Instant) -> Bool {
+        lastTransactionReplyAt = now
         lastContact = now
-        relapses = 0
+        failedRecoveryCount = 0
         isRecoveryUnconfirmed = false
         failingSince = nil
         loginRefusal = nil
@@ -226,7 +226,7 @@ package struct UpstreamHealth: Hashable, Sendable {
         if let nextConnectionIncreaseAt {
             guard nextConnectionIncreaseAt <= now else { return false }
             self.nextConnectionIncreaseAt =
-                allowedConnections + 1 < maximumConnections ? now + UpstreamHealth.growthInterval : nil
+                allowedConnections + 1 < maximumConnections ? now + UpstreamHealth.connectionIncreaseInterval : nil
         }
         if allowedConnections < maximumConnections, !isRefusing { allowedConnections += 1 }
         return false
@@ -234,7 +234,7 @@ package struct UpstreamHealth: Hashable, Sendable {
 
     private mutating func comeUp() {
         condition = .up
-        lastFailure = nil
+        lastFailureReason = nil
         failingStage = nil
         loginRefusal = nil
         allowedConnections = isRefusing ? 1 : min(2, maximumConnections)
@@ -259,15 +259,15 @@ package struct UpstreamHealth: Hashable, Sendable {
             condition = .down(since: since, nextProbe: now)
         }
         nextConnectionIncreaseAt = nil
-        holdOpeningUntil = nil
+        newConnectionsPausedUntil = nil
     }
 
-    /// Whether a new connection may be opened. Clears an expired `holdOpeningUntil`, so that it no longer acts as a
+    /// Whether a new connection may be opened. Clears an expired `newConnectionsPausedUntil`, so that it no longer acts as a
     /// deadline.
-    package mutating func mayOpen(at now: Instant) -> Bool {
-        guard let until = holdOpeningUntil else { return true }
+    package mutating func mayOpenConnection(at now: Instant) -> Bool {
+        guard let until = newConnectionsPausedUntil else { return true }
         guard until <= now else { return false }
-        holdOpeningUntil = nil
+        newConnectionsPausedUntil = nil
         return true
     }
 
@@ -275,22 +275,23 @@ package struct UpstreamHealth: Hashable, Sendable {
 
     /// The new value of the gossip record `health/UPSTREAM`; nil if no update is due. Call this at every heartbeat.
     package mutating func publish(at now: Instant) -> [UInt8]? {
-        reschedule(at: now)
+        rescheduleProbe(at: now)
         var view = UpstreamProbes.NodeReport(receivedAt: now)
         if case .down(let since, _) = condition { view.downSince = since }
         view.lastContact = lastContact
         view.lastProbe = probes.lastProbeAt
         view.stage = failingStage
-        view.reason = lastFailure ?? ""
+        view.reason = lastFailureReason ?? ""
         return probes.publish(view, at: now)
     }
 
     /// Applies a peer's gossip record about this upstream. Call this once per version. A malformed value is ignored.
     package mutating func absorb(from node: String, value: [UInt8], at now: Instant) {
         guard let view = probes.absorb(from: node, value: value, at: now) else { return }
-        reschedule(at: now)
+        rescheduleProbe(at: now)
         // A peer reached the upstream after this node's last failure, so probe out of turn, but at most once a second.
-        guard case .down(let since, let probe) = condition, view.downSince == nil, loginRefusal == nil, relapses == 0,
+        guard case .down(let since, let probe) = condition, view.downSince == nil, loginRefusal == nil,
+            failedRecoveryCount == 0,
             let contact = view.lastContact, contact > probes.lastProbeAt ?? since
         else { return }
         probes.outOfTurnProbeAt = max(now, (probes.lastProbeAt ?? since) + .seconds(1))
@@ -309,17 +310,17 @@ package struct UpstreamHealth: Hashable, Sendable {
     }
 
     /// Sets the names of the live nodes, including this one.
-    package mutating func updateNodes(alive: [String]) { probes.alive = alive.sorted() }
+    package mutating func updateNodes(alive: [String]) { probes.liveNodeNames = alive.sorted() }
 
     package mutating func forget(node: String) { probes.forget(node) }
 
     /// Each peer's latest report on the upstream, sorted by node name, for display.
-    package func peers() -> [(node: String, isDown: Bool, reason: String)] {
+    package func peerReports() -> [(node: String, isDown: Bool, reason: String)] {
         probes.peerReports.sorted { $0.key < $1.key }.map { ($0.key, $0.value.downSince != nil, $0.value.reason) }
     }
 
     /// Recomputes the time of the next probe, because the order of turns may have changed.
-    private mutating func reschedule(at now: Instant) {
+    private mutating func rescheduleProbe(at now: Instant) {
         guard case .down(let since, let probe) = condition, probe > now else { return }
         condition = .down(since: since, nextProbe: max(now, probes.nextProbeTime(at: now)))
     }

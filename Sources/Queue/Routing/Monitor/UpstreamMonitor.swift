@@ -13,24 +13,24 @@ package struct UpstreamMonitor: Sendable {
     package internal(set) var outliers: [OutlierDetector] = []
     package internal(set) var congestion: [CongestionWatch] = []
     package internal(set) var confirmations: [ConfirmationWatch] = []
-    package internal(set) var moves: [MovedMail] = []
+    package internal(set) var reroutedMail: [ReroutedMailCounts] = []
     package internal(set) var rejectedSenders: [RejectedSenders] = []
-    package internal(set) var sources: [SourceWatch] = []
+    package internal(set) var sourceAddressMonitors: [SourceAddressMonitor] = []
     /// By upstream and provider number, up to the highest provider in use.
     var rejections: [[RejectionWatch]] = []
     package internal(set) var reputation: Reputation
     package internal(set) var refusedSenders = RecentRefusals()
     /// The recipients whose failure was recently reported, by upstream.
-    var reportedRecipients = RecentRefusals()
+    var recipientsReportedFailed = RecentRefusals()
     /// The upstreams that deliver to MX hosts.
-    package private(set) var directUpstreams: Router.Mask = 0
-    package private(set) var authoritativeUpstreams: Router.Mask = 0
+    package private(set) var directUpstreams: Router.UpstreamMask = 0
+    package private(set) var authoritativeUpstreams: Router.UpstreamMask = 0
     /// The upstreams that report on mail after accepting it.
-    private(set) var reportingUpstreams: Router.Mask = 0
+    private(set) var upstreamsWithFeedback: Router.UpstreamMask = 0
     /// The upstreams that some new mail avoids because their reports are overdue.
-    package internal(set) var silentUpstreams: Router.Mask = 0
+    package internal(set) var upstreamsWithOverdueReports: Router.UpstreamMask = 0
     private(set) var targetDelay: Duration
-    private let layout = AddressOnly()
+    private let layout = InPlaceAccessMarker()
 
     init(upstreams: [Upstream], settings: RoutingSettings, me: String) {
         reputation = Reputation(upstreams: [], settings: settings.reputation, me: me)
@@ -41,16 +41,16 @@ package struct UpstreamMonitor: Sendable {
     // MARK: Settings and commands
 
     /// - Parameter upstreams: All upstreams by number, including those in `removed`.
-    mutating func reconfigure(_ upstreams: [Upstream], removed: Router.Mask) {
+    mutating func reconfigure(_ upstreams: [Upstream], removed: Router.UpstreamMask) {
         for upstream in upstreams.dropFirst(health.count) {
             health.append(UpstreamHealth(maximumConnections: upstream.maximumConnections, me: reputation.me))
             results.append(RecentResults())
             outliers.append(OutlierDetector())
             congestion.append(CongestionWatch())
             confirmations.append(ConfirmationWatch())
-            moves.append(MovedMail())
+            reroutedMail.append(ReroutedMailCounts())
             rejectedSenders.append(RejectedSenders())
-            sources.append(SourceWatch())
+            sourceAddressMonitors.append(SourceAddressMonitor())
             rejections.append([])
             reputation.add(upstreams: [upstream.name])
         }
@@ -58,9 +58,9 @@ package struct UpstreamMonitor: Sendable {
             health[index].isRemoved = removed.has(upstream: index)
             health[index].change(maximumConnections: upstreams[index].maximumConnections)
         }
-        directUpstreams = Router.Mask(upstreams.indices) { upstreams[$0].kind == .mx }
-        authoritativeUpstreams = Router.Mask(upstreams.indices) { upstreams[$0].isAuthoritative == true }
-        reportingUpstreams = Router.Mask(upstreams.indices) { upstreams[$0].reportsDeliveryStatus }
+        directUpstreams = Router.UpstreamMask(upstreams.indices) { upstreams[$0].kind == .mx }
+        authoritativeUpstreams = Router.UpstreamMask(upstreams.indices) { upstreams[$0].isAuthoritative == true }
+        upstreamsWithFeedback = Router.UpstreamMask(upstreams.indices) { upstreams[$0].reportsDeliveryStatus }
     }
 
     mutating func change(settings: RoutingSettings) {
@@ -79,7 +79,7 @@ package struct UpstreamMonitor: Sendable {
     package mutating func reset(_ upstream: Int, provider: ProviderID?, at now: Instant) {
         reputation.reset(upstream: upstream, provider: provider, at: now)
         // A reset for one provider clears the upstream's failures too, unless it had a bounce storm or refuses all mail.
-        let isGeneral = results[upstream].lastHold != nil || health[upstream].isRefusing
+        let isGeneral = results[upstream].lastBounceStormHoldAt != nil || health[upstream].isRefusing
         if provider == nil || !isGeneral { forgetFailures(of: upstream) }
     }
 
@@ -89,11 +89,11 @@ package struct UpstreamMonitor: Sendable {
     package mutating func probeNow(_ upstream: Int, at now: Instant) { health[upstream].probeNow(at: now) }
 
     private mutating func forgetFailures(of upstream: Int) {
-        results[upstream].forget()
+        results[upstream].forgetFailures()
         outliers[upstream].reset()
         rejectedSenders[upstream] = RejectedSenders()
-        sources[upstream].reset()
-        moves[upstream].last = nil
+        sourceAddressMonitors[upstream].reset()
+        reroutedMail[upstream].recentTargets = nil
         health[upstream].isRefusing = false
     }
 }

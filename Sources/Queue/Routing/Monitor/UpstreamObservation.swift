@@ -21,37 +21,37 @@ package enum UpstreamObservation {
     /// `response` is the wait for the upstream alone; nil if the transaction is no fair sample of that.
     case timing(total: Duration, response: Duration?, isConnectionUsable: Bool)
     /// One recipient's result. An unexplained one is a 5xx reply that does not clearly concern the recipient.
-    case result(isUnexplained: Bool)
+    case recipientResult(isUnexplained: Bool)
     /// An unexplained rejection that no other upstream could check.
     case uncheckedRejection(domain: UInt64)
     case uncheckedUnknownUser(Address)
     /// A failure after which no upstream accepted the mail.
-    case delayed(Reply)
-    case objection(RejectedSenders.Objection, Reply, sender: UInt64, name: String)
+    case undeliveredAfterFailure(Reply)
+    case senderRejected(RejectedSenders.RejectionReason, Reply, sender: UInt64, name: String)
 
     // Direct delivery.
-    case source(String, SourceWatch.Receiver, SourceWatch.Result)
+    case sourceAddressResult(String, SourceAddressMonitor.Receiver, SourceAddressMonitor.Result)
     /// Mail has failed over because it got no session.
-    case diverted(SourceWatch.Receiver)
+    case failedOverWithoutSession(SourceAddressMonitor.Receiver)
 
     // Reports after the 250.
-    case confirmed(MailKey)
+    case deliveryConfirmed(SenderDestinationKey)
     /// The mailbox provider blocks or throttles the upstream. `recipient` is a hash of the address.
-    case reportedBlock(MailKey, reply: String, recipient: UInt64)
+    case reportedBlock(SenderDestinationKey, reply: String, recipient: UInt64)
     /// A final failure that is specific to the upstream.
-    case reportedFailure(Reply, Failure.Cause, ProviderID)
+    case reportedFailure(Reply, TransactionFailure.Cause, ProviderID)
     /// A confirmation of kept mail, of which the sender is known.
-    case confirmedKept(MailKey)
+    case retainedMailConfirmed(SenderDestinationKey)
 }
 
 /// What the replies of one transaction reveal about the upstream.
 package struct TransactionEvidence {
     package var began = Instant(nanoseconds: 0)
     /// The numbers of recipients that were accepted, and of those that may fail over.
-    package var delivered = 0
-    package var failed = 0
+    package var deliveredRecipientCount = 0
+    package var failedRecipientCount = 0
     /// Whether the upstream replied to a command after MAIL.
-    package var isAnswered = false
+    package var hasReplyAfterMailFrom = false
     /// Whether the transaction has already counted as a failure, because it took too long.
     package var isOverdue = false
     /// The last rejection that was not specific to a recipient.
@@ -59,8 +59,8 @@ package struct TransactionEvidence {
     /// Whether the refusal blames a domain that has failed before. Only failures at different domains implicate the upstream.
     package var isKnownDestinationFault = false
     /// A rejection by the mailbox provider that counts against this upstream's reputation.
-    package var block: Reply?
-    package var throttledAt: Stage?
+    package var providerBlockReply: Reply?
+    package var throttledStage: Stage?
     /// Whether the message was rejected as spam, or for no clear reason.
     package var isMessageRejected = false
     /// Whether a refusal concerns mail that has not been deferred before.

@@ -27,7 +27,7 @@ struct UpstreamProbes: Hashable, Sendable {
     static let missedTurnGrace = Duration.milliseconds(500)
     /// For this long after an outage begins, a node does not yet know which peers also see the upstream down.
     static let peerDiscoveryPeriod = Duration.seconds(2)
-    static let uncertainRanks = 3
+    static let maximumInitialProbeRank = 3
     /// A peer's report is ignored after this time, and the peer loses its turn.
     static let reportLifetime = Duration.seconds(40)
     static let publishInterval = Duration.seconds(15)
@@ -35,9 +35,9 @@ struct UpstreamProbes: Hashable, Sendable {
     static let maximumPeers = 1024
     static let maximumReasonLength = 120
     /// How long an outage must last on this node before peers' successes prove that the fault is local.
-    static let ownFaultAfter = Duration.seconds(3)
+    static let localFaultThreshold = Duration.seconds(3)
     /// A peer's success this soon after the outage began proves nothing, because its transaction may have begun before the outage.
-    static let contactMargin = Duration.seconds(1)
+    static let inFlightSuccessGrace = Duration.seconds(1)
 
     let me: String
     var probeInterval = UpstreamProbes.shortProbeInterval
@@ -51,7 +51,7 @@ struct UpstreamProbes: Hashable, Sendable {
     /// True while a probe has begun and its result has not been recorded.
     var isProbing = false
     /// The names of the live nodes, sorted.
-    var alive: [String] = []
+    var liveNodeNames: [String] = []
     /// True if this node's report has changed and must be published at the next heartbeat.
     var hasChanged = false
     /// Whether a peer has asked this node to publish each contact with the upstream, as it does anyway if a peer reports an outage.
@@ -102,8 +102,8 @@ struct UpstreamProbes: Hashable, Sendable {
         if let lastProbeAt {
             next = lastProbeAt + step * count + (count > 1 ? UpstreamProbes.missedTurnGrace : .zero)
         } else if now - outageBeganAt < UpstreamProbes.peerDiscoveryPeriod {
-            let rank = alive.count { $0 < me }
-            next = outageBeganAt + step * (1 + min(rank, UpstreamProbes.uncertainRanks))
+            let rank = liveNodeNames.count { $0 < me }
+            next = outageBeganAt + step * (1 + min(rank, UpstreamProbes.maximumInitialProbeRank))
         } else {
             next = outageBeganAt + step * (1 + before)
         }
@@ -128,10 +128,10 @@ struct UpstreamProbes: Hashable, Sendable {
 
     /// The sorted names of the peers that have had a reply from the upstream since this node's outage began.
     func workingPeers(since: Instant, at now: Instant) -> [String] {
-        guard now - since >= UpstreamProbes.ownFaultAfter else { return [] }
+        guard now - since >= UpstreamProbes.localFaultThreshold else { return [] }
         return peerReports.filter { _, view in
             isFresh(view, now) && view.downSince == nil
-                && (view.lastContact.map { $0 > since + UpstreamProbes.contactMargin } ?? false)
+                && (view.lastContact.map { $0 > since + UpstreamProbes.inFlightSuccessGrace } ?? false)
         }.keys.sorted()
     }
 

@@ -30,10 +30,10 @@ package struct Providers: Sendable {
         var domain: String
         var id: ProviderID
         /// The reference bit of the CLOCK eviction algorithm: whether the domain was looked up since `hand` last passed this entry.
-        var isInUse: Bool
+        var wasRecentlyUsed: Bool
     }
 
-    private var learnt: [LearntDomain] = []
+    private var learntDomains: [LearntDomain] = []
     private var learntIndexByDomain: [String: Int] = [:]
     /// The hand of the clock algorithm: the next entry that may be evicted.
     private var evictionCursor = 0
@@ -59,13 +59,13 @@ package struct Providers: Sendable {
     package mutating func provider(of domain: String) -> ProviderID {
         if let id = table.provider(ofDomain: domain) { return id }
         guard let place = learntIndexByDomain[domain] else { return .other }
-        learnt[place].isInUse = true
-        return learnt[place].id
+        learntDomains[place].wasRecentlyUsed = true
+        return learntDomains[place].id
     }
 
     /// Like `provider(of:)`, but does not mark the domain as recently used.
     package func peekProvider(_ domain: String) -> ProviderID {
-        table.provider(ofDomain: domain) ?? learntIndexByDomain[domain].map { learnt[$0].id } ?? .other
+        table.provider(ofDomain: domain) ?? learntIndexByDomain[domain].map { learntDomains[$0].id } ?? .other
     }
 
     /// Learns a domain's provider from its MX host. Domains listed in providers.tsv keep their provider.
@@ -73,27 +73,27 @@ package struct Providers: Sendable {
         let host = mxHost.lowercased()
         let id = table.provider(ofMailHost: host.hasSuffix(".") ? String(host.dropLast()) : host) ?? .other
         if let place = learntIndexByDomain[domain] {
-            learnt[place].id = id
+            learntDomains[place].id = id
             return
         }
         guard id != .other, domain.utf8.count <= 255 else { return }
-        guard learnt.count >= Self.maximumLearntDomains else {
-            learntIndexByDomain[domain] = learnt.count
-            learnt.append(LearntDomain(domain: domain, id: id, isInUse: false))
+        guard learntDomains.count >= Self.maximumLearntDomains else {
+            learntIndexByDomain[domain] = learntDomains.count
+            learntDomains.append(LearntDomain(domain: domain, id: id, wasRecentlyUsed: false))
             return
         }
         // The search ends after at most one revolution, because the hand clears each bit that it passes.
-        while learnt[evictionCursor].isInUse {
-            learnt[evictionCursor].isInUse = false
-            evictionCursor = (evictionCursor + 1) % learnt.count
+        while learntDomains[evictionCursor].wasRecentlyUsed {
+            learntDomains[evictionCursor].wasRecentlyUsed = false
+            evictionCursor = (evictionCursor + 1) % learntDomains.count
         }
-        learntIndexByDomain[learnt[evictionCursor].domain] = nil
+        learntIndexByDomain[learntDomains[evictionCursor].domain] = nil
         learntIndexByDomain[domain] = evictionCursor
-        learnt[evictionCursor] = LearntDomain(domain: domain, id: id, isInUse: false)
-        evictionCursor = (evictionCursor + 1) % learnt.count
+        learntDomains[evictionCursor] = LearntDomain(domain: domain, id: id, wasRecentlyUsed: false)
+        evictionCursor = (evictionCursor + 1) % learntDomains.count
     }
 
-    package var learntDomainCount: Int { learnt.count }
+    package var learntDomainCount: Int { learntDomains.count }
 
     /// The provider's name, such as `google`; `other` for an unknown number.
     package func name(_ id: ProviderID) -> String {

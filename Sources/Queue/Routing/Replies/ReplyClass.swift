@@ -87,7 +87,7 @@ package struct Classification: Hashable, Sendable {
     package var replyClass: ReplyClass
     package var attribution: FailureAttribution
     /// The reason, for the operator: the matching rule as `file:line: pattern`, or the words that overrode it.
-    package var rule: String
+    package var matchExplanation: String
     /// Whether more than general wording supports the class: a status code, a standard phrase, or a provider's or user's rule.
     package var isCertain = false
     /// Whether a reply of the class `content` calls the message spam, and does not merely cite a policy or a defect.

@@ -6,15 +6,15 @@ struct ReplyRule: Sendable {
     var attribution: FailureAttribution
     var conditions = ReplyConditions()
     /// Patterns that must all occur, in any order. If there are none, the conditions alone decide.
-    var terms: [ReplyPattern] = []
+    var requiredPatterns: [ReplyPattern] = []
     var exclusions: [ReplyPattern] = []
     /// True for a user's rule, a provider-specific one, or one about forbidden content, which the statistical classifier may not override.
-    var isFinal = false
+    var overridesWordModel = false
     /// `file:line: pattern`, shown to the operator.
-    var name: String
+    var sourceDescription: String
 
-    func matches(_ text: ReplyText) -> Bool {
-        for index in terms.indices where !terms[index].occurs(in: text) { return false }
+    func matches(_ text: TokenizedReply) -> Bool {
+        for index in requiredPatterns.indices where !requiredPatterns[index].occurs(in: text) { return false }
         for index in exclusions.indices where exclusions[index].occurs(in: text) { return false }
         return true
     }
@@ -37,28 +37,28 @@ struct ReplyPattern: Sendable {
     /// `$`: the match must reach the end of the text.
     var isAtEnd = false
 
-    func occurs(in text: ReplyText) -> Bool {
+    func occurs(in text: TokenizedReply) -> Bool {
         // Fast path: most candidate rules need a word that the text lacks, which its symbol set shows without a scan.
         for case .one(let symbols) in elements where !text.has(anyOf: symbols) { return false }
         // Track every position at which the elements so far can end. Backtracking instead would take exponential time.
-        var isReached = Array(repeating: !isAtBeginning, count: text.count + 1)
+        var isReached = Array(repeating: !isAtBeginning, count: text.positionCount + 1)
         isReached[0] = true
         for element in elements {
             guard Self.advance(&isReached, over: element, in: text) else { return false }
         }
-        return !isAtEnd || isReached[text.count]
+        return !isAtEnd || isReached[text.positionCount]
     }
 
     /// Moves each reached position past one element. Returns false if no position is left.
-    private static func advance(_ isReached: inout [Bool], over element: Element, in text: ReplyText) -> Bool {
+    private static func advance(_ isReached: inout [Bool], over element: Element, in text: TokenizedReply) -> Bool {
         // Going backwards ensures that a newly reached position is not advanced a second time.
         for position in isReached.indices.reversed() where isReached[position] {
             switch element {
             case .gap:
-                for next in position...min(position + maximumGap, text.count) { isReached[next] = true }
+                for next in position...min(position + maximumGap, text.positionCount) { isReached[next] = true }
             case .one(let symbols):
                 isReached[position] = false
-                guard position < text.count else { continue }
+                guard position < text.positionCount else { continue }
                 for entry in text.entries(at: position) where symbols.contains(entry.symbol) {
                     isReached[position + Int(entry.length)] = true
                 }
@@ -81,25 +81,25 @@ struct ReplyConditions: Sendable {
     var providersAreExcluded = false
     /// The provider whose wording the pattern was written for. It does not restrict matching, but marks the rule as
     /// provider-specific.
-    var wordingProvider: String?
+    var writtenForProvider: String?
 
-    /// A pattern for enhanced status codes. A nil part matches any number; `isNone` matches a reply without such a
+    /// A pattern for enhanced status codes. A nil part matches any number; `matchesMissingCode` matches a reply without such a
     /// code.
     struct EnhancedPattern: Sendable {
-        var isNone = false
+        var matchesMissingCode = false
         var `class`: UInt8?
         var subject: UInt16?
         var detail: UInt16?
 
         func matches(_ code: EnhancedCode?) -> Bool {
-            guard let code else { return isNone }
-            return !isNone && `class` ?? code.class == code.class && subject ?? code.subject == code.subject
+            guard let code else { return matchesMissingCode }
+            return !matchesMissingCode && `class` ?? code.class == code.class && subject ?? code.subject == code.subject
                 && detail ?? code.detail == code.detail
         }
     }
 
     /// Whether the rule applies only to named providers, or was written for one provider's wording.
-    var isProviderSpecific: Bool { wordingProvider != nil || !providers.isEmpty && !providersAreExcluded }
+    var isProviderSpecific: Bool { writtenForProvider != nil || !providers.isEmpty && !providersAreExcluded }
 
     func areSatisfied(code: Int?, enhanced code3463: EnhancedCode?, stage: ReplyStage?, provider: String?) -> Bool {
         if !codes.isEmpty, code.map({ code in codes.contains { $0.contains(code) } }) ?? false == codesAreExcluded {

@@ -13,7 +13,7 @@ package struct ReplyRuleError: Error, Hashable, Sendable, CustomStringConvertibl
 /// Parses one or more rule files into one set of rules. The format is described at the top of reply-rules.tsv.
 struct ReplyRuleParser {
     private(set) var vocabulary = ReplyVocabulary()
-    private(set) var lists = ReplyLists()
+    private(set) var lists = ReplyPhraseLists()
     private(set) var rules: [ReplyRule] = []
     private(set) var listSymbols: [String: ReplyVocabulary.Symbol] = [:]
     /// The phrases parsed so far, by list name. Needed when one list includes another.
@@ -51,7 +51,8 @@ struct ReplyRuleParser {
                     throw LineError("more than \(Self.maximumRules) rules")
                 }
                 var rule = try parseRule(fields, place: "\(file):\(line)")
-                rule.isFinal = !areBuiltIn || rule.conditions.isProviderSpecific || rule.attribution == .forbidden
+                rule.overridesWordModel =
+                    !areBuiltIn || rule.conditions.isProviderSpecific || rule.attribution == .forbidden
                 rules.append(rule)
             } catch {
                 throw ReplyRuleError(file: file, line: line, text: error.text)
@@ -60,16 +61,16 @@ struct ReplyRuleParser {
     }
 
     /// The names of all words, prefixes, placeholders and lists that the rules use.
-    var names: [String] { Array(listSymbols.keys) + vocabulary.names.keys }
+    var symbolNames: [String] { Array(listSymbols.keys) + vocabulary.symbolsByName.keys }
 
     /// Parses reply-words.tsv, whose weights are in tenths. The file is compiled in and tested, so a malformed line
     /// traps.
-    mutating func parseWordWeights(_ table: String) -> ReplyEvidence {
-        var evidence = ReplyEvidence()
+    mutating func parseWordWeights(_ table: String) -> ReplyWordModel {
+        var evidence = ReplyWordModel()
         for line in table.utf8.split(separator: 0x0a).drop(while: { $0.first == 0x23 }).dropFirst() {
             let fields = line.split(separator: 0x09, omittingEmptySubsequences: false)
-            precondition(fields.count == ReplyEvidence.classes.count + 1, "reply-words.tsv: \(Substring(line))")
-            var weights = ReplyEvidence.Weights.zero
+            precondition(fields.count == ReplyWordModel.classes.count + 1, "reply-words.tsv: \(Substring(line))")
+            var weights = ReplyWordModel.Weights.zero
             for (index, field) in fields.dropFirst().enumerated() where !field.isEmpty {
                 weights[index] = (Float(Substring(field)) ?? .nan) / 10
             }
@@ -163,7 +164,7 @@ struct ReplyRuleParser {
             against = named
         }
         let found = fields[2] == "-" ? fields[1] : fields[2]
-        var rule = ReplyRule(replyClass: replyClass, attribution: against, name: "\(place): \(found)")
+        var rule = ReplyRule(replyClass: replyClass, attribution: against, sourceDescription: "\(place): \(found)")
         if fields[1] != "-" {
             for condition in fields[1].split(separator: " ") {
                 try rule.conditions.add(String(condition))
@@ -174,11 +175,11 @@ struct ReplyRuleParser {
                 if term.hasPrefix("!") {
                     rule.exclusions.append(try parsePattern(String(term.dropFirst())))
                 } else {
-                    rule.terms.append(try parsePattern(term))
+                    rule.requiredPatterns.append(try parsePattern(term))
                 }
             }
         }
-        guard fields[2] == "-" || !rule.terms.isEmpty else {
+        guard fields[2] == "-" || !rule.requiredPatterns.isEmpty else {
             throw LineError("expected the first pattern not to be negated with !")
         }
         return rule
@@ -273,7 +274,7 @@ struct ReplyRuleParser {
     /// Splits a text into words with the tokenizer that is used for replies.
     private static func words(_ text: String) -> [String] {
         var collector = WordCollector()
-        ReplyWords.tokenize(ReplyWords.fold(text.utf8), into: &collector)
+        ReplyTokenizer.tokenize(ReplyTokenizer.foldCaseAndAccents(text.utf8), into: &collector)
         return collector.words
     }
 
@@ -337,7 +338,7 @@ extension ReplyConditions {
         case "provider":
             providersAreExcluded = isExcluded
             providers += values
-        case "wording" where !isExcluded: wordingProvider = parts[1]
+        case "wording" where !isExcluded: writtenForProvider = parts[1]
         default: throw .init("expected code, enhanced, stage, provider or wording as a condition, got \(text)")
         }
     }
@@ -354,7 +355,7 @@ extension ReplyConditions {
 
     /// Parses an enhanced code pattern: `5.7.1`, `*.7.*` or `none`.
     private static func enhanced(_ text: String) throws(ReplyRuleParser.LineError) -> EnhancedPattern {
-        if text == "none" { return EnhancedPattern(isNone: true) }
+        if text == "none" { return EnhancedPattern(matchesMissingCode: true) }
         let parts = text.split(separator: ".").map(String.init)
         guard parts.count == 3, parts.allSatisfy({ $0 == "*" || UInt16($0) ?? 1000 < 1000 }),
             parts[0] == "*" || ["2", "4", "5"].contains(parts[0])

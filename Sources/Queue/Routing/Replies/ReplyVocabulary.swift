@@ -7,19 +7,19 @@ struct ReplyVocabulary: Sendable {
     static let stopWord: Symbol = 0
 
     private(set) var count = 1
-    private(set) var names: [String: Symbol] = [:]
-    // A byte trie. `edges` is a hash table from (node, byte) to the child node. Each node holds up to two symbols: one for the
+    private(set) var symbolsByName: [String: Symbol] = [:]
+    // A byte trie. `trieEdges` is a hash table from (node, byte) to the child node. Each node holds up to two symbols: one for the
     // whole word that ends at the node, and one for the prefix pattern (`block*`) that ends there.
-    private var edges: [UInt64] = Array(repeating: 0, count: 1024)
+    private var trieEdges: [UInt64] = Array(repeating: 0, count: 1024)
     private var edgeCount = 0
-    private var nodes: [(whole: Symbol?, beginning: Symbol?)] = [(nil, nil)]
+    private var trieNodes: [(whole: Symbol?, beginning: Symbol?)] = [(nil, nil)]
 
     /// Finds or assigns the symbol of a word (`full`), a prefix (`exceed*`), either of them within a URL (`/block*`),
     /// or a placeholder (`<ip>`). Returns nil once 65,000 symbols exist.
     mutating func symbol(of name: String) -> Symbol? {
-        if let known = names[name] { return known }
+        if let known = symbolsByName[name] { return known }
         guard let symbol = newSymbol() else { return nil }
-        names[name] = symbol
+        symbolsByName[name] = symbol
         if !name.hasPrefix("<") { insert(name, symbol) }
         return symbol
     }
@@ -36,10 +36,10 @@ struct ReplyVocabulary: Sendable {
         let isBeginning = name.hasSuffix("*")
         var node = 0
         for byte in name.utf8.dropLast(isBeginning ? 1 : 0) { node = child(node, byte) ?? addChild(node, byte) }
-        if isBeginning { nodes[node].beginning = symbol } else { nodes[node].whole = symbol }
+        if isBeginning { trieNodes[node].beginning = symbol } else { trieNodes[node].whole = symbol }
     }
 
-    func placeholder(_ name: StaticString) -> Symbol? { names["\(name)"] }
+    func placeholder(_ name: StaticString) -> Symbol? { symbolsByName["\(name)"] }
 
     /// Calls `found` for each symbol that matches a word of a reply: first the prefixes, then the whole word.
     @inline(__always)
@@ -52,40 +52,40 @@ struct ReplyVocabulary: Sendable {
         for byte in word {
             guard let next = child(node, byte) else { return }
             node = next
-            if let beginning = nodes[node].beginning { found(beginning) }
+            if let beginning = trieNodes[node].beginning { found(beginning) }
         }
-        if let whole = nodes[node].whole { found(whole) }
+        if let whole = trieNodes[node].whole { found(whole) }
     }
 
     // The upper 32 bits of an edge are its key (24 bits for the node, 8 for the byte). The lower 32 bits are the child
     // node.
     private func child(_ node: Int, _ byte: UInt8) -> Int? {
         let key = UInt64(node) << 8 | UInt64(byte)
-        let mask = edges.count - 1
+        let mask = trieEdges.count - 1
         var slot = Int(truncatingIfNeeded: (key &* 0x9e37_79b9_7f4a_7c15) >> 40) & mask
-        while edges[slot] != 0 {
-            if edges[slot] >> 32 == key { return Int(edges[slot] & 0xffff_ffff) }
+        while trieEdges[slot] != 0 {
+            if trieEdges[slot] >> 32 == key { return Int(trieEdges[slot] & 0xffff_ffff) }
             slot = (slot + 1) & mask
         }
         return nil
     }
 
     private mutating func addChild(_ node: Int, _ byte: UInt8) -> Int {
-        if edgeCount * 2 >= edges.count {
-            let old = edges
-            edges = Array(repeating: 0, count: old.count * 2)
+        if edgeCount * 2 >= trieEdges.count {
+            let old = trieEdges
+            trieEdges = Array(repeating: 0, count: old.count * 2)
             for edge in old where edge != 0 { insertEdge(edge) }
         }
-        nodes.append((nil, nil))
+        trieNodes.append((nil, nil))
         edgeCount += 1
-        insertEdge((UInt64(node) << 8 | UInt64(byte)) << 32 | UInt64(nodes.count - 1))
-        return nodes.count - 1
+        insertEdge((UInt64(node) << 8 | UInt64(byte)) << 32 | UInt64(trieNodes.count - 1))
+        return trieNodes.count - 1
     }
 
     private mutating func insertEdge(_ edge: UInt64) {
-        let mask = edges.count - 1
+        let mask = trieEdges.count - 1
         var slot = Int(truncatingIfNeeded: ((edge >> 32) &* 0x9e37_79b9_7f4a_7c15) >> 40) & mask
-        while edges[slot] != 0 { slot = (slot + 1) & mask }
-        edges[slot] = edge
+        while trieEdges[slot] != 0 { slot = (slot + 1) & mask }
+        trieEdges[slot] = edge
     }
 }

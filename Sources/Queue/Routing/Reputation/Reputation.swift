@@ -4,7 +4,7 @@ package import Primitives
 ///
 /// There are two time scales. The long-term counts of all nodes, with a half-life of an hour, form a Beta distribution.
 /// Its mean, the *posterior*, is raised to `exponent` and multiplies the upstream's weight. A prior of 20 good results
-/// keeps a few refusals from having much effect. The *block* (`Block.swift`) is a circuit breaker that trips within
+/// keeps a few refusals from having much effect. The *block* (`ProviderBlockState.swift`) is a circuit breaker that trips within
 /// seconds when most recent results are refusals.
 ///
 /// Each node publishes its own counts and its view of the blocks. It keeps each peer's latest record, decays that by
@@ -20,17 +20,17 @@ package struct Reputation: Sendable {
         case refused
     }
 
-    /// The values of a pair that `factor` reads, cached for the hot path.
+    /// The values of a pair that `weightFactor` reads, cached for the hot path.
     private struct FactorCache {
         var good = 0.0
         var refused = 0.0
         var at: Instant
-        var share = 1.0
+        var blockFactor = 1.0
     }
 
     /// When an upstream last sent any feedback, and when it last confirmed a delivery.
-    struct Feedback: Hashable, Sendable {
-        var last: Instant?
+    struct FeedbackTimes: Hashable, Sendable {
+        var lastFeedbackAt: Instant?
         var lastConfirmation: Instant?
     }
 
@@ -44,7 +44,7 @@ package struct Reputation: Sendable {
         var publishedSlots: [[UInt16]]
     }
 
-    struct Publication: Sendable {
+    struct PublishState: Sendable {
         var at: Instant?
         var isUrgent = false
         var sequence: UInt8 = 0
@@ -55,12 +55,12 @@ package struct Reputation: Sendable {
     static let maximumProviders = 512
     static let maximumNodes = 1024
     static let maximumEvents = 1024
-    static let maximumReply = 120
+    static let maximumReplyLength = 120
     /// How long after its last report an upstream still counts as a source of feedback.
     static let feedbackValidity = Duration.days(7)
     static let confirmationValidity = Duration.hours(6)
     /// The weight of an unconfirmed 250 from an upstream whose feedback reports only failures.
-    static let unconfirmedWeightWithFeedback = 0.2
+    static let acceptWeightIfOnlyFailuresReported = 0.2
 
     private(set) var upstreams: [String]
     private(set) var settings: ReputationSettings
@@ -72,18 +72,18 @@ package struct Reputation: Sendable {
     /// For each upstream and provider, the pair's index in `pairs` plus one; 0 if there is no pair.
     private var slots: [UInt16]
     private var cache: [FactorCache] = []
-    var pairs: [Pair] = []
+    var pairs: [UpstreamProviderReputation] = []
     private var freeSlots: [UInt16] = []
 
-    var feedback: [Feedback]
+    var feedback: [FeedbackTimes]
     /// Per upstream, the current weight of an unconfirmed 250.
     var unconfirmedAcceptWeights: [Double]
     var nodes: [KnownNode] = []
     /// Hashes of the names of the live nodes, including this one. Empty until `nodes(alive:)` is called.
     var liveNodeHashes: [UInt64] = []
-    var publications: [Publication]
+    var publications: [PublishState]
     var nextSweep = Instant(nanoseconds: .min)
-    private var changes: [ReputationEvent] = []
+    private var pendingEvents: [ReputationEvent] = []
 
     /// - Parameter me: This node's name, in the form in which `absorb` receives its peers' names.
     package init(
@@ -96,9 +96,9 @@ package struct Reputation: Sendable {
         myHash = Reputation.hash(me.utf8)
         halfLivesPerNanosecond = Reputation.halfLivesPerNanosecond(settings)
         slots = Array(repeating: 0, count: upstreams.count * Reputation.maximumProviders)
-        feedback = upstreams.map { _ in Feedback() }
+        feedback = upstreams.map { _ in FeedbackTimes() }
         unconfirmedAcceptWeights = upstreams.map { _ in 1 }
-        publications = upstreams.map { _ in Publication() }
+        publications = upstreams.map { _ in PublishState() }
     }
 
     private static func halfLivesPerNanosecond(_ settings: ReputationSettings) -> Double {
@@ -115,9 +115,9 @@ package struct Reputation: Sendable {
     mutating func add(upstreams new: [String]) {
         upstreams += new
         slots += Array(repeating: 0, count: new.count * Reputation.maximumProviders)
-        feedback += new.map { _ in Feedback() }
+        feedback += new.map { _ in FeedbackTimes() }
         unconfirmedAcceptWeights += new.map { _ in 1 }
-        publications += new.map { _ in Publication() }
+        publications += new.map { _ in PublishState() }
         for node in nodes.indices {
             nodes[node].lastRecordHashes += new.map { _ in 0 }
             nodes[node].publishedSlots += new.map { _ in [] }
@@ -127,17 +127,18 @@ package struct Reputation: Sendable {
     // MARK: Weight factor
 
     /// The reputation factor of the upstream's weight: the posterior to the power `exponent`, times the block's factor.
-    package func factor(upstream: Int, provider: ProviderID, at now: Instant) -> Double {
+    package func weightFactor(upstream: Int, provider: ProviderID, at now: Instant) -> Double {
         let slot = slots[index(upstream, provider)]
         if slot == 0 { return 1 }
         let known = cache[Int(slot) - 1]
-        if known.share == 0 || known.refused == 0 { return known.share }
+        if known.blockFactor == 0 || known.refused == 0 { return known.blockFactor }
         let decay = Decay.factor(from: known.at, to: now, perNanosecond: halfLivesPerNanosecond)
-        return known.share * Decay.power(posterior(known.good * decay, known.refused * decay), settings.exponent)
+        return known.blockFactor
+            * Decay.power(estimatedSuccessRate(known.good * decay, known.refused * decay), settings.exponent)
     }
 
     /// The mean of Beta(`priorGood` + good, refused). It is 1 until there is a refusal.
-    func posterior(_ good: Double, _ refused: Double) -> Double {
+    func estimatedSuccessRate(_ good: Double, _ refused: Double) -> Double {
         let positive = settings.priorGood + good
         return positive / (positive + refused)
     }
@@ -156,7 +157,7 @@ package struct Reputation: Sendable {
             case (.good, false): .accepted
             case (.good, true): .confirmed
             case (.refused, false): .refused
-            case (.refused, true): .refusedLater
+            case (.refused, true): .refusedByFeedback
             }
         if fromFeedback { recordFeedback(upstream, isConfirmation: evidence == .good, at: now, seen: now) }
         let slot = findOrCreateSlot(upstream, provider, at: now)
@@ -174,16 +175,16 @@ package struct Reputation: Sendable {
     /// Records that the upstream sent feedback at time `seen`, of which this node learned at `now`.
     mutating func recordFeedback(_ upstream: Int, isConfirmation: Bool, at now: Instant, seen: Instant) {
         func later(_ one: Instant?) -> Instant { max(one ?? seen, seen) }
-        feedback[upstream].last = later(feedback[upstream].last)
+        feedback[upstream].lastFeedbackAt = later(feedback[upstream].lastFeedbackAt)
         if isConfirmation { feedback[upstream].lastConfirmation = later(feedback[upstream].lastConfirmation) }
         updateUnconfirmedAcceptWeight(of: upstream, at: now)
     }
 
     /// Recomputes the weight of the upstream's unconfirmed 250s. A new weight also applies to those already counted.
     mutating func updateUnconfirmedAcceptWeight(of upstream: Int, at now: Instant) {
-        let hasFeedback = feedback[upstream].last.map { now - $0 < Reputation.feedbackValidity } ?? false
+        let hasFeedback = feedback[upstream].lastFeedbackAt.map { now - $0 < Reputation.feedbackValidity } ?? false
         let worth =
-            !hasFeedback ? 1 : confirmsDeliveries(upstream, at: now) ? 0 : Reputation.unconfirmedWeightWithFeedback
+            !hasFeedback ? 1 : confirmsDeliveries(upstream, at: now) ? 0 : Reputation.acceptWeightIfOnlyFailuresReported
         guard worth != unconfirmedAcceptWeights[upstream] else { return }
         unconfirmedAcceptWeights[upstream] = worth
         publications[upstream].isUrgent = true
@@ -208,7 +209,7 @@ package struct Reputation: Sendable {
         for slot in all {
             if pairs[slot].block.phase != .open { record(.unblocked, slot) }
             pairs[slot].block.beginNextTerm(.open, at: now)
-            pairs[slot].block.since = now
+            pairs[slot].block.phaseBeganAt = now
             pairs[slot].block.lastProbe = nil
             pairs[slot].lastReply = ""
             resetCounts(slot, at: now)
@@ -232,7 +233,7 @@ package struct Reputation: Sendable {
         let index = index(upstream, provider)
         if slots[index] != 0 { return Int(slots[index]) - 1 }
         let number = ProviderID(number: UInt16(index % Reputation.maximumProviders))
-        let pair = Pair(upstream: upstream, provider: number, at: now)
+        let pair = UpstreamProviderReputation(upstream: upstream, provider: number, at: now)
         let slot: Int
         if let reused = freeSlots.popLast() {
             slot = Int(reused)
@@ -254,13 +255,13 @@ package struct Reputation: Sendable {
     }
 
     /// Frees the pairs whose counts have decayed to nothing.
-    mutating func sweep(at now: Instant) {
+    mutating func removeDecayedPairs(at now: Instant) {
         for index in slots.indices where slots[index] != 0 {
             let slot = Int(slots[index]) - 1
             guard pairs[slot].isNegligible(halfLivesPerNanosecond, at: now) else { continue }
             slots[index] = 0
             for peer in pairs[slot].peers {
-                nodes[peer.node].publishedSlots[pairs[slot].upstream].removeAll { $0 == UInt16(slot) }
+                nodes[peer.nodeIndex].publishedSlots[pairs[slot].upstream].removeAll { $0 == UInt16(slot) }
             }
             pairs[slot].peers = []
             pairs[slot].lastReply = ""
@@ -268,31 +269,32 @@ package struct Reputation: Sendable {
         }
     }
 
-    /// Updates the cached values that `factor` reads, after the pair has changed.
+    /// Updates the cached values that `weightFactor` reads, after the pair has changed.
     mutating func refreshFactorCache(_ slot: Int) {
         let pair = pairs[slot]
         cache[slot] = FactorCache(
-            good: pair.total.good(acceptedWorth: unconfirmedAcceptWeights[pair.upstream]), refused: pair.total.refused,
-            at: pair.totalUpdatedAt, share: pair.block.share)
+            good: pair.clusterTally.weightedSuccesses(acceptedWorth: unconfirmedAcceptWeights[pair.upstream]),
+            refused: pair.clusterTally.refused,
+            at: pair.clusterTallyUpdatedAt, blockFactor: pair.block.weightFactor)
     }
 
     // MARK: Events for the log
 
     /// Returns the changes of block state since the last call.
     package mutating func takeEvents() -> [ReputationEvent] {
-        defer { changes = [] }
-        return changes
+        defer { pendingEvents = [] }
+        return pendingEvents
     }
 
     mutating func record(_ change: ReputationEvent.Change, _ slot: Int) {
-        guard changes.count < Reputation.maximumEvents else { return }
-        changes.append(
+        guard pendingEvents.count < Reputation.maximumEvents else { return }
+        pendingEvents.append(
             ReputationEvent(upstream: pairs[slot].upstream, provider: pairs[slot].provider, change: change))
     }
 
     static func shortened(_ reply: String) -> String {
-        reply.utf8.count <= maximumReply
-            ? reply : String(decoding: reply.utf8.characterSafePrefix(maximumReply), as: UTF8.self)
+        reply.utf8.count <= maximumReplyLength
+            ? reply : String(decoding: reply.utf8.characterSafePrefix(maximumReplyLength), as: UTF8.self)
     }
 
     /// FNV-1a. Unlike Swift's `Hasher`, it gives the same result on all nodes.

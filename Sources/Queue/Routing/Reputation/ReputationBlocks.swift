@@ -1,6 +1,6 @@
 package import Primitives
 
-/// The state transitions of a `Block`: blocking an upstream, probing it, and restoring its share in steps.
+/// The state transitions of a `ProviderBlockState`: blocking an upstream, probing it, and restoring its share in steps.
 extension Reputation {
     /// The fewest recent refusals that cause a block. They must also clearly outnumber the recent good results.
     private static let refusalsToBlock = 5.0
@@ -10,12 +10,12 @@ extension Reputation {
     private static let refusalRateToBlock = 0.85
     /// A success this soon after a block began does not count as a good probe, because its mail was sent before the block.
     private static let inFlightGrace = Duration.seconds(10)
-    private static let goodProbesToReturn = 2.0
+    private static let goodProbesToUnblock = 2.0
     /// The interval until the next probe after a good one.
     private static let probeIntervalAfterSuccess = Duration.seconds(5)
     /// The time between two nodes' turns to probe: long enough for gossip to report that the first node has probed.
     private static let probeTurnInterval = Duration.seconds(3)
-    private static let maximumTurns = 15
+    private static let maximumProbeTurns = 15
     /// With little mail, an upstream regains a tenth of its share after this time, given two good results and few refusals.
     private static let lowVolumeStepDuration = Duration.seconds(30)
     private static let lowVolumeStepResultCount = 2
@@ -23,18 +23,19 @@ extension Reputation {
     // MARK: Probes
 
     /// Returns true, and counts a probe, if the pair is blocked and this node's next message may serve as the probe.
-    package mutating func takeProbe(upstream: Int, provider: ProviderID, at now: Instant) -> Bool {
+    package mutating func reserveProbeIfDue(upstream: Int, provider: ProviderID, at now: Instant) -> Bool {
         guard let slot = slot(upstream, provider), pairs[slot].block.phase == .blocked,
             earliestProbe(slot) <= now, nextProbe(slot, at: now) <= now
         else { return false }
         // If the upstream's feedback reports only failures, count the last probe as a success, since no failure was reported.
-        if pairs[slot].block.probes > 0, unconfirmedAcceptWeights[upstream] < 1, !confirmsDeliveries(upstream, at: now)
+        if pairs[slot].block.probeCount > 0, unconfirmedAcceptWeights[upstream] < 1,
+            !confirmsDeliveries(upstream, at: now)
         {
-            pairs[slot].block.step.good += 1
-            pairs[slot].block.step.goodResults += 1
+            pairs[slot].block.stepCounts.weightedSuccesses += 1
+            pairs[slot].block.stepCounts.successCount += 1
         }
         pairs[slot].block.lastProbe = now
-        pairs[slot].block.probes &+= 1
+        pairs[slot].block.probeCount &+= 1
         publications[upstream].isUrgent = true
         updateBlockPhase(slot, at: now)
         refreshFactorCache(slot)
@@ -43,8 +44,8 @@ extension Reputation {
 
     private func earliestProbe(_ slot: Int) -> Instant {
         let block = pairs[slot].block
-        let isPromising = pairs[slot].clusterStepTally().good > 0
-        return (block.lastProbe ?? block.since)
+        let isPromising = pairs[slot].clusterStepTally().weightedSuccesses > 0
+        return (block.lastProbe ?? block.phaseBeganAt)
             + (isPromising ? Reputation.probeIntervalAfterSuccess : settings.probeInterval)
     }
 
@@ -52,7 +53,7 @@ extension Reputation {
     /// the provider, the next node in that order probes instead.
     func nextProbe(_ slot: Int, at now: Instant) -> Instant {
         let block = pairs[slot].block
-        let salt = UInt64(block.term) << 32 ^ UInt64(block.probes) << 16 ^ UInt64(pairs[slot].provider.number)
+        let salt = UInt64(block.term) << 32 ^ UInt64(block.probeCount) << 16 ^ UInt64(pairs[slot].provider.number)
         func rank(_ hash: UInt64) -> UInt64 {
             var chance = SeededRandom(seed: hash ^ salt)
             return chance.next()
@@ -63,7 +64,7 @@ extension Reputation {
         var turn = 0
         for hash in others where hash != myHash && rank(hash) < mine {
             turn += 1
-            if turn == Reputation.maximumTurns { break }
+            if turn == Reputation.maximumProbeTurns { break }
         }
         return earliestProbe(slot) + Reputation.probeTurnInterval * turn
     }
@@ -71,7 +72,7 @@ extension Reputation {
     // MARK: Recovery without other upstreams
 
     /// Whether the pair is recovering from a block, and gets only part of its share.
-    func isReturning(upstream: Int, provider: ProviderID) -> Bool {
+    func isRecoveringFromBlock(upstream: Int, provider: ProviderID) -> Bool {
         slot(upstream, provider).map { pairs[$0].block.phase == .returning } ?? false
     }
 
@@ -92,17 +93,17 @@ extension Reputation {
         let upstream = pairs[slot].upstream
         switch pairs[slot].block.phase {
         case .open, .returning:
-            pairs[slot].block.step.refused += 1
+            pairs[slot].block.stepCounts.refused += 1
             if pairs[slot].block.phase == .returning { publications[upstream].isUrgent = true }
         case .blocked:
             // A probe was refused, so start a new term, which discards the earlier good probes.
             let block = pairs[slot].block
-            guard block.probes > 0 || pairs[slot].clusterStepTally().good > 0 else { break }
+            guard block.probeCount > 0 || pairs[slot].clusterStepTally().weightedSuccesses > 0 else { break }
             pairs[slot].block.beginNextTerm(.blocked, at: now)
             publications[upstream].isUrgent = true
         }
         // Publish early only if the refusals have risen noticeably since the last record.
-        if pairs[slot].recent.refused > pairs[slot].publishedRefusals * 1.1 + 0.5 {
+        if pairs[slot].shortTerm.refused > pairs[slot].publishedRefusals * 1.1 + 0.5 {
             publications[upstream].isUrgent = true
         }
         updateBlockPhase(slot, at: now)
@@ -112,11 +113,11 @@ extension Reputation {
         switch pairs[slot].block.phase {
         case .open: return
         case .blocked:
-            guard worth == 1, now - pairs[slot].block.since >= Reputation.inFlightGrace else { return }
+            guard worth == 1, now - pairs[slot].block.phaseBeganAt >= Reputation.inFlightGrace else { return }
         case .returning: guard worth > 0 else { return }
         }
-        pairs[slot].block.step.good += worth
-        pairs[slot].block.step.goodResults += 1
+        pairs[slot].block.stepCounts.weightedSuccesses += worth
+        pairs[slot].block.stepCounts.successCount += 1
         publications[pairs[slot].upstream].isUrgent = true
         updateBlockPhase(slot, at: now)
     }
@@ -129,14 +130,14 @@ extension Reputation {
         case .returning:
             if isRefusing(slot, atLeast: Reputation.refusalsToBlockAgain, at: now) {
                 block(slot, at: now)
-            } else if isStepDone(slot, at: now) {
+            } else if isRecoveryStepComplete(slot, at: now) {
                 raiseRecoveryLevel(slot, at: now)
             }
         case .blocked:
-            guard pairs[slot].clusterStepTally().good >= Reputation.goodProbesToReturn else { return }
+            guard pairs[slot].clusterStepTally().weightedSuccesses >= Reputation.goodProbesToUnblock else { return }
             pairs[slot].block.beginNextTerm(.returning, level: 1, at: now)
             resetCounts(slot, at: now)
-            record(.returning(percent: pairs[slot].block.percent), slot)
+            record(.returning(percent: pairs[slot].block.trafficPercent), slot)
         }
     }
 
@@ -144,32 +145,32 @@ extension Reputation {
         let pair = pairs[slot]
         let latest = pair.recentClusterTally(at: now)
         guard latest.refused >= refusals else { return false }
-        let good = latest.good(acceptedWorth: unconfirmedAcceptWeights[pair.upstream])
+        let good = latest.weightedSuccesses(acceptedWorth: unconfirmedAcceptWeights[pair.upstream])
         // Refusals must lead by one standard deviation, because half of a few results can be refusals by chance.
         return latest.refused > good + (latest.refused + good).squareRoot()
-            || pair.refusalRate > Reputation.refusalRateToBlock || hasImprobableRun(pair, at: now)
+            || pair.refusalRate > Reputation.refusalRateToBlock || hasImprobableRefusalStreak(pair, at: now)
     }
 
     /// Whether the current run of reported refusals has a probability below one in a million at the long-term refusal rate. Reports
     /// arrive late, and deferred mail stays at the upstream, so blocking only by the averages would delay much more mail.
-    private func hasImprobableRun(_ pair: Pair, at now: Instant) -> Bool {
+    private func hasImprobableRefusalStreak(_ pair: UpstreamProviderReputation, at now: Instant) -> Bool {
         guard pair.provider != .other, confirmsDeliveries(pair.upstream, at: now),
             Double(pair.consecutiveReportedRefusals) >= Reputation.refusalsToBlock
         else { return false }
-        let earlier = max(0, pair.total.refused - pair.recentClusterTally(at: now).refused)
-        let rate = (earlier + 1) / (earlier + pair.total[.confirmed] + 2)
+        let earlier = max(0, pair.clusterTally.refused - pair.recentClusterTally(at: now).refused)
+        let rate = (earlier + 1) / (earlier + pair.clusterTally[.confirmed] + 2)
         return Decay.power(rate, Double(pair.consecutiveReportedRefusals)) < 1e-6
     }
 
-    private func isStepDone(_ slot: Int, at now: Instant) -> Bool {
+    private func isRecoveryStepComplete(_ slot: Int, at now: Instant) -> Bool {
         let step = pairs[slot].clusterStepTally()
-        if step.good >= settings.successesPerRecoveryStep { return true }
-        return now - pairs[slot].block.stepBegan >= Reputation.lowVolumeStepDuration
-            && step.goodResults >= Reputation.lowVolumeStepResultCount && step.refused * 4 <= step.goodResults
+        if step.weightedSuccesses >= settings.successesPerRecoveryStep { return true }
+        return now - pairs[slot].block.recoveryStepBeganAt >= Reputation.lowVolumeStepDuration
+            && step.successCount >= Reputation.lowVolumeStepResultCount && step.refused * 4 <= step.successCount
     }
 
     private mutating func block(_ slot: Int, at now: Instant) {
-        pairs[slot].beginSummary()
+        pairs[slot].beginBlockSummary()
         pairs[slot].block.beginNextTerm(.blocked, at: now)
         pairs[slot].block.lastProbe = nil
         publications[pairs[slot].upstream].isUrgent = true
@@ -179,9 +180,9 @@ extension Reputation {
     private mutating func raiseRecoveryLevel(_ slot: Int, at now: Instant) {
         let level = pairs[slot].block.recoveryLevel + 1
         publications[pairs[slot].upstream].isUrgent = true
-        if level < Block.recoveryLevelCount {
+        if level < ProviderBlockState.recoveryLevelCount {
             pairs[slot].block.beginNextTerm(.returning, level: level, at: now)
-            record(.returning(percent: pairs[slot].block.percent), slot)
+            record(.returning(percent: pairs[slot].block.trafficPercent), slot)
         } else {
             pairs[slot].block.beginNextTerm(.open, at: now)
             record(.unblocked, slot)
@@ -197,13 +198,13 @@ extension Reputation {
     }
 
     /// Merges a peer's block state, which wins if it has a later term, or the same term and is more cautious.
-    mutating func adopt(_ other: Block, _ slot: Int, at now: Instant) {
+    mutating func adopt(_ other: ProviderBlockState, _ slot: Int, at now: Instant) {
         let before = pairs[slot].block
         if before.yields(to: other) {
-            if other.phase == .blocked, before.phase != .blocked { pairs[slot].beginSummary() }
+            if other.phase == .blocked, before.phase != .blocked { pairs[slot].beginBlockSummary() }
             var block = other
-            block.step = Block.StepCounts()
-            block.stepBegan = now
+            block.stepCounts = ProviderBlockState.StepCounts()
+            block.recoveryStepBeganAt = now
             block.summary = pairs[slot].block.summary
             block.countsResetTerm = before.countsResetTerm
             // A refused probe starts a new term, but must still delay the next probe.
@@ -211,10 +212,12 @@ extension Reputation {
                 block.lastProbe = laterInstant(before.lastProbe, other.lastProbe)
             }
             pairs[slot].block = block
-            if (before.phase, before.recoveryLevel) != (block.phase, block.recoveryLevel) { record(change(slot), slot) }
+            if (before.phase, before.recoveryLevel) != (block.phase, block.recoveryLevel) {
+                record(blockChangeEvent(slot), slot)
+            }
         } else if before.term == other.term {
             pairs[slot].block.lastProbe = laterInstant(before.lastProbe, other.lastProbe)
-            pairs[slot].block.probes = max(before.probes, other.probes)
+            pairs[slot].block.probeCount = max(before.probeCount, other.probeCount)
         }
         if other.countsResetTerm > pairs[slot].block.countsResetTerm {
             pairs[slot].block.countsResetTerm = other.countsResetTerm
@@ -227,15 +230,15 @@ extension Reputation {
         return max(one, another)
     }
 
-    private func change(_ slot: Int) -> ReputationEvent.Change {
+    private func blockChangeEvent(_ slot: Int) -> ReputationEvent.Change {
         switch pairs[slot].block.phase {
         case .open: .unblocked
-        case .returning: .returning(percent: pairs[slot].block.percent)
+        case .returning: .returning(percent: pairs[slot].block.trafficPercent)
         case .blocked: .blocked(reply: pairs[slot].lastReply)
         }
     }
 }
 
-extension Block {
-    var percent: Int { Int((share * 100).rounded()) }
+extension ProviderBlockState {
+    var trafficPercent: Int { Int((weightFactor * 100).rounded()) }
 }

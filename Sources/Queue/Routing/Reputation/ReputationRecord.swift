@@ -8,18 +8,18 @@ internal import Primitives
 struct ReputationRecord: Hashable, Sendable {
     struct Entry: Hashable, Sendable {
         var provider: String
-        var block = Block()
+        var block = ProviderBlockState()
         var longTerm = Tally()
-        var recent = Tally()
+        var shortTerm = Tally()
         /// The reply that caused the block; empty if the pair is not blocked or returning.
         var reply = ""
     }
 
     static let maximumBytes = 8 << 10
     static let version: UInt8 = 1
-    private static let maximumName = 64
+    private static let maximumProviderNameLength = 64
 
-    var feedback = Reputation.Feedback()
+    var feedback = Reputation.FeedbackTimes()
     var entries: [Entry] = []
 
     // MARK: Writing
@@ -29,7 +29,7 @@ struct ReputationRecord: Hashable, Sendable {
         var writer = ByteWriter(reserving: 1024)
         writer.write(ReputationRecord.version)
         writer.write(sequence)
-        writer.writeAge(feedback.last, now)
+        writer.writeAge(feedback.lastFeedbackAt, now)
         writer.writeAge(feedback.lastConfirmation, now)
         for entry in entries {
             let size = writer.bytes.count
@@ -44,25 +44,25 @@ struct ReputationRecord: Hashable, Sendable {
 
     private func write(_ entry: Entry, to writer: inout ByteWriter, _ now: Instant) {
         let block = entry.block
-        writer.writeString(entry.provider.utf8.characterSafePrefix(ReputationRecord.maximumName))
+        writer.writeString(entry.provider.utf8.characterSafePrefix(ReputationRecord.maximumProviderNameLength))
         writer.write(block.phase.rawValue | block.recoveryLevel << 2)
-        for tally in [entry.longTerm, entry.recent] {
+        for tally in [entry.longTerm, entry.shortTerm] {
             for index in 0..<4 { writer.writeCount(tally.counts[index]) }
         }
         writer.writeVarint(UInt64(block.term))
         guard block.term > 0 else { return }
         writer.writeVarint(UInt64(block.countsResetTerm))
-        writer.writeAge(block.since, now)
+        writer.writeAge(block.phaseBeganAt, now)
         guard block.phase != .open else { return }
-        writer.writeCount(block.step.good)
-        writer.writeVarint(UInt64(block.step.goodResults))
-        writer.writeVarint(UInt64(block.step.refused))
+        writer.writeCount(block.stepCounts.weightedSuccesses)
+        writer.writeVarint(UInt64(block.stepCounts.successCount))
+        writer.writeVarint(UInt64(block.stepCounts.refused))
         writer.writeAge(block.lastProbe, now)
-        writer.writeVarint(UInt64(block.probes))
+        writer.writeVarint(UInt64(block.probeCount))
         writer.writeVarint(UInt64(block.summary.results))
         writer.writeVarint(UInt64(block.summary.refused))
-        writer.writeVarint(UInt64(block.summary.refusedLater))
-        writer.writeString(entry.reply.utf8.characterSafePrefix(Reputation.maximumReply))
+        writer.writeVarint(UInt64(block.summary.refusedByFeedback))
+        writer.writeString(entry.reply.utf8.characterSafePrefix(Reputation.maximumReplyLength))
     }
 
     init() {}
@@ -76,7 +76,7 @@ struct ReputationRecord: Hashable, Sendable {
         do {
             guard try reader.read(UInt8.self) == ReputationRecord.version else { return nil }
             _ = try reader.read(UInt8.self)
-            feedback.last = try reader.readAge(now)
+            feedback.lastFeedbackAt = try reader.readAge(now)
             feedback.lastConfirmation = try reader.readAge(now)
             while !reader.isAtEnd {
                 guard entries.count < Reputation.maximumProviders else { return nil }
@@ -89,19 +89,21 @@ struct ReputationRecord: Hashable, Sendable {
 
     private static func entry(_ reader: inout ByteReader, _ now: Instant) throws(MalformedBytes) -> Entry {
         var entry = Entry(provider: try reader.readText())
-        guard !entry.provider.isEmpty, entry.provider.utf8.count <= maximumName * 3 else {
+        guard !entry.provider.isEmpty, entry.provider.utf8.count <= maximumProviderNameLength * 3 else {
             throw MalformedBytes("invalid provider name")
         }
         let state = try reader.read(UInt8.self)
-        guard let phase = Block.Phase(rawValue: state & 3) else { throw MalformedBytes("invalid block phase") }
+        guard let phase = ProviderBlockState.Phase(rawValue: state & 3) else {
+            throw MalformedBytes("invalid block phase")
+        }
         let level = state >> 2
-        guard phase == .returning ? (1..<Block.recoveryLevelCount).contains(level) : level == 0 else {
+        guard phase == .returning ? (1..<ProviderBlockState.recoveryLevelCount).contains(level) : level == 0 else {
             throw MalformedBytes("a level out of range")
         }
         entry.block.phase = phase
         entry.block.recoveryLevel = level
         entry.longTerm = try reader.readTally()
-        entry.recent = try reader.readTally()
+        entry.shortTerm = try reader.readTally()
         entry.block.term = try reader.readTerm()
         guard entry.block.term > 0 else {
             guard phase == .open else { throw MalformedBytes("a block without a term") }
@@ -111,16 +113,16 @@ struct ReputationRecord: Hashable, Sendable {
         guard entry.block.countsResetTerm <= entry.block.term else {
             throw MalformedBytes("a restart time in the future")
         }
-        entry.block.since = try reader.readAge(now) ?? now
+        entry.block.phaseBeganAt = try reader.readAge(now) ?? now
         guard phase != .open else { return entry }
-        entry.block.step.good = try reader.readCount()
-        entry.block.step.goodResults = try reader.readNumber()
-        entry.block.step.refused = try reader.readNumber()
+        entry.block.stepCounts.weightedSuccesses = try reader.readCount()
+        entry.block.stepCounts.successCount = try reader.readNumber()
+        entry.block.stepCounts.refused = try reader.readNumber()
         entry.block.lastProbe = try reader.readAge(now)
-        entry.block.probes = UInt32(try reader.readNumber())
+        entry.block.probeCount = UInt32(try reader.readNumber())
         entry.block.summary.results = try reader.readNumber()
         entry.block.summary.refused = try reader.readNumber()
-        entry.block.summary.refusedLater = try reader.readNumber()
+        entry.block.summary.refusedByFeedback = try reader.readNumber()
         entry.reply = Reputation.shortened(try reader.readText())
         return entry
     }
@@ -136,12 +138,12 @@ extension ByteWriter {
 
 extension ByteReader {
     private static let maximumNumber: UInt64 = 1 << 31
-    private static let maximumSixteenths: UInt64 = 1 << 44
+    private static let maximumEncodedCount: UInt64 = 1 << 44
     private static let maximumAge: UInt64 = 1 << 34
 
     fileprivate mutating func readCount() throws(MalformedBytes) -> Double {
         let count = try readVarint()
-        guard count <= Self.maximumSixteenths else { throw MalformedBytes("a count out of range") }
+        guard count <= Self.maximumEncodedCount else { throw MalformedBytes("a count out of range") }
         return Double(count) / 16
     }
 
@@ -157,7 +159,7 @@ extension ByteReader {
 
     fileprivate mutating func readTerm() throws(MalformedBytes) -> UInt32 {
         let term = try readVarint()
-        guard term <= UInt64(Block.maximumTerm) else { throw MalformedBytes("a term out of range") }
+        guard term <= UInt64(ProviderBlockState.maximumTerm) else { throw MalformedBytes("a term out of range") }
         return UInt32(term)
     }
 

@@ -2,7 +2,7 @@ package import Primitives
 
 /// The exchange of reputation records between nodes.
 extension Reputation {
-    private static let prefix = "reputation/"
+    private static let gossipKeyPrefix = "reputation/"
     /// `urgentPublishInterval` is the shortest interval between an upstream's records after a change. Without a change, a record is republished
     /// every `publishInterval`, because its times are encoded as ages.
     private static let urgentPublishInterval = Duration.seconds(1)
@@ -27,7 +27,7 @@ extension Reputation {
     ) -> [(key: String, value: [UInt8])] {
         if now >= nextSweep {
             nextSweep = now + Reputation.sweepInterval
-            sweep(at: now)
+            removeDecayedPairs(at: now)
         }
         var records: [(key: String, value: [UInt8])] = []
         for upstream in upstreams.indices {
@@ -40,7 +40,7 @@ extension Reputation {
                 continue
             }
             let record = record(of: upstream, at: now, name: name)
-            let hasContent = !record.entries.isEmpty || record.feedback.last != nil
+            let hasContent = !record.entries.isEmpty || record.feedback.lastFeedbackAt != nil
             // Publish one empty record to withdraw the previous one, and then no more.
             guard hasContent || publications[upstream].hadContent else { continue }
             publications[upstream].at = now
@@ -48,7 +48,7 @@ extension Reputation {
             publications[upstream].hadContent = hasContent
             publications[upstream].sequence &+= 1
             let value = record.encoded(sequence: publications[upstream].sequence, at: now)
-            records.append((Reputation.prefix + upstreams[upstream], value))
+            records.append((Reputation.gossipKeyPrefix + upstreams[upstream], value))
         }
         return records
     }
@@ -57,7 +57,7 @@ extension Reputation {
         of upstream: Int, at now: Instant, name: (ProviderID) -> String
     ) -> ReputationRecord {
         var record = ReputationRecord()
-        if let last = feedback[upstream].last, now - last < Reputation.feedbackValidity {
+        if let last = feedback[upstream].lastFeedbackAt, now - last < Reputation.feedbackValidity {
             record.feedback = feedback[upstream]
         }
         var found: [(slot: Int, activity: Double)] = []
@@ -65,19 +65,21 @@ extension Reputation {
             // A returning pair with little mail can advance by time alone (`lowVolumeStepDuration`), so review it even without a new result.
             if pairs[slot].block.phase == .returning { updateBlockPhase(slot, at: now) }
             pairs[slot].decay(halfLivesPerNanosecond, to: now)
-            pairs[slot].publishedRefusals = pairs[slot].recent.refused
+            pairs[slot].publishedRefusals = pairs[slot].shortTerm.refused
             refreshFactorCache(slot)
             let pair = pairs[slot]
             let hasState =
-                pair.block.phase != .open || (pair.block.term > 0 && now - pair.block.since < Pair.blockStateRetention)
+                pair.block.phase != .open
+                || (pair.block.term > 0
+                    && now - pair.block.phaseBeganAt < UpstreamProviderReputation.blockStateRetention)
             guard
                 hasState || pair.ownTally.sum > Reputation.minimumPublishedCount
-                    || pair.recent.sum > Reputation.minimumPublishedCount
+                    || pair.shortTerm.sum > Reputation.minimumPublishedCount
             else {
                 continue
             }
             found.append(
-                (slot, (hasState ? 1e12 : 0) + pair.recent.sum + pair.recent.refused + pair.ownTally.sum / 100))
+                (slot, (hasState ? 1e12 : 0) + pair.shortTerm.sum + pair.shortTerm.refused + pair.ownTally.sum / 100))
         }
         found.sort { ($0.activity, $1.slot) > ($1.activity, $0.slot) }
         for (slot, _) in found {
@@ -85,7 +87,7 @@ extension Reputation {
             var entry = ReputationRecord.Entry(provider: name(pair.provider))
             entry.block = pair.block
             entry.longTerm = pair.ownTally
-            entry.recent = pair.recent
+            entry.shortTerm = pair.shortTerm
             if pair.block.phase != .open { entry.reply = pair.lastReply }
             record.entries.append(entry)
         }
@@ -113,15 +115,17 @@ extension Reputation {
     package mutating func absorb(
         from node: String, key: String, value: [UInt8], at now: Instant, provider: (String) -> ProviderID?
     ) {
-        guard node != me, key.hasPrefix(Reputation.prefix),
-            let upstream = upstreams.firstIndex(of: String(key.dropFirst(Reputation.prefix.count))),
+        guard node != me, key.hasPrefix(Reputation.gossipKeyPrefix),
+            let upstream = upstreams.firstIndex(of: String(key.dropFirst(Reputation.gossipKeyPrefix.count))),
             let record = ReputationRecord(value, at: now), let number = findOrCreateNodeIndex(node, at: now)
         else { return }
         nodes[number].lastHeardAt = now
         let hash = Reputation.hash(value)
         guard nodes[number].lastRecordHashes[upstream] != hash else { return }
         nodes[number].lastRecordHashes[upstream] = hash
-        if let seen = record.feedback.last { recordFeedback(upstream, isConfirmation: false, at: now, seen: seen) }
+        if let seen = record.feedback.lastFeedbackAt {
+            recordFeedback(upstream, isConfirmation: false, at: now, seen: seen)
+        }
         if let seen = record.feedback.lastConfirmation {
             recordFeedback(upstream, isConfirmation: true, at: now, seen: seen)
         }
@@ -147,13 +151,13 @@ extension Reputation {
         let block = entry.block
         pairs[slot].replace(
             node: node,
-            with: Pair.PeerTally(
-                node: node, longTerm: entry.longTerm, recent: entry.recent, at: now, term: block.term,
+            with: UpstreamProviderReputation.PeerTally(
+                nodeIndex: node, longTerm: entry.longTerm, shortTerm: entry.shortTerm, at: now, term: block.term,
                 countsResetTerm: block.countsResetTerm,
-                step: block.step, summary: block.summary),
+                stepCounts: block.stepCounts, summary: block.summary),
             halfLivesPerNanosecond, at: now)
         adopt(block, slot, at: now)
-        if entry.recent.refused > 0 || pairs[slot].block.phase != .open { updateBlockPhase(slot, at: now) }
+        if entry.shortTerm.refused > 0 || pairs[slot].block.phase != .open { updateBlockPhase(slot, at: now) }
         refreshFactorCache(slot)
     }
 
@@ -179,7 +183,7 @@ extension Reputation {
         for slots in nodes[number].publishedSlots {
             for slot in slots {
                 pairs[Int(slot)].replace(
-                    node: number, with: nil, halfLivesPerNanosecond, at: pairs[Int(slot)].totalUpdatedAt)
+                    node: number, with: nil, halfLivesPerNanosecond, at: pairs[Int(slot)].clusterTallyUpdatedAt)
                 refreshFactorCache(Int(slot))
             }
         }

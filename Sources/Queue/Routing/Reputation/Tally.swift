@@ -10,7 +10,7 @@ struct Tally: Hashable, Sendable {
         /// The SMTP reply was a refusal.
         case refused
         /// Feedback reported a refusal after a 250.
-        case refusedLater
+        case refusedByFeedback
     }
 
     private(set) var counts = SIMD4<Double>()
@@ -25,7 +25,7 @@ struct Tally: Hashable, Sendable {
     var sum: Double { counts.sum() }
 
     /// The weighted count of good results. `unconfirmedAcceptWeights`, 0 to 1, is the weight of an unconfirmed 250.
-    func good(acceptedWorth: Double) -> Double { counts[0] * acceptedWorth + counts[1] }
+    func weightedSuccesses(acceptedWorth: Double) -> Double { counts[0] * acceptedWorth + counts[1] }
 
     mutating func add(_ kind: Kind) { counts[kind.rawValue] += 1 }
 
@@ -52,7 +52,7 @@ enum ShortTermDecay {
     static let slowDecayThreshold = 10.0
 
     /// The factor by which counts that sum to `sum` decay between two times.
-    static func decay(sum: Double, from: Instant, to: Instant, floor: Double) -> Double {
+    static func decayFactor(sum: Double, from: Instant, to: Instant, floor: Double) -> Double {
         if sum <= floor { return Decay.factor(from: from, to: to, perNanosecond: slowHalfLivesPerNanosecond) }
         let fast = Decay.factor(from: from, to: to, perNanosecond: halfLivesPerNanosecond)
         if sum * fast >= floor { return fast }

@@ -20,7 +20,7 @@ extension Credential {
         if let priority, Route.Priority(rawValue: priority) == nil {
             throw ServiceError("priority: expected low, normal or high, got \(priority)")
         }
-        var new = terms ?? CredentialTerms()
+        var new = terms ?? CredentialOptions()
         if let networks = asked.networks {
             new.networks = networks == ["*"] ? nil : networks
             if let wrong = networks.isEmpty ? "none" : new.networks?.first(where: { AddressRange($0) == nil }) {
@@ -46,7 +46,7 @@ extension Credential {
             }
             new.bounceMail = word == "default" ? nil : word == "on"
         }
-        terms = new == CredentialTerms() ? nil : new
+        terms = new == CredentialOptions() ? nil : new
     }
 
     /// Makes `secret` the current secret, if it is given. The old secrets expire after `asked.keep` at the latest.
@@ -82,7 +82,7 @@ extension Credential {
                 "\(Self.maximumOldSecrets) old secrets are still valid; end them: baton \(Self.kind) rotate \(name.shellQuoted) --finish",
                 .conflict)
         }
-        terms = terms ?? CredentialTerms()
+        terms = terms ?? CredentialOptions()
         terms?.oldSecrets = Array(old.prefix(Self.maximumOldSecrets))
     }
 }
@@ -97,7 +97,7 @@ extension StoredPassword {
 
 extension CredentialService {
     func describe(_ credentials: [some Credential]) async -> [CredentialAnswer] {
-        let uses = await SenderLog(services).lastUses(
+        let uses = await SenderActivityLog(services).lastUses(
             of: credentials.flatMap(\.copiesPerSecret).map(\.currentSecret.hash))
         let now = await services.state.time()
         return credentials.map { CredentialAnswer($0, uses, at: now) }.sorted { $0.name < $1.name }
@@ -113,7 +113,7 @@ extension CredentialService {
         }
         (credential.by, credential.at) = (caller.name, await services.state.time().rfc3339)
         var warnings = isNew ? await inheritedDataWarnings(of: credential.name) : []
-        try await activateRecords([credential.write], as: credential.name)
+        try await activateRecords([credential.recordWrite], as: credential.name)
         let configuration = services.process.currentConfiguration
         if isUser || terms?.smtp == true, configuration.smtp.listeners.allSatisfy({ $0.authentication == .off }) {
             warnings.append(

@@ -8,17 +8,17 @@ internal import Relay
 package struct CredentialService: Service {
     package let services: NodeServices
     package let caller: Caller
-    let broadcasts: BroadcastHost
+    let broadcastHost: BroadcastHost
 
     package init(_ services: NodeServices, _ broadcasts: BroadcastHost, for caller: Caller) {
-        (self.services, self.broadcasts, self.caller) = (services, broadcasts, caller)
+        (self.services, self.broadcastHost, self.caller) = (services, broadcasts, caller)
     }
 
     /// Writes and audits the records, and waits until the nodes use them.
     func activateRecords(_ writes: [RecordWrite], as subject: String) async throws(ServiceError) {
-        if let size = writes.map(\.value.count).max(), size > ClusterRecords.maximumValue {
+        if let size = writes.map(\.value.count).max(), size > ClusterRecords.maximumValueBytes {
             throw ServiceError(
-                "\(subject) takes \(size) bytes, and the limit is \(ClusterRecords.maximumValue); "
+                "\(subject) takes \(size) bytes, and the limit is \(ClusterRecords.maximumValueBytes); "
                     + "shorten a list of senders by using domains or patterns with *")
         }
         try await auditAndRequireMajority(services.records.write(writes, by: caller.name), as: .init(subject))

@@ -15,7 +15,7 @@ package struct DomainsAnswer: Codable, Sendable {
         package var type: String
         package var source = CredentialSource.file
         package var subdomains: Bool
-        package var state = ManagedKey.State.signing
+        package var state = ManagedDKIMKey.State.signing
         package var dns = DNSState.unchecked
         package var dnsDetail: String?
         package var record: Record
@@ -42,7 +42,7 @@ extension DomainsAnswer.Key {
             record: DomainsAnswer.Record(name: key.recordName, value: KeyRecord(key.key).text))
     }
 
-    init(_ managed: ManagedKey) {
+    init(_ managed: ManagedDKIMKey) {
         self.init(managed.key)
         (source, state, activated) = (.cluster, managed.state, managed.activatedAt)
         (by, at) = (managed.stored.by, WallTime(milliseconds: managed.stored.created).rfc3339)

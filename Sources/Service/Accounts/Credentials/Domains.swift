@@ -10,9 +10,9 @@ internal import Submission
 extension CredentialService {
     private var configuredDomainKeys: [DomainKey] { services.process.currentConfiguration.domainKeys.all }
 
-    package func domains(checkedBy watch: DomainWatch) async -> DomainsAnswer {
+    package func domains(checkedBy watch: DKIMRecordMonitor) async -> DomainsAnswer {
         await watch.refresh()
-        let managed = await services.process.managedKeys()
+        let managed = await services.process.managedDKIMKeys()
         let replaced = Set(managed.filter { $0.state == .signing }.map(\.key.recordName))
         let keys =
             managed.map { ($0.key, DomainsAnswer.Key($0)) }
@@ -28,11 +28,12 @@ extension CredentialService {
     }
 
     package func addDomain(_ asked: DomainRequest) async throws(ServiceError) -> DomainsAnswer.Domain {
-        let domain = try Self.domain(asked.name ?? "")
+        let domain = try Self.validatedDomain(asked.name ?? "")
         try await requireFinalizedCluster(for: "cluster-wide domains")
         // Read only the records' names: decoding a thousand DKIM keys would take far longer than the rest of the request.
-        let names = await services.records.records(prefix: StoredDomainKey.prefix).map(\.key)
-        let known = Set(names.compactMap { $0.removing(prefix: StoredDomainKey.prefix)?.split(atFirst: "/")?.before })
+        let names = await services.records.records(prefix: StoredDomainKey.recordKeyPrefix).map(\.key)
+        let known = Set(
+            names.compactMap { $0.removing(prefix: StoredDomainKey.recordKeyPrefix)?.split(atFirst: "/")?.before })
         guard !known.contains(domain) else {
             let keys = EnsureMode.isRequested ? try await managedKeys(domain) : []
             let given = try asked.key.map(Self.signingKey)
@@ -71,14 +72,14 @@ extension CredentialService {
             return DoneAnswer(text: "the key \(selector) already signs for \(domain)")
         }
         let activation = key.stored.activation(at: await services.state.time().rfc3339)
-        try await activateRecords([activation.write], as: "\(domain): \(selector)")
+        try await activateRecords([activation.recordWrite], as: "\(domain): \(selector)")
         return DoneAnswer(text: "the key \(selector) now signs for \(domain)")
     }
 
     package func removeDomain(_ name: String) async throws(ServiceError) -> DoneAnswer {
         let keys = try await managedKeys(name)
         let domain = keys[0].key.domain
-        try await activateRecords(keys.flatMap(\.removals), as: domain)
+        try await activateRecords(keys.flatMap(\.removalWrites), as: domain)
         let effect =
             configuredDomainKeys.contains { $0.domain == domain }
             ? "its keys in the dkim setting still sign" : "its new mail is no longer signed with them"
@@ -88,7 +89,7 @@ extension CredentialService {
     }
 
     /// Stores a new key for the domain, and deletes the keys that an earlier rotation retired.
-    private func addKey(to domain: String, after keys: [ManagedKey], _ asked: DomainRequest)
+    private func addKey(to domain: String, after keys: [ManagedDKIMKey], _ asked: DomainRequest)
         async throws(ServiceError) -> DomainsAnswer.Domain
     {
         let now = await services.state.time()
@@ -116,9 +117,9 @@ extension CredentialService {
             domain: domain, selector: selector, key: key,
             subdomains: asked.subdomains ?? keys.first?.stored.subdomains ?? false, by: caller.name,
             created: max(now, WallTime(milliseconds: keys.first?.stored.created ?? 0) + .milliseconds(1)).milliseconds)
-        guard let added = ManagedKey(new) else { throw ServiceError("OpenSSL cannot read the key again", .failed) }
-        let retired = keys.filter { $0.state == .retired }.flatMap(\.removals)
-        try await activateRecords([new.write] + retired, as: "\(domain): \(selector)")
+        guard let added = ManagedDKIMKey(new) else { throw ServiceError("OpenSSL cannot read the key again", .failed) }
+        let retired = keys.filter { $0.state == .retired }.flatMap(\.removalWrites)
+        try await activateRecords([new.recordWrite] + retired, as: "\(domain): \(selector)")
         let kept = keys.filter { $0.state != .retired }
         return DomainsAnswer.Domain(name: domain, keys: ([added] + kept).map { DomainsAnswer.Key($0) })
     }
@@ -134,13 +135,14 @@ extension CredentialService {
     }
 
     /// The stored keys of a domain, newest first; never empty.
-    private func managedKeys(_ name: String) async throws(ServiceError) -> [ManagedKey] {
-        let domain = try Self.domain(name)
-        let records = await services.records.records(prefix: StoredDomainKey.prefix + domain + "/")
-        let keys = records.compactMap { StoredDomainKey($0).flatMap(ManagedKey.init) }
+    private func managedKeys(_ name: String) async throws(ServiceError) -> [ManagedDKIMKey] {
+        let domain = try Self.validatedDomain(name)
+        let records = await services.records.records(prefix: StoredDomainKey.recordKeyPrefix + domain + "/")
+        let keys = records.compactMap { StoredDomainKey($0).flatMap(ManagedDKIMKey.init) }
         guard keys.isEmpty else {
-            let activations = await services.records.records(prefix: StoredDomainKey.Activation.prefix + domain + "/")
-            return ManagedKey.assigningStates(keys, by: activations.compactMap { StoredDomainKey.Activation($0) })
+            let activations = await services.records.records(
+                prefix: StoredDomainKey.Activation.recordKeyPrefix + domain + "/")
+            return ManagedDKIMKey.assigningStates(keys, by: activations.compactMap { StoredDomainKey.Activation($0) })
         }
         guard configuredDomainKeys.contains(where: { $0.domain == domain }) else {
             throw ServiceError("\(domain) has no key; see baton domain list", .notFound)
@@ -150,7 +152,7 @@ extension CredentialService {
                 + "baton domain add \(domain)", .conflict)
     }
 
-    private static func domain(_ text: String) throws(ServiceError) -> String {
+    private static func validatedDomain(_ text: String) throws(ServiceError) -> String {
         guard let domain = asciiDomain(text), isDomainName(domain), domain.contains(bytes: "."),
             IPAddress(domain) == nil
         else { throw ServiceError("expected a domain such as example.com, got \"\(text)\"") }
@@ -158,6 +160,6 @@ extension CredentialService {
     }
 }
 
-extension ManagedKey {
-    fileprivate var removals: [RecordWrite] { [stored.removal, stored.activation(at: "").removal] }
+extension ManagedDKIMKey {
+    fileprivate var removalWrites: [RecordWrite] { [stored.removalWrite, stored.activation(at: "").removalWrite] }
 }

@@ -21,12 +21,12 @@ package struct RemovedCredential: Codable, Sendable {
 
 /// Mail and data are stored under the name of a key or user, so they remain after that credential is removed.
 extension CredentialService {
-    private var campaigns: CampaignService { CampaignService(broadcasts, for: caller) }
+    private var campaignService: CampaignService { CampaignService(broadcastHost, for: caller) }
 
     /// Warns about existing mail and data that a new credential with this name inherits. The warning is only advisory, so
     /// unreadable sources are skipped.
     func inheritedDataWarnings(of name: String) async -> [String] {
-        var (mail, removals, queued) = (MailQuery(), AuditLog.Query(), ActionRequest.Filter())
+        var (mail, removals, queued) = (MailQuery(), AuditLog.Query(), QueueActionRequest.Filter())
         (mail.user, mail.limit, queued.user) = (name, 1, name)
         (removals.text, removals.since) = (name, await services.state.time() + .days(-30))
         let wasRemoved = try? await services.audit.find(removals).get().contains {
@@ -37,7 +37,7 @@ extension CredentialService {
         func add(_ kind: String, _ count: Int?) { if count ?? 0 > 0 { kinds.append(kind) } }
         add("queued mail", try? await QueueService(services, reach: .local).list(queued, ids: [], limit: 1).matched)
         add("unfinished broadcasts", try? await unfinishedBroadcasts(of: name).count)
-        add("lists", try? await campaigns.lists(key: name).lists.count)
+        add("lists", try? await campaignService.lists(key: name).lists.count)
         add("templates", try? await TemplateService(services, for: caller).all().templates.count { $0.key == name })
         add(
             "unsubscribes",
@@ -56,8 +56,8 @@ extension CredentialService {
         -> RemovedCredential
     {
         let name = credential.name
-        try await activateRecords([credential.removal], as: name)
-        var (answer, action) = (RemovedCredential(text: text), ActionRequest(verb: "hold"))
+        try await activateRecords([credential.removalWrite], as: name)
+        var (answer, action) = (RemovedCredential(text: text), QueueActionRequest(verb: "hold"))
         (action.filter, action.dryRun, action.reason) = (.init(), !hold, "\(name) was removed")
         action.filter?.user = name
         let selection = "--user \(name.shellQuoted)"
@@ -90,7 +90,7 @@ extension CredentialService {
                 }
             }
             answer.broadcasts = credential is SendingKey ? try await unfinishedBroadcasts(of: name) : []
-            for id in answer.broadcasts where hold { _ = try await campaigns.pauseBroadcast(id, isPaused: true) }
+            for id in answer.broadcasts where hold { _ = try await campaignService.pauseBroadcast(id, isPaused: true) }
         } catch {
             throw ServiceError("\(text), but check its mail with baton queue list \(selection): \(error)", error.kind)
         }
@@ -103,7 +103,7 @@ extension CredentialService {
     }
 
     private func unfinishedBroadcasts(of name: String) async throws(ServiceError) -> [String] {
-        try await campaigns.broadcasts(key: name, before: nil, limit: RequestLimits.maximumPageSize).broadcasts
+        try await campaignService.broadcasts(key: name, before: nil, limit: RequestLimits.maximumPageSize).broadcasts
             .filter { [.scheduled, .sending, .paused].contains($0.state) }.compactMap(\.id)
     }
 }

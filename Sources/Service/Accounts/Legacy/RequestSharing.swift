@@ -22,10 +22,10 @@ extension SendingBackend {
         guard let homes = await holders(of: name)?.homes else { return nil }
         let request = Endpoints.storedResponse[name].request()
         var answers = await services.askPeers(request, homes, PeerTimeout.quickQuery)
-        return answers.decoded(as: StoredResponse.self).first?.answer
+        return answers.decodeMarkingFailures(as: StoredResponse.self).first?.answer
     }
 
-    package func findLocalEntry(_ name: String) async throws(ServiceError) -> StoredResponse {
+    package func findLocalResponse(_ name: String) async throws(ServiceError) -> StoredResponse {
         guard let entry = await services.idempotencyLog.find(name) else {
             throw ServiceError("no such entry", .notFound)
         }
@@ -33,7 +33,7 @@ extension SendingBackend {
     }
 
     package func storeResponses(_ entries: [StoredResponse]) async {
-        await services.idempotencyLog.add(entries, erasures: services.storage.historyFiles?.erasures)
+        await services.idempotencyLog.add(entries, erasures: services.storage.historyEvenIfDisabled?.erasures)
     }
 
     package func listStoredResponses(_ parameters: Query<StoredResponsesParameter>) async throws(ServiceError)
@@ -57,7 +57,7 @@ extension SendingBackend {
             Endpoints.storedResponses.query(.since, since), timeout: PeerTimeout.listing)
         let entries = peers.responses.flatMap(\.answer)
         if !entries.isEmpty {
-            await services.idempotencyLog.add(entries, erasures: services.storage.historyFiles?.erasures)
+            await services.idempotencyLog.add(entries, erasures: services.storage.historyEvenIfDisabled?.erasures)
         }
     }
 }

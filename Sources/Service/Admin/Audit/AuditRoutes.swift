@@ -12,7 +12,7 @@ extension AdminAPI {
         let now = await services.state.time()
         for (name, value) in try parameters.validated() {
             switch name {
-            case .since: query.since = try periodBoundary(value, name.rawValue, now)
+            case .since: query.since = try parsePeriodBoundary(value, name.rawValue, now)
             case .before: query.beforeID = value
             case .by: query.by = value
             case .text: query.text = value
@@ -20,7 +20,7 @@ extension AdminAPI {
             }
         }
         query.limit = try request.limit(otherwise: 100)
-        return try await auditEntries(matching: query, parameters: parameters, reach: reach(request))
+        return try await auditEntries(matching: query, parameters: parameters, reach: queryScope(request))
     }
 
     /// - Parameter parameters: The same query as it is sent to peers.

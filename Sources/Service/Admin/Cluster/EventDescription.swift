@@ -13,50 +13,53 @@ struct EventDescription {
     var text: String {
         switch name {
         case "takeover":
-            "took over journal \(shortJournalID) from \(value("from")), epoch \(value("epoch")): \(value("messages")) messages, "
-                + "\(value("uncertain")) uncertain, after \(value("ms")) ms"
-        case "reclaimed": "first delivery from journal \(shortJournalID), \(value("ms")) ms after its takeover"
+            "took over journal \(shortJournalID) from \(fieldValue("from")), epoch \(fieldValue("epoch")): \(fieldValue("messages")) messages, "
+                + "\(fieldValue("uncertain")) uncertain, after \(fieldValue("ms")) ms"
+        case "reclaimed": "first delivery from journal \(shortJournalID), \(fieldValue("ms")) ms after its takeover"
         case "ownership-lost":
-            "lost ownership of journal \(shortJournalID) (epoch \(value("epoch"))): \(value("reason"))"
-        case "handed-over": "handed over journal \(shortJournalID), epoch \(value("epoch"))"
-        case "copy-made": "rebuilt a lost copy of journal \(shortJournalID) on \(value("peer"))"
+            "lost ownership of journal \(shortJournalID) (epoch \(fieldValue("epoch"))): \(fieldValue("reason"))"
+        case "handed-over": "handed over journal \(shortJournalID), epoch \(fieldValue("epoch"))"
+        case "copy-made": "rebuilt a lost copy of journal \(shortJournalID) on \(fieldValue("peer"))"
         case "journal-opened": "opened journal \(shortJournalID)"
         case "journal-retired": "journal \(shortJournalID) is retired: all its messages are finished"
-        case "peer-up": "\(value("peer")) is up"
+        case "peer-up": "\(fieldValue("peer")) is up"
         case "peer-down":
-            "\(value("peer")) is down: "
+            "\(fieldValue("peer")) is down: "
                 + (fields["proof"] == "port-closed" ? "its port refuses connections" : "the peer stopped responding")
-        case "upstream-down": "\(value("upstream")) is down: \(value("reason")); next try in \(value("next"))"
-        case "upstream-refusing": "\(value("upstream")) rejects all mail: \(value("reply"))"
+        case "upstream-down":
+            "\(fieldValue("upstream")) is down: \(fieldValue("reason")); next try in \(fieldValue("next"))"
+        case "upstream-refusing": "\(fieldValue("upstream")) rejects all mail: \(fieldValue("reply"))"
         case "upstream-ejected":
-            "\(value("upstream")) is ejected for \(value("mail")), for \(value("period")): \(value("reply"))"
-        case "upstream-up": "\(value("upstream")) accepts mail again"
-        case "upstream-silent": "\(value("upstream")) accepts mail, but its reports are overdue"
-        case "upstream-reporting": "\(value("upstream")) is no longer silent"
-        case "upstream-blocked": "\(value("provider")) is blocking \(value("upstream")): \(value("reply"))"
+            "\(fieldValue("upstream")) is ejected for \(fieldValue("mail")), for \(fieldValue("period")): \(fieldValue("reply"))"
+        case "upstream-up": "\(fieldValue("upstream")) accepts mail again"
+        case "upstream-silent": "\(fieldValue("upstream")) accepts mail, but its reports are overdue"
+        case "upstream-reporting": "\(fieldValue("upstream")) is no longer silent"
+        case "upstream-blocked":
+            "\(fieldValue("provider")) is blocking \(fieldValue("upstream")): \(fieldValue("reply"))"
         case "upstream-returning":
-            "\(value("upstream")) is back to \(value("percent")) % of its share at \(value("provider"))"
-        case "upstream-unblocked": "\(value("provider")) accepts mail from \(value("upstream")) again"
+            "\(fieldValue("upstream")) is back to \(fieldValue("percent")) % of its share at \(fieldValue("provider"))"
+        case "upstream-unblocked": "\(fieldValue("provider")) accepts mail from \(fieldValue("upstream")) again"
         case "bounce-storm":
-            "\(value("upstream")) rejects nearly all mail (\(value("refused"))): "
+            "\(fieldValue("upstream")) rejects nearly all mail (\(fieldValue("refused"))): "
                 + "the rejected mail is held instead of bounced"
-        case "rule-set": "mail \(value("mail")): \(value("action"))\(ruleDetails)"
-        case "rule-ended": "mail \(value("mail")): \(value("action")) rule removed\(ruleDetails)"
-        case "banned": "banned logins from \(value("client")) until \(value("until")): \(value("reason"))"
+        case "rule-set": "mail \(fieldValue("mail")): \(fieldValue("action"))\(ruleDetails)"
+        case "rule-ended": "mail \(fieldValue("mail")): \(fieldValue("action")) rule removed\(ruleDetails)"
+        case "banned":
+            "banned logins from \(fieldValue("client")) until \(fieldValue("until")): \(fieldValue("reason"))"
         case "suppressions-changed":
-            "suppressions: \(value("added")) added, \(value("removed")) removed\(optionalPhrase("address", " (", ")")) by \(value("by"))"
+            "suppressions: \(fieldValue("added")) added, \(fieldValue("removed")) removed\(optionalPhrase("address", " (", ")")) by \(fieldValue("by"))"
         case "drain": "started draining"
         case "drained": "finished draining"
         case "resume": "is back in service"
-        case "peer-refused": "refused peer \(value("peer")): \(value("reason"))"
-        case "refused-by-peer": "was refused by peer \(value("peer")): \(value("reason"))"
+        case "peer-refused": "refused peer \(fieldValue("peer")): \(fieldValue("reason"))"
+        case "refused-by-peer": "was refused by peer \(fieldValue("peer")): \(fieldValue("reason"))"
         default: genericText
         }
     }
 
     /// The end of the sentence about a mail rule: its upstream, author, expiry and reason.
     private var ruleDetails: String {
-        optionalPhrase("upstream", " to ") + " by \(value("by"))" + optionalPhrase("until", " until ")
+        optionalPhrase("upstream", " to ") + " by \(fieldValue("by"))" + optionalPhrase("until", " until ")
             + optionalPhrase("reason", ": ")
     }
 
@@ -65,7 +68,7 @@ struct EventDescription {
         return before + text + after
     }
 
-    private func value(_ key: String) -> String { fields[key] ?? "?" }
+    private func fieldValue(_ key: String) -> String { fields[key] ?? "?" }
 
-    private var shortJournalID: String { String(value("journal").suffix(4)) }
+    private var shortJournalID: String { String(fieldValue("journal").suffix(4)) }
 }

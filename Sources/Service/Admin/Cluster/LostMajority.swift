@@ -9,7 +9,7 @@ extension AdminAPI {
         let status = await status(request)
         let stuck = status.journals.filter(\.hasLostMajority)
         let ids = Set(stuck.compactMap { ULID(text: $0.id).map { JournalID($0) } })
-        let uncertain = await services.queue.undecidedMessages(in: ids)
+        let uncertain = await services.queue.messagesWithoutOutcome(in: ids)
         return SalvageAnswer(status, stuck: stuck, uncertain: uncertain.map(\.description))
     }
 
@@ -30,7 +30,7 @@ extension AdminAPI {
             as: .init("without the disks of \(plan.lostNodes.joined(separator: ", "))"), request)
         return DoneAnswer(
             done: true,
-            text: "recovered \(plan.messages) messages without \(plan.lostNodes.listed())",
+            text: "recovered \(plan.messages) messages without \(plan.lostNodes.joinedAsList())",
             silent: plan.silent)
     }
 }

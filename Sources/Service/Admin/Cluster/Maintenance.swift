@@ -36,7 +36,7 @@ extension AdminAPI {
         return DoneAnswer(text: "\(node) is handing over its journals")
     }
 
-    func resume(_ node: String, _ request: RoutedRequest) async throws(ServiceError) -> DoneAnswer {
+    func resumeNode(_ node: String, _ request: RoutedRequest) async throws(ServiceError) -> DoneAnswer {
         let status = await status(request)
         // Resuming only removes the drain's cluster record, so it also works for a node that is down or unknown.
         guard status.drainedNodes.contains(node) else {
@@ -46,7 +46,7 @@ extension AdminAPI {
             return DoneAnswer(text: "\(node) is not drained")
         }
         let outcome =
-            MembershipGuard(status).isLeaving(node)
+            NodeRemovalGuard(status).isLeaving(node)
             ? await services.records.write(
                 [Node.removalKey(node), "drain/\(node)"].map { RecordWrite(key: $0, value: nil) }, by: "")
             : await services.records.writeRecord("drain/\(node)", nil)
@@ -55,7 +55,8 @@ extension AdminAPI {
     }
 
     /// Takes the next step of a node's removal. The client repeats the request until `done` is true.
-    func remove(_ node: String, _ request: RoutedRequest, _ body: NodeRemovalRequest) async throws(ServiceError)
+    func advanceNodeRemoval(_ node: String, _ request: RoutedRequest, _ body: NodeRemovalRequest)
+        async throws(ServiceError)
         -> DoneAnswer
     {
         let status = await status(request)
@@ -67,7 +68,7 @@ extension AdminAPI {
         for name in later where !known.contains(name) && !EnsureMode.isRequested {
             guard await wasForgotten(name) else { throw AdminAPI.unknownNodeError(name, status) }
         }
-        let check = MembershipGuard(status)
+        let check = NodeRemovalGuard(status)
         let objection = check.objection(toRemoving: [node] + later.filter(known.contains))
         guard check.isLeaving(node) else {
             if let objection { throw ServiceError("\(node) was not removed: \(objection)", .conflict) }
@@ -85,23 +86,24 @@ extension AdminAPI {
         if let waiting = objection ?? check.remainingWork(on: node) {
             return DoneAnswer(done: false, text: "waiting: \(waiting)", silent: status.silent)
         }
-        try await auditAndRequireMajority(services.records.forget(node, acceptsLoss: false), as: .init(node), request)
+        try await auditAndRequireMajority(
+            services.records.forgetNode(node, acceptsLoss: false), as: .init(node), request)
         let stop = found.alive ? "; now run there: systemctl disable --now baton" : ""
         return DoneAnswer(text: "\(node) was removed from the cluster\(stop)")
     }
 
     /// Removes a node that is gone, so that the others stop waiting for it.
-    func forget(_ node: String, _ request: RoutedRequest, _ body: ForgetRequest) async throws(ServiceError)
+    func forgetNode(_ node: String, _ request: RoutedRequest, _ body: ForgetNodeRequest) async throws(ServiceError)
         -> DoneAnswer
     {
         let status = await status(request)
         guard status.nodes.contains(where: { $0.name == node }) else { throw AdminAPI.unknownNodeError(node, status) }
         let acceptsLoss = body.acceptLoss == true
-        if let objection = MembershipGuard(status).objection(toForgetting: node, acceptsLoss: acceptsLoss) {
+        if let objection = NodeRemovalGuard(status).objection(toForgetting: node, acceptsLoss: acceptsLoss) {
             throw ServiceError(objection, .conflict)
         }
         try await auditAndRequireMajority(
-            services.records.forget(node, acceptsLoss: acceptsLoss), as: .init(node), request)
+            services.records.forgetNode(node, acceptsLoss: acceptsLoss), as: .init(node), request)
         let stuck =
             status.journals.contains(where: \.hasLostMajority)
             ? "; some journals lack a majority: baton journal salvage" : ""
@@ -118,17 +120,20 @@ extension AdminAPI {
 
     /// Lets nodes write frames, records and messages of the requested format version. Older binaries cannot run afterwards, so
     /// every member must have announced that it supports the version.
-    func finalize(_ request: RoutedRequest, _ body: FinalizeRequest) async throws(ServiceError) -> DoneAnswer {
+    func finalizeClusterVersion(_ request: RoutedRequest, _ body: FinalizeVersionRequest) async throws(ServiceError)
+        -> DoneAnswer
+    {
         guard let version = body.version.flatMap({ UInt32(exactly: $0) }), version > 0 else {
             throw ServiceError("expected {\"version\": NUMBER}")
         }
         try await auditAndRequireMajority(
-            services.records.finalize(version, reason: commandRecordValue(request, await status(request))),
+            services.records.finalizeClusterVersion(
+                version, reason: commandRecordValue(request, await status(request))),
             as: .init("version \(version)"), request)
         return DoneAnswer(text: "the cluster now writes version \(version)")
     }
 
-    func switchUpstream(
+    func enableOrDisableUpstream(
         _ name: String, isOn: Bool, _ request: RoutedRequest
     ) async throws(ServiceError) -> UpstreamsAnswer {
         let status = await status(request)

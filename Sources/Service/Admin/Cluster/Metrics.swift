@@ -12,14 +12,14 @@ struct Metrics {
 
     /// `view` is the cluster as this node sees it; `clocks` has the seconds by which each peer's clock is ahead.
     static func render(
-        _ status: NodeStatus, _ facts: NodeFacts, _ view: StatusAnswer, clocks: [String: Double],
+        _ status: NodeStatus, _ facts: NodeProcessFacts, _ view: StatusAnswer, clocks: [String: Double],
         requests: [RequestCounts.Key: UInt64], events: EventLog.Counts? = nil
     ) -> String {
         var metrics = Metrics()
         metrics.addMessages(status, facts)
         metrics.addRequests(requests)
         metrics.addEvents(events)
-        metrics.addQueue(status, ownQueue(status, facts, view))
+        metrics.addQueue(status, locallyCountedQueue(status, facts, view))
         metrics.addRecentMailFlow(view)
         metrics.addDurations(status, facts)
         metrics.addUpstreams(status)
@@ -28,22 +28,26 @@ struct Metrics {
         return metrics.text
     }
 
-    private mutating func addMessages(_ status: NodeStatus, _ facts: NodeFacts) {
+    private mutating func addMessages(_ status: NodeStatus, _ facts: NodeProcessFacts) {
         addHeader("baton_messages_accepted_total", "counter", "Messages accepted with 250 since the process started.")
         addSample("baton_messages_accepted_total", [], Double(status.counters.accepted))
         addHeader(
             "baton_messages_repeated_total", "counter",
             "Duplicate submissions from clients that missed the first 250; each is delivered once.")
-        addSample("baton_messages_repeated_total", [], Double(status.counters.repeated))
+        addSample("baton_messages_repeated_total", [], Double(status.counters.resubmissions))
         addHeader("baton_smtp_refusals_total", "counter", "Client commands and messages rejected, by code and reason.")
-        for (key, count) in facts.refusals.sorted(by: { ($0.key.code, $0.key.reason) < ($1.key.code, $1.key.reason) }) {
+        for (key, count) in facts.refusalCounts.sorted(by: {
+            ($0.key.code, $0.key.reason) < ($1.key.code, $1.key.reason)
+        }) {
             addSample("baton_smtp_refusals_total", [("code", String(key.code)), ("reason", key.reason)], Double(count))
         }
-        addResults(status.counters.results)
+        addDeliveryResults(status.counters.results)
         addHeader(
             "baton_feedback_total", "counter",
             "Feedback events received after an upstream's 250, by upstream and event.")
-        let heard = facts.feedback.sorted { ($0.key.upstream, $0.key.event) < ($1.key.upstream, $1.key.event) }
+        let heard = facts.feedbackEventCounts.sorted {
+            ($0.key.upstream, $0.key.event) < ($1.key.upstream, $1.key.event)
+        }
         for (key, count) in heard {
             addSample("baton_feedback_total", [("upstream", key.upstream), ("event", key.event)], Double(count))
         }
@@ -61,7 +65,7 @@ struct Metrics {
         addHeader("baton_resent_total", "counter", "Recipients queued again after an upstream had accepted them.")
         addSample("baton_resent_total", [], Double(status.counters.resent))
         addHeader("baton_kept_dropped_total", "counter", "Kept recipients discarded early for lack of room.")
-        addSample("baton_kept_dropped_total", [], Double(status.counters.keptDropped))
+        addSample("baton_kept_dropped_total", [], Double(status.counters.unconfirmedDroppedEarly))
     }
 
     private mutating func addRequests(_ counts: [RequestCounts.Key: UInt64]) {
@@ -82,7 +86,7 @@ struct Metrics {
         }
     }
 
-    private mutating func addResults(_ counts: [NodeCounters.ResultKey: UInt64]) {
+    private mutating func addDeliveryResults(_ counts: [NodeCounters.ResultKey: UInt64]) {
         addHeader(
             "baton_results_total", "counter", "Delivery results per recipient, by upstream, provider, status and class."
         )
@@ -117,7 +121,9 @@ struct Metrics {
     }
 
     /// This node's queue for metrics. All replicas report an ownerless journal, so only the first live one by name counts its mail.
-    private static func ownQueue(_ status: NodeStatus, _ facts: NodeFacts, _ view: StatusAnswer) -> QueueStatus {
+    private static func locallyCountedQueue(_ status: NodeStatus, _ facts: NodeProcessFacts, _ view: StatusAnswer)
+        -> QueueStatus
+    {
         var queue = status.queue
         let others = view.journals.filter { journal in
             let first = journal.copies.filter { $0.alive && !$0.lost }.map(\.node).min()
@@ -165,10 +171,10 @@ struct Metrics {
         addSample("baton_delivering", [], outcome.delivery == .stopped ? 0 : 1)
     }
 
-    private mutating func addDurations(_ status: NodeStatus, _ facts: NodeFacts) {
+    private mutating func addDurations(_ status: NodeStatus, _ facts: NodeProcessFacts) {
         addHistogram(
             "baton_accept_seconds", "Time from a message's last byte to the 250 reply.", status.counters.acceptTime)
-        addHistogram("baton_sync_seconds", "Duration of each disk write and sync.", facts.syncTime)
+        addHistogram("baton_sync_seconds", "Duration of each disk write and sync.", facts.diskSyncTimes)
         addHistogram(
             "baton_time_to_send_seconds", "Time from acceptance to an upstream's 250 reply.", status.counters.timeToSend
         )
@@ -199,7 +205,7 @@ struct Metrics {
             }
         }
         addUpstreamFailures(status.upstreams)
-        addTrust(status.trust)
+        addTrust(status.reducedTrustScores)
     }
 
     private mutating func addUpstreamFailures(_ upstreams: [UpstreamStatus]) {
@@ -221,7 +227,7 @@ struct Metrics {
         addHeader("baton_upstream_failure_info", "gauge", "1 for the codes of a failing upstream's last failure.")
         for upstream in upstreams {
             guard let trouble = upstream.trouble else { continue }
-            let codes = Metrics.codes(of: trouble.reply ?? "")
+            let codes = Metrics.replyCodeLabel(of: trouble.reply ?? "")
             addSample("baton_upstream_failure_info", [("upstream", upstream.name), ("reply", codes)], 1)
         }
         addHeader("baton_upstream_failovers_total", "counter", "Times that mail left a failing or slow upstream.")
@@ -234,7 +240,7 @@ struct Metrics {
     }
 
     /// A reply's code and enhanced code, such as `451 4.3.0`, or `none`. The text is omitted to bound the number of label values.
-    private static func codes(of reply: String) -> String {
+    private static func replyCodeLabel(of reply: String) -> String {
         func isNumber(_ text: Substring) -> Bool {
             (1...3).contains(text.utf8.count) && text.utf8.allSatisfy { (0x30...0x39).contains($0) }
         }
@@ -246,7 +252,7 @@ struct Metrics {
     }
 
     /// Trust scores (0 to 100) of the upstream and provider pairs with bad results. Fully trusted pairs are omitted.
-    private mutating func addTrust(_ pairs: [NodeStatus.PairTrust]) {
+    private mutating func addTrust(_ pairs: [NodeStatus.UpstreamProviderTrust]) {
         addHeader("baton_trust", "gauge", "Trust score of an upstream at a mailbox provider, 0 to 100; omitted at 100.")
         let named = Metrics.topProviders(pairs.map { ($0.provider, Double(100 - $0.trust)) })
         var lowest: [String: [String: Int]] = [:]
@@ -263,7 +269,7 @@ struct Metrics {
     }
 
     private mutating func addCluster(
-        _ status: NodeStatus, _ facts: NodeFacts, _ view: StatusAnswer, _ clocks: [String: Double]
+        _ status: NodeStatus, _ facts: NodeProcessFacts, _ view: StatusAnswer, _ clocks: [String: Double]
     ) {
         addHeader("baton_journals", "gauge", "Journals by this node's role in them.")
         for role in [NodeStatus.JournalStatus.Role.owner, .takingOver, .claiming, .replica, .blind] {
@@ -272,7 +278,7 @@ struct Metrics {
         }
         addHeader("baton_journals_lacking_copy", "gauge", "Journals owned by this node that lost a copy with a disk.")
         let mine = view.journals.filter { $0.owner == facts.name }
-        addSample("baton_journals_lacking_copy", [], Double(mine.count { $0.isLackingCopy }))
+        addSample("baton_journals_lacking_copy", [], Double(mine.count { $0.hasLostCopy }))
         addHeader(
             "baton_copy_lag_bytes", "gauge",
             "Bytes by which a peer's copies lag behind the journals owned by this node.")
@@ -299,7 +305,7 @@ struct Metrics {
         addSample("baton_copies_wanted", [], Double(view.copies.wanted))
     }
 
-    private mutating func addMachine(_ status: NodeStatus, _ facts: NodeFacts, _ view: StatusAnswer) {
+    private mutating func addMachine(_ status: NodeStatus, _ facts: NodeProcessFacts, _ view: StatusAnswer) {
         addHeader("baton_ready", "gauge", "Whether the node can accept mail.")
         addSample("baton_ready", [], status.isReady ? 1 : 0)
         addHeader("baton_degraded", "gauge", "Whether the verdict of baton status is degraded, as seen by this node.")
@@ -353,7 +359,7 @@ struct Metrics {
             addSample(name + "_bucket", [("le", formatNumber(bound.inSeconds))], Double(histogram.countAtMost(bound)))
         }
         addSample(name + "_bucket", [("le", "+Inf")], Double(histogram.count))
-        addSample(name + "_sum", [], histogram.sum)
+        addSample(name + "_sum", [], histogram.sumInSeconds)
         addSample(name + "_count", [], Double(histogram.count))
     }
 

@@ -5,18 +5,18 @@ internal import Primitives
 
 extension StatusAnswer {
     /// A node's report on itself, with what only its process knows.
-    init(_ status: NodeStatus, _ facts: NodeFacts) {
+    init(_ status: NodeStatus, _ facts: NodeProcessFacts) {
         self.init(
             status, of: ReplicaID(node: facts.name, disk: facts.disk), cluster: facts.cluster,
             replicas: facts.replicaCount, upFor: facts.uptime)
         nodes[0].add(facts, at: status.time)
-        problems += ProblemAnswer.refusals(facts) + ProblemAnswer.packetLoss(facts)
+        problems += ProblemAnswer.refusedPeerProblems(facts) + ProblemAnswer.packetLossProblems(facts)
     }
 }
 
 extension StatusAnswer.NodeAnswer {
-    fileprivate mutating func add(_ facts: NodeFacts, at time: WallTime) {
-        syncP99Seconds = facts.syncTime.count > 0 ? facts.syncTime.quantile(0.99).inSeconds : nil
+    fileprivate mutating func add(_ facts: NodeProcessFacts, at time: WallTime) {
+        syncP99Seconds = facts.diskSyncTimes.count > 0 ? facts.diskSyncTimes.quantile(0.99).inSeconds : nil
         clientConnections = facts.clientConnectionCount
         drain = facts.drain
         clockCorrectionSeconds = facts.clockCorrection?.inSeconds
@@ -24,14 +24,14 @@ extension StatusAnswer.NodeAnswer {
         address = facts.address
         zone = facts.zone
         certificateExpiry = facts.certificates.compactMap(\.certificate.expiry).min()?.rfc3339
-        let urgencies = facts.certificates.map { $0.certificate.urgency(at: time) }
+        let urgencies = facts.certificates.map { $0.certificate.expiryUrgency(at: time) }
         certificateUrgency = [.critical, .warning, .ok].first(where: urgencies.contains)?.rawValue
     }
 }
 
 extension ProblemAnswer {
     /// One problem for each link on which at least 5 % of the packets are retransmitted. Both ends use the same subject.
-    fileprivate static func packetLoss(_ facts: NodeFacts) -> [ProblemAnswer] {
+    fileprivate static func packetLossProblems(_ facts: NodeProcessFacts) -> [ProblemAnswer] {
         facts.packetLoss.filter { $0.value >= 0.05 }.sorted { $0.key < $1.key }.map { peer, share in
             let problem = Problem(
                 .packetLoss, severity: .warning, subject: [facts.name, peer].sorted().joined(separator: " and "),
@@ -44,7 +44,7 @@ extension ProblemAnswer {
     }
 
     /// One problem for each reason, however many peers are refused for it.
-    fileprivate static func refusals(_ facts: NodeFacts) -> [ProblemAnswer] {
+    fileprivate static func refusedPeerProblems(_ facts: NodeProcessFacts) -> [ProblemAnswer] {
         var reasons: [String] = []
         for peer in facts.refusedPeers where !reasons.contains(peer.reason) { reasons.append(peer.reason) }
         return reasons.map { reason in
@@ -52,14 +52,14 @@ extension ProblemAnswer {
             let more = peers.count > 1 ? " and \(peers.count - 1) more" : ""
             var first = peers[0]
             first.address += more
-            return ProblemAnswer(.refused(first), nodes: [facts.name])
+            return ProblemAnswer(.refusedPeerProblem(first), nodes: [facts.name])
         }
     }
 }
 
 extension Problem {
     /// The problem to report when a peer connects to the cluster port and is rejected.
-    fileprivate static func refused(_ peer: NodeFacts.RefusedPeer) -> Problem {
+    fileprivate static func refusedPeerProblem(_ peer: NodeProcessFacts.RefusedPeer) -> Problem {
         if peer.isNameTaken {
             return Problem(
                 .nodeNameTaken, severity: .warning, subject: peer.reason, summary: "\(peer.address): \(peer.reason)",

@@ -9,12 +9,14 @@ internal import Primitives
 extension AdminAPI {
     /// A peer gets only this node's unmerged report.
     func status(_ request: RoutedRequest) async -> StatusAnswer {
-        isPeer ? await features.reportForPeer() : await features.clusterStatus(reach: reach(request))
+        isPeer ? await subsystems.reportForPeer() : await subsystems.clusterStatus(reach: queryScope(request))
     }
 
     /// The cluster's status from this node's knowledge alone, without requests to peers, for `/readyz` and metrics.
-    static func localStatus(_ status: NodeStatus, _ facts: NodeFacts, clocks: [String: Double] = [:]) -> StatusAnswer {
-        StatusMerge(StatusAnswer(status, facts), clockOffsets: clocks).answer
+    static func locallyKnownClusterStatus(
+        _ status: NodeStatus, _ facts: NodeProcessFacts, clocks: [String: Double] = [:]
+    ) -> StatusAnswer {
+        StatusMerge(StatusAnswer(status, facts), clockOffsets: clocks).mergedStatus
     }
 
     func upstreams(_ request: RoutedRequest) async -> UpstreamsAnswer {
@@ -30,14 +32,14 @@ extension AdminAPI {
     }
 
     /// The cluster events of all nodes, oldest first. The parameter `after` is the cursor from an earlier response.
-    func events(_ request: RoutedRequest, _ parameters: Query<EventsParameter>) async throws(ServiceError)
-        -> EventsAnswer
+    func clusterEvents(_ request: RoutedRequest, _ parameters: Query<EventsParameter>) async throws(ServiceError)
+        -> ClusterEventsAnswer
     {
-        let me = await services.state.facts().name
+        let me = await services.state.processFacts().name
         let after = try AdminAPI.parseEventCursor(parameters[.after] ?? "")
-        let own = await features.node.events(after: after[me] ?? 0)
-        var all = EventsAnswer(events: own, cursor: "", silent: [])
-        if !isLocal(request) {
+        let own = await subsystems.node.events(after: after[me] ?? 0)
+        var all = ClusterEventsAnswer(events: own, cursor: "", silent: [])
+        if !hasLocalScope(request) {
             let peers = await services.gatherFromPeers(
                 Endpoints.clusterEvents.query(parameters), timeout: PeerTimeout.quickQuery)
             for (_, answer) in peers.responses { all.events += answer.events }
@@ -67,15 +69,15 @@ extension AdminAPI {
     }
 }
 
-extension Features {
+extension NodeSubsystems {
     /// The status of all nodes, within a second (`commands.md`, 'baton status').
     func clusterStatus(reach: QueryScope) async -> StatusAnswer {
         let (own, members) = await ownReport(status())
-        guard reach == .cluster else { return StatusMerge(own).answer }
+        guard reach == .cluster else { return StatusMerge(own).mergedStatus }
         let now = await services.state.systemTime()
         let peers = await services.askPeers(Endpoints.status.request(), members, PeerTimeout.quickQuery)
         var answered = peers
-        let reports = answered.decoded(as: StatusAnswer.self)
+        let reports = answered.decodeMarkingFailures(as: StatusAnswer.self)
         var offsets: [String: Double] = [:]
         for (node, report) in reports {
             guard let time = WallTime(rfc3339: report.time) else { continue }
@@ -85,8 +87,8 @@ extension Features {
             offsets[node] = (time - (now + took / 2)).inSeconds - correction
         }
         var all = StatusMerge(
-            own, others: reports.map(\.answer), silent: answered.unresponsiveNodes, clockOffsets: offsets
-        ).answer
+            own, others: reports.map(\.answer), unresponsiveNodeNames: answered.unresponsiveNodes, clockOffsets: offsets
+        ).mergedStatus
         all.peers = nil
         return all
     }
@@ -99,17 +101,17 @@ extension Features {
     }
 
     private func ownReport(_ status: NodeStatus) async -> (report: StatusAnswer, otherNodes: [Membership.Member]) {
-        let facts = await services.state.facts()
+        let facts = await services.state.processFacts()
         let members = Membership(status, me: facts.name).others
         var report = StatusAnswer(status, facts)
-        report.nodes[0].history = services.history.map { replicator.progress(members, $0) }
+        report.nodes[0].history = services.history.map { historyReplicator.progress(members, $0) }
         return (report, members)
     }
 }
 
 extension NodeServices {
     /// How far each peer's clock is ahead, in seconds. Measured at each scrape, with a short timeout.
-    func clockOffsets(_ status: NodeStatus, _ facts: NodeFacts) async -> [String: Double] {
+    func clockOffsets(_ status: NodeStatus, _ facts: NodeProcessFacts) async -> [String: Double] {
         guard !status.peers.isEmpty else { return [:] }
         // Read the clock just before the request, because the time in `status` is already stale.
         let now = await state.systemTime()

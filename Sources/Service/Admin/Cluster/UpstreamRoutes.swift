@@ -6,17 +6,17 @@ internal import Routing
 internal import SMTP
 
 extension AdminAPI {
-    func explainRoute(_ parameters: Query<RouteParameter>) async throws(ServiceError) -> ExplainAnswer {
+    func explainRoute(_ parameters: Query<RouteParameter>) async throws(ServiceError) -> RouteExplanationAnswer {
         let (subject, from) = try AdminAPI.parseRouteSubject(parameters)
-        return await ExplainAnswer(
-            features.node.explain(subject), from: from, to: subject.recipient.description,
-            rewrite: features.node.rewriteDescription(of: subject), node: services.state.facts().name)
+        return await RouteExplanationAnswer(
+            subsystems.node.explainRoute(subject), from: from, to: subject.recipient.description,
+            rewrite: subsystems.node.rewriteDescription(of: subject), node: services.state.processFacts().name)
     }
 
     /// Builds the hypothetical message from the query parameters. `from` is its sender as the response shows it.
     private static func parseRouteSubject(
         _ parameters: Query<RouteParameter>
-    ) throws(ServiceError) -> (subject: RouteSubject, from: String) {
+    ) throws(ServiceError) -> (subject: RouteMatchInput, from: String) {
         func address(_ text: String, _ name: String) throws(ServiceError) -> Address {
             guard let address = try? Address(path: text.utf8) else {
                 throw ServiceError("\(name): expected a mail address such as x@gmail.com, got \(text)")
@@ -24,7 +24,7 @@ extension AdminAPI {
             return address
         }
         var recipient: Address?
-        var facts = RouteFacts()
+        var facts = MessageRoutingAttributes()
         // The default is an arbitrary non-null sender. The null sender is routed differently, and needs `from=<>`.
         var sender: Address? = Address(parsed: Array("anyone@invalid".utf8))
         var from = "anyone"
@@ -54,18 +54,18 @@ extension AdminAPI {
             }
         }
         guard let recipient else { throw ServiceError("to: missing: expected a mail address such as x@gmail.com") }
-        return (RouteSubject(sender: sender, recipient: recipient, facts: facts), from)
+        return (RouteMatchInput(sender: sender, recipient: recipient, facts: facts), from)
     }
 
     func trust(_ upstream: String, _ parameters: Query<TrustParameter>) async throws(ServiceError) -> TrustAnswer {
         let provider = parameters[.at]
-        guard let found = await features.node.trust(of: upstream, at: provider) else {
-            if await features.node.trust(of: upstream, at: nil) == nil {
+        guard let found = await subsystems.node.trust(of: upstream, at: provider) else {
+            if await subsystems.node.trust(of: upstream, at: nil) == nil {
                 throw ServiceError("no upstream is named \(upstream)", .notFound)
             }
             throw ServiceError("at: unknown mailbox provider \(provider ?? "")", .notFound)
         }
-        return TrustAnswer(found, node: await services.state.facts().name)
+        return TrustAnswer(found, node: await services.state.processFacts().name)
     }
 
     /// Returns the upstreams' trust after the reset.
@@ -76,9 +76,9 @@ extension AdminAPI {
         if upstream == nil { names = await services.state.status().upstreams.map(\.name) }
         // Rejects an unknown name before anything is reset.
         for name in names { _ = try await trust(name, parameters) }
-        await features.node.resetTrust(of: upstream, at: provider)
+        await subsystems.node.resetReputation(of: upstream, at: provider)
         // Gossip spreads the reset of trust, but each node has to clear its own recent results.
-        if !isLocal(request) {
+        if !hasLocalScope(request) {
             let endpoint = upstream.map { Endpoints.resetTrust[$0] } ?? Endpoints.resetAllTrust
             _ = await services.gatherFromPeers(endpoint.appending(parameters), timeout: PeerTimeout.command)
         }

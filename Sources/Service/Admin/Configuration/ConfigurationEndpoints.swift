@@ -3,10 +3,10 @@ internal import HTTP
 internal import NodeServices
 
 extension Endpoints {
-    static let configurationRevision = QueryEndpoint<ConfigurationRevision>.peer("GET", "config/revision")
-    static let configurationOffer = QueryEndpoint<[String: ConfigurationSnapshot]>.peer("GET", "config/offer")
-    static let configurationStep = Endpoint<ConfigurationStep, ConfigurationAnswer.Node>
-        .peer("POST", "config/step")
+    static let configurationRevision = QueryEndpoint<ConfigurationRevision>.peerOnly("GET", "config/revision")
+    static let configurationOffer = QueryEndpoint<[String: ConfigurationSnapshot]>.peerOnly("GET", "config/offer")
+    static let configurationStep = Endpoint<ConfigurationRolloutStep, ConfigurationAnswer.Node>
+        .peerOnly("POST", "config/step")
 }
 
-extension ConfigurationStep: PeerRequest {}
+extension ConfigurationRolloutStep: PeerRequest {}

@@ -19,7 +19,7 @@ struct ConfigurationRevision: Codable, Sendable {
 }
 
 /// The request that the coordinating node sends to every node, first as a dry run and then to make the change.
-struct ConfigurationStep: Codable, Sendable {
+struct ConfigurationRolloutStep: Codable, Sendable {
     enum Action: String, Codable { case apply, rollback, reload }
 
     let action: Action
@@ -50,7 +50,7 @@ package actor ConfigurationFiles {
     private var activate: Activation = { _, _ in throw ReloadRefusal(text: "the node is starting, try again") }
     /// The configuration that was last loaded. If the operator edits the files in place, a rollback has only this copy.
     private var loadedSnapshot: ConfigurationSnapshot
-    private var lastTask: Task<Void, Never>?
+    private var lastSerializedTask: Task<Void, Never>?
     /// The configuration that this node is rolling out, by digest. The other nodes fetch it from here.
     private(set) var offeredSnapshotsByDigest: [String: ConfigurationSnapshot] = [:]
 
@@ -60,17 +60,17 @@ package actor ConfigurationFiles {
 
     package func start(activate: @escaping Activation) { self.activate = activate }
 
-    nonisolated var node: String { handle.configuration.node.name }
+    nonisolated var nodeName: String { handle.startupConfiguration.node.name }
 
     /// Reloads the configuration file. If the file is invalid, the old configuration stays in effect unchanged.
     package func reload() async -> Result<ReloadOutcome, ReloadRefusal> { await runSerially { await self.load() } }
 
-    func perform(_ step: ConfigurationStep, _ new: ConfigurationSnapshot?) async -> ConfigurationAnswer.Node {
+    func perform(_ step: ConfigurationRolloutStep, _ new: ConfigurationSnapshot?) async -> ConfigurationAnswer.Node {
         await runSerially { await self.applyStep(step, new) }
     }
 
     /// Makes a configuration available to peers, and returns its digest. Files that the request lacks are read locally.
-    func offer(_ request: ConfigurationSnapshot) throws -> String {
+    func offerToPeers(_ request: ConfigurationSnapshot) throws -> String {
         var new = request
         new.files.merge(try ConfigurationText(Array(new.text)).readFiles(beside: path)) { given, _ in given }
         let parts = [new.text] + new.files.sorted { $0.key < $1.key }.map(\.value)
@@ -102,11 +102,11 @@ package actor ConfigurationFiles {
         "another config apply ran at the same time; try again", .conflict)
 
     private func runSerially<Value: Sendable>(_ work: @escaping @Sendable () async -> Value) async -> Value {
-        let turn = Task { [lastTask] in
-            await lastTask?.value
+        let turn = Task { [lastSerializedTask] in
+            await lastSerializedTask?.value
             return await work()
         }
-        lastTask = Task { _ = await turn.value }
+        lastSerializedTask = Task { _ = await turn.value }
         return await turn.value
     }
 
@@ -133,8 +133,10 @@ package actor ConfigurationFiles {
         throw ReloadRefusal(text: reading.errors.map(\.description).joined(separator: "; "))
     }
 
-    private func applyStep(_ step: ConfigurationStep, _ new: ConfigurationSnapshot?) async -> ConfigurationAnswer.Node {
-        var (answer, staged) = (ConfigurationAnswer.Node(node, .valid), StagedFiles(node: node))
+    private func applyStep(_ step: ConfigurationRolloutStep, _ new: ConfigurationSnapshot?) async
+        -> ConfigurationAnswer.Node
+    {
+        var (answer, staged) = (ConfigurationAnswer.Node(nodeName, .valid), StagedFiles(nodeName: nodeName))
         defer { staged.discard() }
         do {
             if step.action != .reload { try stage(step, new, &staged, &answer) }
@@ -142,9 +144,10 @@ package actor ConfigurationFiles {
             let reading = Configuration.$draftFilesByPath.withValue(drafts) { Configuration.load(path: path) }
             answer.warnings += reading.warnings.map(\.description)
             let configuration = try Self.requireValid(reading)
-            guard new == nil || configuration.cluster.name == handle.configuration.cluster.name else {
+            guard new == nil || configuration.cluster.name == handle.startupConfiguration.cluster.name else {
                 throw ServiceError(
-                    "cluster.name: the node's data belongs to \(handle.configuration.cluster.name); keep that name")
+                    "cluster.name: the node's data belongs to \(handle.startupConfiguration.cluster.name); keep that name"
+                )
             }
             if step.isCheck {
                 answer.restart = try await activate(configuration, true).keysNeedingRestart
@@ -161,20 +164,20 @@ package actor ConfigurationFiles {
                     : "; let the node write to that directory, or change the files yourself and run: baton reload --all"
             }
             answer.state = step.isCheck ? .invalid : .missed
-            answer.error = "\(error)".replacing(bytes: ".\(node).staged", with: "") + (remedy ?? "")
+            answer.error = "\(error)".replacing(bytes: ".\(nodeName).staged", with: "") + (remedy ?? "")
         }
         return answer
     }
 
     /// Stages the rollback file first and the configuration last, so that a node that crashes midway can still start and roll back.
     private func stage(
-        _ step: ConfigurationStep, _ new: ConfigurationSnapshot?, _ staged: inout StagedFiles,
+        _ step: ConfigurationRolloutStep, _ new: ConfigurationSnapshot?, _ staged: inout StagedFiles,
         _ answer: inout ConfigurationAnswer.Node
     ) throws {
         let undo = rollbackRecord.flatMap { $0.revision.digest == step.revision.digest ? $0 : nil }
         guard let source = new ?? undo?.previous else { return }
         if new != nil, revision.number >= step.revision.number { throw Self.concurrentChangeError }
-        guard path != Configuration.environmentPath else {
+        guard path != Configuration.environmentPlaceholderPath else {
             throw ServiceError("this node has no configuration file; change its BATON_ variables and restart it")
         }
         if let problem = unreadableReason(path) { throw ServiceError(problem) }
@@ -185,20 +188,20 @@ package actor ConfigurationFiles {
         let merged = isExact ? given : try ConfigurationText(Array(disk.text)).adoptingSharedSettings(of: given)
         let text = Data(merged.bytes)
         answer.difference = try ConfigurationText(Array(loadedSnapshot.text)).difference(to: merged)
-        if new != nil, [node, nil].contains(given.nodeName) {
+        if new != nil, [nodeName, nil].contains(given.nodeName) {
             answer.warnings = merged.difference(to: given).compactMap { $0.removing(prefix: "+ ") }
                 .map { "\($0) was not applied, because it is a local setting" }
         }
         // When an interrupted run is retried, keep the rollback copies of the files that it already replaced.
         var former = ConfigurationSnapshot(text: loadedSnapshot.text, files: undo?.previous.files ?? [:])
         var writes: [(path: String, content: Data)] = []
-        for file in Set(merged.namedFiles).sorted(by: { $0.path < $1.path }) {
-            guard let content = source.files[file.path], let target = file.location(beside: path) else { continue }
+        for file in Set(merged.referencedFiles).sorted(by: { $0.path < $1.path }) {
+            guard let content = source.files[file.path], let target = file.resolvedPath(beside: path) else { continue }
             let existing = ConfigurationText.content(of: target)
-            if file.isLocal, existing != nil { continue }
+            if file.isNodeLocal, existing != nil { continue }
             if existing != content { writes.append((target, content)) }
             let old =
-                existing == content && new != nil && step.origin == node
+                existing == content && new != nil && step.origin == nodeName
                 ? loadedSnapshot.files[file.path] ?? existing : existing
             guard old != content else { continue }
             former.files[file.path] = old

@@ -10,7 +10,7 @@ internal import Relay
 /// Changes of the configuration. Nothing is replicated: each node checks, writes and reloads its own file.
 extension AdminAPI {
     func configurationFiles() throws(ServiceError) -> ConfigurationFiles {
-        guard let files = features.configuration else {
+        guard let files = subsystems.configuration else {
             throw ServiceError("this node has no configuration file", .conflict)
         }
         return files
@@ -28,18 +28,20 @@ extension AdminAPI {
         }
     }
 
-    func changeConfiguration(_ action: ConfigurationStep.Action, _ request: RoutedRequest, _ body: ConfigurationRequest)
+    func changeConfiguration(
+        _ action: ConfigurationRolloutStep.Action, _ request: RoutedRequest, _ body: ConfigurationRequest
+    )
         async throws
         -> ConfigurationAnswer
     {
-        switch (scope, action) {
-        case (.local, _), (.remote, .reload): break
+        switch (requestOrigin, action) {
+        case (.unixSocket, _), (.tcp, .reload): break
         default:
             throw ServiceError(
                 "a configuration can name any file, so this works only over a node's local admin socket", .forbidden)
         }
         let files = try configurationFiles()
-        var step = ConfigurationStep(action: action, origin: files.node)
+        var step = ConfigurationRolloutStep(action: action, origin: files.nodeName)
         if action != .reload {
             let peers = await services.gatherFromPeers(Endpoints.configurationRevision, timeout: .seconds(3))
             step.revision = peers.responses.map(\.answer).reduce(await files.revision) {
@@ -53,7 +55,7 @@ extension AdminAPI {
         guard let text = body.text else { throw ServiceError("text: expected the text of a configuration file") }
         do {
             step.revision.number &+= 1
-            step.revision.digest = try await files.offer(.init(text: Data(text.utf8), files: body.files ?? [:]))
+            step.revision.digest = try await files.offerToPeers(.init(text: Data(text.utf8), files: body.files ?? [:]))
         } catch let problem as ConfigurationProblem {
             throw ServiceError("text: \(problem)")
         }
@@ -63,7 +65,8 @@ extension AdminAPI {
     }
 
     private func validateAndRollOut(
-        _ check: ConfigurationStep, _ files: ConfigurationFiles, _ body: ConfigurationRequest, _ request: RoutedRequest
+        _ check: ConfigurationRolloutStep, _ files: ConfigurationFiles, _ body: ConfigurationRequest,
+        _ request: RoutedRequest
     ) async -> ConfigurationAnswer {
         let members = await services.otherNodes()
         let checked = await ConfigurationAnswer(nodes: perform(check, files, on: members))
@@ -80,7 +83,8 @@ extension AdminAPI {
         return await .init(nodes: missed + perform(step, files, on: members.filter { nodes.contains($0.name) }))
     }
 
-    private func perform(_ step: ConfigurationStep, _ files: ConfigurationFiles, on members: [Membership.Member]) async
+    private func perform(_ step: ConfigurationRolloutStep, _ files: ConfigurationFiles, on members: [Membership.Member])
+        async
         -> [ConfigurationAnswer.Node]
     {
         let request = Endpoints.configurationStep.request(step)
@@ -94,12 +98,13 @@ extension AdminAPI {
     }
 
     /// Performs a step for a peer. Fetches the configuration from that peer, because a request between nodes is too small for it.
-    func performConfigurationStep(_ step: ConfigurationStep) async throws -> ConfigurationAnswer.Node {
+    func performConfigurationStep(_ step: ConfigurationRolloutStep) async throws -> ConfigurationAnswer.Node {
         let files = try configurationFiles()
         guard step.action == .apply else { return await files.perform(step, nil) }
-        let offered = await services.call(Endpoints.configurationOffer, on: step.origin, timeout: PeerTimeout.command)
+        let offered = await services.callPeer(
+            Endpoints.configurationOffer, on: step.origin, timeout: PeerTimeout.command)
         guard let new = offered?[step.revision.digest] else {
-            return .init(files.node, .missed, error: "it could not fetch the configuration from \(step.origin)")
+            return .init(files.nodeName, .missed, error: "it could not fetch the configuration from \(step.origin)")
         }
         return await files.perform(step, new)
     }

@@ -5,13 +5,13 @@ internal import Platform
 /// Replaces several files. All new versions go to temporary files first, so a full or read-only disk changes none.
 struct StagedFiles {
     /// Part of the temporary files' names, so that nodes that share a directory do not collide.
-    let node: String
+    let nodeName: String
     private(set) var files: [(path: String, target: String, draft: String)] = []
 
     mutating func add(_ bytes: [UInt8], for path: String) throws(FileError) {
         // Replace what a symbolic link points to, and keep the link.
         let target = FileAccess.resolved(path.contains("/") ? path : "./" + path)
-        let draft = "\(target).\(node).staged"
+        let draft = "\(target).\(nodeName).staged"
         try makeDirectory(parentDirectory(of: target))
         try removeFile(at: draft)
         let file = try OpenFile(draft, .createNew)

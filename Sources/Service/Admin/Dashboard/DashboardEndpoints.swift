@@ -7,7 +7,7 @@ internal import SenderDomains
 extension Endpoints {
     static let listeners = QueryEndpoint<ListenersAnswer>
         .get("listeners", .read, "where each node accepts mail over SMTP and HTTP")
-    static let checkDomain = QueryEndpoint<DomainAnswer>
+    static let checkDomain = QueryEndpoint<DomainCheckAnswer>
         .get("domains/{name}/check", .read, "SPF, DKIM and DMARC as in `domain check`, with the node's resolver")
     static let sendTestMessage = Endpoint<TestMessageRequest, TestMessageAnswer>
         .post(

@@ -7,7 +7,7 @@ internal import SMTP
 internal import SenderDomains
 
 extension AdminAPI {
-    func checkDomain(_ request: RoutedRequest) async throws(ServiceError) -> DomainAnswer {
+    func checkDomain(_ request: RoutedRequest) async throws(ServiceError) -> DomainCheckAnswer {
         guard let domain = asciiDomain(request.pathParameter), isDomainName(domain), domain.contains(bytes: ".") else {
             throw ServiceError("expected a domain such as example.net, got \(request.pathParameter)")
         }

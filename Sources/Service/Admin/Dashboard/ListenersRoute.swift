@@ -6,8 +6,9 @@ internal import Relay
 
 extension AdminAPI {
     func listeners(_ request: RoutedRequest) async -> ListenersAnswer {
-        let own = ListenersAnswer.Node(services.process.currentConfiguration, await services.state.facts().certificates)
-        guard !isLocal(request) else { return ListenersAnswer(nodes: [own], silent: []) }
+        let own = ListenersAnswer.Node(
+            services.process.currentConfiguration, await services.state.processFacts().certificates)
+        guard !hasLocalScope(request) else { return ListenersAnswer(nodes: [own], silent: []) }
         let peers = await services.gatherFromPeers(Endpoints.listeners, timeout: PeerTimeout.listing)
         let nodes = [own] + peers.responses.flatMap(\.answer.nodes)
         return ListenersAnswer(nodes: nodes.sorted { $0.name < $1.name }, silent: peers.silent)
@@ -28,6 +29,6 @@ extension ListenersAnswer.Node {
         }
         relayFrom = configuration.smtp.relayFrom.map { "\($0)" }
         let files = [configuration.smtp.certificateFile, configuration.api.certificateFile]
-        certificateNames = certificates.filter { files.contains($0.file) }.flatMap(\.certificate.names)
+        certificateNames = certificates.filter { files.contains($0.file) }.flatMap(\.certificate.dnsNames)
     }
 }

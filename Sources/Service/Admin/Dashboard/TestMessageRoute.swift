@@ -12,7 +12,7 @@ extension AdminAPI {
     func sendTestMessage(_ request: RoutedRequest, _ body: TestMessageRequest) async throws(ServiceError)
         -> TestMessageAnswer
     {
-        let answer = try await queueTestMessage(body, mayForward: !isLocal(request))
+        let answer = try await queueTestMessage(body, mayForward: !hasLocalScope(request))
         await audit(.init(answer.id, count: 1), request)
         return answer
     }
@@ -27,7 +27,7 @@ extension AdminAPI {
         case .refused(let reply):
             // A drained node still serves the dashboard.
             for node in await services.otherNodes() where reply.isTransient && mayForward {
-                let answer = await services.call(
+                let answer = await services.callPeer(
                     Endpoints.sendTestMessage, body, on: node.name, timeout: PeerTimeout.listing)
                 if let answer { return answer }
             }
@@ -53,7 +53,7 @@ extension RequestedMail {
         self.init(
             Envelope(reversePath: sender, recipients: [recipient], body: .sevenBit),
             key: SendingKey(name: "", secret: "", accessKeyID: nil, senders: ["*"], by: "", at: now),
-            originators: Originators(ofStuffed: content), client: "127.0.0.1", identity: .digest(randomBytes(16)),
+            originators: Originators(ofStuffed: content), client: "127.0.0.1", retryIdentity: .digest(randomBytes(16)),
             nextChunk: { unread.withLock { $0.take() } })
         needsUnsuppressedRecipient = true
     }

@@ -16,43 +16,43 @@ struct DomainExamination: Sendable {
 
     let domain: String
     /// SPF concerns only envelope senders, and DMARC only `From` addresses. `dkim-unpublished` covers the managed keys.
-    private var checks: Set<String> = []
+    private var applicableChecks: Set<String> = []
 
     /// The domains of the usual senders, and of the keys in the configuration.
     static func all(of relay: RelayHandle) async -> [DomainExamination] {
         let configuration = relay.currentConfiguration
         var checks: [String: Set<String>] = [:]
         for key in configuration.domainKeys.all { checks[key.domain] = ["dkim"] }
-        for sender in await relay.read({ $0.usualSenders(at: $1) }) {
+        for sender in await relay.read({ $0.frequentSenders(at: $1) }) {
             checks[sender.address.withASCIIDomain.domainKey, default: []].formUnion(
-                sender.isAuthor ? ["spf", "dmarc"] : ["spf"])
+                sender.matchesFromHeader ? ["spf", "dmarc"] : ["spf"])
         }
         let isPublicDNS = configuration.dns.settings.servers.isEmpty
         return checks.filter { domain, _ in
             isDomainName(domain) && domain.contains(bytes: ".")
                 && !(isPublicDNS && reservedDomains.contains { ("." + domain).hasSuffix("." + $0) })
-        }.map { DomainExamination(domain: $0, checks: $1) }
+        }.map { DomainExamination(domain: $0, applicableChecks: $1) }
     }
 
     /// The worst finding. What may be right after all, such as a missing policy, is only a warning.
     func worstFinding(of relay: RelayHandle) async -> ExaminationAnswer.Line {
-        let sending = SendingAnswer(nodes: await relay.sendingSetup(of: domain).map { [$0] } ?? [], silent: [])
+        let sending = SendingSetupAnswer(nodes: await relay.sendingSetup(of: domain).map { [$0] } ?? [], silent: [])
         let settings = DNSSettings(servers: relay.currentConfiguration.dns.settings.servers)
-        let lines: [DomainAnswer.Line]
+        let lines: [DomainCheckAnswer.Line]
         do {
             lines = try await DNSResolver.withTemporaryResolver(settings) { resolver, _ in
                 var check = DomainCheck(
                     domain, sending,
                     lookUp: { (name, type) async throws(DNSError) in try await resolver.lookUp(name, type) })
                 await check.checkAuthentication()
-                return check.findings.filter { checks.contains($0.check) }
+                return check.findings.filter { applicableChecks.contains($0.check) }
             }
         } catch {
             return relay.finding(.warn, "domain", "\(domain): unknown: \(error)")
         }
         guard let worst = lines.last(where: { $0.certain == true }) ?? lines.last(where: { $0.result != .pass }) else {
             return relay.finding(
-                .pass, "domain", "\(domain) passes \(checks.sorted().map { $0.uppercased() }.listed())")
+                .pass, "domain", "\(domain) passes \(applicableChecks.sorted().map { $0.uppercased() }.joinedAsList())")
         }
         let record = worst.record == nil ? "" : " the record from baton domain check \(domain)"
         return relay.finding(

@@ -7,11 +7,11 @@ internal import Primitives
 /// the clock of the node that received the request.
 extension AdminAPI {
     func examination(_ request: RoutedRequest) async -> ExaminationAnswer {
-        let own = await features.node.examine() + (features.examination?.refreshDNSFindings() ?? [])
-        guard !isLocal(request) else { return ExaminationAnswer(lines: own, silent: []) }
-        let peers = await services.gatherFromPeers(Endpoints.examination, timeout: PeerTimeout.examination)
+        let own = await subsystems.node.runDoctorChecks() + (subsystems.periodicChecks?.refreshDNSFindings() ?? [])
+        guard !hasLocalScope(request) else { return ExaminationAnswer(lines: own, silent: []) }
+        let peers = await services.gatherFromPeers(Endpoints.examination, timeout: PeerTimeout.doctorChecks)
         let others = peers.responses.flatMap(\.answer.lines)
-        let all = await features.clusterStatus(reach: .cluster)
+        let all = await subsystems.clusterStatus(reach: .cluster)
         let lines =
             own + others + AdminAPI.clockFindings(all)
             + peers.silent.map { silent in
@@ -29,7 +29,7 @@ extension AdminAPI {
     private static func clockFindings(_ status: StatusAnswer) -> [ExaminationAnswer.Line] {
         status.nodes.compactMap { node in
             guard let offset = node.clockOffsetSeconds else { return nil }
-            let far = Duration.seconds(abs(offset).rounded()).short
+            let far = Duration.seconds(abs(offset).rounded()).shortDescription
             let text = "\(far) \(offset < 0 ? "behind" : "ahead of") \(status.from)"
             if abs(offset) > ClusterProblems.clockTolerance {
                 return .init(node.name, .fail, "clock", text + ": timedatectl")

@@ -34,14 +34,14 @@ struct MachineExamination: Sendable {
             group.addTask {
                 (
                     -1,
-                    await onThread {
+                    await runOnNewThread {
                         [diskSyncFinding, diskSpaceFinding, openFileLimitFinding].compactMap { $0 }
                             + certificates.map(certificateFinding) + [hostnameFinding]
                     }
                 )
             }
             for (index, (upstream, address)) in places.enumerated() {
-                group.addTask { (index, [await onThread { self.probeUpstream(upstream, address) }]) }
+                group.addTask { (index, [await runOnNewThread { self.probeUpstream(upstream, address) }]) }
             }
             var all: [(Int, [ExaminationAnswer.Line])] = []
             for await found in group { all.append(found) }
@@ -60,7 +60,7 @@ struct MachineExamination: Sendable {
     private var diskSyncFinding: ExaminationAnswer.Line? {
         let path = configuration.node.dataDirectory + "/examination.tmp"
         let descriptor = open(path, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0o600)
-        guard descriptor >= 0 else { return finding(.fail, "sync", "\(path): \(systemError())") }
+        guard descriptor >= 0 else { return finding(.fail, "sync", "\(path): \(errnoDescription())") }
         defer {
             close(descriptor)
             unlink(path)
@@ -70,13 +70,13 @@ struct MachineExamination: Sendable {
         for _ in 0..<MachineExamination.syncSampleCount {
             let began = Clock.instant()
             guard write(descriptor, block, block.count) == block.count, fdatasync(descriptor) == 0 else {
-                return finding(.fail, "sync", "\(path): \(systemError())")
+                return finding(.fail, "sync", "\(path): \(errnoDescription())")
             }
             times.record(Clock.instant() - began)
         }
         let p99 = times.quantile(0.99)
-        let since = syncTimes.count > 0 ? "; p99 since startup \(syncTimes.quantile(0.99).short)" : ""
-        let text = "4 KiB: median \(times.quantile(0.5).short), p99 \(p99.short)\(since)"
+        let since = syncTimes.count > 0 ? "; p99 since startup \(syncTimes.quantile(0.99).shortDescription)" : ""
+        let text = "4 KiB: median \(times.quantile(0.5).shortDescription), p99 \(p99.shortDescription)\(since)"
         if p99 > .milliseconds(250) { return finding(.fail, "sync", text + ": this delays every 250 reply") }
         return finding(p99 > .milliseconds(50) ? .warn : .pass, "sync", text)
     }
@@ -92,7 +92,7 @@ struct MachineExamination: Sendable {
 
     /// The limit on file descriptors also limits connections.
     private var openFileLimitFinding: ExaminationAnswer.Line {
-        let allowed = OpenFiles.limit
+        let allowed = FileDescriptors.limit
         let wanted = configuration.smtp.maximumConnections + configuration.reservedDescriptorCount
         let text = "\(allowed) open files allowed, up to \(wanted) needed"
         guard allowed < wanted else { return finding(.pass, "files", text) }
@@ -105,12 +105,12 @@ struct MachineExamination: Sendable {
             return finding(.fail, "certificate", "\(shown.file) is no longer readable: the next start would fail")
         }
         let left = (shown.certificate.expiry ?? status.time) - status.time
-        let names = shown.certificate.names.prefix(3).joined(separator: ", ")
-        let text = "\(shown.file) (\(names)) " + (left > .zero ? "expires in \(left.short)" : "has expired")
+        let names = shown.certificate.dnsNames.prefix(3).joined(separator: ", ")
+        let text = "\(shown.file) (\(names)) " + (left > .zero ? "expires in \(left.shortDescription)" : "has expired")
         if onDisk.fingerprint != shown.certificate.fingerprint {
             return finding(.warn, "certificate", "\(text); the file holds another that is not loaded: see baton status")
         }
-        let urgency = shown.certificate.urgency(at: status.time)
+        let urgency = shown.certificate.expiryUrgency(at: status.time)
         return finding(urgency == .critical ? .fail : urgency == .warning ? .warn : .pass, "certificate", text)
     }
 
@@ -146,7 +146,8 @@ struct MachineExamination: Sendable {
             let began = Clock.instant()
             switch readGreeting(of: address, isSilent: upstream.implicitTLS) {
             case .success(let said):
-                let words = "\(upstream.name): \(place) responded in \((Clock.instant() - began).short): \(said)"
+                let words =
+                    "\(upstream.name): \(place) responded in \((Clock.instant() - began).shortDescription): \(said)"
                 return finding(said.hasPrefix("2") || upstream.implicitTLS ? .pass : .fail, "upstream", words)
             case .failure(let failure): last = failure.text
             }
@@ -161,17 +162,19 @@ struct MachineExamination: Sendable {
         let descriptor = socket(
             address.family, Int32(SOCK_STREAM.rawValue) | Int32(SOCK_CLOEXEC.rawValue) | Int32(SOCK_NONBLOCK.rawValue),
             0)
-        guard descriptor >= 0 else { return .failure(Failure(text: systemError())) }
+        guard descriptor >= 0 else { return .failure(Failure(text: errnoDescription())) }
         defer { close(descriptor) }
         let result = address.connect(descriptor)
-        guard result == 0 || errno == EINPROGRESS else { return .failure(Failure(text: systemError())) }
-        guard wait(descriptor, POLLOUT) else { return .failure(Failure(text: "no response within 3 s")) }
+        guard result == 0 || errno == EINPROGRESS else { return .failure(Failure(text: errnoDescription())) }
+        guard pollSocket(descriptor, POLLOUT) else { return .failure(Failure(text: "no response within 3 s")) }
         var error: Int32 = 0
         var length = socklen_t(MemoryLayout<Int32>.size)
         getsockopt(descriptor, SOL_SOCKET, SO_ERROR, &error, &length)
         guard error == 0 else { return .failure(Failure(text: String(cString: strerror(error)))) }
         if isSilent { return .success("connected") }
-        guard wait(descriptor, POLLIN) else { return .failure(Failure(text: "connected, but no greeting within 3 s")) }
+        guard pollSocket(descriptor, POLLIN) else {
+            return .failure(Failure(text: "connected, but no greeting within 3 s"))
+        }
         var buffer = [UInt8](repeating: 0, count: 512)
         let count = read(descriptor, &buffer, buffer.count)
         guard count > 0 else { return .failure(Failure(text: "connection closed without a greeting")) }
@@ -180,16 +183,16 @@ struct MachineExamination: Sendable {
         return .success(String(decoding: said.prefix(80), as: UTF8.self))
     }
 
-    private func wait(_ descriptor: Int32, _ events: Int32) -> Bool {
+    private func pollSocket(_ descriptor: Int32, _ events: Int32) -> Bool {
         var poll = pollfd(fd: descriptor, events: Int16(events), revents: 0)
         return Glibc.poll(&poll, 1, MachineExamination.connectTimeoutMilliseconds) > 0
     }
 }
 
-private func systemError() -> String { String(cString: strerror(errno)) }
+private func errnoDescription() -> String { String(cString: strerror(errno)) }
 
 /// Runs blocking work on a new thread, which exits afterwards.
-func onThread<Result: Sendable>(_ work: @escaping @Sendable () -> Result) async -> Result {
+func runOnNewThread<Result: Sendable>(_ work: @escaping @Sendable () -> Result) async -> Result {
     await withCheckedContinuation { continuation in
         do {
             try detachThread { continuation.resume(returning: work()) }

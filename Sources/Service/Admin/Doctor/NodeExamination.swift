@@ -10,19 +10,19 @@ internal import SMTP
 extension RelayHandle {
     typealias Line = ExaminationAnswer.Line
 
-    /// Leaves time for a second address within `PeerTimeout.examination`.
+    /// Leaves time for a second address within `PeerTimeout.doctorChecks`.
     private static let upstreamCheckTimeout = Duration.seconds(7)
 
-    func examine() async -> [Line] {
+    func runDoctorChecks() async -> [Line] {
         let status = await RelayNodeState(relay: self).status()
         let machine = MachineExamination(
-            currentConfiguration, syncTimes: syncTimes, status: status, certificates: await certificates())
+            currentConfiguration, syncTimes: diskSyncDurations, status: status, certificates: await certificates())
         return await peerFindings() + machine.runChecks() + resolverFindings() + smtpSessionFindings()
             + feedbackAndBounceFindings(status) + spoolFindings()
     }
 
     func finding(_ result: ExaminationAnswer.Result, _ check: String, _ text: String) -> Line {
-        Line(configuration.node.name, result, check, text)
+        Line(startupConfiguration.node.name, result, check, text)
     }
 
     /// - Parameter onlyStrangers: Omits the nodes of the cluster, for which `status` has problems of its own.
@@ -30,7 +30,7 @@ extension RelayHandle {
         await peers().connections.filter { !onlyStrangers || $0.id == nil }.map { peer in
             finding(
                 peer.hasOutgoingConnection && peer.hasIncomingConnection ? .pass : .fail, "peer",
-                PeerDescription(peer, from: configuration.node.name).text)
+                PeerConnectionDescription(peer, from: startupConfiguration.node.name).text)
         }
     }
 
@@ -44,7 +44,9 @@ extension RelayHandle {
 
     func spoolFindings() async -> [Line] {
         let ports = await smtpAddresses().compactMap(\.port)
-        return await onThread { SpoolExamination().result(listening: ports) }.map { [finding($0.0, "sendmail", $0.1)] }
+        return await runOnNewThread { SendmailSpoolExamination().checkSpool(listening: ports) }.map {
+            [finding($0.0, "sendmail", $0.1)]
+        }
             ?? []
     }
 
@@ -82,13 +84,13 @@ extension RelayHandle {
         let (result, senders) = await check(upstream, timeLimit: Self.upstreamCheckTimeout)
         switch result {
         case .failure(let failure):
-            let advice = upstream.likelyMistake(behind: failure).map { "; \($0)" } ?? ""
+            let advice = upstream.likelyMisconfiguration(behind: failure).map { "; \($0)" } ?? ""
             return [finding(.fail, title, "\(name): \(failure)\(advice)")]
         case .success(let session):
             let done = upstream.login.map { "logged in as \($0.user)" } ?? "connected"
             let tls = session.tls.isEmpty ? "without TLS" : session.tls
             return [finding(.pass, title, "\(name): \(done) (\(session.remote), \(tls))")]
-                + zip(senders, session.replies).map { sender, reply in
+                + zip(senders, session.mailFromReplies).map { sender, reply in
                     finding(
                         reply.isSuccess ? .pass : reply.isPermanent ? .fail : .warn, "sender",
                         "\(name): replies to MAIL FROM \(sender) with \(reply.description.prefix(200))"
@@ -99,7 +101,7 @@ extension RelayHandle {
 }
 
 /// Describes one connection between nodes for `baton doctor`.
-private struct PeerDescription {
+private struct PeerConnectionDescription {
     private let peer: PeerStatus
     private let node: String
 
@@ -109,7 +111,7 @@ private struct PeerDescription {
     }
 
     var text: String {
-        let problem = peer.problem.map { ": \($0)" } ?? ""
+        let problem = peer.dialFailure.map { ": \($0)" } ?? ""
         guard let name = peer.id?.node else { return "no node has responded at \(peer.address)\(problem)" }
         return switch (peer.hasOutgoingConnection, peer.hasIncomingConnection) {
         case (true, true): "\(name) (\(peer.address)): connected in both directions"

@@ -33,12 +33,12 @@ final class UpstreamChecker: Sendable {
                 let previous = digests.updateValue(digest, forKey: upstream.name)
                 if previous != digest, upstream.login != nil { await relay.republishConfigurationChecksums() }
                 if previous ?? digest != digest {
-                    await relay.read { node, _ in node.checkAgain(upstream.name) }
+                    await relay.read { node, _ in node.resetUpstreamCheck(upstream.name) }
                 }
             }
             guard let interval else { continue }
             let busy = upstreamsBeingChecked.withLock { $0 }
-            for upstream in await relay.read({ $0.dueChecks(every: interval, at: $1) })
+            for upstream in await relay.read({ $0.upstreamsDueForCheck(every: interval, at: $1) })
             where !busy.contains(upstream.name) {
                 upstreamsBeingChecked.withLock { _ = $0.insert(upstream.name) }
                 Task(executorPreference: TaskPool.shared) {

@@ -15,9 +15,9 @@ extension AdminAPI {
         let forwarded = Query<ErasureParameter>(items: isPeer ? request.query : [])
         var answer = try await history(request).erase(
             body, at: forwarded.time(.at), key: forwarded[.key], for: caller(request),
-            eraseContacts: campaigns(request).erase)
+            eraseContacts: campaignService(request).erase)
         if isPeer { answer.rewritesFiles = true }
-        guard !isLocal(request) else { return answer }
+        guard !hasLocalScope(request) else { return answer }
         // Search for the address after erasing, because the reason in the erasure's own audit entry may contain it.
         answer.remains =
             try await remainingLocations(of: Parse.mailbox(body.address, "address"), caller(request)) + answer.remains

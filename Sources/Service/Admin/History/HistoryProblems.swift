@@ -2,13 +2,13 @@ internal import Node
 internal import Primitives
 internal import Relay
 
-extension HistoryCondition {
+extension HistoryFileStatus {
     /// How long the warning stays after trimming. Trimming usually ends the disk shortage, which would otherwise go unnoticed.
     private static let trimWarningDuration = Duration.hours(1)
 
     func problems(at now: WallTime) -> [Problem] {
         var problems: [Problem] = []
-        if let lastTrim, now - lastTrim.at < HistoryCondition.trimWarningDuration {
+        if let lastTrim, now - lastTrim.at < HistoryFileStatus.trimWarningDuration {
             problems.append(
                 Problem(
                     .historyTrimmed, severity: .warning,
@@ -18,8 +18,8 @@ extension HistoryCondition {
                     automaticAction: "drops the oldest days first, and keeps the totals and all unfinished messages",
                     remedy: "free disk space or enlarge the disk: df -h"))
         }
-        if !quarantined.isEmpty {
-            let names = Set(quarantined.map(\.originalName)).sorted().joined(separator: ", ")
+        if !quarantinedFiles.isEmpty {
+            let names = Set(quarantinedFiles.map(\.originalName)).sorted().joined(separator: ", ")
             problems.append(
                 Problem(
                     .historyDamaged, severity: .warning, summary: "damaged history files were quarantined: \(names)",

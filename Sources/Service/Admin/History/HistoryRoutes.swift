@@ -6,7 +6,7 @@ internal import Routing
 
 /// The routes that query the message history.
 extension AdminAPI {
-    private static let maximumFilledRows: Int64 = 10_000
+    private static let maximumGapFilledReportRows: Int64 = 10_000
 
     func mailQuery(_ request: RoutedRequest, _ parameters: Query<MailParameter>) async throws(ServiceError) -> MailQuery
     {
@@ -45,10 +45,10 @@ extension AdminAPI {
                     throw ServiceError("late: expected a duration such as 1h, got \(value)")
                 }
                 query.minimumDelay = duration
-            case .since: query.since = try periodBoundary(value, name.rawValue, now)
-            case .until: query.until = try periodBoundary(value, name.rawValue, now)
+            case .since: query.since = try parsePeriodBoundary(value, name.rawValue, now)
+            case .until: query.until = try parsePeriodBoundary(value, name.rawValue, now)
             case .id: query.ids = try Parse.idRange(value)
-            case .addressPart: query.addressPart = value
+            case .addressPart: query.addressSubstring = value
             case .limit, .text: break
             case .ids, .rows: throw ServiceError("unknown parameter \(name)")
             }
@@ -62,7 +62,7 @@ extension AdminAPI {
     {
         var query = try await reportQuery(parameters)
         if isPeer { return try await history(request).totals(query) }
-        query.links = mayOperate(request) ? .whole : .origins
+        query.links = hasOperateRole(request) ? .whole : .origins
         return try await history(request).report(query, compares: parameters[.compare] != nil)
     }
 
@@ -77,13 +77,13 @@ extension AdminAPI {
                     throw ServiceError("by: expected one of \(names), got \(value)")
                 }
                 query.by = by
-            case .since: query.since = try periodBoundary(value, name.rawValue, now)
-            case .until: query.until = try periodBoundary(value, name.rawValue, now)
-            case .provider: query.provider = try AdminAPI.historyProvider(value)
+            case .since: query.since = try parsePeriodBoundary(value, name.rawValue, now)
+            case .until: query.until = try parsePeriodBoundary(value, name.rawValue, now)
+            case .provider: query.provider = try AdminAPI.parseMailboxProvider(value)
             case .upstream: query.upstream = value
             case .user: query.user = value
             case .tag: query.tag = value
-            case .fill: query.fillsGaps = value != "0" && value != "false"
+            case .fill: query.includesEmptyIntervals = value != "0" && value != "false"
             case .links where isPeer: query.links = ReportQuery.LinkDetail(rawValue: value)
             case .nodes: query.nodes = value.split(separator: ",").map(String.init)
             case .counters:
@@ -108,23 +108,24 @@ extension AdminAPI {
         guard query.by != .minute || length < Duration.hours(24).milliseconds + unit else {
             throw ServiceError("since: a report by minute covers at most 24 hours; give a later start, such as 1h")
         }
-        guard query.fillsGaps else { return query }
+        guard query.includesEmptyIntervals else { return query }
         guard let interval = query.by.interval else { throw ServiceError("fill: needs by=minute, hour, day or month") }
-        guard length / interval.milliseconds < AdminAPI.maximumFilledRows else {
+        guard length / interval.milliseconds < AdminAPI.maximumGapFilledReportRows else {
             throw ServiceError(
-                "fill: more than \(AdminAPI.maximumFilledRows) rows; shorten the period, or use a longer interval")
+                "fill: more than \(AdminAPI.maximumGapFilledReportRows) rows; shorten the period, or use a longer interval"
+            )
         }
         return query
     }
 
     /// Parses `since` or `until`. A user must give a past time. A peer may give a future one, because clocks differ.
-    func periodBoundary(_ text: String, _ name: String, _ now: WallTime) throws(ServiceError) -> WallTime {
+    func parsePeriodBoundary(_ text: String, _ name: String, _ now: WallTime) throws(ServiceError) -> WallTime {
         if isPeer, let time = WallTime(rfc3339: text) { return time }
         return try Parse.pastTime(text, name, now)
     }
 
     /// The provider under which the history counts mail to this provider or domain.
-    private static func historyProvider(_ text: String) throws(ServiceError) -> String {
+    private static func parseMailboxProvider(_ text: String) throws(ServiceError) -> String {
         let name = (text.split(atLast: "@")?.after ?? text).lowercased()
         guard let provider = Providers.builtIn.name(for: name) else {
             throw ServiceError(

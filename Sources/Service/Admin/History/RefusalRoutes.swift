@@ -8,7 +8,8 @@ internal import Submission
 extension AdminAPI {
     /// A warning that no key or user has this name; nil if one does.
     func unknownSenderWarning(_ name: String) async -> String? {
-        guard !services.process.keys.has(name: name), services.process.currentConfiguration.smtp.users[name] == nil,
+        guard !services.process.sendingKeys.has(name: name),
+            services.process.currentConfiguration.smtp.users[name] == nil,
             await !services.recordValues(StoredUser.self).contains(where: { $0.name == name })
         else { return nil }
         return "no key or user is named \(name); see baton key list and baton user list"
@@ -25,16 +26,19 @@ extension AdminAPI {
         else { return WithRefusals(answer) }
         var totals: [String: RefusedMail] = [:]
         do throws(ServiceError) {
-            try await SenderLog(services).scan(.totals, since: since, until: until + .milliseconds(-1)) { total in
-                guard parameters[.user] ?? total.name == total.name else { return true }
-                var latest = totals[total.name].flatMap { $0.at > total.at ? $0 : nil } ?? total
-                latest.count = total.count &+ (totals[total.name]?.count ?? 0)
-                totals[total.name] = latest
+            try await SenderActivityLog(services).scanRefusals(.totals, since: since, until: until + .milliseconds(-1))
+            { total in
+                guard parameters[.user] ?? total.userOrClient == total.userOrClient else { return true }
+                var latest = totals[total.userOrClient].flatMap { $0.at > total.at ? $0 : nil } ?? total
+                latest.count = total.count &+ (totals[total.userOrClient]?.count ?? 0)
+                totals[total.userOrClient] = latest
                 return true
             }
         } catch {
-            return WithRefusals(answer, RefusalAnswer([], warnings: ["refused mail is missing: \(error)"]))
+            return WithRefusals(answer, RefusedMailAnswer([], warnings: ["refused mail is missing: \(error)"]))
         }
-        return WithRefusals(answer, RefusalAnswer(totals.values.sorted { ($1.count, $0.name) < ($0.count, $1.name) }))
+        return WithRefusals(
+            answer,
+            RefusedMailAnswer(totals.values.sorted { ($1.count, $0.userOrClient) < ($0.count, $1.userOrClient) }))
     }
 }

@@ -7,32 +7,32 @@ internal import Submission
 
 /// Searches accepted and refused mail. Refusals are replicated to every node, so they are read locally.
 extension AdminAPI {
-    private static let refusalParameters: Set<MailParameter> = [
+    private static let refusedMailSearchParameters: Set<MailParameter> = [
         .text, .to, .from, .addressPart, .user, .reply, .since, .until, .limit,
     ]
 
     func findMail(_ request: RoutedRequest, _ parameters: Query<MailParameter>) async throws(ServiceError)
-        -> WithRefusals<FindAnswer>
+        -> WithRefusals<MailSearchAnswer>
     {
-        if let ids = parameters[.ids], isLocal(request) {
+        if let ids = parameters[.ids], hasLocalScope(request) {
             let rows = try await services.history?.find(named: (parameters[.rows] ?? ids).split(bytes: ","))
-            return WithRefusals(FindAnswer(mail: rows ?? []))
+            return WithRefusals(MailSearchAnswer(mail: rows ?? []))
         }
         if isPeer {
             return try await WithRefusals(
                 history(request).findMail(mailQuery(request, parameters), parameters: parameters))
         }
         var parameters = parameters
-        let isOnlyRefused = parameters[.state] == "refused" && !isLocal(request)
+        let isOnlyRefused = parameters[.state] == "refused" && !hasLocalScope(request)
         if isOnlyRefused { parameters[.state] = nil }
         let query = try await mailQuery(request, parameters)
         _ = try services.requireHistory()
         let found = try await search(request, parameters, limit: query.limit, isOnlyRefused: isOnlyRefused)
-        guard !isLocal(request) else { return found }
+        guard !hasLocalScope(request) else { return found }
         let (answer, refused) = (found.accepted, found.refusals.refused ?? [])
         var warnings = found.refusals.warnings ?? []
         if isOnlyRefused,
-            let other = try parameters.validated().first(where: { !Self.refusalParameters.contains($0.name) })
+            let other = try parameters.validated().first(where: { !Self.refusedMailSearchParameters.contains($0.name) })
         {
             warnings.append("refused mail cannot be searched by \(other.name)")
         }
@@ -44,53 +44,53 @@ extension AdminAPI {
         }
         if !answer.outdatedNodes.isEmpty {
             warnings.append(
-                "mail that is only on \(answer.outdatedNodes.listed()) may be missing: older releases need the whole address"
+                "mail that is only on \(answer.outdatedNodes.joinedAsList()) may be missing: older releases need the whole address"
             )
         }
         if answer.mail.isEmpty, refused.isEmpty { warnings += await reasonsForNoMatch(to: query, since: answer.since) }
-        return WithRefusals(answer, RefusalAnswer(refused, warnings: warnings))
+        return WithRefusals(answer, RefusedMailAnswer(refused, warnings: warnings))
     }
 
     /// Runs the stages of the `SearchPlan` until one finds mail.
     private func search(_ request: RoutedRequest, _ parameters: Query<MailParameter>, limit: Int, isOnlyRefused: Bool)
-        async throws(ServiceError) -> WithRefusals<FindAnswer>
+        async throws(ServiceError) -> WithRefusals<MailSearchAnswer>
     {
         let hasSubjects = services.process.currentConfiguration.history.hasSubjects
         var history = history(request)
-        var accepted = FindAnswer(mail: [])
-        var refusals = RefusalAnswer([])
+        var accepted = MailSearchAnswer(mail: [])
+        var refusals = RefusedMailAnswer([])
         for stage in try SearchPlan.stages(for: parameters, hasSubjects: hasSubjects) {
             var refusalQueries: [MailQuery] = []
             for search in stage {
                 let query = try await mailQuery(request, search)
-                if try Self.refusalParameters.isSuperset(of: search.validated().map(\.name)) {
+                if try Self.refusedMailSearchParameters.isSuperset(of: search.validated().map(\.name)) {
                     refusalQueries.append(query)
                 }
                 guard !isOnlyRefused else { continue }
                 accepted.add(try await history.findMail(query, parameters: search))
                 history.unresponsiveNodes = accepted.silent
             }
-            if !isLocal(request) { refusals = await refusedMail(matchingAny: refusalQueries) }
+            if !hasLocalScope(request) { refusals = await refusedMail(matchingAny: refusalQueries) }
             guard accepted.mail.isEmpty, refusals.refused == nil else { break }
         }
-        accepted.mail = FindAnswer.merged(accepted.mail, limit: limit)
+        accepted.mail = MailSearchAnswer.merged(accepted.mail, limit: limit)
         return WithRefusals(accepted, refusals)
     }
 
     /// - Parameter queries: Searches with the same period and limit.
-    private func refusedMail(matchingAny queries: [MailQuery]) async -> RefusalAnswer {
-        guard let first = queries.first else { return RefusalAnswer([]) }
+    private func refusedMail(matchingAny queries: [MailQuery]) async -> RefusedMailAnswer {
+        guard let first = queries.first else { return RefusedMailAnswer([]) }
         var refused: [RefusedMail] = []
         var warnings: [String] = []
         do throws(ServiceError) {
-            try await SenderLog(services).scan(.rows, since: first.since, until: first.until) { mail in
+            try await SenderActivityLog(services).scanRefusals(.rows, since: first.since, until: first.until) { mail in
                 if queries.contains(where: { $0.matches(mail) }) { refused.append(mail) }
                 return refused.count < first.limit
             }
         } catch {
             warnings.append("refused mail is missing: \(error)")
         }
-        return RefusalAnswer(Array(refused.sorted { $0.at > $1.at }.prefix(first.limit)), warnings: warnings)
+        return RefusedMailAnswer(Array(refused.sorted { $0.at > $1.at }.prefix(first.limit)), warnings: warnings)
     }
 
     /// Notes that explain why this search cannot match anything.
@@ -133,10 +133,12 @@ extension MailQuery {
             let (wanted, found) = (canonicalAddress(pattern), canonicalAddress(address))
             return wanted.hasPrefix(bytes: "@") ? found.hasSuffix(wanted) : found == wanted
         }
-        guard let time = WallTime(rfc3339: mail.at), since <= time, time <= until, user ?? mail.name == mail.name else {
+        guard let time = WallTime(rfc3339: mail.at), since <= time, time <= until,
+            user ?? mail.userOrClient == mail.userOrClient
+        else {
             return false
         }
-        if let part = addressPart?.lowercased(),
+        if let part = addressSubstring?.lowercased(),
             ![mail.recipient, mail.sender].contains(where: { $0?.lowercased().contains(bytes: part) == true })
         {
             return false

@@ -6,27 +6,27 @@ internal import QueueControl
 
 /// The routes that reveal the content of mail. The node that the user asked writes the audit entry before it responds.
 extension AdminAPI {
-    func announceExport(_ request: RoutedRequest, _ body: ExportRequest) async throws -> ExportAnswer {
+    func issueExportTicket(_ request: RoutedRequest, _ body: ExportRequest) async throws -> ExportAnswer {
         guard (1...RequestLimits.maximumPageSize).contains(body.ids.count) else {
             throw ServiceError("ids: expected 1 to \(RequestLimits.maximumPageSize) message ids")
         }
         let ids = Set(try body.ids.map { try Parse.id($0, "ids").description })
         let user = try currentUser(request).name
-        await auditView(of: ids.sorted(), as: "export", request)
-        return ExportAnswer(ticket: features.exportTickets.issue(for: ids, to: user))
+        await auditContentAccess(of: ids.sorted(), as: "export", request)
+        return ExportAnswer(ticket: subsystems.exportTickets.issue(for: ids, to: user))
     }
 
     func messageContent(_ request: RoutedRequest) async throws(ServiceError) -> HTTPResponse {
         let message = try await queue(request).message(request.pathParameter)
         let content = try await queue(request).content(of: message)
-        if !redeemTicket(for: .content, of: message.id, request) { await auditView(of: [message.id], request) }
+        if !redeemTicket(for: .content, of: message.id, request) { await auditContentAccess(of: [message.id], request) }
         return HTTPResponse(contentType: "message/rfc822", body: content)
     }
 
     func storedMessage(_ request: RoutedRequest) async throws(ServiceError) -> BackupMessage {
-        let message = try await services.storedMessage(request.pathParameter, isLocal: isLocal(request))
+        let message = try await services.storedMessage(request.pathParameter, isLocal: hasLocalScope(request))
         if message.hasTemplateData, !redeemTicket(for: .storedFields, of: message.id, request) {
-            await auditView(of: [message.id], as: "template data", request)
+            await auditContentAccess(of: [message.id], as: "template data", request)
         }
         return message
     }
@@ -38,35 +38,37 @@ extension AdminAPI {
         }
         let response = try await backups(request).page(request.pathParameter, query)
         if request.pathParameter == "messages", !isPeer, let page: Page = response.decode() {
-            await auditView(of: page.messages.map(\.id), as: "backup", request)
+            await auditContentAccess(of: page.messages.map(\.id), as: "backup", request)
         }
         return response
     }
 
     /// - Parameter form: The form in which the content was revealed, if not as the message itself.
-    func auditView(of ids: [String], as form: String? = nil, _ request: RoutedRequest) async {
+    func auditContentAccess(of ids: [String], as form: String? = nil, _ request: RoutedRequest) async {
         guard !ids.isEmpty else { return }
         var view = AuditedChange(listing: ids)
         if let form { view.subject += " (\(form))" }
         if ids.count > AuditedChange.maximumListedNames { view.messageIDs = ids }
         let viewer = Caller(
-            name: viewerName(request), reason: request.reason, origin: caller(request).origin, action: "queue view")
+            name: viewerName(request), reason: request.reason, clientAddress: caller(request).clientAddress,
+            auditAction: "queue view")
         // An export must stay fast in a cluster that has lost its majority.
         await services.audit(view, by: viewer, waitsForMajority: false)
     }
 
     /// A GET has no body, so on the socket a command names its operator in the query.
     private func viewerName(_ request: RoutedRequest) -> String {
-        guard case .local = scope, let name = Query<ContentAuditParameter>(items: request.query)[.by] else {
+        guard case .unixSocket = requestOrigin, let name = Query<ContentAuditParameter>(items: request.query)[.by]
+        else {
             return request.callerName
         }
         return name.truncated(toBytes: RequestLimits.maximumNameBytes)
     }
 
-    private func redeemTicket(for part: ExportTickets.Part, of id: String, _ request: RoutedRequest) -> Bool {
+    private func redeemTicket(for part: ExportTickets.ExportedPart, of id: String, _ request: RoutedRequest) -> Bool {
         guard let token = Query<ContentAuditParameter>(items: request.query)[.ticket],
             case .user(let user, _) = request.principal
         else { return false }
-        return features.exportTickets.redeem(token, for: part, of: id, by: user)
+        return subsystems.exportTickets.redeem(token, for: part, of: id, by: user)
     }
 }

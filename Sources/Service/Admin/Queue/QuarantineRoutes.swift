@@ -11,8 +11,8 @@ internal import QueueControl
 extension AdminAPI {
     /// This API behind the quarantine's request filter. The quarantine routes are exempt, so that an operator can always use them.
     var withQuarantineFilter: some HTTPService {
-        QuarantineGuard(self, services.state.quarantine, stage: "admin") {
-            $0.path.hasPrefix(bytes: Endpoints.prefix + Endpoints.quarantine.description.path) ? nil : $0.client
+        QuarantineGuard(self, services.state.quarantine, serviceName: "admin") {
+            $0.path.hasPrefix(bytes: Endpoints.prefix + Endpoints.quarantine.description.path) ? nil : $0.clientAddress
         }
     }
 
@@ -21,48 +21,48 @@ extension AdminAPI {
     }
 
     func quarantinedItem(_ request: RoutedRequest) async throws(ServiceError) -> QuarantineAnswer.Item {
-        .init(try await entry(named: request.pathParameter))
+        .init(try await quarantineEntry(named: request.pathParameter))
     }
 
     func releaseFromQuarantine(_ request: RoutedRequest) async throws(ServiceError) -> DoneAnswer {
-        let entry = try await entry(named: request.pathParameter)
-        try await write(entry.release, of: entry, request)
+        let entry = try await quarantineEntry(named: request.pathParameter)
+        try await write(entry.releaseWrites, of: entry, request)
         let text: String
         switch entry.item?.kind {
         case .message where entry.isCancelled:
             text = "stays cancelled; to send it, run baton queue restore and then baton queue release"
         case .message: text = try await act(.release, onQuarantined: entry.id, request) ?? "is due now"
         case .broadcast where !entry.isCancelled:
-            let outcome = try await campaigns(request).broadcastStore().setPaused(JournalID(entry.id), false)
+            let outcome = try await campaignService(request).broadcastStore().setPaused(JournalID(entry.id), false)
             text = outcome == .done ? "continues" : "continues once a majority of the nodes responds"
         case .broadcast: text = "stays cancelled"
         case .request, .submission:
             text = "is no longer refused; a retry may repeat messages that were accepted before the crash"
         case nil: text = "is dismissed"
         }
-        return DoneAnswer(text: "released: \(entry.name) \(text)")
+        return DoneAnswer(text: "released: \(entry.displayPhrase) \(text)")
     }
 
     func cancelQuarantined(_ request: RoutedRequest) async throws(ServiceError) -> DoneAnswer {
-        let entry = try await entry(named: request.pathParameter)
+        let entry = try await quarantineEntry(named: request.pathParameter)
         let text: String
         switch entry.item?.kind {
         case .message: text = try await act(.cancel, onQuarantined: entry.id, request) ?? "will not be delivered"
         case .broadcast:
-            let outcome = try await campaigns(request).broadcastStore().cancel(JournalID(entry.id))
+            let outcome = try await campaignService(request).broadcastStore().cancel(JournalID(entry.id))
             text = outcome == .done ? "sends no more mail" : "ends once a majority of the nodes responds"
         case .request, .submission: text = "stays refused until \(entry.until?.rfc3339 ?? "it is released")"
         case nil: text = "is dismissed"
         }
-        try await write(entry.cancellation(at: services.state.time()), of: entry, request)
-        return DoneAnswer(text: "cancelled: \(entry.name) \(text)")
+        try await write(entry.cancellationWrites(at: services.state.time()), of: entry, request)
+        return DoneAnswer(text: "cancelled: \(entry.displayPhrase) \(text)")
     }
 
     private func quarantineEntries() async -> [Quarantine.Entry] {
         Quarantine(await services.records.records(prefix: Quarantine.prefix).map { RecordWrite($0) }).sorted
     }
 
-    private func entry(named text: String) async throws(ServiceError) -> Quarantine.Entry {
+    private func quarantineEntry(named text: String) async throws(ServiceError) -> Quarantine.Entry {
         let range = ULID.range(prefix: text)
         let found = await quarantineEntries().filter { range?.contains($0.id) == true }
         guard found.count < 2 else {
@@ -85,7 +85,7 @@ extension AdminAPI {
     private func act(_ verb: Command.Verb, onQuarantined id: ULID, _ request: RoutedRequest) async throws(ServiceError)
         -> String?
     {
-        var action = ActionRequest(verb: verb.rawValue)
+        var action = QueueActionRequest(verb: verb.rawValue)
         (action.ids, action.by, action.reason) = (
             [id.description], request.callerName, "quarantine \(verb.rawValue)"
         )
@@ -94,9 +94,9 @@ extension AdminAPI {
             let found = try await QueueService(services).list(.init(), ids: [id.description], limit: 1)
             if found.messages.isEmpty, found.silent.isEmpty { return "is no longer queued" }
             if let owner = found.messages.first?.owner {
-                var answer = ActionAnswer(action, matched: 1)
+                var answer = QueueActionAnswer(action, matched: 1)
                 await QueueService(services).forward(owner, [id.description], action, into: &answer)
-                if ActionAnswer.doneOutcomes.contains(where: { answer.outcomes[$0] != nil }) { return nil }
+                if QueueActionAnswer.doneOutcomes.contains(where: { answer.outcomes[$0] != nil }) { return nil }
                 if answer.outcomes[CommandAnswer.nothingToDo.rawValue] != nil {
                     return "is unchanged; see baton queue show \(id)"
                 }
@@ -110,5 +110,5 @@ extension AdminAPI {
 }
 
 extension Quarantine.Entry {
-    fileprivate var name: String { "the \(item?.kind.rawValue ?? "crash") \(id)" }
+    fileprivate var displayPhrase: String { "the \(item?.kind.rawValue ?? "crash") \(id)" }
 }

@@ -8,7 +8,7 @@ extension AdminAPI {
     func importMessage(_ request: RoutedRequest, _ body: ImportRequest) async throws(ServiceError) -> ImportAnswer {
         guard !body.recipients.isEmpty else { throw ServiceError("recipients: expected at least one") }
         var message = ImportedMessage(
-            id: body.id, sender: body.sender, recipients: body.recipients, user: body.user ?? "",
+            sourceID: body.id, sender: body.sender, recipients: body.recipients, user: body.user ?? "",
             content: Array(body.content), holdReason: body.hold)
         if let stored = body.stored { message.copyOptionsAndFields(stored) }
         try message.checkEnvelope()

@@ -10,14 +10,15 @@ extension AdminAPI {
     {
         let after = try parameters[.after].map { text throws(ServiceError) in try Parse.id(text, "after") }
         return try await queue(request).list(
-            ActionRequest.Filter(query: parameters), ids: parameters[all: .id],
+            QueueActionRequest.Filter(query: parameters), ids: parameters[all: .id],
             after: after, limit: request.limit(otherwise: 100))
     }
 
-    func performQueueAction(_ request: RoutedRequest, _ body: ActionRequest) async throws(ServiceError) -> ActionAnswer
+    func performQueueAction(_ request: RoutedRequest, _ body: QueueActionRequest) async throws(ServiceError)
+        -> QueueActionAnswer
     {
         // Reject unknown filter keys, because ignoring a misspelled one would select more mail than intended.
-        let known = ActionRequest.Filter.keys
+        let known = QueueActionRequest.Filter.userFilterKeys
         if let key = body.filterKeys.first(where: { !known.contains($0) }), !(isPeer && key == "sender") {
             throw ServiceError("filter: unknown key \(key); expected \(known.joined(separator: ", "))")
         }
@@ -28,16 +29,16 @@ extension AdminAPI {
 
     func trace(_ prefix: String, _ request: RoutedRequest) async throws(ServiceError) -> TraceAnswer {
         let (id, message) = try await resolveMessageID(prefix, request)
-        let (trace, silent) = await queue(request).trace(MessageID(id), showsWholeLinks: mayOperate(request))
+        let (trace, silent) = await queue(request).trace(MessageID(id), showsWholeLinks: hasOperateRole(request))
         guard var all = trace else {
             throw ServiceError(
                 "message \(prefix) was not found in the queue or in the history"
                     + PeerAnswers.errorSuffix(silent: silent), .notFound)
         }
-        if all.labelsAreContent == true, !isPeer, !mayOperate(request) {
+        if all.labelsAreContent == true, !isPeer, !hasOperateRole(request) {
             all.labels = all.labels?.map { ($0.split(atFirst: "=")?.before ?? "") + "=(hidden)" }
         } else if all.labelsAreContent == true {
-            await auditView(of: [all.id], as: "template data", request)
+            await auditContentAccess(of: [all.id], as: "template data", request)
         }
         all.message = message
         all.silent = silent

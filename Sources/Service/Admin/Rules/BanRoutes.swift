@@ -11,7 +11,7 @@ extension AdminAPI {
         return BansAnswer(bans: bans.sorted { ($0.at, $0.address) < ($1.at, $1.address) }.map { BansAnswer.Entry($0) })
     }
 
-    func liftBans(_ request: RoutedRequest, _ body: BansRequest) async throws(ServiceError) -> DoneAnswer {
+    func liftBans(_ request: RoutedRequest, _ body: LiftBansRequest) async throws(ServiceError) -> DoneAnswer {
         guard !body.addresses.isEmpty else { throw ServiceError("addresses: expected at least one") }
         let known = Set(await bans().bans.map(\.address))
         let addresses = known.intersection(body.addresses).sorted()

@@ -10,11 +10,12 @@ internal import SMTP
 
 /// Holds on a sender's queued and future mail (ops/docs/reference/reputation.md).
 extension AdminAPI {
-    func holdSender(_ request: RoutedRequest, _ body: SenderRequest) async throws(ServiceError) -> DoneAnswer {
+    func holdSender(_ request: RoutedRequest, _ body: SenderHoldRequest) async throws(ServiceError) -> DoneAnswer {
         let (scope, status, caller) = (try body.senderScope(), await services.state.status(), caller(request))
-        guard status.versions.mayWrite(scope.version) else {
+        guard status.versions.mayWrite(scope.minimumClusterVersion) else {
             throw ServiceError(
-                "this hold needs cluster version \(scope.version): \(VersionGate.finalizeCommand)", .conflict)
+                "this hold needs cluster version \(scope.minimumClusterVersion): \(VersionGate.finalizeCommand)",
+                .conflict)
         }
         guard status.rules.count < MailRule.maximumCount else {
             throw ServiceError("the limit of \(MailRule.maximumCount) rules is reached; remove one first", .conflict)
@@ -31,9 +32,9 @@ extension AdminAPI {
     }
 
     /// Releases or cancels the mail of each hold within the request's scope, and ends these holds.
-    func endSenderHolds(_ verb: Command.Verb, _ request: RoutedRequest, _ body: SenderRequest)
+    func endSenderHolds(_ verb: Command.Verb, _ request: RoutedRequest, _ body: SenderHoldRequest)
         async throws(ServiceError)
-        -> ReputationAnswer
+        -> EndSenderHoldsAnswer
     {
         let asked = try body.senderScope()
         let isDryRun = body.dryRun == true
@@ -44,14 +45,14 @@ extension AdminAPI {
             throw ServiceError("no hold is for mail \(asked.descriptionPhrase); see baton status", .notFound)
         }
         let scopes = holds.contains { $0.scope == asked } ? [asked] : holds.map(\.scope)
-        var answer = ReputationAnswer(
+        var answer = EndSenderHoldsAnswer(
             holds: holds.map {
                 "mail \($0.descriptionPhrase) is held by \($1.by)\($1.reason.isEmpty ? "" : ": ")\($1.reason)"
             })
         var isComplete = true
         var broadcasts = 0
         if verb == .cancel {
-            let ids = try await campaigns(request).cancelBroadcasts(in: scopes, isDryRun: isDryRun)
+            let ids = try await campaignService(request).cancelBroadcasts(in: scopes, isDryRun: isDryRun)
             broadcasts = ids.count
             answer.holds += ids.map { "this includes the rest of the broadcast \($0)" }
             if scopes.contains(where: { $0.to != nil && $0.content == nil }) {
@@ -91,18 +92,21 @@ extension AdminAPI {
     /// Returns whether the action reached every message.
     private func performQueueAction(
         _ verb: Command.Verb, on scopes: [SenderScope], onlyHeld: Bool, isDryRun: Bool, _ request: RoutedRequest,
-        _ answer: inout ReputationAnswer
+        _ answer: inout EndSenderHoldsAnswer
     ) async throws(ServiceError) -> Bool {
         let (queue, caller) = (QueueService(services, reach: .cluster), caller(request))
         var isComplete = true
         for scope in scopes {
-            var (action, filter) = (ActionRequest(verb: verb.rawValue), ActionRequest.Filter())
+            var (action, filter) = (QueueActionRequest(verb: verb.rawValue), QueueActionRequest.Filter())
             (filter.sender, filter.user, filter.client, filter.state) = (
                 scope, scope.user, scope.client, onlyHeld ? "held" : nil
             )
             (action.filter, action.dryRun, action.reason) = (filter, isDryRun, caller.reason)
             let result = try await queue.performAction(
-                action, for: Caller(name: caller.name, reason: caller.reason, origin: caller.origin, action: "queue"))
+                action,
+                for: Caller(
+                    name: caller.name, reason: caller.reason, clientAddress: caller.clientAddress, auditAction: "queue")
+            )
             answer.matched += result.matched
             answer.remaining += result.remaining
             // Only live nodes must respond, because a dead node's journals are taken over by others.
@@ -116,8 +120,8 @@ extension AdminAPI {
             }
             for sample in result.samples where isDryRun && answer.samples.count < 6 {
                 let content = try? await queue.content(of: queue.message(sample.id))
-                if content != nil { await auditView(of: [sample.id], as: "subject", request) }
-                let subject = content.map(DecodedText.subject) ?? "(cannot be read)"
+                if content != nil { await auditContentAccess(of: [sample.id], as: "subject", request) }
+                let subject = content.map(EncodedWordDecoder.subject) ?? "(cannot be read)"
                 answer.samples.append(
                     "\(sample.id)  \(sample.sender) to \(sample.matchedRecipients?.first ?? ""): \(subject)")
             }
@@ -126,7 +130,7 @@ extension AdminAPI {
     }
 }
 
-extension SenderRequest {
+extension SenderHoldRequest {
     fileprivate func senderScope() throws(ServiceError) -> SenderScope {
         try RequestLimits.check(user, "user", atMost: RequestLimits.maximumNameBytes)
         try RequestLimits.check(list, "list", atMost: RequestLimits.maximumReasonBytes)
@@ -140,8 +144,8 @@ extension SenderRequest {
         }
         scope.list = list
         scope.tag = tag
-        if let tags = scope.tag?.split(bytes: ","), !(1...MailCategories.capacity).contains(tags.count) {
-            throw ServiceError("tag: expected 1 to \(MailCategories.capacity) tags with commas between them")
+        if let tags = scope.tag?.split(bytes: ","), !(1...MailCategories.maximumCategories).contains(tags.count) {
+            throw ServiceError("tag: expected 1 to \(MailCategories.maximumCategories) tags with commas between them")
         }
         if let text = content {
             guard let hash = UInt32(text, radix: 16), hash != 0 else {

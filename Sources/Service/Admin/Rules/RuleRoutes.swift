@@ -14,7 +14,7 @@ extension AdminAPI {
         let subject = try AdminAPI.parseRuleSubject(body)
         var action: MailRule.Action
         switch (body.action, subject) {
-        case ("reject", .userAt), ("reject", .clientAt):
+        case ("reject", .userToProvider), ("reject", .clientToProvider):
             throw ServiceError("provider: mail to a single provider can be held, but not rejected")
         case ("reject", _): action = .reject
         case ("hold", _): action = .hold
@@ -35,7 +35,7 @@ extension AdminAPI {
         let until = try Parse.futureTime(body.until, from: status.time)
         let rule = MailRule(
             subject, action, by: request.callerName, reason: body.reason ?? "", at: status.time, until: until)
-        guard rule.key.utf8.count <= ClusterRecords.maximumKey else { throw ServiceError("value: too long") }
+        guard rule.key.utf8.count <= ClusterRecords.maximumKeyBytes else { throw ServiceError("value: too long") }
         let old = status.rules.first { $0.key == rule.key }
         if EnsureMode.isRequested, let old,
             (old.action, old.reason, old.until) == (action, String(rule.reason.prefix(400)), until)
@@ -46,7 +46,7 @@ extension AdminAPI {
             throw ServiceError("the limit of \(MailRule.maximumCount) rules is reached; remove one first", .conflict)
         }
         var change = AuditedChange(
-            "\(body.auditSubject) \(body.action)", verb: body.action == "redirect" ? "redirect" : "suspend")
+            "\(body.auditSubject) \(body.action)", actionSuffix: body.action == "redirect" ? "redirect" : "suspend")
         if case .redirect(let upstream) = action { change.subject += " via \(upstream)" }
         if let until { change.subject += " until \(until.rfc3339)" }
         try await auditAndRequireMajority(services.records.write([rule.write], by: rule.by), as: change, request)

@@ -16,8 +16,8 @@ struct AudienceContentCheck: Sendable {
     private static let sizeBucketBytes = 1000
 
     /// The lower-case words in the template's tags, and whether a helper examines the value of that name.
-    private var isValueExaminedByName: [String: Bool] = [:]
-    private var groups: [[String]: (contact: Contact, count: Int)] = [:]
+    private var isHelperInputByVariable: [String: Bool] = [:]
+    private var similarContactGroups: [[String]: (contact: Contact, count: Int)] = [:]
     private var contactCount = 0
 
     init(_ content: BroadcastContent) {
@@ -27,20 +27,24 @@ struct AudienceContentCheck: Sendable {
                     .map { String($0) }
                 let isExamined =
                     words.count { !["if", "unless", "else", "insert", "contact", "root"].contains($0) } > 1
-                for word in words { isValueExaminedByName[word] = isExamined || isValueExaminedByName[word] == true }
+                for word in words {
+                    isHelperInputByVariable[word] = isExamined || isHelperInputByVariable[word] == true
+                }
             }
         }
     }
 
     mutating func add(_ contact: Contact) {
-        let used = contact.attributes.filter { isValueExaminedByName[$0.name.lowercased()] != nil }
+        let used = contact.attributes.filter { isHelperInputByVariable[$0.name.lowercased()] != nil }
         let size = used.reduce(0) { $0 + $1.value.utf8.count } / Self.sizeBucketBytes
         let present = used.map { $0.booleanValue == false ? "!" + $0.name : $0.name } + [String(size)]
-        var key = present + used.filter { isValueExaminedByName[$0.name.lowercased()] == true }.map(\.value)
+        var key = present + used.filter { isHelperInputByVariable[$0.name.lowercased()] == true }.map(\.value)
         // Values such as dates can be unique per contact. Once half of `maximumGroups` exist, group new contacts only by which
         // attributes they have, not by the values.
-        if groups.count >= Self.maximumGroups / 2, groups[key] == nil { key = present }
-        if groups.count < Self.maximumGroups || groups[key] != nil { groups[key, default: (contact, 0)].count += 1 }
+        if similarContactGroups.count >= Self.maximumGroups / 2, similarContactGroups[key] == nil { key = present }
+        if similarContactGroups.count < Self.maximumGroups || similarContactGroups[key] != nil {
+            similarContactGroups[key, default: (contact, 0)].count += 1
+        }
         contactCount += 1
     }
 
@@ -52,7 +56,7 @@ struct AudienceContentCheck: Sendable {
         var (missing, errors) = (Set<String>(), [RequestError]())
         var (checked, hasContent, isSigned) = (0, false, true)
         let end = Clock.instant() + Self.timeout
-        for (contact, count) in groups.values.sorted(by: { $0.count > $1.count }) {
+        for (contact, count) in similarContactGroups.values.sorted(by: { $0.count > $1.count }) {
             let result = await sender.review(for: .init(contact))
             if case .success(let review) = result, let link = review.deadUnsubscribeLink {
                 throw RequestError(
@@ -65,7 +69,7 @@ struct AudienceContentCheck: Sendable {
                 missing.formUnion(review.missingVariables)
                 found = review.faults + review.missingVariables.map { "has no value for \($0)" }
                 let message = try await sender.composeSample(to: .init(contact))
-                (hasContent, isSigned) = (hasContent || !review.isEmpty, message.isSigned)
+                (hasContent, isSigned) = (hasContent || !review.hasEmptyBody, message.isSigned)
                 if message.htmlBytes > Self.gmailClippingThreshold {
                     found.append(
                         "has \(message.htmlBytes / 1000) kB of HTML after tracking, and Gmail clips it at about 102 kB")

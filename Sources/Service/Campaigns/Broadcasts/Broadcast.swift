@@ -63,7 +63,7 @@ struct Broadcast: Sendable {
     /// The time at which this value was read from the store.
     var loadedAt: WallTime
 
-    var start: WallTime { definition.sendAt.flatMap { WallTime(rfc3339: $0) } ?? id.ulid.time }
+    var startTime: WallTime { definition.sendAt.flatMap { WallTime(rfc3339: $0) } ?? id.ulid.time }
 
     /// Whether the broadcast is unfinished, and no node has written its progress within `heartbeatTimeout`.
     var isOrphaned: Bool { !isFinished && loadedAt - progressUpdatedAt > Broadcast.heartbeatTimeout }
@@ -73,7 +73,7 @@ struct Broadcast: Sendable {
         if isCancelled { return progress.sent == nil ? .cancelled : .sent }
         if isOrphaned, progress.sent == nil { return .interrupted }
         if isPaused { return .paused }
-        return progress.sent != nil ? .sent : definition.sendAt != nil && loadedAt < start ? .scheduled : .sending
+        return progress.sent != nil ? .sent : definition.sendAt != nil && loadedAt < startTime ? .scheduled : .sending
     }
 
     func matchingHold(among held: [SenderScope]) -> SenderScope? {
@@ -114,7 +114,7 @@ struct BroadcastContent: Sendable {
             from: definition.from, list: definition.list.name, template: definition.template, template, layout: layout)
         (mail.replyTo, mail.tags) = (definition.replyTo, definition.tags + (tag.map { [$0] } ?? []))
         (mail.trackOpens, mail.trackClicks) = (definition.trackOpens, definition.trackClicks)
-        (mail.key, mail.campaign) = (definition.list.key, tag ?? mail.campaign)
+        (mail.apiKeyName, mail.campaignID) = (definition.list.key, tag ?? mail.campaignID)
         return mail
     }
 }

@@ -58,7 +58,7 @@ extension CampaignService {
         let broadcast = try await find(id, store)
         let subject = "\(broadcast.id) to \(broadcast.definition.list.auditSubject)"
         try await auditAndRequireMajority(try await change(broadcast, store), as: .init(subject))
-        host.wake()
+        broadcastHost.wake()
         return try await describe(find(id, store), store)
     }
 
@@ -75,7 +75,7 @@ extension CampaignService {
         guard let id = ULID(text: text).map({ JournalID($0) }) else { throw unknown }
         var found = try await store.find(id, at: services.state.time())
         if found == nil {
-            try await services.waitForStore()
+            try await services.requireStoreCaughtUp()
             found = try await store.find(id, at: services.state.time())
         }
         guard let found, apiKey == nil || apiKey == found.definition.list.key else { throw unknown }
@@ -90,7 +90,7 @@ extension CampaignService {
         var answer = broadcast.answer
         answer.failures = failures.map { .init(email: contacts[$0.contact]??.address, reason: $0.reason) }
         if !broadcast.isFinished, !broadcast.isCancelled,
-            let held = broadcast.matchingHold(among: await host.heldSenders())
+            let held = broadcast.matchingHold(among: await broadcastHost.heldSenders())
         {
             answer.waitingFor = "the end of a hold: baton reputation release \(held.commandLineOptions)"
         }

@@ -57,7 +57,7 @@ extension BroadcastRequest: CampaignRequest {
     fileprivate init(_ fields: inout ObjectReader, isTest: Bool) throws(RequestError) {
         self.init()
         (list, key, segment) = try (fields.text("list"), fields.nonEmptyText("key"), fields.nonEmptyText("segment"))
-        (template, templateVersion) = try (fields.text("template"), fields.scalar("templateVersion"))
+        (template, templateVersion) = try (fields.text("template"), fields.scalarText("templateVersion"))
         (from, replyTo, tags) = try (fields.text("from"), fields.texts("replyTo"), fields.texts("tags"))
         (trackOpens, trackClicks) = try (fields.boolean("trackOpens"), fields.boolean("trackClicks"))
         (sendAt, again) = try (fields.nonEmptyText("sendAt"), fields.boolean("again"))

@@ -17,7 +17,7 @@ package final class BroadcastHost: Sendable {
     private static let stallCheckInterval = Duration.seconds(5)
 
     let services: NodeServices
-    private let activity = ActivityBuffer()
+    private let activityBuffer = ActivityBuffer()
     private let sleeper = Sleeper("broadcast-timer")
     private let upkeepSleeper = Sleeper("list-upkeep")
     /// The state of each broadcast that this node runs. The value is nil while a step of the broadcast is in progress.
@@ -32,9 +32,11 @@ package final class BroadcastHost: Sendable {
 
     /// Records an open or a click, for use in segment filters.
     package func recordActivity(_ event: MailEvent.Kind, by address: String, key: String, at time: WallTime) {
-        if let kind = ContactActivity(rawValue: event.rawValue) { activity.add(kind, by: address, key: key, at: time) }
+        if let kind = ContactActivity(rawValue: event.rawValue) {
+            activityBuffer.add(kind, by: address, key: key, at: time)
+        }
         // A click implies an open, even if the mail client blocked the tracking pixel.
-        if event == .clicked { activity.add(.opened, by: address, key: key, at: time) }
+        if event == .clicked { activityBuffer.add(.opened, by: address, key: key, at: time) }
     }
 
     func heldSenders() async -> [SenderScope] {
@@ -44,7 +46,7 @@ package final class BroadcastHost: Sendable {
     }
 
     func sender(of mail: BulkMail, key name: String) async throws(ServiceError) -> BulkSender {
-        guard let key = services.process.keys.key(named: name) else {
+        guard let key = services.process.sendingKeys.key(named: name) else {
             throw ServiceError("the list's key \(name) does not exist; create it again with baton key add", .conflict)
         }
         let size = Int(services.process.currentConfiguration.smtp.maximumMessageSize.bytes)
@@ -101,11 +103,11 @@ package final class BroadcastHost: Sendable {
             await upkeepSleeper.sleep(seconds: 0.5)
             guard let store = await services.storage.store() else { continue }
             do throws(ServiceError) {
-                try await activity.flush(to: ListStore(store: store))
+                try await activityBuffer.flush(to: ListStore(store: store))
                 guard Clock.instant() >= nextReview else { continue }
                 nextReview = Clock.instant() + BroadcastHost.stallCheckInterval
                 try await checkForStalledBroadcasts(BroadcastStore(store: store))
-                try await ListStore(store: store).discardRemoved()
+                try await ListStore(store: store).purgeRemovedLists()
                 guard Clock.instant() >= nextReports else { continue }
                 nextReports = Clock.instant() + .minutes(10)
                 try await BroadcastReports(services: services, store: BroadcastStore(store: store)).refreshDueReports()
@@ -127,7 +129,9 @@ package final class BroadcastHost: Sendable {
         for broadcast in try await store.unfinished(at: Clock.wall()) {
             if broadcast.isOrphaned, broadcast.isCancelled || broadcast.progress.sent != nil {
                 // If no majority is reachable, the next review tries again.
-                if await services.storage.isStoreCurrent() { _ = try await store.finish(broadcast, broadcast.progress) }
+                if await services.storage.isStoreCaughtUp() {
+                    _ = try await store.finish(broadcast, broadcast.progress)
+                }
             } else if broadcast.state == .interrupted {
                 let reason =
                     broadcast.isStarted
@@ -148,7 +152,8 @@ extension Problem {
         self.init(
             .broadcastStalled, severity: .warning, subject: id,
             summary: "the broadcast to \(definition.list.name) has stopped: \(reason)",
-            effect: "\(definition.contacts - broadcast.progress.cursor.position) contacts have not got it yet",
+            effect:
+                "\(definition.contacts - broadcast.progress.cursor.processedContactCount) contacts have not got it yet",
             automaticAction: "continues where it stopped once the cause is gone",
             remedy: "baton broadcast show \(id) · baton broadcast cancel \(id)")
     }

@@ -46,10 +46,11 @@ struct BroadcastLauncher {
 
     private mutating func perform(_ step: Launch.Step) async throws(ServiceError) -> Launch.Outcome {
         switch step {
-        case .catchUp: try await services.waitForStore()
+        case .catchUpStore: try await services.requireStoreCaughtUp()
         case .listUnfinished:
             let unfinished = try await store.unfinished(at: services.state.time())
-            return .found(unfinished.filter { $0.definition.list == draft.definition.list }.map(\.asAbandoned))
+            return .foundBroadcasts(
+                unfinished.filter { $0.definition.list == draft.definition.list }.map(\.asAbandoned))
         case .cancelAbandoned(let id):
             try await service.auditAndRequireMajority(
                 store.cancel(id), as: .init("cancelled \(id), which never started"))
@@ -58,18 +59,19 @@ struct BroadcastLauncher {
             // A cancelled task only uses up its attempts sooner.
             if delay > .zero { try? await Task.sleep(for: delay) }
             return .status(try await store.find(other.id, at: services.state.time())?.status)
-        case .check(let includingUnstarted):
+        case .checkForDuplicate(let includingUnstarted):
             warnings = try await checkForDuplicates(includingUnstarted: includingUnstarted).warnings
             try checkAudienceSize()
-        case .store:
+        case .storeBroadcast:
             return outcome(
                 of: try await store.create(broadcast, draft.content, audience: draft.selection.concatenatedContactIDs))
-        case .recheck: return .found(try await checkForDuplicates(includingUnstarted: true).cancelled)
+        case .recheckForDuplicate:
+            return .foundBroadcasts(try await checkForDuplicates(includingUnstarted: true).cancelled)
         case .openJournal:
-            let cursor = CursorRecord(BroadcastCursor().encoded)
-            return outcome(of: await services.producers.produce(.open(broadcast.id, cursor)))
+            let cursor = ProducerCursorRecord(BroadcastCursor().encoded)
+            return outcome(of: await services.producers.performProducerRequest(.open(broadcast.id, cursor)))
         case .setStarted: return outcome(of: try await store.setStarted(broadcast.id))
-        case .cancelOwn: return outcome(of: try await store.cancel(broadcast.id))
+        case .cancelOwnBroadcast: return outcome(of: try await store.cancel(broadcast.id))
         }
         return .done
     }
@@ -119,7 +121,7 @@ struct BroadcastLauncher {
         var warnings: [String] = []
         var cancelled: [Launch.OtherBroadcast] = []
         for other in others where other.definition.list == new.list && (other.isStarted || includingUnstarted) {
-            let start = start ?? other.start
+            let start = start ?? other.startTime
             let hasQueued = other.progress.cursor.queued > 0
             if let warning = try other.checkOverlap(with: new, starting: start, hasQueued: hasQueued) {
                 warnings.append(warning)
@@ -136,7 +138,8 @@ struct BroadcastLauncher {
 extension Broadcast {
     fileprivate var status: BroadcastStatus {
         BroadcastStatus(
-            isStarted: isStarted, isCancelled: isCancelled, finalCount: isFinished ? progress.cursor.queued : nil)
+            isStarted: isStarted, isCancelled: isCancelled, finalMessageCount: isFinished ? progress.cursor.queued : nil
+        )
     }
 
     fileprivate var asAbandoned: BroadcastLauncher.Launch.OtherBroadcast {
@@ -157,7 +160,8 @@ extension Broadcast {
         }
         guard !isCancelled || hasQueued && new.restOf == nil else { return nil }
         let isPending = [.scheduled, .sending, .paused].contains(state)
-        let isNear = max(newStart - start, start - newStart) < .hours(12) || state == .sending || state == .paused
+        let isNear =
+            max(newStart - startTime, startTime - newStart) < .hours(12) || state == .sending || state == .paused
         let hasAudience = old.filter.map { try? Filter($0) } == new.filter.map { try? Filter($0) }
         let remedy =
             isCancelled

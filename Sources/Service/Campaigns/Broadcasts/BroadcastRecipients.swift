@@ -35,7 +35,7 @@ extension CampaignService {
         }
         let key = broadcast.definition.list.key
         var query = MailQuery()
-        (query.since, query.until, query.limit) = (broadcast.start + .hours(-1), until, Self.recipientsPerPage)
+        (query.since, query.until, query.limit) = (broadcast.startTime + .hours(-1), until, Self.recipientsPerPage)
         (query.user, query.tag, query.state) = (key, broadcast.tag, state)
         let parameters: Query<MailParameter> = [
             .since: query.since.rfc3339, .until: until.rfc3339, .limit: "\(query.limit)", .user: key,
@@ -72,11 +72,12 @@ extension CampaignService {
         guard broadcast.isFinished, isRecorded || broadcast.loadedAt - broadcast.progressUpdatedAt > .minutes(1) else {
             throw ServiceError("the broadcast \(id) is still being cancelled; try again in a moment", .conflict)
         }
-        var index = cursor.passes?.values.min() ?? cursor.position
+        var index = cursor.passes?.values.min() ?? cursor.processedContactCount
         if index < definition.contacts, try await !store.hasAudience(id) {
             throw ServiceError(
                 "the rest of \(id) is unknown: it was interrupted, or cancelled before an upgrade or more than "
-                    + "\(BroadcastStore.remainingAudienceRetention.short) ago; see baton broadcast export", .conflict)
+                    + "\(BroadcastStore.remainingAudienceRetention.shortDescription) ago; see baton broadcast export",
+                .conflict)
         }
         while index < definition.contacts {
             for contact in try await store.audience(of: id, from: index, limit: .max) {
@@ -87,7 +88,7 @@ extension CampaignService {
         while dropped < cancelled {
             page = try await recipients(of: broadcast, before: page.next, state: .cancelled)
             for recipient in page.recipients {
-                rest.audienceIndexByContactID[definition.list.id(of: recipient.email)] = .max
+                rest.audienceIndexByContactID[definition.list.contactID(of: recipient.email)] = .max
             }
             dropped += page.recipients.count
             if page.next == nil { break }

@@ -11,7 +11,7 @@ struct BroadcastReports {
     func report(of broadcast: Broadcast) async throws(ServiceError) -> BroadcastStore.SavedReport {
         // Message ids have the time of whichever node owned the journal, so the range allows for wrong clocks.
         let end = broadcast.isFinished ? broadcast.progressUpdatedAt : broadcast.loadedAt
-        var query = ReportQuery(since: broadcast.start + .hours(-1), until: end + .hours(1))
+        var query = ReportQuery(since: broadcast.startTime + .hours(-1), until: end + .hours(1))
         (query.by, query.user, query.tag) = (.month, broadcast.definition.list.key, broadcast.tag)
         query.links = .whole
         let saved = try await store.savedReport(of: broadcast.id)
@@ -19,7 +19,7 @@ struct BroadcastReports {
         let answer = try await HistoryService(services).totals(query)
         if let saved, saved.total.accepted > answer.total.accepted {
             // Use the saved report if the history is incomplete, but not if it lacks only a few rows, as after an erasure.
-            let isExpired = answer.remembered ?? "" > broadcast.start.rfc3339
+            let isExpired = answer.remembered ?? "" > broadcast.startTime.rfc3339
             if isExpired || !answer.silent.isEmpty || answer.total.accepted * 2 < saved.total.accepted { return saved }
         }
         return .init(
@@ -33,7 +33,7 @@ struct BroadcastReports {
         guard let retention = services.process.currentConfiguration.history.retention else { return }
         let now = await services.state.time()
         try await store.forEach(at: now) { broadcast throws(ServiceError) in
-            let age = now - broadcast.start
+            let age = now - broadcast.startTime
             guard age < retention, broadcast.progress.cursor.queued > 0 else {
                 return now - broadcast.id.ulid.time < retention + Broadcast.maximumScheduleDelay
             }

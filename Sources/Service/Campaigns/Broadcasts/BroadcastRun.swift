@@ -14,11 +14,11 @@ struct BroadcastRun {
     private static let maximumMessagesInFlight = 500
     private static let batchSize = 100
     /// Limits the queue, as `maximumMessagesInFlight` ignores deferred mail. Allows this many unfinished messages, plus one per four finished ones.
-    private static let deferredAllowance = 1000
+    private static let baseUnfinishedMessageLimit = 1000
     private static let maximumRecordedFailures = 20
     /// How long a broadcast may be missing from the store before it is abandoned: long enough to refill a damaged store.
     private static let missingFromStoreTimeout = Duration.hours(1)
-    private static let progressInterval = Duration.milliseconds(500)
+    private static let progressPublishInterval = Duration.milliseconds(500)
     private static let idleInterval = Duration.milliseconds(200)
 
     private let host: BroadcastHost
@@ -26,7 +26,7 @@ struct BroadcastRun {
     private var mail: BulkMail?
     private var progress: Broadcast.Progress?
     private var missingFromStoreSince: WallTime?
-    private var announcement = StartAnnouncement.setStarted
+    private var startStep = BroadcastStartStep.setStarted
     /// No more contacts are processed before this time. Set after an error, or when a limit is reached.
     private var retryAt: WallTime?
     /// A scheduled or paused broadcast gets no step before this time, however often other broadcasts get one.
@@ -38,14 +38,14 @@ struct BroadcastRun {
     /// Does the next piece of work. Returns whether the journal has changed.
     mutating func step(_ status: ProducerStatus, at now: WallTime) async throws(ServiceError) -> Bool {
         // Start only once the store has caught up, or it could lack a pause, a cancellation or an unsubscribe.
-        if progress == nil, await !host.services.storage.isStoreCurrent() { return false }
+        if progress == nil, await !host.services.storage.isStoreCaughtUp() { return false }
         // Before the broadcast is read: `baton reputation cancel` first cancels it, and then ends the hold.
         let held = status.inFlight == 0 && status.unfinished > 0 ? await host.heldSenders() : []
         guard var broadcast = try await store.find(status.journal, at: now) else {
             return await abandon(status, at: now)
         }
         missingFromStoreSince = nil
-        if announcement != .complete, status.cursor.value == BroadcastCursor().encoded, !broadcast.isFinished {
+        if startStep != .complete, status.cursor.value == BroadcastCursor().encoded, !broadcast.isFinished {
             return try await announceStart(of: broadcast.id)
         }
         if !broadcast.isPaused, host.services.process.pipeline.quarantine.contains(broadcast.id.ulid) {
@@ -74,17 +74,18 @@ struct BroadcastRun {
         var hasChanged = false
         if status.cursor.isPaused != (broadcast.isPaused || broadcast.isCancelled) {
             hasChanged = await advanceCursor(
-                status, to: CursorRecord(status.cursor.value, isPaused: !status.cursor.isPaused))
+                status, to: ProducerCursorRecord(status.cursor.value, isPaused: !status.cursor.isPaused))
         } else if broadcast.isCancelled {
             hasChanged = await cancelMessages(of: broadcast)
         } else if isExpanded {
             (progress.waitingFor, progress.isBlocked) = (nil, false)
         } else if broadcast.isPaused || broadcast.state == .scheduled {
             idleUntil = Clock.instant() + BroadcastRun.idleInterval
-        } else if !broadcast.awaitsAgreedTime, now >= retryAt ?? now {
+        } else if !broadcast.awaitsClusterClockAgreement, now >= retryAt ?? now {
             hasChanged = await enqueueNextContacts(broadcast, status, &progress, at: now)
         }
-        let interval = progress == broadcast.progress ? Broadcast.heartbeatInterval : BroadcastRun.progressInterval
+        let interval =
+            progress == broadcast.progress ? Broadcast.heartbeatInterval : BroadcastRun.progressPublishInterval
         // Also publish if `updated` is in the future, so that setting the clock back does not stop the heartbeat.
         if !broadcast.isFinished, !(.zero..<interval).contains(now - broadcast.progressUpdatedAt) {
             try await store.publish(progress, of: broadcast.id)
@@ -95,22 +96,23 @@ struct BroadcastRun {
     /// Returns false if no majority responded; the next step then continues.
     private mutating func announceStart(of id: JournalID) async throws(ServiceError) -> Bool {
         while true {
-            switch announcement {
+            switch startStep {
             case .setStarted: guard try await store.setStarted(id) == .done else { return false }
-            case .catchUp: guard await host.services.storage.catchUpStore() else { return false }
+            case .catchUpStore: guard await host.services.storage.catchUpStore() else { return false }
             case .complete: return true
             }
-            announcement.advance()
+            startStep.advance()
         }
     }
 
     /// Appends messages and the new cursor. False if the cursor or the owner has changed; the next step then rereads the cursor.
     private func advanceCursor(
-        _ status: ProducerStatus, adding messages: [ProducedMessage] = [], to cursor: CursorRecord
+        _ status: ProducerStatus, adding messages: [ProducedMessage] = [], to cursor: ProducerCursorRecord
     ) async
         -> Bool
     {
-        await host.services.producers.produce(.append(status.journal, old: status.cursor, messages, new: cursor))
+        await host.services.producers.performProducerRequest(
+            .append(status.journal, old: status.cursor, messages, new: cursor))
             == .done
     }
 
@@ -118,12 +120,12 @@ struct BroadcastRun {
     private mutating func abandon(_ status: ProducerStatus, at now: WallTime) async -> Bool {
         let since = missingFromStoreSince ?? now
         missingFromStoreSince = since
-        guard now - since > BroadcastRun.missingFromStoreTimeout, await host.services.storage.isStoreCurrent() else {
+        guard now - since > BroadcastRun.missingFromStoreTimeout, await host.services.storage.isStoreCaughtUp() else {
             return false
         }
         let reason = "\(status.journal) is not in the store, so its remaining contacts get no mail"
         host.services.process.log.log("broadcast-failed", .error, [.init("reason", reason)])
-        return await advanceCursor(status, to: CursorRecord())
+        return await advanceCursor(status, to: ProducerCursorRecord())
     }
 
     private func finish(_ broadcast: Broadcast, _ progress: Broadcast.Progress, _ status: ProducerStatus)
@@ -131,7 +133,7 @@ struct BroadcastRun {
     {
         let hasRest = !progress.cursor.isComplete(contacts: broadcast.definition.contacts)
         guard try await store.finish(broadcast, progress, keepingAudience: hasRest) == .done,
-            await advanceCursor(status, to: CursorRecord())
+            await advanceCursor(status, to: ProducerCursorRecord())
         else {
             return false
         }
@@ -163,7 +165,8 @@ struct BroadcastRun {
         _ broadcast: Broadcast, _ status: ProducerStatus, _ progress: inout Broadcast.Progress, at now: WallTime
     ) async -> Bool {
         let allowed =
-            BroadcastRun.deferredAllowance + (progress.cursor.queued - status.unfinished) / 4 - status.unfinished
+            BroadcastRun.baseUnfinishedMessageLimit + (progress.cursor.queued - status.unfinished) / 4
+            - status.unfinished
         (progress.isBlocked, retryAt) = (false, nil)
         guard status.inFlight + BroadcastRun.batchSize <= BroadcastRun.maximumMessagesInFlight, allowed > 0,
             status.remainingCapacity > 0
@@ -192,7 +195,7 @@ struct BroadcastRun {
     ) async throws(ServiceError) -> Bool {
         let (list, contacts) = (broadcast.definition.list, broadcast.definition.contacts)
         var (cursor, suspended) = (progress.cursor, await suspendedDomains())
-        let passes = (cursor.passes?.keys.sorted() ?? [BroadcastCursor.otherDomainsPass]).filter {
+        let passes = (cursor.passes?.keys.sorted() ?? [BroadcastCursor.otherDomainsPassKey]).filter {
             cursor.nextContactIndex(in: $0) < contacts
         }
         guard let pass = passes.first(where: { !suspended.contains($0) }) else {
@@ -229,13 +232,14 @@ struct BroadcastRun {
                     break batch
                 case .prepared(let prepared): (submission, cursor.queued) = (prepared, cursor.queued + 1)
                 }
-            } else if found[id] == .some(nil), pass == BroadcastCursor.otherDomainsPass {
+            } else if found[id] == .some(nil), pass == BroadcastCursor.otherDomainsPassKey {
                 cursor.removed += 1
             }
             cursor.advance(pass, to: index + 1, contacts: contacts)
             if let submission { messages.append(ProducedMessage(submission, cursor: cursor.encoded)) }
         }
-        guard cursor != progress.cursor, await advanceCursor(status, adding: messages, to: CursorRecord(cursor.encoded))
+        guard cursor != progress.cursor,
+            await advanceCursor(status, adding: messages, to: ProducerCursorRecord(cursor.encoded))
         else {
             return false
         }
@@ -264,7 +268,7 @@ struct BroadcastRun {
     {
         let list = broadcast.definition.list
         let sender = try await host.sender(of: mail(of: broadcast), key: list.key)
-        let optOuts = try await ListStore(store: store.store).unsubscribed(contacts.map(\.address), from: list)
+        let optOuts = try await ListStore(store: store.store).optOuts(contacts.map(\.address), from: list)
         let subscribed = contacts.indices.filter { optOuts[$0] == nil }
         var prepared: ArraySlice<BulkSender.Outcome>
         do { prepared = try await sender.prepare(subscribed.map { .init(contacts[$0]) })[...] } catch {
@@ -289,7 +293,7 @@ extension String {
 
 extension Broadcast {
     /// Whether a scheduled broadcast must wait until a majority of the nodes agree on the time (`protocol.md`, 'Time').
-    fileprivate var awaitsAgreedTime: Bool {
-        definition.sendAt != nil && progress.cursor.position == 0 && Clock.agreedWall() == nil
+    fileprivate var awaitsClusterClockAgreement: Bool {
+        definition.sendAt != nil && progress.cursor.processedContactCount == 0 && Clock.agreedWall() == nil
     }
 }

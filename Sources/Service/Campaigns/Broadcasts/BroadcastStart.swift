@@ -14,7 +14,7 @@ extension CampaignService {
     struct Draft {
         var definition: Broadcast.Definition
         let content: BroadcastContent
-        let selection: Selection
+        let selection: ContactSelection
         let sender: BulkSender
         let warnings, missingVariables: [String]
     }
@@ -25,12 +25,14 @@ extension CampaignService {
         let tag = Broadcast.tagPrefix + ULID(high: 0, low: 0).description
         let draft = try await draft(asked, tag: tag, keepingIDs: asked.dryRun != true, store)
         let list = draft.definition.list
-        guard let claim = await host.services.requestClaims.claimRequest("broadcast \(list.entryKey)", among: nil)
+        guard
+            let claim = await broadcastHost.services.requestClaims.claimRequest(
+                "broadcast \(list.entryKey)", among: nil)
         else {
             throw ServiceError(
                 "another broadcast to \(list.name) is being started; see baton broadcast list", .conflict)
         }
-        defer { host.services.requestClaims.release(claim) }
+        defer { broadcastHost.services.requestClaims.release(claim) }
         var launcher = await BroadcastLauncher(self, store, asked, draft)
         try await launcher.run()
         var answer = launcher.broadcast.answer
@@ -41,7 +43,7 @@ extension CampaignService {
             answer.id = nil
             return answer
         }
-        host.wake()
+        broadcastHost.wake()
         let subject = "\(launcher.broadcast.id): \(draft.definition.template) to \(list.auditSubject)"
         await audit(.init(subject, count: draft.definition.contacts))
         return answer
@@ -57,11 +59,11 @@ extension CampaignService {
         let (list, lists) = (draft.definition.list, ListStore(store: store.store))
         var answer = BroadcastTest(messages: [], missing: draft.missingVariables, warnings: draft.warnings)
         for address in addresses {
-            guard try await lists.unsubscribed([address], from: list) == [nil] else {
+            guard try await lists.optOuts([address], from: list) == [nil] else {
                 throw ServiceError(
                     "\(address) has unsubscribed from this list; see baton unsubscribes remove", .conflict)
             }
-            let own = try await lists.contacts([list.id(of: address)], in: list).values.first ?? nil
+            let own = try await lists.contacts([list.contactID(of: address)], in: list).values.first ?? nil
             let contact = own ?? draft.selection.sample[0]
             do {
                 let id = try await draft.sender.sendTest(to: .init(contact, as: address))
@@ -83,7 +85,7 @@ extension CampaignService {
             throw ServiceError("expected list and template")
         }
         // Wait for lists and templates that were just saved through another node.
-        try await services.waitForStore()
+        try await services.requireStoreCaughtUp()
         let (lists, now) = (ListStore(store: store.store), await services.state.time())
         let list = try await existingList(listName, key: asked.key, lists).id
         let (version, content) = try await template(templateName, version: asked.templateVersion, for: list.key, store)
@@ -94,7 +96,7 @@ extension CampaignService {
             trackOpens: asked.trackOpens,
             trackClicks: asked.trackClicks, sendAt: try Self.sendTime(asked.sendAt, now: now), contacts: 0,
             by: caller.name)
-        let sender = try await host.sender(of: content.mail(definition, tag: tag), key: list.key)
+        let sender = try await broadcastHost.sender(of: content.mail(definition, tag: tag), key: list.key)
         var rest: RemainingAudience?
         if let id = asked.restOf {
             let earlier = try await find(id, store)
@@ -104,7 +106,7 @@ extension CampaignService {
             }
             (definition.restOf, rest) = (earlier.id.description, try await self.remainingAudience(of: earlier, store))
         }
-        let selection = try await Selection(
+        let selection = try await ContactSelection(
             of: list, filter: definition.filter, rest: rest, survey: AudienceContentCheck(content),
             otherLists: asked.excludeUnsubscribed == true ? .exclude : .count, keepingIDs: keepingIDs,
             at: now, store.store)
@@ -174,7 +176,7 @@ extension CampaignService {
         guard time >= now + .minutes(-5) else { throw ServiceError("the start time \(time.rfc3339) is in the past") }
         guard time <= now + Broadcast.maximumScheduleDelay else {
             throw ServiceError(
-                "the start time \(time.rfc3339) is more than \(Broadcast.maximumScheduleDelay.short) away")
+                "the start time \(time.rfc3339) is more than \(Broadcast.maximumScheduleDelay.shortDescription) away")
         }
         return time.rfc3339
     }

@@ -24,7 +24,7 @@ package struct BroadcastStore: Sendable {
     private static let partsCollection = "broadcast-parts"
     private static let audiencesCollection = "broadcast-audiences"
     /// The number of contact ids in one store entry of an audience.
-    private static let chunkSize = 10_000
+    private static let contactsPerChunk = 10_000
     private static let chunksPerWrite = 8
     /// Only the `active` part has this far-future expiry, so the store's expiry index lists exactly the unfinished broadcasts.
     private static let activeMarkerExpiry = WallTime(milliseconds: 1 << 50)
@@ -60,12 +60,12 @@ package struct BroadcastStore: Sendable {
         let progress = entry(.final) ?? entry(.progress)
         let broadcast = Broadcast(
             id: id, definition: try stored.decoded(), progress: try progress?.decoded() ?? .init(),
-            progressUpdatedAt: (progress ?? stored).time, isStarted: progress != nil || entry(.started) != nil,
+            progressUpdatedAt: (progress ?? stored).writtenAt, isStarted: progress != nil || entry(.started) != nil,
             isPaused: entry(.paused) != nil, isCancelled: entry(.cancelled) != nil,
             isFinished: entry(.final) != nil, loadedAt: now)
         // Validate the counts, because a restored backup can contain arbitrary numbers.
         let counts =
-            broadcast.progress.cursor.counts + [broadcast.definition.contacts, broadcast.progress.inQueue]
+            broadcast.progress.cursor.outcomeCounts + [broadcast.definition.contacts, broadcast.progress.inQueue]
             + (broadcast.progress.cursor.passes ?? [:]).values
         guard counts.allSatisfy((0...Int(Int32.max)).contains) else {
             throw ServiceError("the stored counts of the broadcast \(id) are out of range", .failed)
@@ -122,7 +122,7 @@ package struct BroadcastStore: Sendable {
 
     /// The next contact ids: at least one, and at most `limit`.
     func audience(of id: JournalID, from position: Int, limit: Int) async throws(ServiceError) -> [String] {
-        let (chunk, index) = position.quotientAndRemainder(dividingBy: BroadcastStore.chunkSize)
+        let (chunk, index) = position.quotientAndRemainder(dividingBy: BroadcastStore.contactsPerChunk)
         let bytes = try await store.bytes("\(id) \(chunk)", in: BroadcastStore.audiencesCollection) ?? []
         let ids = stride(from: index * Contact.idLength, to: bytes.count, by: Contact.idLength).prefix(limit).map {
             String(decoding: bytes[$0...].prefix(Contact.idLength), as: UTF8.self)
@@ -155,7 +155,7 @@ package struct BroadcastStore: Sendable {
             entries.append(
                 try StoreEntry(BroadcastStore.key(id, .layout), in: BroadcastStore.partsCollection, json: layout))
         }
-        let chunkBytes = BroadcastStore.chunkSize * Contact.idLength
+        let chunkBytes = BroadcastStore.contactsPerChunk * Contact.idLength
         for (number, start) in stride(from: 0, to: audience.count, by: chunkBytes).enumerated() {
             if entries.count >= BroadcastStore.chunksPerWrite {
                 guard try await store.save(entries) == .done else { return .unanswered }
@@ -212,7 +212,8 @@ package struct BroadcastStore: Sendable {
     }
 
     private func removalOfAudience(_ broadcast: Broadcast) -> [StoreEntry] {
-        let chunks = (broadcast.definition.contacts + BroadcastStore.chunkSize - 1) / BroadcastStore.chunkSize
+        let chunks =
+            (broadcast.definition.contacts + BroadcastStore.contactsPerChunk - 1) / BroadcastStore.contactsPerChunk
         return (0..<chunks).map {
             StoreEntry(removing: "\(broadcast.id) \($0)", in: BroadcastStore.audiencesCollection)
         }

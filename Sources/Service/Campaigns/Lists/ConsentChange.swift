@@ -6,7 +6,7 @@ internal import SQLiteDatabase
 /// The opt-outs and opt-ins among the contacts of one request.
 struct ConsentChange {
     private let list: ListID
-    private var subjects: Set<Unsubscription> = []
+    private var affectedSubscriptions: Set<Unsubscription> = []
     private var optOuts: [Unsubscription: OptOut] = [:]
     private var optIns: Set<Unsubscription> = []
 
@@ -15,7 +15,7 @@ struct ConsentChange {
     /// If an address occurs twice, its opt-out wins.
     mutating func add(_ address: String, _ optOut: OptOut?, hasOptedIn: Bool) {
         let subject = Unsubscription(user: list.key, list: list.name, address: address)
-        subjects.insert(subject)
+        affectedSubscriptions.insert(subject)
         if let optOut { optOuts[subject] = optOut.merged(optOuts[subject]) }
         if hasOptedIn { optIns.insert(subject) }
     }
@@ -29,13 +29,15 @@ struct ConsentChange {
             everyList.list = MailingList.wildcardName
             return [subject, everyList]
         }
-        if !dryRun { try await store.restorePlainEntries(subjects.map(\.address), user: list.key, list: list.name) }
-        let existing = try await store.find(subjects.flatMap(scopes))
+        if !dryRun {
+            try await store.restorePlainEntries(affectedSubscriptions.map(\.address), user: list.key, list: list.name)
+        }
+        let existing = try await store.find(affectedSubscriptions.flatMap(scopes))
         // An export shows an opt-out from all lists as an opt-out from this list. Reimporting it must not add a second entry.
         let new = optOuts.filter { $1.merged(existing[$0]) != existing[$0] && $1 != existing[scopes($0)[1]] }.map {
             (subject: $0, optOut: $1)
         }
-        let excluded = subjects.filter { optOuts[$0] == nil }
+        let excluded = affectedSubscriptions.filter { optOuts[$0] == nil }
             .map { (subject: $0, entries: scopes($0).filter { existing[$0] != nil }) }.filter { !$0.entries.isEmpty }
         let ended = excluded.filter {
             optIns.contains($0.subject) && $0.entries.allSatisfy { existing[$0]?.origin == .neverSubscribed }

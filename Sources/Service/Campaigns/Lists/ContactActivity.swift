@@ -12,7 +12,7 @@ enum ContactActivity: String, CaseIterable {
 
     func collection(of key: String) -> String { "\(rawValue)\t\(key)" }
 
-    static func key(ofCollection collection: String) -> String? {
+    static func apiKeyName(ofCollection collection: String) -> String? {
         allCases.lazy.compactMap { collection.removing(prefix: $0.collection(of: "")) }.first
     }
 
@@ -33,10 +33,10 @@ enum ContactActivity: String, CaseIterable {
 
 /// Collects opens and clicks, so that many share one transaction.
 final class ActivityBuffer: Sendable {
-    private struct Subject: Hashable {
+    private struct ActivityKey: Hashable {
         let activity: ContactActivity
-        let key: String
-        let contact: String
+        let apiKeyName: String
+        let contactID: String
     }
 
     /// The limit on pending entries, which is reached only while the store is unwritable (see `status`). Further activity is
@@ -44,31 +44,31 @@ final class ActivityBuffer: Sendable {
     private static let capacity = 100_000
     private static let entriesPerTransaction = 2000
 
-    private let pending = Mutex<[Subject: WallTime]>([:])
+    private let pendingActivityTimes = Mutex<[ActivityKey: WallTime]>([:])
 
     func add(_ activity: ContactActivity, by address: String, key: String, at time: WallTime) {
-        let subject = Subject(activity: activity, key: key, contact: Contact.id(of: address, key: key))
-        pending.withLock { if $0.count < ActivityBuffer.capacity { $0[subject] = time } }
+        let subject = ActivityKey(activity: activity, apiKeyName: key, contactID: Contact.id(of: address, key: key))
+        pendingActivityTimes.withLock { if $0.count < ActivityBuffer.capacity { $0[subject] = time } }
     }
 
     /// Stores a batch of pending times. Activity of addresses that are on none of the key's lists is discarded.
     func flush(to lists: ListStore) async throws(ServiceError) {
-        let batch = pending.withLock { Array($0.prefix(ActivityBuffer.entriesPerTransaction)) }
+        let batch = pendingActivityTimes.withLock { Array($0.prefix(ActivityBuffer.entriesPerTransaction)) }
         guard !batch.isEmpty else { return }
         let collections = Dictionary(grouping: lists.locallyStoredLists, by: \.key).mapValues { $0.map(\.collection) }
         try await lists.store.updateAtomically { file throws(DatabaseError) in
             var entries: [StoreEntry] = []
             for (subject, time) in batch {
-                for collection in collections[subject.key] ?? []
-                where try file.entry(subject.contact, in: collection)?.value.isEmpty == false {
-                    let collection = subject.activity.collection(of: subject.key)
+                for collection in collections[subject.apiKeyName] ?? []
+                where try file.entry(subject.contactID, in: collection)?.value.isEmpty == false {
+                    let collection = subject.activity.collection(of: subject.apiKeyName)
                     entries.append(
-                        StoreEntry(collection: collection, key: subject.contact, value: Array(time.rfc3339.utf8)))
+                        StoreEntry(collection: collection, key: subject.contactID, value: Array(time.rfc3339.utf8)))
                     break
                 }
             }
             return (entries, ())
         }
-        pending.withLock { for (subject, time) in batch where $0[subject] == time { $0[subject] = nil } }
+        pendingActivityTimes.withLock { for (subject, time) in batch where $0[subject] == time { $0[subject] = nil } }
     }
 }

@@ -26,7 +26,7 @@ extension CampaignService {
         let store = try await listStore()
         let list = try await existingList(listName, key: key, store).id
         if let address {
-            let found = try await store.contacts(list.ids(of: address), in: list).values.compactMap(\.self)
+            let found = try await store.contacts(list.contactIDs(of: address), in: list).values.compactMap(\.self)
             return ContactsAnswer(contacts: try await store.describe(found, in: list))
         }
         let page = try await store.page(of: list, after: after, limit: min(limit, Self.maximumPageSize))
@@ -37,8 +37,8 @@ extension CampaignService {
     func addContacts(_ rows: [ContactRow], to listName: String, key: String?, dryRun: Bool) async throws(ServiceError)
         -> ContactsChange
     {
-        try Self.checkCount(rows.count, "contacts")
-        try await services.waitForStore()
+        try Self.checkContactsPerRequest(rows.count, "contacts")
+        try await services.requireStoreCaughtUp()
         let (store, now) = (try await listStore(), await services.state.time())
         let existing = try await findList(listName, key: key, store)?.id
         let list = if let existing { existing } else { try await newList(listName, key: key, store) }
@@ -62,7 +62,7 @@ extension CampaignService {
                 try await store.create(list, at: now), as: .init("the new list \(list.auditSubject)"))
         }
         // Record the unsubscribes before adding the contacts, so that none of them is briefly subscribed.
-        try await services.withEvents { events throws(DatabaseError) in
+        try await services.withEventServices { events throws(DatabaseError) in
             try await consent.apply(to: events.unsubscriptions, dryRun: dryRun, counting: &change)
         }
         change = try await store.merge(valid, into: list, change, dryRun: dryRun)
@@ -75,12 +75,14 @@ extension CampaignService {
     func removeContacts(_ addresses: [String], from listName: String, key: String?, dryRun: Bool)
         async throws(ServiceError) -> ContactsChange
     {
-        try Self.checkCount(addresses.count, "emails")
-        try await services.waitForStore()
+        try Self.checkContactsPerRequest(addresses.count, "emails")
+        try await services.requireStoreCaughtUp()
         let store = try await listStore()
         let list = try await existingList(listName, key: key, store).id
-        let ids = try addresses.map { text throws(ServiceError) in list.ids(of: try Parse.mailbox(text, "emails")) }
-            .flatMap(\.self)
+        let ids = try addresses.map { text throws(ServiceError) in
+            list.contactIDs(of: try Parse.mailbox(text, "emails"))
+        }
+        .flatMap(\.self)
         var change = ContactsChange(key: list.key)
         change.removed = try await store.remove(ids, from: list.collection, dryRun: dryRun)
         change.unchanged = max(0, addresses.count - change.removed)
@@ -93,14 +95,15 @@ extension CampaignService {
         try await services.storage.store().map(ListStore.init)?.erase(address)
     }
 
-    private static func checkCount(_ count: Int, _ field: String) throws(ServiceError) {
+    private static func checkContactsPerRequest(_ count: Int, _ field: String) throws(ServiceError) {
         guard count > ContactsChange.maximumContactsPerRequest else { return }
         throw ServiceError(
             "\(field): expected at most \(ContactsChange.maximumContactsPerRequest) in one request", .tooLarge)
     }
 
     private func newList(_ name: String, key: String?, _ store: ListStore) async throws(ServiceError) -> ListID {
-        guard TemplateStore.isName(name), name.utf8.count <= 100, ![MailingList.wildcardName, ".", ".."].contains(name)
+        guard TemplateStore.isValidName(name), name.utf8.count <= 100,
+            ![MailingList.wildcardName, ".", ".."].contains(name)
         else {
             throw ServiceError(
                 "\"\(name.prefix(200))\": expected a name of 1 to 100 bytes without slashes or control characters")
@@ -127,10 +130,10 @@ extension CampaignService {
     private func checkListCapacity(for contacts: [Contact], in list: ListID, _ store: ListStore)
         async throws(ServiceError)
     {
-        guard store.count(list) + contacts.count > ContactsChange.maximumContactsPerList else { return }
-        let ids = Set(contacts.map { list.id(of: $0.address) })
+        guard store.contactCount(list) + contacts.count > ContactsChange.maximumContactsPerList else { return }
+        let ids = Set(contacts.map { list.contactID(of: $0.address) })
         let known = try await store.contacts(Array(ids), in: list).values.count { $0 != nil }
-        guard store.count(list) + ids.count - known > ContactsChange.maximumContactsPerList else { return }
+        guard store.contactCount(list) + ids.count - known > ContactsChange.maximumContactsPerList else { return }
         throw ServiceError(
             "a list can have at most \(ContactsChange.maximumContactsPerList) contacts; start another one", .conflict)
     }

@@ -130,7 +130,7 @@ package struct ContactRemovalRequest: CampaignRequest, Encodable {
 /// Not `Encodable`, because an import encodes each contact while it reads the file.
 package struct ContactsRequest: CampaignRequest {
     package static let fields = [
-        BodyField("contacts", .list, members: CampaignService.ContactRow.fields), BodyField("key"),
+        BodyField("contacts", .list, nestedFields: CampaignService.ContactRow.fields), BodyField("key"),
     ]
 
     let key: String?
@@ -155,7 +155,7 @@ extension CampaignService.ContactRow {
         self.init(
             address: try fields.text("email") ?? "",
             attributes: try fields.pairs("attributes", nullAsEmpty: true).map { Contact.Attribute($0, $1) })
-        if let text = try fields.scalar("unsubscribed"), text != "false" {
+        if let text = try fields.scalarText("unsubscribed"), text != "false" {
             guard text == "true" || WallTime(rfc3339: text) != nil else {
                 throw RequestError(.malformed, fields.path("unsubscribed"), "expected true, false or a time")
             }

@@ -19,9 +19,9 @@ struct ListID: Codable, Hashable, Sendable {
     var entryKey: String { "\(key)\t\(name)\t\(generation)" }
     var collection: String { ListID.collectionPrefix + entryKey }
 
-    func id(of address: String) -> String { Contact.id(of: address, key: key) }
+    func contactID(of address: String) -> String { Contact.id(of: address, key: key) }
     /// Includes the id under which an earlier release may have stored the address.
-    func ids(of address: String) -> [String] { Contact.ids(of: address, key: key) }
+    func contactIDs(of address: String) -> [String] { Contact.currentAndLegacyIDs(of: address, key: key) }
 }
 
 extension ListID {
@@ -69,7 +69,7 @@ struct ListStore: Sendable {
         ])
     }
 
-    /// Removes the list and its segments. Each node deletes the contacts later, in `discardRemoved`.
+    /// Removes the list and its segments. Each node deletes the contacts later, in `purgeRemovedLists`.
     func remove(_ list: ListID) async throws(ServiceError) -> RecordOutcome {
         let segments = try await store.entries(in: ListStore.segmentsCollection, prefix: list.entryKey + "\t")
         return try await store.save(
@@ -77,17 +77,17 @@ struct ListStore: Sendable {
                 + segments.map { StoreEntry(removing: $0.key, in: $0.collection) })
     }
 
-    func count(_ list: ListID) -> Int { store.status.counts[list.collection] ?? 0 }
+    func contactCount(_ list: ListID) -> Int { store.status.entryCounts[list.collection] ?? 0 }
 
     /// The lists that have contacts in this node's file, including removed ones.
     var locallyStoredLists: [ListID] {
-        store.status.counts.keys.compactMap {
+        store.status.entryCounts.keys.compactMap {
             $0.removing(prefix: ListID.collectionPrefix).flatMap(ListID.init(entryKey:))
         }
     }
 
     /// Deletes the contacts of removed lists from this node's file.
-    func discardRemoved() async throws(ServiceError) {
+    func purgeRemovedLists() async throws(ServiceError) {
         for list in locallyStoredLists {
             var hasMore = true
             while hasMore {
@@ -128,7 +128,7 @@ struct ListStore: Sendable {
         _ change: ContactsChange, dryRun: Bool
     ) async throws(ServiceError) -> ContactsChange {
         // Hashing here keeps it off the store's thread.
-        let ids = rows.map { list.id(of: $0.contact.address) }
+        let ids = rows.map { list.contactID(of: $0.contact.address) }
         return try await store.updateAtomically { [collection = list.collection] file throws(DatabaseError) in
             var (change, known, changed) = (change, [String: Contact](), Set<String>())
             for entry in try file.entries(ids, in: collection) { known[entry.key] = try entry.contact() }
@@ -167,10 +167,10 @@ struct ListStore: Sendable {
 
     /// Removes an address from all lists, with the times of its opens and clicks.
     func erase(_ address: String) async throws(ServiceError) {
-        for list in locallyStoredLists { _ = try await remove(list.ids(of: address), from: list.collection) }
-        for collection in store.status.counts.keys {
-            guard let key = ContactActivity.key(ofCollection: collection) else { continue }
-            _ = try await remove(Contact.ids(of: address, key: key), from: collection)
+        for list in locallyStoredLists { _ = try await remove(list.contactIDs(of: address), from: list.collection) }
+        for collection in store.status.entryCounts.keys {
+            guard let key = ContactActivity.apiKeyName(ofCollection: collection) else { continue }
+            _ = try await remove(Contact.currentAndLegacyIDs(of: address, key: key), from: collection)
         }
     }
 
@@ -197,7 +197,7 @@ struct ListStore: Sendable {
     }
 
     /// When and how each of these addresses unsubscribed from the list, or from all lists of its key.
-    func unsubscribed(_ addresses: [String], from list: ListID) async throws(ServiceError) -> [OptOut?] {
+    func optOuts(_ addresses: [String], from list: ListID) async throws(ServiceError) -> [OptOut?] {
         let subjects = addresses.map { address in
             [list.name, MailingList.wildcardName].map { Unsubscription(user: list.key, list: $0, address: address) }
         }
@@ -209,10 +209,10 @@ struct ListStore: Sendable {
     }
 
     func describe(_ contacts: [Contact], in list: ListID) async throws(ServiceError) -> [ContactAnswer] {
-        let ids = contacts.map { list.id(of: $0.address) }
+        let ids = contacts.map { list.contactID(of: $0.address) }
         let opens = try await ContactActivity.opened.times(of: ids, key: list.key, in: store)
         let clicks = try await ContactActivity.clicked.times(of: ids, key: list.key, in: store)
-        let unsubscribed = try await unsubscribed(contacts.map(\.address), from: list)
+        let unsubscribed = try await optOuts(contacts.map(\.address), from: list)
         return contacts.enumerated().map { index, contact in
             ContactAnswer(
                 email: contact.address, attributes: Dictionary(contact.attributes.map { ($0.name, $0.value) }) { $1 },

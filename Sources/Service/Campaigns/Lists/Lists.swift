@@ -12,7 +12,7 @@ extension CampaignService {
         for (id, created) in try await store.all(of: effectiveAPIKey(key)) {
             lists.append(
                 ListAnswer(
-                    name: id.name, key: id.key, contacts: store.count(id), created: created,
+                    name: id.name, key: id.key, contacts: store.contactCount(id), created: created,
                     segments: try await store.segments(of: id)))
         }
         return ListsAnswer(lists: lists)
@@ -22,12 +22,12 @@ extension CampaignService {
         let store = try await listStore()
         let (id, created) = try await existingList(listName, key: key, store)
         return ListAnswer(
-            name: id.name, key: id.key, contacts: store.count(id), created: created,
+            name: id.name, key: id.key, contacts: store.contactCount(id), created: created,
             segments: try await store.segments(of: id))
     }
 
     func removeList(_ listName: String, key: String?) async throws(ServiceError) -> DoneAnswer {
-        try await services.waitForStore()
+        try await services.requireStoreCaughtUp()
         let store = try await listStore()
         let list = try await existingList(listName, key: key, store).id
         let unfinished = try await BroadcastStore(store: store.store).unfinished(at: services.state.time())
@@ -35,7 +35,7 @@ extension CampaignService {
             throw ServiceError(
                 "a broadcast still uses this list; first run: baton broadcast cancel \(user.id)", .conflict)
         }
-        let count = store.count(list)
+        let count = store.contactCount(list)
         try await auditAndRequireMajority(try await store.remove(list), as: .init(list.auditSubject, count: count))
         return DoneAnswer(text: "the list \(list.auditSubject) is removed; its unsubscribes stay in force")
     }
@@ -50,7 +50,7 @@ extension CampaignService {
             )
         }
         _ = try Filter(segment: filter)
-        try await services.waitForStore()
+        try await services.requireStoreCaughtUp()
         let store = try await listStore()
         let list = try await existingList(listName, key: key, store).id
         let segments = try await store.segments(of: list)
@@ -68,7 +68,7 @@ extension CampaignService {
     }
 
     func removeSegment(_ name: String, from listName: String, key: String?) async throws(ServiceError) -> DoneAnswer {
-        try await services.waitForStore()
+        try await services.requireStoreCaughtUp()
         let store = try await listStore()
         let list = try await existingList(listName, key: key, store).id
         guard try await store.segments(of: list).contains(where: { $0.name == name }) else {
@@ -85,7 +85,7 @@ extension CampaignService {
         let store = try await listStore()
         let list = try await existingList(listName, key: key, store).id
         let filter = try await filter(of: segment, in: list, store)
-        let found = try await Selection(
+        let found = try await ContactSelection(
             of: list, filter: filter, keepingIDs: false, at: services.state.time(), store.store)
         return SegmentPreview(
             filter: filter, contacts: found.contactCount, matched: found.matchedCount,
@@ -126,7 +126,7 @@ extension CampaignService {
         let owner = try effectiveAPIKey(key)
         var found = try await store.all(of: owner).filter { $0.id.name == name }
         if found.isEmpty {
-            try await services.waitForStore()
+            try await services.requireStoreCaughtUp()
             found = try await store.all(of: owner).filter { $0.id.name == name }
         }
         guard found.count <= 1 else {

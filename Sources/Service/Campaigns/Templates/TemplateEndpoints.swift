@@ -18,7 +18,7 @@ extension Endpoints {
         .acceptingFields(.key)
 }
 
-extension TemplateRequest: SharedRequest {
+extension TemplateRequest: MultiEndpointRequest {
     package static var fields: [BodyField] {
         var sample = Self()
         sample.content = TemplateContent(dialect: .baton)

@@ -14,19 +14,19 @@ package struct TemplateService: Service {
 
     // These limits apply separately to each API key, and to the shared templates.
     private static let maximumTemplates = 2000
-    private static let maximumTemplateBytes = 256 << 20
+    private static let maximumTotalTemplateBytes = 256 << 20
     private static let maximumVersions = 20
-    private static let maximumIDs = 10
+    private static let maximumAliases = 10
 
     package func all() async throws(ServiceError) -> TemplatesAnswer {
         guard let store = await services.storage.store() else { return TemplatesAnswer(templates: []) }
-        return TemplatesAnswer(templates: try await TemplateStore(store: store).all().newest)
+        return TemplatesAnswer(templates: try await TemplateStore(store: store).all().newestVersions)
     }
 
     package func find(_ name: String, version: String?, key: String?) async throws(ServiceError) -> TemplateAnswer {
         let store = try await templateStore()
         guard let entry = try await store.find(name, version: version, for: key) else {
-            throw Self.noTemplate(name, version: version, key)
+            throw Self.templateNotFoundError(name, version: version, key)
         }
         return TemplateAnswer(
             template: entry.version, content: try await store.content(of: entry),
@@ -34,7 +34,7 @@ package struct TemplateService: Service {
     }
 
     package func add(_ asked: TemplateRequest) async throws(ServiceError) -> SavedTemplate {
-        try await services.waitForStore()
+        try await services.requireStoreCaughtUp()
         let store = try await templateStore()
         var (asked, previous) = (asked, TemplateContent?.none)
         let found = try await store.versions(of: asked.name ?? "", owner: asked.key)
@@ -59,7 +59,7 @@ package struct TemplateService: Service {
         let version = TemplateVersion(
             name: name, key: asked.key, version: try await store.nextVersion(of: name, owner: asked.key), ids: ids,
             tag: asked.tag, dialect: content.dialect, bytes: content.size, by: caller.name, at: now.rfc3339)
-        let lost = TemplateContent.members.filter { previous?[keyPath: $1] != nil && content[keyPath: $1] == nil }
+        let lost = TemplateContent.fieldKeyPaths.filter { previous?[keyPath: $1] != nil && content[keyPath: $1] == nil }
         let warnings =
             try await lost.map {
                 "the previous version's \($0.key) is left out; to keep it, save again with --\($0.key)"
@@ -96,12 +96,12 @@ package struct TemplateService: Service {
             throw ServiceError("expected name and content")
         }
         let names = [name] + (asked.ids ?? []) + (asked.tag.map { [$0] } ?? [])
-        if let wrong = names.first(where: { !TemplateStore.isName($0) }) {
+        if let wrong = names.first(where: { !TemplateStore.isValidName($0) }) {
             throw ServiceError(
                 "\"\(wrong.prefix(200))\": expected 1 to 128 bytes without slashes or control characters")
         }
-        guard asked.ids?.count ?? 0 <= Self.maximumIDs else {
-            throw ServiceError("ids: expected at most \(Self.maximumIDs)")
+        guard asked.ids?.count ?? 0 <= Self.maximumAliases else {
+            throw ServiceError("ids: expected at most \(Self.maximumAliases)")
         }
         if let key = asked.key, await !services.recordValues(SendingKey.self).contains(where: { $0.name == key }) {
             throw ServiceError("no key is named \(key); see baton key list", .notFound)
@@ -118,15 +118,15 @@ package struct TemplateService: Service {
         for name: String, of owner: String?, adding bytes: Int, _ store: TemplateStore, at now: WallTime
     ) async throws(ServiceError) {
         func hasRoom(_ usage: (count: Int, bytes: Int)) -> Bool {
-            usage.count < maximumTemplates && usage.bytes + bytes <= maximumTemplateBytes
+            usage.count < maximumTemplates && usage.bytes + bytes <= maximumTotalTemplateBytes
         }
         // Try two cheap overestimates first. Read all of the owner's versions only if both exceed a limit.
         if hasRoom(try await store.totalUsage(at: now)) { return }
         if hasRoom(try await store.usage(of: owner)) { return }
         let all = try await store.all(of: owner)
-        guard hasRoom((all.newest.count { $0.name != name }, all.reduce(0) { $0 + $1.version.bytes })) else {
+        guard hasRoom((all.newestVersions.count { $0.name != name }, all.reduce(0) { $0 + $1.version.bytes })) else {
             throw ServiceError(
-                "the limit of \(maximumTemplates) templates or \(maximumTemplateBytes >> 20) MiB for one key is "
+                "the limit of \(maximumTemplates) templates or \(maximumTotalTemplateBytes >> 20) MiB for one key is "
                     + "reached; remove a template first", .conflict)
         }
     }
@@ -146,10 +146,10 @@ package struct TemplateService: Service {
     }
 
     package func remove(_ name: String, key: String?) async throws(ServiceError) -> DoneAnswer {
-        try await services.waitForStore()
+        try await services.requireStoreCaughtUp()
         let store = try await templateStore()
         let entries = try await store.versions(of: name, owner: key)
-        guard let newest = entries.first?.version else { throw Self.noTemplate(name, key) }
+        guard let newest = entries.first?.version else { throw Self.templateNotFoundError(name, key) }
         try await auditAndRequireMajority(
             try await store.remove(entries), as: .init(newest.auditSubject, count: entries.count))
         return DoneAnswer(text: "the template \(newest.auditSubject) is removed with all its versions")
@@ -162,7 +162,9 @@ package struct TemplateService: Service {
         if found == nil {
             found = try await store.content(of: asked.name ?? "", version: asked.version, for: asked.key)
         }
-        guard let content = found else { throw Self.noTemplate(asked.name ?? "", version: asked.version, asked.key) }
+        guard let content = found else {
+            throw Self.templateNotFoundError(asked.name ?? "", version: asked.version, asked.key)
+        }
         let layout = try await layout(of: content, for: asked.key, store)
         return try await Self.onOwnThread { () throws(RequestError) in
             let data = try TemplateValue(json: asked.data ?? "{}", "data").members
@@ -170,7 +172,8 @@ package struct TemplateService: Service {
             let (output, dialect) = try library.render(asked.name ?? "the template", version: nil, data, field: "")
             return TemplatePreview(
                 subject: output.parts[.subject], text: output.parts[.text], html: output.parts[.html],
-                missing: output.missingVariables, rejected: dialect.requiresValues && !output.missingVariables.isEmpty)
+                missing: output.missingVariables,
+                rejected: dialect.rejectsMissingValues && !output.missingVariables.isEmpty)
         }
     }
 
@@ -197,7 +200,7 @@ package struct TemplateService: Service {
         TemplateStore(store: try await services.requireStore(for: "templates"))
     }
 
-    private static func noTemplate(_ name: String, version: String? = nil, _ key: String?) -> ServiceError {
+    private static func templateNotFoundError(_ name: String, version: String? = nil, _ key: String?) -> ServiceError {
         let name = name + (version.map { " with the version \($0)" } ?? "")
         let text = key.map { "the key \($0) has no template \(name)" } ?? "there is no shared template \(name)"
         return ServiceError("\(text); see baton template list, and select a key's template with --key", .notFound)
@@ -205,14 +208,14 @@ package struct TemplateService: Service {
 }
 
 extension TemplateContent {
-    fileprivate static var members: KeyValuePairs<String, WritableKeyPath<TemplateContent, String?>> {
+    fileprivate static var fieldKeyPaths: KeyValuePairs<String, WritableKeyPath<TemplateContent, String?>> {
         ["subject": \.subject, "text": \.text, "html": \.html, "layout": \.layout, "defaults": \.defaults]
     }
 
     fileprivate mutating func copyFields(_ names: [String], of previous: TemplateContent) throws(ServiceError) {
         if names.contains("dialect") { dialect = previous.dialect }
         for name in names where name != "dialect" {
-            guard let member = Self.members.first(where: { $0.key == name })?.value else {
+            guard let member = Self.fieldKeyPaths.first(where: { $0.key == name })?.value else {
                 throw ServiceError("keep: expected members of content, such as subject, got \(name.prefix(100))")
             }
             self[keyPath: member] = previous[keyPath: member]

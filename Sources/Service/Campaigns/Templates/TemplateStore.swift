@@ -10,7 +10,7 @@ package import Templates
 package struct TemplateStore: Sendable {
     package struct Entry: Sendable {
         /// The store key of both the version entry and the content entry.
-        let key: String
+        let storeKey: String
         let version: TemplateVersion
     }
 
@@ -21,7 +21,7 @@ package struct TemplateStore: Sendable {
     private static let maximumVersionNumber = 999_999_999
 
     /// The contents that were used lately, by their store key. A version's content never changes.
-    private static let cache = Mutex<[String: TemplateContent]>([:])
+    private static let contentCache = Mutex<[String: TemplateContent]>([:])
     private static let maximumCachedContents = 32
     /// Caches decoded versions by store key, because each message that uses a template looks up its version.
     private static let decodedVersions = Mutex<[String: TemplateVersion]>([:])
@@ -32,7 +32,7 @@ package struct TemplateStore: Sendable {
     package init(store: Store) { self.store = store }
 
     /// The prefix of store keys. "all keys" marks shared templates; it cannot clash, because API key names have no spaces.
-    private static func prefix(_ owner: String?, _ name: String = "") -> String {
+    private static func keyPrefix(_ owner: String?, _ name: String = "") -> String {
         "\(owner ?? "all keys")\t" + (name.isEmpty ? "" : name + "\t")
     }
 
@@ -40,7 +40,7 @@ package struct TemplateStore: Sendable {
     func all() async throws(ServiceError) -> [Entry] { try await entries(prefix: "") }
 
     package func all(of owner: String?) async throws(ServiceError) -> [Entry] {
-        try await entries(prefix: TemplateStore.prefix(owner))
+        try await entries(prefix: TemplateStore.keyPrefix(owner))
     }
 
     /// The number of template versions of all owners, and the size of the store's file in bytes. It reads no entries.
@@ -52,7 +52,7 @@ package struct TemplateStore: Sendable {
 
     /// The number of template versions that the owner has stored, and their total size in bytes as JSON.
     func usage(of owner: String?) async throws(ServiceError) -> (count: Int, bytes: Int) {
-        let prefix = TemplateStore.prefix(owner)
+        let prefix = TemplateStore.keyPrefix(owner)
         // The owner's store keys begin with "OWNER\t", so they all sort before "OWNER\n".
         let end = String(prefix.unicodeScalars.dropLast()) + "\n"
         return try await store.query { file throws(DatabaseError) in
@@ -62,15 +62,16 @@ package struct TemplateStore: Sendable {
 
     /// The versions of the owner's template with this name or ID, newest first.
     package func versions(of name: String, owner: String?, limit: Int = .max) async throws(ServiceError) -> [Entry] {
-        guard TemplateStore.isName(name) else { return [] }
-        let named = try await entries(prefix: TemplateStore.prefix(owner, name), limit: limit)
+        guard TemplateStore.isValidName(name) else { return [] }
+        let named = try await entries(prefix: TemplateStore.keyPrefix(owner, name), limit: limit)
         guard named.isEmpty,
-            let target = try await store.bytes(TemplateStore.prefix(owner, name), in: TemplateStore.aliasesCollection)
+            let target = try await store.bytes(
+                TemplateStore.keyPrefix(owner, name), in: TemplateStore.aliasesCollection)
         else {
             return named
         }
         let found = try await entries(
-            prefix: TemplateStore.prefix(owner, String(decoding: target, as: UTF8.self)), limit: limit)
+            prefix: TemplateStore.keyPrefix(owner, String(decoding: target, as: UTF8.self)), limit: limit)
         // Check that the template still has this ID, because stale entries stay in the ID index.
         return found.first?.version.ids.contains(name) == true ? found : []
     }
@@ -93,19 +94,19 @@ package struct TemplateStore: Sendable {
         -> TemplateContent?
     {
         guard let entry = try await find(name, version: version, for: key) else { return nil }
-        if let known = TemplateStore.cache.withLock({ $0[entry.key] }) { return known }
+        if let known = TemplateStore.contentCache.withLock({ $0[entry.storeKey] }) { return known }
         let content = try await content(of: entry)
-        TemplateStore.cache.withLock { cache in
+        TemplateStore.contentCache.withLock { cache in
             if cache.count >= TemplateStore.maximumCachedContents, let key = cache.keys.randomElement() {
                 cache[key] = nil
             }
-            cache[entry.key] = content
+            cache[entry.storeKey] = content
         }
         return content
     }
 
     func content(of entry: Entry) async throws(ServiceError) -> TemplateContent {
-        guard let content: TemplateContent = try await store.value(entry.key, in: TemplateStore.contentsCollection)
+        guard let content: TemplateContent = try await store.value(entry.storeKey, in: TemplateStore.contentsCollection)
         else {
             throw ServiceError(
                 "the template \(entry.version.name) has not reached this node yet; try again", .unavailable)
@@ -115,7 +116,7 @@ package struct TemplateStore: Sendable {
 
     /// The next version number. Removed versions count too, so that no number is reused.
     func nextVersion(of name: String, owner: String?) async throws(ServiceError) -> Int {
-        let prefix = TemplateStore.prefix(owner, name)
+        let prefix = TemplateStore.keyPrefix(owner, name)
         let first = try await store.query { file throws(DatabaseError) in
             try file.keys(in: TemplateStore.versionsCollection, after: prefix, limit: 1)
         }
@@ -130,11 +131,12 @@ package struct TemplateStore: Sendable {
     {
         // Two nodes may give the same number to different versions, so a random suffix keeps their keys distinct.
         let key =
-            TemplateStore.prefix(version.key, version.name) + "\(TemplateStore.maximumVersionNumber - version.version) "
+            TemplateStore.keyPrefix(version.key, version.name)
+            + "\(TemplateStore.maximumVersionNumber - version.version) "
             + String(UInt32.random(in: 0 ... .max), radix: 16)
         let ids = version.ids.map {
             StoreEntry(
-                collection: TemplateStore.aliasesCollection, key: TemplateStore.prefix(version.key, $0),
+                collection: TemplateStore.aliasesCollection, key: TemplateStore.keyPrefix(version.key, $0),
                 value: Array(version.name.utf8))
         }
         // Write the content first, so that it is replicated before the version entry that refers to it.
@@ -152,13 +154,13 @@ package struct TemplateStore: Sendable {
         try await store.save(TemplateStore.removals(entries))
     }
 
-    static func isName(_ text: String) -> Bool {
+    static func isValidName(_ text: String) -> Bool {
         (1...128).contains(text.utf8.count) && !text.unicodeScalars.contains { $0.isTerminalControl || $0 == "/" }
     }
 
     private static func removals(_ entries: [Entry]) -> [StoreEntry] {
         entries.flatMap { entry in
-            [versionsCollection, contentsCollection].map { StoreEntry(removing: entry.key, in: $0) }
+            [versionsCollection, contentsCollection].map { StoreEntry(removing: entry.storeKey, in: $0) }
         }
     }
 
@@ -166,7 +168,7 @@ package struct TemplateStore: Sendable {
         try await store.entries(in: TemplateStore.versionsCollection, prefix: prefix, limit: limit).map {
             entry throws(ServiceError) in
             if let known = TemplateStore.decodedVersions.withLock({ $0[entry.key] }) {
-                return Entry(key: entry.key, version: known)
+                return Entry(storeKey: entry.key, version: known)
             }
             let version: TemplateVersion = try entry.decoded()
             // Validate the size, because a restored backup can contain arbitrary numbers.
@@ -177,14 +179,14 @@ package struct TemplateStore: Sendable {
                 if cache.count >= TemplateStore.maximumCachedVersions { cache.removeAll() }
                 cache[entry.key] = version
             }
-            return Entry(key: entry.key, version: version)
+            return Entry(storeKey: entry.key, version: version)
         }
     }
 }
 
 extension [TemplateStore.Entry] {
     /// The newest version of each template, from a list that is sorted as the store returns it.
-    package var newest: [TemplateVersion] {
+    package var newestVersions: [TemplateVersion] {
         var newest: [TemplateVersion] = []
         for entry in self where entry.version.name != newest.last?.name || entry.version.key != newest.last?.key {
             newest.append(entry.version)

@@ -4,7 +4,7 @@ import SMTP
 
 extension Setting {
     static let delivery = Setting(
-        section: "delivery", scope: .partOf("delivery"),
+        section: "delivery", scope: .sharedInChecksum("delivery"),
         members: [
             Setting(
                 "retry", \.delivery.retry, .retryWaits,
@@ -12,9 +12,9 @@ extension Setting {
                 intervals between attempts; the last repeats. Early attempts, as after a reload, do not advance the \
                 schedule
                 """),
-            Setting("lifetime", \.delivery.lifetime, .lifetime, "the time until a queued message bounces"),
+            Setting("lifetime", \.delivery.lifetime, .messageLifetime, "the time until a queued message bounces"),
             Setting(
-                "nullSenderLifetime", \.delivery.nullSenderLifetime, .lifetime,
+                "nullSenderLifetime", \.delivery.nullSenderLifetime, .messageLifetime,
                 "the time until a queued bounce is dropped"),
             Setting(
                 "delayWarning", \.delivery.delayWarning, .durationOrOff(from: .seconds(10), to: .days(60), like: "4h"),
@@ -26,9 +26,9 @@ extension Setting {
             Setting(
                 "softBounce", \.delivery.softBounce, .boolean,
                 "retries permanent failures instead of bouncing; useful during a migration"
-            ).checked { configuration, section in
+            ).withCheck { configuration, section in
                 guard configuration.delivery.softBounce else { return }
-                section.warning(
+                section.addWarning(
                     "softBounce", "enabled: mail that upstreams reject permanently is retried until it expires")
             },
             Setting(
@@ -38,9 +38,11 @@ extension Setting {
                 "replyRules", \.delivery.replyRulesFile, .optional(.path("file", expecting: "a file's path")),
                 "[your own rules for replies](replies.md#rules-of-your-own); see `baton classify --help`",
                 example: .commented(#""replies.tsv""#)
-            ).alsoReportingChanges(\.delivery.replyRules).checksummed { canonical($0.delivery.replyRules as Any) }
-                .reported(
-                    as: "delivery.replyRulesFile"),
+            ).alsoReportingChanges(\.delivery.replyRules).checksummed {
+                canonicalDescription($0.delivery.replyRules as Any)
+            }
+            .reported(
+                as: "delivery.replyRulesFile"),
             Setting(
                 "checkInterval", \.delivery.checkInterval, .durationOrOff(from: .seconds(5), to: .days(1), like: "5m"),
                 "how often a node [tests](health.md#what-baton-tests-by-itself) idle upstreams and sender domains"),
@@ -87,7 +89,7 @@ extension Setting {
     static let senderReputation = Setting(
         section: "senderReputation",
         "Watches each sender for loops, hard bounces, complaints and unusual volume; see `baton reputation`.",
-        scope: .partOf("delivery"),
+        scope: .sharedInChecksum("delivery"),
         members: [
             Setting(
                 "policy", \.senderReputation.policy, .choice(),

@@ -20,7 +20,7 @@ extension Setting {
                 who share a token get the lowest of their roles
                 """, example: .active(#"[{ name: "ann", role: "operate", tokenFile: "ann.token" }]"#),
                 read: { $0.readAdminUsers($1.section, $1.directory) }
-            ).checksummed { canonical(unordered: $0.admin.users) },
+            ).checksummed { canonicalDescription(unordered: $0.admin.users) },
             certificateFile(\.admin.certificateFile, example: "admin.pem"),
             privateKeyFile(\.admin.privateKeyFile, example: "admin.key"),
         ], check: { $0.checkAdmin($1) })
@@ -112,7 +112,7 @@ extension Setting {
                 "keepFor", \.feedback.keep, values: "`1s` to `7d`, `off`",
                 "how long after the `250` unconfirmed mail is [kept for a resend](resending.md#kept-mail)",
                 default: "by provider, 4 to 74 hours", example: .active(#""4h""#),
-                read: { $0.readKeepDuration($1.section) }
+                read: { $0.readMailRetention($1.section) }
             ).reported(as: mailRetentionKeyNames),
             Setting(
                 "keepSize", \.feedback.keep.size, .size(from: .mebibytes(1), to: .gibibytes(1024)),
@@ -123,7 +123,7 @@ extension Setting {
                 "the most recipients of kept mail on a node, which bounds its memory"
             ).reported(as: mailRetentionKeyNames),
         ], check: { $0.checkFeedbackListener($1) }
-    ).checked { $0.checkUpstreamFeedback($1) }
+    ).withCheck { $0.checkUpstreamFeedback($1) }
 
     private static let mailRetentionKeyNames = "feedback.keepFor, keepSize or keepRecipients"
 

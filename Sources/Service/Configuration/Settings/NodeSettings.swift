@@ -48,7 +48,8 @@ extension Setting {
             Setting(
                 "name", \.cluster.name, values: "up to 255 bytes",
                 "must be the same on all nodes; a data directory can be used by only one cluster", default: "`baton`",
-                example: .active(#""mail""#), scope: .partOf("cluster"), read: { $0.readClusterName($1.section) }
+                example: .active(#""mail""#), scope: .sharedInChecksum("cluster"),
+                read: { $0.readClusterName($1.section) }
             ).needingRestart(),
             Setting(
                 "listen", \.cluster.listen, .listenAddress,
@@ -58,7 +59,7 @@ extension Setting {
             Setting(
                 "advertise", \.cluster.advertise, values: "address or name, and port",
                 "the address for the other nodes; required when `listen` is `0.0.0.0`", default: "`listen`",
-                example: .commented(#""10.0.0.1:7400""#), scope: .local, read: { $0.readAdvertise($1.section) }
+                example: .commented(#""10.0.0.1:7400""#), scope: .local, read: { $0.readAdvertisedAddress($1.section) }
             ).needingRestart(),
             Setting(
                 "peers", \.cluster.peers, values: "up to 64 addresses or names, and ports",
@@ -73,16 +74,16 @@ extension Setting {
             ).excludedFromChecksum(),
             Setting(
                 "replicas", \.cluster.replicas, values: "1 to 7, at most the number of nodes", "copies of each message",
-                default: "3, or fewer with fewer nodes", example: .commented("3"), scope: .partOf("cluster"),
+                default: "3, or fewer with fewer nodes", example: .commented("3"), scope: .sharedInChecksum("cluster"),
                 read: { $0.readReplicas($1.section) }),
             Setting(
                 "lease", \.cluster.lease, .duration(from: .milliseconds(500), to: .seconds(60)),
                 "how long a node may be unreachable before its mail is taken over", example: .commented(),
-                scope: .partOf("cluster")),
+                scope: .sharedInChecksum("cluster")),
             Setting(
                 "fastFailover", \.cluster.fastFailover, .boolean,
                 "takes over at once if a node's port refuses connections", example: .commented(),
-                scope: .partOf("cluster")),
+                scope: .sharedInChecksum("cluster")),
             Setting(
                 "healAfter", \.cluster.healAfter, .duration(from: .seconds(10), to: .days(7)),
                 """

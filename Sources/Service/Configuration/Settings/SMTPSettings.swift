@@ -24,8 +24,8 @@ extension Setting {
                 """
                 accounts for SMTP AUTH from `baton user hash`, besides those of [`baton user \
                 add`](commands.md#baton-user-add)
-                """, example: .commented(#""users.json5""#), scope: .partOf("smtp.usersFile")
-            ).alsoReportingChanges(\.smtp.users).checksummed { $0.usersChecksumInput }.checked {
+                """, example: .commented(#""users.json5""#), scope: .sharedInChecksum("smtp.usersFile")
+            ).alsoReportingChanges(\.smtp.users).checksummed { $0.usersChecksumInput }.withCheck {
                 $0.checkUsersFile($1)
             },
             Setting(
@@ -34,7 +34,7 @@ extension Setting {
                 clients that may relay without a login. Never include a load balancer or NAT gateway that hides \
                 client addresses: that makes an open relay
                 """, example: .active(#"["127.0.0.0/8", "::1"]"#)
-            ).checked { $0.checkRelayFrom($1) },
+            ).withCheck { $0.checkRelayFrom($1) },
             Setting(
                 "maximumMessageSize", \.smtp.maximumMessageSize, .size(from: .kibibytes(64), to: .gibibytes(1)),
                 "lowered automatically if every upstream's limit is smaller"),
@@ -86,7 +86,7 @@ extension Setting {
                     $0.contains("@") ? nil : Glob($0)
                 }, "the only sender domains that are accepted", default: "all",
                 example: .commented(#"["example.com", "*.example.com"]"#)
-            ).checked { $1.warnOfNegatedPatterns(in: "senderDomains") },
+            ).withCheck { $1.warnOfNegatedPatterns(in: "senderDomains") },
             Setting("earlyTalkers", \.smtp.earlyTalkers, .choice(), "for clients that do not wait for replies"),
             Setting(
                 "tarpit", \.smtp.tarpit, .duration(from: .zero, to: .minutes(1)),
@@ -143,7 +143,7 @@ extension Setting {
         "listeners", \.smtp.listeners, values: "1 to 32", "[where clients connect](#smtplisteners)",
         example: .active(listenersExample), read: { $0.readListeners($1.section, $1.directory) }
     ).required(#"listeners: [{ address: "0.0.0.0:25" }]"#).checksummed {
-        canonical(unordered: $0.smtp.listeners, without: "address")
+        canonicalDescription(unordered: $0.smtp.listeners, without: "address")
     }
 
     private static let listenersExample =

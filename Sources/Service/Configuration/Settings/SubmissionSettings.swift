@@ -8,7 +8,8 @@ extension Setting {
         DKIM keys, selected by the From domain. Mail is signed once, on acceptance, with all of the domain's \
         keys (RSA and Ed25519, or an old and a new one). Generate keys and their DNS records with: baton \
         dkim keygen
-        """, example: .commented(dkimExample), scope: .partOf("dkim"), read: { $0.readDKIM($1.section, $1.directory) }
+        """, example: .commented(dkimExample), scope: .sharedInChecksum("dkim"),
+        read: { $0.readDKIM($1.section, $1.directory) }
     ).alsoReportingChanges(\.domainKeys).checksummed { $0.domainKeysChecksumInput }
 
     static let rewrite = Setting(
@@ -16,12 +17,13 @@ extension Setting {
         """
         Modifies mail on acceptance, before it is signed. Baton applies the first rule whose user (a login \
         or API key), sender, client and recipientDomain match; with continue, later rules apply too.
-        """, example: .commented(rewriteExample), scope: .partOf("rewrite"), read: { $0.readRewrites($1.section) })
+        """, example: .commented(rewriteExample), scope: .sharedInChecksum("rewrite"),
+        read: { $0.readRewrites($1.section) })
 
     /// `aliases` and `archive` are read last, because their validation depends on the other keys.
     static let recipients = Setting(
         section: "recipients", "Changes who receives mail, on acceptance. Use the same values on every node.",
-        example: .commented(), scope: .partOf("recipients"),
+        example: .commented(), scope: .sharedInChecksum("recipients"),
         members: [
             Setting(
                 "aliases", \.recipients.aliases,
@@ -39,9 +41,9 @@ extension Setting {
                 """, example: .commented(#""aliases.json5""#)
             ).reported(as: "aliasesFile"),
             Setting(
-                "delimiter", \.recipients.aliases.delimiters, values: "characters from `+-=_.#~`",
+                "delimiter", \.recipients.aliases.extensionDelimiters, values: "characters from `+-=_.#~`",
                 "starts an address extension, which an alias ignores and passes on", example: .active(#""+""#),
-                read: { $0.readDelimiter($1.section) }),
+                read: { $0.readRecipientDelimiter($1.section) }),
             Setting(
                 "archive", \.recipients.archive, values: "up to 10 addresses",
                 "receives a [blind copy](recipients.md#archive-copy) of every message",
@@ -57,7 +59,7 @@ extension Setting {
         ],
         check: { configuration, section in
             configuration.readAliases(section)
-            configuration.readArchive(section)
+            configuration.readArchiveAddresses(section)
         }
     ).reported(as: "recipients")
 

@@ -6,10 +6,10 @@ import Routing
 extension Setting {
     static let upstreams = Setting(
         "upstreams", \.upstreams, "Next hops. Baton distributes mail among them by weight and fails over between them.",
-        example: .active(upstreamsExample), scope: .partOf("upstreams"),
+        example: .active(upstreamsExample), scope: .sharedInChecksum("upstreams"),
         read: { $0.readUpstreams($1.section, $1.directory) }
     ).required(#"upstreams: [{ name: "own", address: ["10.0.1.5:25"] }]"#).checksummed { $0.upstreamsChecksumInput }
-        .checked {
+        .withCheck {
             $0.capMessageSizeToUpstreams($1)
         }
 
@@ -20,12 +20,12 @@ extension Setting {
         recipientDomain, senderDomain, sender ("<>": null sender), client (the original address), header \
         (patterns with * and ?), size ({ over: "5MiB" }, { upTo: … }), priority (low, normal, high, by \
         X-Priority, Priority or Importance).
-        """, example: .active(routesExample), scope: .partOf("routes"), read: { $0.readRoutes($1.section) }
-    ).checked { $0.warnOfUndeclaredGateways($1) }
+        """, example: .active(routesExample), scope: .sharedInChecksum("routes"), read: { $0.readRoutes($1.section) }
+    ).withCheck { $0.warnOfUndeclaredGateways($1) }
 
     static let routing = Setting(
         section: "routing", "How an upstream's reputation at each mailbox provider, and its price, affect its weight.",
-        scope: .partOf("routing"),
+        scope: .sharedInChecksum("routing"),
         members: [
             Setting(
                 "halfLife", \.routing.halfLife, .duration(from: .minutes(1), to: .days(7)),
@@ -66,7 +66,7 @@ extension Setting {
                 read: { $0.readTrustAnchor($1.section, $1.directory) }
             ).alsoReportingChanges(\.dns.isValidationDemanded).checksummed { $0.dnssecChecksumInput },
         ]
-    ).checked { $0.useDefaultTrustAnchor($1) }
+    ).withCheck { $0.useDefaultTrustAnchor($1) }
 
     private static let upstreamsExample =
         """

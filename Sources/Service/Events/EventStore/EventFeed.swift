@@ -13,7 +13,7 @@ extension EventLog {
     static let maximumStorageDelay = Duration.hours(1)
 
     package func pageByTime(_ query: FeedQuery, of user: String) async throws(DatabaseError) -> FeedPage {
-        let keys = BatchKey(user: user)
+        let keys = UserBatchKeys(user: user)
         let newest = Clock.wall() + (Duration.zero - EventLog.visibilityDelay)
         var range = (
             after: query.since.map(keys.key) ?? keys.prefix,
@@ -22,7 +22,8 @@ extension EventLog {
         var page = FeedPage(events: [], next: query.cursor)
         if let cursor = query.cursor {
             let key = keys.prefix + cursor.batch
-            try await add(try await events(in: key) ?? [], of: cursor.batch, skipping: cursor.count, query, to: &page)
+            try await add(
+                try await events(in: key) ?? [], of: cursor.batch, skipping: cursor.readEventCount, query, to: &page)
             if query.isDescending { range.before = min(range.before, key) } else { range.after = max(range.after, key) }
         }
         while page.events.count < query.limit {
@@ -52,6 +53,6 @@ extension EventLog {
             if quarantine.contains(event.message.id.ulid) { continue }
             if event.kind.isPublished, !event.isErased, query.matches(event) { page.events.append(event) }
         }
-        page.next = FeedCursor(batch: batch, count: count)
+        page.next = FeedCursor(batch: batch, readEventCount: count)
     }
 }

@@ -41,19 +41,19 @@ package final class EventIndex: @unchecked Sendable {
         async throws(DatabaseError) -> Value
     {
         try await thread.run { [self] () -> Result<Value, DatabaseError> in
-            let result = health.observe { () throws(DatabaseError) -> Value in
+            let result = health.runRecordingFailure { () throws(DatabaseError) -> Value in
                 if let database { return try work(database) }
                 let opened = try Database(path, .create)
                 try opened.execute(EventIndex.schema)
                 database = opened
                 return try work(opened)
             }
-            if health.failure?.isDamaged == true, case .success = delete() { health.reset() }
+            if health.failure?.isDamaged == true, case .success = deleteDatabaseFile() { health.reset() }
             return result
         }.get()
     }
 
-    private func delete() -> Result<Void, DatabaseError> {
+    private func deleteDatabaseFile() -> Result<Void, DatabaseError> {
         database = nil
         // Delete the database last, so that a new database never finds the old write-ahead log.
         for suffix in ["-shm", "-wal", ""] where unlink(path + suffix) != 0 && errno != ENOENT {
@@ -62,7 +62,7 @@ package final class EventIndex: @unchecked Sendable {
         return .success(())
     }
 
-    package func rebuild() async throws(DatabaseError) { try await thread.run { [self] in delete() }.get() }
+    package func rebuild() async throws(DatabaseError) { try await thread.run { [self] in deleteDatabaseFile() }.get() }
 
     // MARK: Following the log
 

@@ -13,7 +13,7 @@ package final class EventLog: Sendable {
     static let batchCollection = "batches"
     static let cursorCollection = "cursors"
     /// The store has an index on expiry but not on time. So each entry's expiry is set to its time plus this offset (100 years).
-    static let expiryOffset = Duration.days(36_500)
+    static let sortTimeToExpiryOffset = Duration.days(36_500)
     /// The maximum number of events that are buffered in memory while the store cannot be written.
     private static let maximumBufferedEvents = 10_000
 
@@ -34,7 +34,7 @@ package final class EventLog: Sendable {
 
     package let store: Store
     package let index: EventIndex
-    package let recentRequests = RecentRequests()
+    package let recentRequests = RecentWebhookRequests()
     let erasures: Erasures
     let quarantine: QuarantinedItems
     private let state = Mutex(State())
@@ -63,14 +63,14 @@ package final class EventLog: Sendable {
         let (now, webhooks, unique) = (Clock.wall(), webhooks, hexadecimal(randomBytes(6)))
         var entries: [StoreEntry] = []
         func add(_ batch: EventBatch, of user: String) {
-            let key = BatchKey(user: user).key(at: now) + unique + String(100_000 + entries.count)
+            let key = UserBatchKeys(user: user).key(at: now) + unique + String(100_000 + entries.count)
             entries.append(
                 StoreEntry(
                     collection: EventLog.batchCollection, key: key, value: batch.bytes,
-                    expiry: now + EventLog.expiryOffset))
+                    expiry: now + EventLog.sortTimeToExpiryOffset))
             for webhook in webhooks where webhook.covers(user: user) {
                 let wanted = batch.events.indices.filter {
-                    batch.events[$0].time.milliseconds >= webhook.created && webhook.wants(batch.events[$0])
+                    batch.events[$0].time.milliseconds >= webhook.created && webhook.shouldReceive(batch.events[$0])
                 }
                 if !wanted.isEmpty { entries.append(webhook.backlogEntry(key, PendingEvents(wanted, at: now))) }
             }
@@ -155,7 +155,7 @@ package final class EventLog: Sendable {
     package var counts: Counts { state.withLock { $0.counts } }
 
     /// The events that this process could not store.
-    package var losses: (count: Int, last: (at: Instant, reason: String)?) {
+    package var lostEventSummary: (count: Int, last: (at: Instant, reason: String)?) {
         state.withLock { ($0.counts.lost, $0.lastLoss) }
     }
 
@@ -201,7 +201,7 @@ package final class EventLog: Sendable {
 }
 
 /// A batch's key is a hash of its user, the time when it was stored, and a unique suffix. A user's feed is thus a range of keys.
-struct BatchKey {
+struct UserBatchKeys {
     let prefix: String
 
     init(user: String) { prefix = hexadecimal(Array(SHA256.hash(Array(user.utf8)).prefix(12))) }
@@ -222,11 +222,11 @@ extension StoreEntry {
 }
 
 extension StoreFile {
-    /// The sort time of the collection's first entry (see `EventLog.expiryOffset`).
+    /// The sort time of the collection's first entry (see `EventLog.sortTimeToExpiryOffset`).
     func earliestEntryTime(in collection: String) throws(DatabaseError) -> WallTime? {
         let start = ExpiryCursor(after: WallTime(milliseconds: 0))
         return try scanExpiring(collection, after: start, containing: nil, limit: 1).entries.first?.expiry
-            .map { $0 + (Duration.zero - EventLog.expiryOffset) }
+            .map { $0 + (Duration.zero - EventLog.sortTimeToExpiryOffset) }
     }
 }
 
@@ -236,11 +236,12 @@ extension Store {
         in collection: String, since: WallTime = WallTime(milliseconds: 0), until: WallTime, pageSize: Int,
         _ visit: ([StoreEntry]) async throws(DatabaseError) -> Void
     ) async throws(DatabaseError) {
-        var next: StoreFile.ExpiryCursor? = .init(after: since + EventLog.expiryOffset + .milliseconds(-1))
+        var next: StoreFile.ExpiryCursor? = .init(after: since + EventLog.sortTimeToExpiryOffset + .milliseconds(-1))
         while let cursor = next {
             let page = try await read { file throws(DatabaseError) in
                 try file.entries(
-                    in: collection, after: cursor, expiringBefore: until + EventLog.expiryOffset, limit: pageSize)
+                    in: collection, after: cursor, expiringBefore: until + EventLog.sortTimeToExpiryOffset,
+                    limit: pageSize)
             }.get()
             try await visit(page.entries)
             next = page.next

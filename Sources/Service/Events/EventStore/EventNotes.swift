@@ -5,16 +5,16 @@ package import SQLiteDatabase
 
 /// The event log carries notes to the history of every node (`architecture.md`, 'Notes').
 extension EventLog {
-    private static let batchesPerStep = 2000
-    private static let notesPerStep = 4000
+    private static let batchesPerForwardingStep = 2000
+    private static let notesPerForwardingStep = 4000
 
     /// Passes a batch of new notes to `store`; if that fails, the next call repeats them. Returns whether more are pending.
-    package func forwardNotes(to store: ([MailNote.WithSubject]) async throws(DatabaseError) -> Void)
+    package func forwardNotes(to store: ([MailNote.WithRecipientKey]) async throws(DatabaseError) -> Void)
         async throws(DatabaseError) -> Bool
     {
-        let keys = try await index.unforwardedBatchKeys(limit: EventLog.batchesPerStep)
-        var (notes, read) = ([MailNote.WithSubject](), 0)
-        for key in keys where notes.count < EventLog.notesPerStep {
+        let keys = try await index.unforwardedBatchKeys(limit: EventLog.batchesPerForwardingStep)
+        var (notes, read) = ([MailNote.WithRecipientKey](), 0)
+        for key in keys where notes.count < EventLog.notesPerForwardingStep {
             var tagged: Set<MessageID> = []
             for event in try await events(in: key) ?? [] where event.hasNotes {
                 quarantine.runUnlessQuarantined(event.message.id, stage: "events") {
@@ -27,7 +27,7 @@ extension EventLog {
         }
         if !notes.isEmpty { try await store(notes) }
         if read > 0 { try await index.markForwarded(Array(keys.prefix(read))) }
-        return read < keys.count || read == EventLog.batchesPerStep
+        return read < keys.count || read == EventLog.batchesPerForwardingStep
     }
 }
 
@@ -36,18 +36,18 @@ extension MailEvent {
     var hasNotes: Bool {
         guard !message.flags.contains(.test) else { return false }
         return kind == .accepted
-            ? !(message.flags.isEmpty && message.tags.isEmpty && message.list.isEmpty)
+            ? !(message.flags.isEmpty && message.tags.isEmpty && message.unsubscribeList.isEmpty)
             : message.flags.contains(.partial)
     }
 
-    package var notes: [MailNote.WithSubject] {
+    package var notes: [MailNote.WithRecipientKey] {
         guard hasNotes else { return [] }
-        let subject = MailNote.Subject(message.id, recipient)
+        let subject = MailNote.RecipientKey(message.id, recipient)
         guard kind != .accepted else { return [(subject, trackingFeaturesNote)] }
         guard let kind = MailNote.Kind(rawValue: report?.kind ?? kind.rawValue) else { return [] }
         var note = MailNote(kind, at: report?.time ?? time, heard: time)
         note.upstream = upstream
-        if kind.isReport {
+        if kind.isUpstreamReport {
             note.code = code
             note.text = [enhanced, reply].filter { !$0.isEmpty }.joined(separator: " ")
             if let report {
@@ -55,7 +55,7 @@ extension MailEvent {
                 note.isSuperseded = report.isSuperseded
             }
         } else {
-            note.text = kind == .clicked ? MailEvent.sanitizedLink(detail) : detail
+            note.text = kind == .clicked ? MailEvent.sanitizedLink(linkOrListName) : linkOrListName
             (note.serial, note.source) = (Int64(bitPattern: serial), botKind)
         }
         return [(subject, note)]
@@ -79,16 +79,16 @@ extension MailEvent {
         var note = MailNote(.tracked, at: time)
         note.text = [
             (message.flags.contains(.tracksOpens), "opens"), (message.flags.contains(.tracksClicks), "clicks"),
-            (!message.list.isEmpty, "list"), (!message.tags.isEmpty, "tags"),
+            (!message.unsubscribeList.isEmpty, "list"), (!message.tags.isEmpty, "tags"),
         ].filter(\.0).map(\.1).joined(separator: " ")
         return note
     }
 
-    fileprivate var tagNotes: [MailNote.WithSubject] {
+    fileprivate var tagNotes: [MailNote.WithRecipientKey] {
         message.tags.map { tag in
             var note = MailNote(.tag, at: time)
             (note.text, note.serial) = (tag, Int64(MailEvent.serial(of: tag) >> 17))
-            return (MailNote.Subject(message.id, ""), note)
+            return (MailNote.RecipientKey(message.id, ""), note)
         }
     }
 }

@@ -8,34 +8,36 @@ internal import Store
 /// Retention and erasure.
 extension EventLog {
     /// The maximum number of rows that one deletion removes.
-    private static let entriesPerStep = 500
+    private static let maximumEntriesPerDeletion = 500
 
     /// Deletes some expired or excess entries on this node only. Returns whether there is more to delete.
     package func trim(retention: Duration, maximumSize: UInt64) async throws(DatabaseError) -> Bool {
         let now = Clock.wall()
         let agreed = Clock.agreedWall(grace: min(retention, WallTime.expiryGracePeriod)) ?? .epoch
         let (oldest, backlogs) = (agreed + (Duration.zero - retention), Set(webhooks.map(\.backlogCollection)))
-        let orphans = store.status.counts.keys.filter { $0.hasPrefix(Webhook.backlogPrefix) && !backlogs.contains($0) }
+        let orphans = store.status.entryCounts.keys.filter {
+            $0.hasPrefix(Webhook.backlogPrefix) && !backlogs.contains($0)
+        }
         let (count, beginning) = try await store.read { file throws(DatabaseError) -> (Int, WallTime) in
             guard file.headPosition > 0 else { return (0, oldest) }
             var count = try file.discard(
-                in: EventLog.batchCollection, expiringBefore: oldest + EventLog.expiryOffset,
-                limit: EventLog.entriesPerStep)
+                in: EventLog.batchCollection, expiringBefore: oldest + EventLog.sortTimeToExpiryOffset,
+                limit: EventLog.maximumEntriesPerDeletion)
             count += try file.discard(
-                in: EventLog.cursorCollection, expiringBefore: agreed, limit: EventLog.entriesPerStep)
+                in: EventLog.cursorCollection, expiringBefore: agreed, limit: EventLog.maximumEntriesPerDeletion)
             // Delete only stale entries of unknown webhooks, because this node may not have learnt of a new webhook yet.
-            let stale = agreed + (EventLog.expiryOffset - PendingEvents.lifetime)
+            let stale = agreed + (EventLog.sortTimeToExpiryOffset - PendingEvents.lifetime)
             for backlog in orphans {
-                count += try file.discard(in: backlog, expiringBefore: stale, limit: EventLog.entriesPerStep)
+                count += try file.discard(in: backlog, expiringBefore: stale, limit: EventLog.maximumEntriesPerDeletion)
             }
-            count += try file.discardMarkers(
+            count += try file.discardRemovalMarkers(
                 before: try file.earliestEntryTime(in: EventLog.batchCollection) ?? agreed,
-                limit: EventLog.entriesPerStep)
+                limit: EventLog.maximumEntriesPerDeletion)
             if count == 0, try file.size() > maximumSize {
                 // Delete one batch (up to 256 KiB) per MiB of the size limit, so that one step cannot empty a small log.
                 let limit = Int(min(max(maximumSize >> 20, 1), 16))
                 count = try file.discard(
-                    in: EventLog.batchCollection, expiringBefore: now + EventLog.expiryOffset, limit: limit)
+                    in: EventLog.batchCollection, expiringBefore: now + EventLog.sortTimeToExpiryOffset, limit: limit)
             }
             return (count, try file.earliestEntryTime(in: EventLog.batchCollection) ?? now)
         }.get()
@@ -53,7 +55,7 @@ extension EventLog {
                 let events = try entry.events()
                 let redacted = events.map { $0.redacted(erasures) }
                 guard redacted != events else { continue }
-                (entry.value, entry.time) = (EventBatch(redacted).bytes, entry.time + .milliseconds(1))
+                (entry.value, entry.writtenAt) = (EventBatch(redacted).bytes, entry.writtenAt + .milliseconds(1))
                 rewritten.append(entry)
             }
             if !rewritten.isEmpty { try await store.merge(rewritten) }
@@ -68,20 +70,23 @@ extension MailEvent {
 
     func redacted(_ erasures: Erasures) -> MailEvent {
         let time = message.id.ulid.time
-        guard erasures.mayCover(time) else { return self }
+        guard erasures.mayAffectMailAcceptedAt(time) else { return self }
         func text(_ text: String) -> String { erasures.redacted(text, at: time) }
         func address(_ text: String) -> String {
             String(decoding: erasures.redacted(address: Array(text.utf8), at: time), as: UTF8.self)
         }
         var event = self
         (event.message.sender, event.message.user) = (address(message.sender), address(message.user))
-        event.recipient = Erasures.hasErasureMarker(event.message.sender.utf8) ? Erasures.marker : address(recipient)
-        (event.reply, event.detail, event.message.messageID) = (text(reply), text(detail), text(message.messageID))
+        event.recipient =
+            Erasures.hasErasureMarker(event.message.sender.utf8) ? Erasures.erasedTextMarker : address(recipient)
+        (event.reply, event.linkOrListName, event.message.messageID) = (
+            text(reply), text(linkOrListName), text(message.messageID)
+        )
         event.message.tags.removeAll { text($0).isEmpty }
         event.message.metadata.removeAll { text($0.value) != $0.value }
         event.message.headers.removeAll { text($0.value) != $0.value }
         guard event.isErased else { return event }
-        (event.reply, event.detail, event.userAgent, event.client) = ("", "", "", "")
+        (event.reply, event.linkOrListName, event.userAgent, event.visitorAddress) = ("", "", "", "")
         (event.message.metadata, event.message.headers) = ([], [])
         return event
     }

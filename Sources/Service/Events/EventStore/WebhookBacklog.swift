@@ -30,7 +30,8 @@ extension Webhook {
             return StoreEntry(collection: backlogCollection, key: key, value: [])
         }
         return StoreEntry(
-            collection: backlogCollection, key: key, value: pending.bytes, expiry: pending.due + EventLog.expiryOffset)
+            collection: backlogCollection, key: key, value: pending.bytes,
+            expiry: pending.due + EventLog.sortTimeToExpiryOffset)
     }
 
     func stateEntry(_ state: WebhookState) throws(DatabaseError) -> StoreEntry {
@@ -85,7 +86,7 @@ extension EventLog {
             for batch in batches {
                 let events = try batch.events()
                 let wanted = events.indices.filter {
-                    webhook.wants(events[$0]) && !events[$0].isErased && events[$0].time >= since
+                    webhook.shouldReceive(events[$0]) && !events[$0].isErased && events[$0].time >= since
                         && events[$0].time < until
                 }
                 guard !wanted.isEmpty else { continue }

@@ -15,13 +15,13 @@ package struct WebhookClient: Sendable {
     }
 
     private let webhook: Webhook
-    private let pool: HTTPPool
-    private let recentRequests: RecentRequests?
+    private let pool: HTTPClientPool
+    private let recentRequests: RecentWebhookRequests?
 
-    package init(_ webhook: Webhook, recordingIn recent: RecentRequests? = nil) {
+    package init(_ webhook: Webhook, recordingIn recent: RecentWebhookRequests? = nil) {
         self.recentRequests = recent
         self.webhook = webhook
-        pool = HTTPPool(timeout: .seconds(15)) { webhook.allowsPrivate || $0.isPublic }
+        pool = HTTPClientPool(timeout: .seconds(15)) { webhook.allowsPrivate || $0.isPublic }
     }
 
     package func stop() { pool.stop() }
@@ -29,7 +29,8 @@ package struct WebhookClient: Sendable {
     package func post(_ events: [MailEvent], isTest: Bool = false) async -> Outcome {
         let (now, began) = (Clock.wall(), Clock.instant())
         let outcome = await post(WebhookRequest(events, for: webhook, at: now))
-        let request = RecentRequests.Request(events, outcome, at: now, took: Clock.instant() - began, isTest: isTest)
+        let request = RecentWebhookRequests.Request(
+            events, outcome, at: now, took: Clock.instant() - began, isTest: isTest)
         recentRequests?.add(request, toWebhook: webhook.id)
         return outcome
     }
@@ -56,8 +57,8 @@ package struct WebhookClient: Sendable {
 struct WebhookRound: Sendable {
     private struct Item: Sendable {
         /// An index into `batches`, and the event's position in that batch.
-        let batch: Int
-        let position: Int
+        let batchIndex: Int
+        let indexInBatch: Int
         let event: MailEvent
     }
 
@@ -76,7 +77,7 @@ struct WebhookRound: Sendable {
     /// For each limit on events per request, the request that is being filled: its index in `requests` and its size.
     private var openRequestsByEventLimit: [Int: (index: Int, bytes: Int)] = [:]
     /// Whether the round has reached `maximumBatches` or `maximumEvents`. If so, the next round starts without a pause.
-    var isFull = false
+    var hasReachedSizeLimit = false
     private(set) var deliveredCount = 0
     private(set) var droppedCount = 0
     private(set) var error: String?
@@ -98,7 +99,7 @@ struct WebhookRound: Sendable {
     ) {
         var skipped: Set<Int> = []
         for (position, limit) in pending.events(dueAt: now, batch: webhook.batch) {
-            guard position < events.count, !events[position].isErased, webhook.wants(events[position]) else {
+            guard position < events.count, !events[position].isErased, webhook.shouldReceive(events[position]) else {
                 skipped.insert(position)
                 continue
             }
@@ -115,7 +116,8 @@ struct WebhookRound: Sendable {
                 request = (requests.count, 0)
             }
             if request.index == requests.count { requests.append([]) }
-            requests[request.index].append(Item(batch: batches.count, position: position, event: events[position]))
+            requests[request.index].append(
+                Item(batchIndex: batches.count, indexInBatch: position, event: events[position]))
             openRequestsByEventLimit[limit] = (request.index, request.bytes + size)
         }
         batches.append((key, pending, skipped, []))
@@ -129,7 +131,7 @@ struct WebhookRound: Sendable {
             switch outcome {
             case .delivered:
                 deliveredCount += requests[index].count
-                for item in requests[index] { batches[item.batch].done.insert(item.position) }
+                for item in requests[index] { batches[item.batchIndex].done.insert(item.indexInBatch) }
                 continue
             case .refused(let text): error = text
             case .unavailable(let text, let delay):
@@ -137,7 +139,7 @@ struct WebhookRound: Sendable {
                 // If other requests succeed, these events may be the cause of the failure, so treat them as refused.
                 guard isWorking, delay == .zero else { continue }
             }
-            for item in requests[index] { batches[item.batch].refused.insert(item.position) }
+            for item in requests[index] { batches[item.batchIndex].refused.insert(item.indexInBatch) }
         }
     }
 
@@ -190,6 +192,6 @@ extension MailEvent {
         let labels =
             message.tags.reduce(0) { $0 + $1.utf8.count + 3 }
             + message.metadata.reduce(0) { $0 + $1.name.utf8.count + $1.value.utf8.count + 6 }
-        return 500 + reply.utf8.count + detail.utf8.count + userAgent.utf8.count + labels
+        return 500 + reply.utf8.count + linkOrListName.utf8.count + userAgent.utf8.count + labels
     }
 }

@@ -32,7 +32,7 @@ package final class WebhookSender: Sendable {
     private let environment: Environment
     private let sleeper = Sleeper("webhook")
     /// Waits out `minimumRoundInterval`, which `wake` must not shorten.
-    private let pacer = Sleeper("webhook-pace")
+    private let roundIntervalSleeper = Sleeper("webhook-pace")
 
     package init(_ webhook: Webhook, _ log: EventLog, _ environment: Environment) {
         (self.webhook, self.log, self.environment) = (webhook, log, environment)
@@ -58,7 +58,9 @@ package final class WebhookSender: Sendable {
                     let pause = max(round.retryAfter, failures == 0 ? .zero : .seconds(1 << min(failures - 1, 5)))
                     pausedUntil = Clock.instant() + pause
                     try await store(round, passingTurn: failures > 0 && failures % 6 == 0 && round.retryAfter == .zero)
-                    if !round.isFull { await pacer.sleep(seconds: (earliest - Clock.instant()).inSeconds) }
+                    if !round.hasReachedSizeLimit {
+                        await roundIntervalSleeper.sleep(seconds: (earliest - Clock.instant()).inSeconds)
+                    }
                     continue
                 }
             } catch {
@@ -66,7 +68,7 @@ package final class WebhookSender: Sendable {
                 pausedUntil = Clock.instant() + .seconds(30)
             }
             await sleeper.sleep(seconds: 1)
-            await pacer.sleep(seconds: (earliest - Clock.instant()).inSeconds)
+            await roundIntervalSleeper.sleep(seconds: (earliest - Clock.instant()).inSeconds)
         }
     }
 
@@ -80,7 +82,8 @@ package final class WebhookSender: Sendable {
         let entries = try await log.store.read { [webhook] file throws(DatabaseError) in
             try file.entries(
                 in: webhook.backlogCollection, after: .init(after: WallTime(milliseconds: 0)),
-                expiringBefore: now + EventLog.expiryOffset + .milliseconds(1), limit: WebhookRound.maximumBatches
+                expiringBefore: now + EventLog.sortTimeToExpiryOffset + .milliseconds(1),
+                limit: WebhookRound.maximumBatches
             ).entries
         }.get()
         var round = WebhookRound(webhook, state)
@@ -95,13 +98,14 @@ package final class WebhookSender: Sendable {
             }
             guard let events = try await log.events(in: key) else {
                 // A missing batch older than the log has expired. A newer one is still being replicated from another node.
-                if BatchKey.time(of: key) <= beginning ?? now { round.drop(entry.key, pending) }
+                if UserBatchKeys.time(of: key) <= beginning ?? now { round.drop(entry.key, pending) }
                 continue
             }
             batches.append((entry.key, pending, events.count))
             stored += events
         }
-        round.isFull = stored.count >= WebhookRound.maximumEvents || entries.count == WebhookRound.maximumBatches
+        round.hasReachedSizeLimit =
+            stored.count >= WebhookRound.maximumEvents || entries.count == WebhookRound.maximumBatches
         // Prepared together, because many batches take their message details from the same earlier batch.
         var prepared = try await log.enrichedAndRedacted(stored)[...]
         for (key, pending, count) in batches {

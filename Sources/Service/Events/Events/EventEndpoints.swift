@@ -4,28 +4,28 @@ package import NodeServices
 
 extension Endpoints {
     package static let webhooks = QueryEndpoint<WebhooksAnswer>.get("webhooks", .read, "baton webhook list")
-    package static let addWebhook = Endpoint<WebhookSettings, WebhookAnswer>
+    package static let addWebhook = Endpoint<WebhookSettings, AddedWebhookAnswer>
         .post("webhooks", .administer, audit: "webhook add", needsMajority: true)
-    package static let removeWebhook = Endpoint<WebhookAction, DoneAnswer>
+    package static let removeWebhook = Endpoint<WebhookActionRequest, DoneAnswer>
         .post("webhooks/{name}/remove", .administer, audit: "webhook remove")
         .acceptingFields()
-    package static let testWebhook = Endpoint<WebhookAction, DoneAnswer>
+    package static let testWebhook = Endpoint<WebhookActionRequest, DoneAnswer>
         .post("webhooks/{name}/test", .operate, audit: "webhook test")
         .acceptingFields(.event)
-    package static let replayWebhook = Endpoint<WebhookAction, DoneAnswer>
+    package static let replayWebhook = Endpoint<WebhookActionRequest, DoneAnswer>
         .post("webhooks/{name}/replay", .operate, audit: "webhook replay")
         .acceptingFields(.since, .until)
     package static let unsubscribes = Endpoint<Query<UnsubscribesParameter>, UnsubscribesAnswer>
         .get("unsubscribes", .read, "baton unsubscribes list")
-    package static let addUnsubscribes = Endpoint<UnsubscribesRequest, UnsubscribesChange>
+    package static let addUnsubscribes = Endpoint<UnsubscribesRequest, UnsubscribesChangeAnswer>
         .post("unsubscribes", .operate, audit: "unsubscribes add", dryRun: .supported)
-    package static let removeUnsubscribes = Endpoint<UnsubscribesRequest, UnsubscribesChange>
+    package static let removeUnsubscribes = Endpoint<UnsubscribesRequest, UnsubscribesChangeAnswer>
         .post("unsubscribes/remove", .operate, audit: "unsubscribes remove", dryRun: .supported)
         .acceptingNestedFields([.address, .user, .list] as [UnsubscribesAnswer.Entry.CodingKeys])
     package static let rotateTrackingKey = Endpoint<Attribution, DoneAnswer>
         .post("tracking/rotate", .administer, audit: "tracking rotate", needsMajority: true)
-    package static let feedSlice = Endpoint<Query<FeedParameter>, FeedSlice>.peer("GET", "events/log")
-    package static let feedback = Endpoint<FeedbackMessage, HTTPResponse>.peer("POST", "feedback")
+    package static let feedSlice = Endpoint<Query<FeedParameter>, FeedSlice>.peerOnly("GET", "events/log")
+    package static let feedback = Endpoint<FeedbackMessage, HTTPResponse>.peerOnly("POST", "feedback")
 }
 
 extension WebhookSettings: EndpointRequest {
@@ -36,7 +36,7 @@ extension WebhookSettings: EndpointRequest {
     }
 }
 
-extension WebhookAction: SharedRequest {
+extension WebhookActionRequest: MultiEndpointRequest {
     package static let fields = BodyField.all(in: Self(by: nil))
 
     package init(body: JSONBody) throws(ServiceError) {

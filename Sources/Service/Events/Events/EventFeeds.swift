@@ -9,13 +9,13 @@ extension NodeServices {
     package func feedPage(_ query: FeedQuery, of user: String) async throws(ServiceError) -> FeedPage {
         // Older nodes reject a cursor with positions.
         guard !query.isDescending, query.until == nil, await process.isActive(version: 3) else {
-            return try await withEvents { events throws(DatabaseError) in
+            return try await withEventServices { events throws(DatabaseError) in
                 try await events.log.pageByTime(query, of: user)
             }
         }
         let node = process.directory.replica.node
-        return try await withEvents { events throws(DatabaseError) in
-            try await LogFeed(events.log, of: user, on: node).page(query) { position in
+        return try await withEventServices { events throws(DatabaseError) in
+            try await LogOrderedEventFeed(events.log, of: user, on: node).page(query) { position in
                 let peers = await gatherFromPeers(
                     Endpoints.feedSlice.query(.user, user).query(.after, "\(position)"),
                     from: otherNodes().filter { position.isOnNode($0.name) }, timeout: PeerTimeout.listing)
@@ -30,8 +30,9 @@ extension NodeServices {
         else {
             throw ServiceError("expected user and after")
         }
-        let slice = try await withEvents { events throws(DatabaseError) in
-            try await LogFeed(events.log, of: user, on: process.directory.replica.node).slice(after: position)
+        let slice = try await withEventServices { events throws(DatabaseError) in
+            try await LogOrderedEventFeed(events.log, of: user, on: process.directory.replica.node).slice(
+                after: position)
         }
         guard let slice else { throw ServiceError("the position is not in this node's log", .notFound) }
         return slice

@@ -15,7 +15,7 @@ internal import Tracking
 
 /// The listener for pixels, links and unsubscribe pages (`tracking.listen`).
 package final class TrackingServer: Sendable {
-    package let clients = HTTPClients(listener: "tracking.listen")
+    package let clients = HTTPClientTracker(listenerName: "tracking.listen")
     package let server: ReloadableServer
     private let service: TrackingService
 
@@ -26,13 +26,13 @@ package final class TrackingServer: Sendable {
         service = TrackingService(services, broadcasts, configuration.tracking, clients)
         server = try ReloadableServer(
             clients, on: configuration.tracking.listen, try TrackingServer.options(configuration),
-            QuarantineGuard(service, services.state.quarantine, stage: "tracking"))
+            QuarantineGuard(service, services.state.quarantine, serviceName: "tracking"))
     }
 
     /// Rereads the certificate and binds a changed address.
     package func prepareReload(_ configuration: Configuration) throws(HTTPServerError) -> PreparedChange {
         let settings = configuration.tracking
-        let change = try server.prepare(settings.listen, try TrackingServer.options(configuration))
+        let change = try server.prepareReload(settings.listen, try TrackingServer.options(configuration))
         return PreparedChange(
             commit: { [service] in
                 service.settings.withLock { $0 = settings }
@@ -72,14 +72,14 @@ private final class TrackingService: HTTPService {
     let settings: Mutex<Configuration.Tracking>
     private let services: NodeServices
     private let broadcasts: BroadcastHost
-    private let clients: HTTPClients
+    private let clients: HTTPClientTracker
     /// Cached, so that a request does not wait for the node's event loop.
     private let cachedEventServices = Mutex<EventServices?>(nil)
     private let limiter = Mutex(VisitLimiter())
 
     init(
         _ services: NodeServices, _ broadcasts: BroadcastHost, _ settings: Configuration.Tracking,
-        _ clients: HTTPClients
+        _ clients: HTTPClientTracker
     ) {
         (self.services, self.broadcasts, self.clients) = (services, broadcasts, clients)
         self.settings = Mutex(settings)
@@ -108,7 +108,7 @@ private final class TrackingService: HTTPService {
             return clients.isDraining ? .readiness("draining\n", status: 404) : .readiness("ok\n", status: 200)
         }
         guard let token = keys.token(at: request.path) else {
-            return events.trackingKeys.isComplete || !keys.lacksKey(for: request.path)
+            return events.trackingKeys.hasAllKeys || !keys.lacksKey(for: request.path)
                 ? .text("This link is not valid.\n", status: 404) : TrackingService.tryLaterResponse
         }
         switch (token.kind, request.method) {
@@ -121,7 +121,7 @@ private final class TrackingService: HTTPService {
             }
             record(.clicked, token, request, in: events.log)
             var response = HTTPResponse.text("", status: 302)
-            response.headers.append(("Location", token.detail))
+            response.headers.append(("Location", token.linkOrListName))
             return response
         case (.unsubscribe, "GET"): return await page(.confirmationPrompt, token, request)
         case (.unsubscribe, "POST"): return await unsubscribe(token, request, events)
@@ -134,8 +134,8 @@ private final class TrackingService: HTTPService {
     {
         let (isUndo, isForAll) = UnsubscribePage.choice(in: request.body)
         var token = link
-        if isForAll { token.detail = MailingList.wildcardName }
-        let subject = Unsubscription(user: token.user, list: token.detail, address: token.recipient)
+        if isForAll { token.linkOrListName = MailingList.wildcardName }
+        let subject = Unsubscription(user: token.user, list: token.linkOrListName, address: token.recipient)
         do throws(DatabaseError) {
             let isCurrent = await services.catchUpStore()
             let since = try await events.unsubscriptions.find([subject])[subject]
@@ -153,8 +153,8 @@ private final class TrackingService: HTTPService {
                 return await page(outcome == .done ? .unsubscribed : .unavailable, token, request)
             }
             // The list's mail resumes only if the recipient is unsubscribed neither from that list nor from all lists.
-            token.detail = isForAll ? link.detail : MailingList.wildcardName
-            let other = Unsubscription(user: token.user, list: token.detail, address: token.recipient)
+            token.linkOrListName = isForAll ? link.linkOrListName : MailingList.wildcardName
+            let other = Unsubscription(user: token.user, list: token.linkOrListName, address: token.recipient)
             guard let remaining = try await events.unsubscriptions.find([other])[other] else {
                 return await page(.resubscribed, link, request)
             }
@@ -167,9 +167,9 @@ private final class TrackingService: HTTPService {
 
     private func page(_ page: UnsubscribePage, _ token: TrackingToken, _ request: HTTPRequest) async -> HTTPResponse {
         // The page must work even if the store fails, which `status` shows.
-        let title = (try? await services.title(ofList: token.detail, key: token.user)) ?? token.detail
+        let title = (try? await services.title(ofList: token.linkOrListName, key: token.user)) ?? token.linkOrListName
         let html = page.html(
-            title: token.detail == MailingList.wildcardName ? nil : title, sender: token.sender,
+            title: token.linkOrListName == MailingList.wildcardName ? nil : title, sender: token.senderDisplayName,
             languages: request.header("Accept-Language") ?? "")
         var response = HTTPResponse(
             status: page == .unavailable ? 503 : 200, contentType: "text/html; charset=utf-8", body: Array(html.utf8))
@@ -185,17 +185,17 @@ private final class TrackingService: HTTPService {
         var event = MailEvent(
             kind, of: MessageFacts(token.message, user: token.user, flags: .partial), to: token.recipient, at: now,
             serial: .random(in: 0 ... .max))
-        event.detail = token.detail
+        event.linkOrListName = token.linkOrListName
         event.userAgent = String(
             decoding: (request.header("User-Agent") ?? "").utf8.characterSafePrefix(300), as: UTF8.self)
-        if token.kind != .unsubscribe { event.botKind = Visitor(userAgent: event.userAgent).rawValue }
+        if token.kind != .unsubscribe { event.botKind = VisitorKind(userAgent: event.userAgent).rawValue }
         if settings.withLock({ $0.storeAddresses }) {
             // Without `http.trustedProxies`, treat any peer as a load balancer and use the last `X-Forwarded-For` address.
             let trustsAnyPeer = services.process.currentConfiguration.trustedProxies.isEmpty
             let forwarded = request.header("X-Forwarded-For")?.split(bytes: ",").last.flatMap {
                 trustsAnyPeer ? IPAddress(client: $0.trimmingScalars { $0 == " " }) : nil
             }
-            event.client = (forwarded ?? IPAddress(client: request.client))?.description ?? ""
+            event.visitorAddress = (forwarded ?? IPAddress(client: request.clientAddress))?.description ?? ""
         }
         log.record(event)
         if event.isByPerson { broadcasts.recordActivity(kind, by: token.recipient, key: token.user, at: now) }

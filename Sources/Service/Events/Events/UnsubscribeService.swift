@@ -32,7 +32,7 @@ package struct UnsubscribesAnswer: Codable, Hashable, Sendable {
 
 /// `POST /api/v1/unsubscribes` and `unsubscribes/remove`
 package struct UnsubscribesRequest: Codable, Hashable, Sendable {
-    package static let maximumCount = 5000
+    package static let maximumEntries = 5000
 
     package var unsubscribes: [UnsubscribesAnswer.Entry]
     package var dryRun: Bool?
@@ -43,7 +43,7 @@ package struct UnsubscribesRequest: Codable, Hashable, Sendable {
     }
 }
 
-package struct UnsubscribesChange: Codable, Hashable, Sendable {
+package struct UnsubscribesChangeAnswer: Codable, Hashable, Sendable {
     package struct RefusedEntry: Codable, Hashable, Sendable {
         package var index: Int
         package var text: String
@@ -75,7 +75,7 @@ package struct UnsubscribeService: Service {
         // Each step examines a bounded number of entries, so a sparse filter may give a short page.
         for _ in 0..<20 {
             guard let after = answer.next, answer.unsubscribes.count < limit else { break }
-            let page = try await services.withEvents {
+            let page = try await services.withEventServices {
                 [count = answer.unsubscribes.count] events throws(DatabaseError) in
                 try await events.unsubscriptions.scan(after: after, containing: storedPart, limit: limit - count)
             }
@@ -93,12 +93,14 @@ package struct UnsubscribeService: Service {
         return answer
     }
 
-    package func change(_ asked: UnsubscribesRequest, isAdding: Bool) async throws(ServiceError) -> UnsubscribesChange {
-        guard asked.unsubscribes.count <= UnsubscribesRequest.maximumCount else {
-            throw ServiceError("unsubscribes: expected at most \(UnsubscribesRequest.maximumCount) in one request")
+    package func addOrRemove(_ asked: UnsubscribesRequest, isAdding: Bool) async throws(ServiceError)
+        -> UnsubscribesChangeAnswer
+    {
+        guard asked.unsubscribes.count <= UnsubscribesRequest.maximumEntries else {
+            throw ServiceError("unsubscribes: expected at most \(UnsubscribesRequest.maximumEntries) in one request")
         }
         let now = await services.state.time()
-        var (change, entries) = (UnsubscribesChange(), [Unsubscription: OptOut]())
+        var (change, entries) = (UnsubscribesChangeAnswer(), [Unsubscription: OptOut]())
         for (index, entry) in asked.unsubscribes.enumerated() {
             do throws(ServiceError) {
                 if let text = entry.at, entry.time == nil {
@@ -107,10 +109,10 @@ package struct UnsubscribeService: Service {
                 guard let origin = OptOut.Origin(rawValue: entry.origin ?? "operator") else {
                     throw ServiceError("origin: \(OptOut.Origin.expectedValuesMessage)")
                 }
-                if isAdding { try Parse.rejectPattern(entry.address, remedy: "give each address") }
+                if isAdding { try Parse.rejectWildcardAddress(entry.address, remedy: "give each address") }
                 let subject = try Unsubscription(entry)
                 entries[subject] = OptOut(origin, at: entry.time ?? now).merged(entries[subject])
-                if !isAdding, let former = subject.formerEntry(spelled: entry.address) {
+                if !isAdding, let former = subject.legacyEntry(spelled: entry.address) {
                     entries[former] = entries[subject]
                 }
             } catch {
@@ -118,7 +120,8 @@ package struct UnsubscribeService: Service {
             }
         }
         let isCurrent = await services.catchUpStore()
-        let existing = try await services.withEvents { [all = Array(entries.keys)] events throws(DatabaseError) in
+        let existing = try await services.withEventServices {
+            [all = Array(entries.keys)] events throws(DatabaseError) in
             try await events.unsubscriptions.find(all)
         }
         let all = entries.map { (subject: $0.key, optOut: $0.value.merged(existing[$0.key])) }
@@ -129,7 +132,7 @@ package struct UnsubscribeService: Service {
         guard asked.dryRun != true, !entries.isEmpty else { return change }
         // If the local store may be stale, write all entries, including those that appear unchanged.
         let written = isCurrent ? changed : all
-        let outcome = try await services.withEvents { events throws(DatabaseError) in
+        let outcome = try await services.withEventServices { events throws(DatabaseError) in
             try await events.unsubscriptions.change(
                 adding: isAdding ? written : [], removing: isAdding ? [] : written.map(\.subject))
         }
@@ -140,8 +143,8 @@ package struct UnsubscribeService: Service {
     }
 
     package func rotateTrackingKey() async throws(ServiceError) -> DoneAnswer {
-        let outcome = try await services.withEvents { events throws(DatabaseError) in
-            try await events.trackingKeys.add().get()
+        let outcome = try await services.withEventServices { events throws(DatabaseError) in
+            try await events.trackingKeys.addNewKey().get()
         }
         try await auditAndRequireMajority(outcome, as: .init("the key for tracking links"))
         return DoneAnswer(text: "new mail uses a new key; the links in earlier mail keep working")

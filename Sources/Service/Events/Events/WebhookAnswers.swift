@@ -39,7 +39,7 @@ package struct WebhookSettings: Codable, Hashable, Sendable {
     package init(name: String, url: String?) { (self.name, self.url) = (name, url) }
 }
 
-package struct WebhookAnswer: Codable, Hashable, Sendable {
+package struct AddedWebhookAnswer: Codable, Hashable, Sendable {
     package var name: String
     /// The key with which the receiver verifies requests. Nil if the format has no signatures, or if `secretKept` is true.
     package var secret: String?
@@ -47,7 +47,7 @@ package struct WebhookAnswer: Codable, Hashable, Sendable {
 }
 
 /// The body of `POST /api/v1/webhooks/NAME/test`, `replay` and `remove`.
-package struct WebhookAction: Codable, Hashable, Sendable {
+package struct WebhookActionRequest: Codable, Hashable, Sendable {
     package enum CodingKeys: CodingKey { case event, since, until, by }
 
     package var event: String?

@@ -10,7 +10,7 @@ extension Endpoints {
 
 package struct WebhookRequestsAnswer: Codable, Sendable {
     /// Newest first.
-    var requests: [RecentRequests.Request]
+    var requests: [RecentWebhookRequests.Request]
     var silent: [String]
 }
 
@@ -18,14 +18,14 @@ extension WebhookService {
     /// Asks every node, because the nodes take turns at sending.
     package func recentRequests(_ name: String, reach: QueryScope) async throws(ServiceError) -> WebhookRequestsAnswer {
         let id = try await webhook(named: name).id
-        var requests = try await services.withEvents { $0.log.recentRequests.all(ofWebhook: id) }
-        let node = await services.state.facts().name
+        var requests = try await services.withEventServices { $0.log.recentRequests.all(ofWebhook: id) }
+        let node = await services.state.processFacts().name
         for index in requests.indices { requests[index].node = node }
         let peers = await services.gatherFromPeers(
             Endpoints.webhookRequests[name], from: reach == .local ? [] : nil, timeout: PeerTimeout.listing)
         requests += peers.responses.flatMap(\.answer.requests)
         requests.sort { $0.time > $1.time }
         return WebhookRequestsAnswer(
-            requests: Array(requests.prefix(RecentRequests.maximumPerWebhook)), silent: peers.silent)
+            requests: Array(requests.prefix(RecentWebhookRequests.maximumPerWebhook)), silent: peers.silent)
     }
 }

@@ -17,7 +17,7 @@ package struct WebhookService: Service {
 
     package func all() async throws(ServiceError) -> WebhooksAnswer {
         guard await services.state.eventServices() != nil else { return WebhooksAnswer(webhooks: []) }
-        return try await services.withEvents { events throws(DatabaseError) in
+        return try await services.withEventServices { events throws(DatabaseError) in
             var answer = WebhooksAnswer(webhooks: [])
             for webhook in events.log.webhooks.sorted(by: { $0.name < $1.name }) {
                 let state = try await events.log.state(of: webhook).state
@@ -36,12 +36,12 @@ package struct WebhookService: Service {
         }
     }
 
-    package func add(_ asked: WebhookSettings) async throws(ServiceError) -> WebhookAnswer {
+    package func add(_ asked: WebhookSettings) async throws(ServiceError) -> AddedWebhookAnswer {
         if let problem = UsersFile.problem(of: asked.name) { throw ServiceError("\(asked.name): \(problem)") }
         guard !asked.name.contains(bytes: "/") else {
             throw ServiceError("\(asked.name): a name cannot contain a slash")
         }
-        let (all, now) = (try await services.withEvents { $0.log.webhooks }, await services.state.time())
+        let (all, now) = (try await services.withEventServices { $0.log.webhooks }, await services.state.time())
         let old = all.first { $0.name == asked.name }
         guard old == nil || asked.replace == true || EnsureMode.isRequested else {
             throw ServiceError("a webhook named \(asked.name) already exists; to change it, add --replace", .conflict)
@@ -67,7 +67,8 @@ package struct WebhookService: Service {
             webhook.previousSecretUntil = webhook.previousSecret.map { _ in (now + .days(1)).milliseconds }
             webhook.secret = asked.secret ?? webhook.newSecret(randomBytes(32))
         }
-        var answer = WebhookAnswer(name: webhook.name, secret: webhook.secret.isEmpty ? nil : webhook.verificationKey)
+        var answer = AddedWebhookAnswer(
+            name: webhook.name, secret: webhook.secret.isEmpty ? nil : webhook.verificationKey)
         // A secret is shown only once. The verification key of the format `sendgrid` is public.
         if let old, answer.secret == old.secret { (answer.secret, answer.secretKept) = (nil, true) }
         if EnsureMode.isRequested, webhook == old { return answer }
@@ -92,7 +93,7 @@ package struct WebhookService: Service {
     }
 
     /// Posts a sample event from this node.
-    package func test(_ name: String, _ asked: WebhookAction) async throws(ServiceError) -> DoneAnswer {
+    package func sendTestEvent(_ name: String, _ asked: WebhookActionRequest) async throws(ServiceError) -> DoneAnswer {
         let webhook = try await webhook(named: name)
         let now = await services.state.time()
         let samples = webhook.sampleEvents(at: now)
@@ -101,7 +102,7 @@ package struct WebhookService: Service {
             throw ServiceError(
                 "event: \(webhook.name) gets only \(samples.map(\.kind.rawValue).joined(separator: ", "))")
         }
-        let client = WebhookClient(webhook, recordingIn: try await services.withEvents { $0.log.recentRequests })
+        let client = WebhookClient(webhook, recordingIn: try await services.withEventServices { $0.log.recentRequests })
         defer { client.stop() }
         let outcome = await client.post([event], isTest: true)
         await audit(.init(webhook.name))
@@ -112,13 +113,13 @@ package struct WebhookService: Service {
         }
     }
 
-    package func replay(_ name: String, _ asked: WebhookAction) async throws(ServiceError) -> DoneAnswer {
+    package func replay(_ name: String, _ asked: WebhookActionRequest) async throws(ServiceError) -> DoneAnswer {
         let webhook = try await webhook(named: name)
         let now = await services.state.time()
         let since = try Parse.pastTime(asked.since ?? "nothing", "since", now)
         let until = try asked.until.map { text throws(ServiceError) in try Parse.pastTime(text, "until", now) } ?? now
         guard since < until else { throw ServiceError("since: must be earlier than until") }
-        let count = try await services.withEvents { events throws(DatabaseError) in
+        let count = try await services.withEventServices { events throws(DatabaseError) in
             try await events.log.replay(to: webhook, since: since, until: until)
         }
         await audit(.init(webhook.name, count: count))
@@ -126,7 +127,8 @@ package struct WebhookService: Service {
     }
 
     func webhook(named name: String) async throws(ServiceError) -> Webhook {
-        guard let webhook = try await services.withEvents({ $0.log.webhooks }).first(where: { $0.name == name }) else {
+        guard let webhook = try await services.withEventServices({ $0.log.webhooks }).first(where: { $0.name == name })
+        else {
             throw ServiceError("no webhook is named \(name); see baton webhook list", .notFound)
         }
         return webhook
@@ -138,7 +140,7 @@ extension Webhook {
 
     /// A sample event of each kind that the webhook subscribes to.
     fileprivate func sampleEvents(at time: WallTime) -> [MailEvent] {
-        events.map { MailEvent(sample: $0, user: users.first ?? "", at: time) }.filter(wants)
+        events.map { MailEvent(sample: $0, user: users.first ?? "", at: time) }.filter(shouldReceive)
     }
 
     fileprivate mutating func apply(_ settings: WebhookSettings) throws(ServiceError) {
@@ -183,8 +185,8 @@ extension MailEvent {
         case .deferred: (code, enhanced, reply) = (451, "4.3.0", "Try again later")
         case .bounced: (cause, code, enhanced, reply) = (.hard, 550, "5.1.1", "No such user")
         case .suppressed: (cause, code, enhanced, reply) = (.suppression, 550, "5.1.1", "On the suppression list")
-        case .clicked: detail = "https://example.com/"
-        case .unsubscribed, .resubscribed: detail = "test"
+        case .clicked: linkOrListName = "https://example.com/"
+        case .unsubscribed, .resubscribed: linkOrListName = "test"
         default: break
         }
     }

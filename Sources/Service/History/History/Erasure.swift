@@ -41,17 +41,18 @@ extension HistoryService {
         _ address: String, at time: WallTime, key: String, _ eraseContacts: (String) async throws(ServiceError) -> Void
     ) async throws(ServiceError) -> EraseAnswer {
         var answer = EraseAnswer(removed: 0, remains: [], silent: [])
-        let node = await services.state.facts().name
+        let node = await services.state.processFacts().name
         // Use `storage.historyFiles`, so that files left from before the history was disabled are erased too.
         answer.removed =
-            try await services.storage.historyFiles?.erase(address, at: time, key: key).unwrapHistoryWrite() ?? 0
-        if let entry = services.storage.historyFiles?.erasures.entry(for: address, at: time, key: key) {
+            try await services.storage.historyEvenIfDisabled?.erase(address, at: time, key: key).unwrapHistoryWrite()
+            ?? 0
+        if let entry = services.storage.historyEvenIfDisabled?.erasures.entry(for: address, at: time, key: key) {
             answer.id = entry.id
             // Errors can be ignored: the store logs them, and `ErasureExchange` writes the entry later.
             try? await services.storage.store()?.merge([entry.storeEntry])
         }
         // Compact now: messages moved from a damaged journal may be in a newer one, which `ErasureSweeper` would skip.
-        await services.journals.compactOwnedJournals()
+        await services.journalMaintenance.compactOwnedJournals()
         do throws(DatabaseError) {
             for spelling in spellings(of: address) { try await services.idempotencyLog.erase(spelling) }
         } catch {
@@ -64,7 +65,7 @@ extension HistoryService {
             answer.remains.append("possibly lists on \(node), which cannot be updated: \(error.text)")
         }
         do throws(DatabaseError) {
-            let names = try await services.journals.damagedFiles()
+            let names = try await services.journalMaintenance.damagedFiles()
             answer.remains += names.map { "possibly \($0) on \(node), until you delete it" }
         } catch {
             answer.remains.append("possibly damaged files on \(node), which could not be listed: \(error)")
@@ -74,7 +75,7 @@ extension HistoryService {
 
     /// The nodes that have not finished the erasure.
     package func progress(ofErasure id: String, _ replicator: HistoryReplicator, _ sweeper: ErasureSweeper)
-        async throws(ServiceError) -> ErasureAnswer
+        async throws(ServiceError) -> ErasureProgressAnswer
     {
         guard let progress = try await services.withErasures({ $0.progress(of: id) }) else {
             throw ServiceError("\(id) is not the id of an erasure, as POST mail/erase returns it")
@@ -84,17 +85,18 @@ extension HistoryService {
             switch progress {
             case .unknown: "has not received the erasure yet"
             case .pending:
-                services.storage.historyFiles?.failure.map { "failed: \($0)" } ?? "rewriting the message history"
+                services.storage.historyEvenIfDisabled?.failure.map { "failed: \($0)" }
+                    ?? "rewriting the message history"
             case .unswept: sweeper.currentActivity
             case .complete: nil
             }
-        let me = await services.state.facts().name
-        var waiting = reason.map { [ErasureAnswer.Node(node: me, reason: $0)] } ?? []
+        let me = await services.state.processFacts().name
+        var waiting = reason.map { [ErasureProgressAnswer.Node(node: me, reason: $0)] } ?? []
         if reach == .cluster {
             let peers = await services.gatherFromPeers(Endpoints.erasureProgress[id], timeout: PeerTimeout.listing)
             waiting += peers.responses.flatMap(\.answer.waitingFor)
-            waiting += peers.silent.map { ErasureAnswer.Node(node: $0, reason: "not responding") }
+            waiting += peers.silent.map { ErasureProgressAnswer.Node(node: $0, reason: "not responding") }
         }
-        return ErasureAnswer(waitingFor: waiting.sorted { $0.node < $1.node })
+        return ErasureProgressAnswer(waitingFor: waiting.sorted { $0.node < $1.node })
     }
 }

@@ -19,12 +19,12 @@ final class ErasureExchange: Sendable {
         guard await services.process.isActive(version: 3), let store = await services.storage.store() else {
             return try await services.fetchErasures(from: members)
         }
-        try await services.waitForStore()
+        try await services.requireStoreCaughtUp()
         let state =
-            "\(store.status.counts[ErasureExchange.collection] ?? 0) \(try await services.withErasures { $0.digest })"
+            "\(store.status.entryCounts[ErasureExchange.collection] ?? 0) \(try await services.withErasures { $0.digest })"
         guard state != lastSyncedFingerprint.withLock({ $0 }) else { return }
         let stored = try await store.entries(in: ErasureExchange.collection, prefix: "").compactMap(Erasures.Entry.init)
-        try await services.storage.historyFiles?.add(stored).unwrapHistoryWrite()
+        try await services.storage.historyEvenIfDisabled?.add(stored).unwrapHistoryWrite()
         let own = try await services.withErasures { $0.entries(after: "", limit: .max) }
         do { try await store.merge(Set(own).subtracting(stored).map(\.storeEntry)) } catch { throw ServiceError(error) }
         lastSyncedFingerprint.withLock { $0 = state }
@@ -35,11 +35,12 @@ extension Erasures.Entry {
     /// The erasure as a store entry. Each erasure has its own key, so the collection's count changes with every new erasure.
     var storeEntry: StoreEntry {
         StoreEntry(
-            collection: ErasureExchange.collection, key: id, value: Array(key.utf8), time: WallTime(milliseconds: time))
+            collection: ErasureExchange.collection, key: id, value: Array(key.utf8),
+            writtenAt: WallTime(milliseconds: time))
     }
 
     fileprivate init?(_ entry: StoreEntry) {
         guard let hash = entry.key.split(atFirst: "-")?.before else { return nil }
-        self.init(hash: hash, time: entry.time.milliseconds, key: String(decoding: entry.value, as: UTF8.self))
+        self.init(hash: hash, time: entry.writtenAt.milliseconds, key: String(decoding: entry.value, as: UTF8.self))
     }
 }

@@ -15,7 +15,7 @@ package final class ErasureSweeper: Sendable {
     private static let pollInterval = 0.25
     private static let pauseAfterFailure = 30.0
     /// How long a sweep waits for the journals before it restarts to include newer erasures, which would otherwise be delayed.
-    private static let journalTimeout = Duration.seconds(5)
+    private static let journalWaitTimeout = Duration.seconds(5)
     /// Backoff limits for repeating compaction requests, which can be lost or reach a node that no longer owns the journal.
     private static let compactionRetryDelayRange = Duration.seconds(2)...Duration.seconds(60)
 
@@ -30,7 +30,7 @@ package final class ErasureSweeper: Sendable {
 
     /// Sweeps until the task is cancelled.
     package func run() async {
-        guard let history = services.storage.historyFiles else { return }
+        guard let history = services.storage.historyEvenIfDisabled else { return }
         var nextStoreSweep = Clock.instant() + .hours(1)
         while !Task.isCancelled {
             var pause = 1.0
@@ -55,13 +55,13 @@ package final class ErasureSweeper: Sendable {
         let due = history.erasures.unsweptEntries
         guard let latest = due.map(\.time).max() else { return }
         activity.withLock { $0 = "rewriting trace and feedback files" }
-        try await services.journals.redactTracesAndFeedback()
+        try await services.journalMaintenance.redactTracesAndFeedback()
         activity.withLock { $0 = "rewriting the responses to idempotent requests" }
         try await services.idempotencyLog.apply(history.erasures)
-        try await SenderLog(services).applyErasures()
+        try await SenderActivityLog(services).applyErasures()
         // Before version 2 journals cannot be compacted, which `baton erase` reports.
         if await services.state.status().versions.mayWrite(2) {
-            let journalDeadline = Clock.instant() + ErasureSweeper.journalTimeout
+            let journalDeadline = Clock.instant() + ErasureSweeper.journalWaitTimeout
             func waitToRetry() async -> Bool {
                 await sleeper.sleep(seconds: ErasureSweeper.pollInterval)
                 return !Task.isCancelled
@@ -70,7 +70,7 @@ package final class ErasureSweeper: Sendable {
             let time = WallTime(milliseconds: latest)
             guard try await catchUpJournals(openedBy: time, waitToRetry) else { return }
             activity.withLock { $0 = "discarding kept mail" }
-            while await !services.journals.discardErasedMail(history.erasures, keptBy: time) {
+            while await !services.journalMaintenance.discardErasedMail(history.erasures, keptBy: time) {
                 guard await waitToRetry() else { return }
             }
             guard try await compactJournals(openedBy: time, waitToRetry) else { return }
@@ -78,7 +78,7 @@ package final class ErasureSweeper: Sendable {
             try await services.state.eventServices()?.log.applyErasures()
             guard try await sweepStore(history.erasures, waitToRetry) else { return }
         }
-        try await history.markSwept(due).get()
+        try await history.markErasuresSwept(due).get()
         services.process.log.log("erasure-applied", .info, [.init("count", "\(due.count)")])
     }
 
@@ -86,7 +86,7 @@ package final class ErasureSweeper: Sendable {
     private func sweepStore(_ erasures: Erasures, _ waitToRetry: () async -> Bool) async throws(DatabaseError) -> Bool {
         guard let store = await services.storage.store() else { return true }
         activity.withLock { $0 = "rewriting the store" }
-        while await !services.storage.isStoreCurrent() {
+        while await !services.storage.isStoreCaughtUp() {
             guard await waitToRetry() else { return false }
         }
         try await Unsubscriptions(store: store).apply(erasures)
@@ -101,18 +101,18 @@ package final class ErasureSweeper: Sendable {
         activity.withLock { $0 = "catching up on journals" }
         var targets: [String: UInt64] = [:]
         repeat {
-            let files = try await services.journals.journalFiles(openedBy: time)
+            let files = try await services.journalMaintenance.journalFiles(openedBy: time)
             if !files.isSubset(of: targets.keys) {
                 let peers = await services.gatherFromPeers(
                     Endpoints.committedOffsets, timeout: PeerTimeout.listing)
                 // A local replica may be of a retired journal, so take targets only from owned journals and from peers.
-                var offsets = await services.journals.committedOffsets(ownedOnly: true)
+                var offsets = await services.journalMaintenance.committedOffsets(ownedOnly: true)
                 for (_, theirs) in peers.responses {
                     offsets.merge(theirs, uniquingKeysWith: max)
                 }
                 targets.merge(offsets) { first, _ in first }
             }
-            let own = await services.journals.committedOffsets(ownedOnly: false)
+            let own = await services.journalMaintenance.committedOffsets(ownedOnly: false)
             if files.allSatisfy({ own[$0] ?? 0 >= targets[$0] ?? .max }) { return true }
         } while await waitToRetry()
         return false
@@ -122,19 +122,19 @@ package final class ErasureSweeper: Sendable {
     private func compactJournals(
         openedBy time: WallTime, _ waitToRetry: () async -> Bool
     ) async throws(DatabaseError) -> Bool {
-        guard try await !services.journals.journalFiles(openedBy: time).isEmpty else { return true }
+        guard try await !services.journalMaintenance.journalFiles(openedBy: time).isEmpty else { return true }
         activity.withLock { $0 = "compacting journals" }
-        await services.journals.compactJournals()
+        await services.journalMaintenance.compactJournals()
         var (requestAt, pause) = (Clock.instant(), ErasureSweeper.compactionRetryDelayRange.lowerBound)
         repeat {
-            let files = try await services.journals.journalFiles(openedBy: time)
-            if await services.journals.isCompactionPending() {
+            let files = try await services.journalMaintenance.journalFiles(openedBy: time)
+            if await services.journalMaintenance.isCompactionPending() {
                 guard Clock.instant() >= requestAt else { continue }
                 _ = await services.askPeers(Endpoints.compactJournals.request(), timeout: PeerTimeout.listing)
                 (requestAt, pause) = (
                     Clock.instant() + pause, min(pause * 2, ErasureSweeper.compactionRetryDelayRange.upperBound)
                 )
-            } else if await files.isSubset(of: services.journals.committedOffsets(ownedOnly: false).keys) {
+            } else if await files.isSubset(of: services.journalMaintenance.committedOffsets(ownedOnly: false).keys) {
                 // Compaction is done, and no file of a retired journal remains.
                 return true
             }

@@ -4,31 +4,31 @@ package import HTTP
 package import NodeServices
 
 extension Endpoints {
-    package static let findMail = Endpoint<Query<MailParameter>, WithRefusals<FindAnswer>>
+    package static let findMail = Endpoint<Query<MailParameter>, WithRefusals<MailSearchAnswer>>
         .get(
             "mail", .read, "baton find", unlisted: [.ids, .rows, .addressPart])
     package static let report = Endpoint<Query<ReportParameter>, WithRefusals<ReportAnswer>>
         .get(
             "report", .read, "baton report", unlisted: [.links, .nodes, .counters])
-    package static let historyExtent = Endpoint<Query<PeriodParameter>, HistoryAnswer>
+    package static let historyExtent = Endpoint<Query<PeriodParameter>, HistoryExtentAnswer>
         .get(
             "history", .read, "the start date and disk usage of this node's message history",
             unlisted: [.since, .until])
     package static let erase = Endpoint<EraseRequest, EraseAnswer>.post("mail/erase", .administer, audit: "erase")
-    package static let erasureProgress = QueryEndpoint<ErasureAnswer>
+    package static let erasureProgress = QueryEndpoint<ErasureProgressAnswer>
         .get("mail/erasures/{id}", .read, "baton erase --wait")
-    package static let historyOverview = QueryEndpoint<HistoryOverview>.peer("GET", "history/overview")
-    package static let committedOffsets = QueryEndpoint<[String: UInt64]>.peer("GET", "history/committed")
+    package static let historyOverview = QueryEndpoint<HistoryOverview>.peerOnly("GET", "history/overview")
+    package static let committedOffsets = QueryEndpoint<[String: UInt64]>.peerOnly("GET", "history/committed")
     package static let historyErasures = HistoryPageEndpoint<[Erasures.Entry]>
-        .peer("GET", "history/erasures")
-    package static let historySegments = HistoryPageEndpoint<[String: MailHistory.Position]>
-        .peer("GET", "history/segments")
+        .peerOnly("GET", "history/erasures")
+    package static let historySegments = HistoryPageEndpoint<[String: MailHistory.SegmentPosition]>
+        .peerOnly("GET", "history/segments")
     package static let historyTotals = HistoryPageEndpoint<[SegmentTotals]>
-        .peer("GET", "history/totals")
+        .peerOnly("GET", "history/totals")
     package static let historyRows = HistoryPageEndpoint<SegmentRows>
-        .peer("GET", "history/rows")
-    package static let compareHistory = Endpoint<NoBody, HTTPResponse>.peer("POST", "history/compare")
-    package static let compactJournals = Endpoint<NoBody, HTTPResponse>.peer("POST", "history/compact")
+        .peerOnly("GET", "history/rows")
+    package static let compareHistory = Endpoint<NoBody, HTTPResponse>.peerOnly("POST", "history/compare")
+    package static let compactJournals = Endpoint<NoBody, HTTPResponse>.peerOnly("POST", "history/compact")
 }
 
 extension EraseRequest: EndpointRequest {

@@ -3,7 +3,7 @@ package import NodeServices
 internal import Primitives
 internal import SQLiteDatabase
 
-/// Serves the requests that a peer's `HistoryRound` and `ErasureSweeper` send.
+/// Serves the requests that a peer's `HistoryCopyRound` and `ErasureSweeper` send.
 extension NodeServices {
     private static let rowsPerPage = 1000
     private static let erasuresPerPage = 5000
@@ -17,7 +17,7 @@ extension NodeServices {
     }
 
     package func exportSegments(_ query: Query<HistoryPageParameter>) async throws(ServiceError) -> [String: MailHistory
-        .Position]
+        .SegmentPosition]
     {
         let day = try query.day
         return try await export { files throws(DatabaseError) in try files.segmentPositions(of: day) }
@@ -46,7 +46,7 @@ extension NodeServices {
     func withErasures<Value: Sendable>(
         _ work: @escaping @Sendable (Erasures) -> Value
     ) async throws(ServiceError) -> Value {
-        guard let follower = storage.historyFiles else {
+        guard let follower = storage.historyEvenIfDisabled else {
             throw ServiceError("this node records no erasures", .notFound)
         }
         return try await follower.runOnExportThread { history throws(DatabaseError) in

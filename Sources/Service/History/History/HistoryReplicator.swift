@@ -20,7 +20,7 @@ package final class HistoryReplicator: Sendable {
     /// The inputs of a round other than the history files. A change makes the last round's result stale.
     private struct RoundInputs: Equatable {
         var members: [String]
-        var quarantineCount: Int
+        var quarantinedFileCount: Int
         var restoreCount: Int
     }
 
@@ -33,7 +33,7 @@ package final class HistoryReplicator: Sendable {
     private let services: NodeServices
     private let sleeper = Sleeper("history-timer")
     private let state = Mutex(State())
-    private let erasures = ErasureExchange()
+    private let erasureExchange = ErasureExchange()
     private let restoreCount = Atomic(0)
 
     package init(_ services: NodeServices) { self.services = services }
@@ -60,7 +60,8 @@ package final class HistoryReplicator: Sendable {
         // A restarted peer may offer history that it did not offer before: it may have been upgraded or reconfigured.
         RoundInputs(
             members: members.map { "\($0.status.replica) \($0.isReachable) \($0.status.incarnation ?? 0)" },
-            quarantineCount: history.condition.quarantineCount, restoreCount: restoreCount.load(ordering: .relaxed))
+            quarantinedFileCount: history.condition.quarantineCount, restoreCount: restoreCount.load(ordering: .relaxed)
+        )
     }
 
     /// Runs rounds until the task is cancelled.
@@ -89,7 +90,7 @@ package final class HistoryReplicator: Sendable {
     private func fetchErasures() async {
         let members = await services.otherNodes()
         do throws(ServiceError) {
-            try await erasures.run(services, with: members)
+            try await erasureExchange.run(services, with: members)
         } catch {
             log.log("history-copy-failed", .debug, [.init("reason", error.text)])
         }
@@ -97,7 +98,7 @@ package final class HistoryReplicator: Sendable {
 
     /// Returns whether the next round should follow soon.
     private func runRound(_ history: HistoryFollower, _ copying: inout HistoryCopying) async -> Bool {
-        let facts = await services.state.facts()
+        let facts = await services.state.processFacts()
         let members = await services.otherNodes()
         let situation = self.roundInputs(members, history)
         let isNew = state.withLock { state in
@@ -108,15 +109,15 @@ package final class HistoryReplicator: Sendable {
         do throws(ServiceError) {
             var hasCopied = false
             if !members.isEmpty {
-                let round = try await HistoryRound(
+                let round = try await HistoryCopyRound(
                     services, history, me: facts.name, members, replicas: facts.replicaCount)
                 let today = MailHistory.day(of: Clock.wall())
-                copying.beginRound(round.clusterOverview, quarantined: round.condition.quarantined, today: today)
+                copying.beginRound(round.clusterOverview, quarantined: round.condition.quarantinedFiles, today: today)
                 while let step = copying.step {
-                    let outcome = try await perform(step, in: round, members, daysLeft: copying.daysLeft)
+                    let outcome = try await perform(step, in: round, members, daysLeft: copying.daysLeftToCopy)
                     copying.advance(outcome, at: Clock.instant())
                 }
-                hasCopied = copying.hasCopied
+                hasCopied = copying.hasCopiedThisRound
             }
             // Another round has to confirm that nothing is missing.
             if hasCopied {
@@ -144,10 +145,10 @@ package final class HistoryReplicator: Sendable {
     }
 
     private func perform(
-        _ step: HistoryCopying.Step, in round: HistoryRound, _ members: [Membership.Member], daysLeft: Int
+        _ step: HistoryCopying.Step, in round: HistoryCopyRound, _ members: [Membership.Member], daysLeft: Int
     ) async throws(ServiceError) -> HistoryCopying.Outcome {
         switch step {
-        case .exchangeErasures: try await erasures.run(services, with: members)
+        case .exchangeErasures: try await erasureExchange.run(services, with: members)
         case .listSegments(let day, let nodes):
             return .segments(try await round.segmentPositions(of: day, on: nodes))
         case .fetchTotals(let transfer):

@@ -29,7 +29,7 @@ extension Result where Failure == DatabaseError {
 
 extension HistoryFollower {
     /// Finds rows by name: `ID.INDEX` for one recipient, or `ID` for all recipients of a message.
-    package func find(named names: [String]) async throws(ServiceError) -> [FindAnswer.Mail] {
+    package func find(named names: [String]) async throws(ServiceError) -> [MailSearchAnswer.Mail] {
         var recipients: [ULID: [UInt32]] = [:]
         for name in names {
             let (text, index) = name.split(atFirst: ".") ?? (name, "")
@@ -37,7 +37,7 @@ extension HistoryFollower {
             recipients[id, default: []] += UInt32(index).map { [$0] } ?? []
         }
         return try await find(Array(recipients.keys), recipients: recipients).unwrapHistoryRead().map {
-            FindAnswer.Mail($0)
+            MailSearchAnswer.Mail($0)
         }
     }
 }
@@ -54,7 +54,7 @@ package struct HistoryService: Sendable {
     }
 
     /// The history's rows for the messages whose id has this prefix.
-    package func findMail(id prefix: String, limit: Int) async throws(ServiceError) -> FindAnswer {
+    package func findMail(id prefix: String, limit: Int) async throws(ServiceError) -> MailSearchAnswer {
         var query = MailQuery()
         query.ids = try Parse.idRange(prefix)
         query.limit = limit
@@ -63,7 +63,7 @@ package struct HistoryService: Sendable {
 
     /// - Parameter parameters: The same query as it is sent to peers.
     package func findMail(_ query: MailQuery, parameters: Query<MailParameter>) async throws(ServiceError)
-        -> FindAnswer
+        -> MailSearchAnswer
     {
         let history = try services.requireHistory()
         let members =
@@ -71,20 +71,20 @@ package struct HistoryService: Sendable {
         async let responses = services.askPeers(
             Endpoints.findMail.query(parameters).request(), members, PeerTimeout.command)
         let own = try await history.find(query).unwrapHistoryRead()
-        let extent = try await history.extent().unwrapHistoryRead()
-        var answer = FindAnswer(
-            mail: own.rows.map { FindAnswer.Mail($0) }, since: extent.begin?.rfc3339,
+        let extent = try await history.storageSummary().unwrapHistoryRead()
+        var answer = MailSearchAnswer(
+            mail: own.rows.map { MailSearchAnswer.Mail($0) }, since: extent.begin?.rfc3339,
             endedAt: own.unsearchedBefore?.rfc3339)
-        answer.damaged = FindAnswer.mergedDates([extent.damaged])
+        answer.damaged = MailSearchAnswer.mergedDates([extent.damaged])
         guard reach == .cluster else { return answer }
         var peers = await responses
-        if query.addressPart != nil {
+        if query.addressSubstring != nil {
             // Nodes of 0.3.0 reject this parameter.
             answer.outdatedNodes = peers.answers.filter { $0.response.status == 400 }.map(\.node)
             peers.answers.removeAll { $0.response.status == 400 }
         }
-        for (_, other) in peers.decoded(as: FindAnswer.self) { answer.add(other) }
-        answer.mail = FindAnswer.merged(answer.mail, limit: query.limit)
+        for (_, other) in peers.decodeMarkingFailures(as: MailSearchAnswer.self) { answer.add(other) }
+        answer.mail = MailSearchAnswer.merged(answer.mail, limit: query.limit)
         answer.silent = (peers.unresponsiveNodes + unresponsiveNodes).sorted()
         try await refreshUnfinishedRows(
             &answer, query, history, from: members.filter { !peers.unresponsiveNodes.contains($0.name) })
@@ -94,7 +94,8 @@ package struct HistoryService: Sendable {
     /// Fetches the newest state of unfinished rows. A node that was down when a message finished still reports it as unfinished,
     /// and the other nodes' newer rows may be missing from `answer` because they no longer match the query.
     private func refreshUnfinishedRows(
-        _ answer: inout FindAnswer, _ query: MailQuery, _ history: HistoryFollower, from members: [Membership.Member]
+        _ answer: inout MailSearchAnswer, _ query: MailQuery, _ history: HistoryFollower,
+        from members: [Membership.Member]
     )
         async throws(ServiceError)
     {
@@ -113,7 +114,7 @@ package struct HistoryService: Sendable {
         }
         let known = Set(answer.mail.map { "\($0.id) \($0.index)" })
         let all = answer.mail + newest.filter { known.contains("\($0.id) \($0.index)") }
-        answer.mail = FindAnswer.merged(all, limit: query.limit).filter {
+        answer.mail = MailSearchAnswer.merged(all, limit: query.limit).filter {
             query.state == nil || $0.state == query.state?.name
         }
     }
@@ -131,24 +132,24 @@ package struct HistoryService: Sendable {
     }
 
     /// The extent of this node's history. If a period is given, also how far the node has read each journal in it.
-    package func localExtent(since: WallTime?, until: WallTime?) async throws(ServiceError) -> HistoryAnswer {
-        var answer = HistoryAnswer(node: await services.state.facts().name, bytes: 0)
+    package func localExtent(since: WallTime?, until: WallTime?) async throws(ServiceError) -> HistoryExtentAnswer {
+        var answer = HistoryExtentAnswer(node: await services.state.processFacts().name, bytes: 0)
         guard let history = services.history else { return answer }
         if let since, let until {
             answer.positions = try await history.positions(since: since, until: until).unwrapHistoryRead()
         }
-        let extent = try await history.extent().unwrapHistoryRead()
+        let extent = try await history.storageSummary().unwrapHistoryRead()
         (answer.since, answer.bytes) = (extent.begin?.rfc3339, extent.size.bytes)
-        answer.damaged = FindAnswer.mergedDates([extent.damaged])
+        answer.damaged = MailSearchAnswer.mergedDates([extent.damaged])
         return answer
     }
 }
 
-extension FindAnswer {
+extension MailSearchAnswer {
     /// Adds the result of another node or search. The rows then need `merged`.
-    package mutating func add(_ other: FindAnswer) {
+    package mutating func add(_ other: MailSearchAnswer) {
         mail += other.mail
-        damaged = FindAnswer.mergedDates([damaged, other.damaged])
+        damaged = MailSearchAnswer.mergedDates([damaged, other.damaged])
         since = [since, other.since].compactMap(\.self).min()
         endedAt = [endedAt, other.endedAt].compactMap(\.self).max()
         silent = Set(silent + other.silent).sorted()

@@ -104,7 +104,7 @@ package struct ReportAnswer: Codable, Hashable, Sendable {
 }
 
 extension ReportAnswer.Row {
-    package init(_ key: String, _ sums: Sums, isShared: Bool) {
+    package init(_ key: String, _ sums: OutcomeSums, isShared: Bool) {
         self.init(
             key: key, accepted: sums.accepted, delivered: sums.delivered, deferred: sums.deferred,
             bounced: sums.bounced, complained: sums.complained, suppressed: sums.suppressed, cancelled: sums.cancelled,
@@ -155,8 +155,8 @@ extension ReportAnswer.Row {
     }
 
     /// The totals in a row that another node sent.
-    var sums: Sums {
-        var sums = Sums()
+    var sums: OutcomeSums {
+        var sums = OutcomeSums()
         sums.accepted = accepted
         sums.delivered = delivered
         sums.deferred = deferred

@@ -33,10 +33,10 @@ extension HistoryService {
         let known = [try await localExtent(since: earliest, until: query.until)] + others
         query.nodes = known.filter { $0.positions?.isEmpty == false || $0.since != nil }.map(\.node).sorted()
         if query.nodes.isEmpty { query.nodes = [known[0].node] }
-        query.countingNodeBySegment = Self.countingNodes(known, query)
+        query.countingNodeBySegment = Self.countingNodeOverrides(known, query)
         var answer = try await gatherReport(query)
         answer.remembered = known.compactMap(\.since).min()
-        answer.damaged = FindAnswer.mergedDates(known.map(\.damaged))
+        answer.damaged = MailSearchAnswer.mergedDates(known.map(\.damaged))
         answer.silent = Array(Set(answer.silent + extents.silent)).sorted()
         guard compares else { return answer }
         (query.until, query.links) = (query.since, nil)
@@ -45,23 +45,25 @@ extension HistoryService {
         let earlier = Dictionary(uniqueKeysWithValues: before.rows.map { ($0.key, $0) })
         // Compare no rows if they are grouped by time, because the preceding period has different keys.
         for index in answer.rows.indices where query.by.interval == nil {
-            answer.rows[index].compare(with: earlier[answer.rows[index].key])
+            answer.rows[index].setPreviousPeriod(with: earlier[answer.rows[index].key])
         }
-        answer.total.compare(with: before.total)
+        answer.total.setPreviousPeriod(with: before.total)
         return answer
     }
 
     /// Assigns a counting node to each segment for which the default, its first replica in `query.nodes`, is unsuitable.
-    private static func countingNodes(_ answers: [HistoryAnswer], _ query: ReportQuery) -> [String: String] {
-        var holders: [String: [(node: String, position: MailHistory.Position)]] = [:]
+    private static func countingNodeOverrides(_ answers: [HistoryExtentAnswer], _ query: ReportQuery) -> [String:
+        String]
+    {
+        var holders: [String: [(node: String, position: MailHistory.SegmentPosition)]] = [:]
         for answer in answers {
             for (segment, position) in answer.positions ?? [:] {
                 holders[segment, default: []].append((answer.node, position))
             }
         }
-        let needsRows = query.needsRows
+        let needsRows = query.needsRowScan
         return holders.compactMapValues { holders in
-            func rank(_ position: MailHistory.Position) -> (Int, Int, Int, Int) {
+            func rank(_ position: MailHistory.SegmentPosition) -> (Int, Int, Int, Int) {
                 (
                     needsRows && position.hasRows ? 1 : 0, position.events,
                     position.frames, position.notes ?? -1
@@ -102,18 +104,18 @@ extension HistoryService {
         for answer in all {
             var part = ReportSums()
             for link in answer.links ?? [] {
-                part.links[link.url] = .init(recipients: link.clicked, requests: link.clicks)
+                part.links[link.url] = .init(recipientCount: link.clicked, clickCount: link.clicks)
             }
             if query.by == .tag { part.total = answer.total.sums }
             sums.add(part)
             for row in answer.rows {
-                sums.groups[row.key, default: Sums()].add(row.sums)
+                sums.groups[row.key, default: OutcomeSums()].add(row.sums)
             }
             for cause in answer.causes {
-                var found = Sums()
+                var found = OutcomeSums()
                 (found.deferred, found.bounced, found.exampleReply) = (cause.deferred, cause.bounced, cause.example)
                 found.noteCounts[.resent] = cause.resent ?? 0
-                sums.causes[cause.cause, default: Sums()].add(found)
+                sums.causes[cause.cause, default: OutcomeSums()].add(found)
             }
         }
         return peers.silent
@@ -122,7 +124,7 @@ extension HistoryService {
     private func localReport(_ query: ReportQuery) async throws(ServiceError) -> ReportAnswer {
         let history = try services.requireHistory()
         var query = query
-        query.reportingUpstreams = services.process.reportingUpstreams
+        query.reportingUpstreams = services.process.deliveryReportingUpstreams
         return ReportAnswer(query, try await history.report(query).unwrapHistoryRead(), isShared: true)
     }
 }
@@ -148,14 +150,14 @@ extension ReportAnswer {
         } else {
             rows.sort { ($0.recipientCount, $1.key) > ($1.recipientCount, $0.key) }
         }
-        var all = sums.total ?? sums.groups.values.reduce(into: Sums()) { $0.add($1) }
+        var all = sums.total ?? sums.groups.values.reduce(into: OutcomeSums()) { $0.add($1) }
         all.accepted = max(all.accepted, all.finishedCount)
         total = Row("", all, isShared: isShared)
         if query.upstream != nil { total.countResendsAsFailures() }
         for index in rows.indices where query.by == .upstream || query.upstream != nil {
             rows[index].countResendsAsFailures()
         }
-        let clicked = sums.links.map { Link(url: $0, clicked: $1.recipients, clicks: $1.requests) }
+        let clicked = sums.links.map { Link(url: $0, clicked: $1.recipientCount, clicks: $1.clickCount) }
             .sorted { ($0.clicked, $0.clicks, $1.url) > ($1.clicked, $1.clicks, $0.url) }
         links = clicked.isEmpty ? nil : Array(clicked.prefix(isShared ? ReportSums.maximumLinks : 20))
         causes = sums.causes.map {
@@ -172,7 +174,8 @@ extension ReportAnswer {
 
     /// Accepted recipients are counted under the empty key, because they have no upstream or cause yet. This function moves those
     /// counts to the groups that have the recipients' results, so that each row adds up.
-    private static func redistributingAcceptedCounts(_ counted: [String: Sums], _ query: ReportQuery) -> [String: Sums]
+    private static func redistributingAcceptedCounts(_ counted: [String: OutcomeSums], _ query: ReportQuery) -> [String:
+        OutcomeSums]
     {
         var groups = counted
         for (key, sums) in counted where sums.accepted < sums.finishedCount {
@@ -181,7 +184,9 @@ extension ReportAnswer {
         }
         // A report by cause omits mail that was neither rejected nor deferred.
         if query.by == .cause || query.by == .upstream && groups[""]?.accepted ?? 0 <= 0 { groups[""] = nil }
-        if query.fillsGaps { for key in query.intervalKeys where groups[key] == nil { groups[key] = Sums() } }
+        if query.includesEmptyIntervals {
+            for key in query.intervalKeys where groups[key] == nil { groups[key] = OutcomeSums() }
+        }
         return groups
     }
 }
@@ -189,7 +194,7 @@ extension ReportAnswer {
 extension ReportAnswer.Row {
     fileprivate var recipientCount: Int { max(accepted, delivered + bounced + deferred) }
 
-    fileprivate mutating func compare(with row: ReportAnswer.Row?) {
+    fileprivate mutating func setPreviousPeriod(with row: ReportAnswer.Row?) {
         before = PreviousPeriod(
             accepted: row?.accepted ?? 0, delivered: row?.delivered ?? 0, deferred: row?.deferred ?? 0,
             bounced: row?.bounced ?? 0)

@@ -39,7 +39,7 @@ package struct AuditEntry: Codable, Hashable, Sendable {
 /// A list of the messages that a queue action affected, if its `AuditEntry` does not name them. A large action has several lists.
 package struct AuditedMessages: Codable, Hashable, Sendable {
     /// Keeps a list below the limit of 256 KiB for a request between nodes.
-    private static let maximumCount = 4000
+    private static let maximumIDsPerList = 4000
 
     /// The id of the `AuditEntry`.
     var entry: String
@@ -51,13 +51,13 @@ package struct AuditedMessages: Codable, Hashable, Sendable {
 
     /// Whether the list is well formed, and small enough for a request between nodes.
     package var isValid: Bool {
-        ids.count <= Self.maximumCount && ULID(text: entry) != nil && ids.allSatisfy { $0.utf8.count <= 60 }
+        ids.count <= Self.maximumIDsPerList && ULID(text: entry) != nil && ids.allSatisfy { $0.utf8.count <= 60 }
     }
 
     package static func lists(of ids: [String], for entry: AuditEntry) -> [AuditedMessages] {
         let ids = ids.sorted()
-        return stride(from: 0, to: ids.count, by: maximumCount).map {
-            AuditedMessages(entry: entry.id, ids: Array(ids[$0...].prefix(maximumCount)))
+        return stride(from: 0, to: ids.count, by: maximumIDsPerList).map {
+            AuditedMessages(entry: entry.id, ids: Array(ids[$0...].prefix(maximumIDsPerList)))
         }
     }
 }
@@ -81,7 +81,7 @@ package struct AuditLog: Sendable {
         }
     }
 
-    static let lifetime = Duration.days(400)
+    static let retentionPeriod = Duration.days(400)
     /// The minimum length of a message id prefix. A shorter text is more likely a word or a number.
     private static let minimumIDPrefixLength = 10
 
@@ -103,7 +103,7 @@ package struct AuditLog: Sendable {
     }
 
     /// Returns message lists in key order, starting at `key` or the next higher key.
-    package func lists(from key: String, limit: Int) async throws(DatabaseError) -> [AuditedMessages] {
+    package func messageLists(from key: String, limit: Int) async throws(DatabaseError) -> [AuditedMessages] {
         try await store.read { file throws(DatabaseError) in
             try file.entries([key], in: AuditLog.messageListCollection)
                 + file.entries(
@@ -184,6 +184,7 @@ extension StoreEntry {
     /// Derives the timestamp from the action's id, so that all nodes create identical store entries.
     fileprivate init?(_ key: String, in collection: String, _ value: [UInt8], ofAction id: String) {
         guard let time = ULID(text: id)?.time else { return nil }
-        self.init(collection: collection, key: key, value: value, expiry: time + AuditLog.lifetime, time: time)
+        self.init(
+            collection: collection, key: key, value: value, expiry: time + AuditLog.retentionPeriod, writtenAt: time)
     }
 }

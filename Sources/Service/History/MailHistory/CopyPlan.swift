@@ -6,11 +6,13 @@ package struct CopyPlan: Hashable, Sendable {
     package struct Inventory: Hashable, Sendable {
         package var node: String
         /// The node's segments, keyed by journal id.
-        package var segments: [String: MailHistory.Position]
+        package var segments: [String: MailHistory.SegmentPosition]
         /// The journals on the node's disk that it is still reading, with the frames read so far.
         package var framesReadByJournal: [String: Int]
 
-        package init(node: String, segments: [String: MailHistory.Position], framesReadByJournal: [String: Int] = [:]) {
+        package init(
+            node: String, segments: [String: MailHistory.SegmentPosition], framesReadByJournal: [String: Int] = [:]
+        ) {
             self.node = node
             self.segments = segments
             self.framesReadByJournal = framesReadByJournal
@@ -36,7 +38,9 @@ package struct CopyPlan: Hashable, Sendable {
             let counts = held.filter { !$0.position.isBehind(best) }.compactMap(\.position.notes)
             if counts.min() != counts.max() { (highestNoteCounts[journal], isFullyReplicated) = (counts.max(), false) }
             best.notes = min(counts.max() ?? 0, earlierNotes[journal] ?? 0)
-            func isIncomplete(_ copy: MailHistory.Position) -> Bool { copy.isBehind(best) || copy.lacksNotes(of: best) }
+            func isIncomplete(_ copy: MailHistory.SegmentPosition) -> Bool {
+                copy.isBehind(best) || copy.lacksNotes(of: best)
+            }
             let complete = held.filter { !isIncomplete($0.position) }
                 .sorted { $0.position.notes ?? 0 > $1.position.notes ?? 0 }
             guard complete.count < copies else { continue }

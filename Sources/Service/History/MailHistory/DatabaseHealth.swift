@@ -9,7 +9,7 @@ package final class DatabaseHealth: Sendable {
     package var failure: DatabaseError? { lastFailure.withLock { $0 } }
 
     /// Runs an operation and records its result. A damage error is never cleared here, since reads of intact pages still succeed.
-    package func observe<Value>(_ work: () throws(DatabaseError) -> Value) -> Result<Value, DatabaseError> {
+    package func runRecordingFailure<Value>(_ work: () throws(DatabaseError) -> Value) -> Result<Value, DatabaseError> {
         let result = Result(catching: work)
         lastFailure.withLock { last in
             guard last?.isDamaged != true else { return }

@@ -6,7 +6,7 @@ internal import Primitives
 /// counted exactly once, even after a crash.
 final class DayFile {
     /// A journal's read position in this file, and its replicas. This is a class because every frame changes it.
-    private final class JournalEntry {
+    private final class JournalState {
         let key: Int64
         /// The number of the last frame that was read.
         var lastFrameNumber: UInt64
@@ -14,7 +14,7 @@ final class DayFile {
         var nodes: [String]
         var isChanged = false
         /// Totals that are not written yet.
-        var sums: [SumKey: Sums] = [:]
+        var unwrittenSums: [SumKey: OutcomeSums] = [:]
 
         init(key: Int64, lastFrameNumber: UInt64, nodes: [String]) {
             self.key = key
@@ -37,25 +37,25 @@ final class DayFile {
     private let database: Database
     private let selectRowStatement: Database.Statement
     private var writer: RowWriter
-    private var notes: NoteWriter
-    private var journals: [JournalID: JournalEntry] = [:]
+    private var noteWriter: NoteWriter
+    private var journals: [JournalID: JournalState] = [:]
     /// The journal whose frame is being read.
-    private var currentJournal: (id: JournalID, entry: JournalEntry)?
+    private var currentJournal: (id: JournalID, entry: JournalState)?
     /// The highest key in the file.
-    private var highestKey = Int64.min
+    private var highestRowKey = Int64.min
     /// Reads and writes share one transaction, because each separate query would lock the file again.
     private var isInTransaction = false
     /// The number of consecutive commits that had no change for this file.
     private(set) var idleCommitCount = 0
 
-    private var rows: [RowID: Entry] = [:]
+    private var cachedRows: [RowID: Entry] = [:]
     /// The rows that are not written yet.
     private var unwrittenRows: [(key: Int64, entry: Entry)] = []
 
-    static func name(of day: Int) -> String { "mail-\(MailHistory.date(of: day)).db" }
+    static func fileName(of day: Int) -> String { "mail-\(MailHistory.date(of: day)).db" }
 
     /// The file that keeps a day's sums once its messages have expired.
-    static func sumsName(of day: Int) -> String { "sums-\(MailHistory.date(of: day)).db" }
+    static func sumsFileName(of day: Int) -> String { "sums-\(MailHistory.date(of: day)).db" }
 
     init(_ path: String, day: Int, _ classifier: RowClassifier) throws(DatabaseError) {
         self.day = day
@@ -73,20 +73,20 @@ final class DayFile {
         }
         selectRowStatement = try database.statement("SELECT \(MailRow.columns) FROM mail WHERE key = ?")
         writer = try RowWriter(database)
-        notes = try NoteWriter(database, classifier)
+        noteWriter = try NoteWriter(database, classifier)
         var newest: Int64?
         try database.run("SELECT max(key) FROM mail") { if !$0.isNull(0) { newest = $0.integer(0) } }
-        self.highestKey = newest ?? .min
+        self.highestRowKey = newest ?? .min
     }
 
     /// Creates the tables and upgrades files from older releases. Those releases can still use the upgraded file.
     static func createTables(in database: Database, withMessages: Bool) throws(DatabaseError) {
         try database.execute((withMessages ? schema + NoteWriter.schema : sumsSchema) + NoteWriter.sumsSchema)
-        guard withMessages, try !database.hasQueueHashes() else { return }
+        guard withMessages, try !database.hasQueueIDHashes() else { return }
         try database.execute(
             """
             ALTER TABLE mail ADD COLUMN queue_hash INTEGER;
-            CREATE INDEX by_queue_id ON mail (queue_hash) WHERE \(IndexedHashes.Column.queueID.partialIndexCondition);
+            CREATE INDEX by_queue_id ON mail (queue_hash) WHERE \(PartitionedHashGenerator.Column.queueID.partialIndexCondition);
             """)
     }
 
@@ -150,36 +150,36 @@ final class DayFile {
 
     private func selectJournal(_ journal: JournalID) throws(DatabaseError) {
         if !isInTransaction { try beginTransaction() }
-        if currentJournal?.id != journal { currentJournal = (journal, try entry(of: journal)) }
+        if currentJournal?.id != journal { currentJournal = (journal, try journalState(of: journal)) }
     }
 
-    private func entry(of journal: JournalID) throws(DatabaseError) -> JournalEntry {
+    private func journalState(of journal: JournalID) throws(DatabaseError) -> JournalState {
         if let known = journals[journal] { return known }
-        let entry = try readEntry(of: journal)
+        let entry = try readJournalState(of: journal)
         journals[journal] = entry
         return entry
     }
 
-    private func readEntry(of journal: JournalID) throws(DatabaseError) -> JournalEntry {
-        var found: JournalEntry?
+    private func readJournalState(of journal: JournalID) throws(DatabaseError) -> JournalState {
+        var found: JournalState?
         let id = Database.Value.blob(journal.ulid.bytes)
         try database.run("SELECT key, frames, nodes FROM journals WHERE id = ?", [id]) { row in
-            found = JournalEntry(
+            found = JournalState(
                 key: row.integer(0), lastFrameNumber: UInt64(row.integer(1)),
                 nodes: row.text(2).split(separator: " ").map(String.init))
         }
         if let found { return found }
         try database.run("INSERT INTO journals (id, frames, nodes) VALUES (?, 0, '')", [id])
-        return JournalEntry(key: database.lastInsertedRowID, lastFrameNumber: 0, nodes: [])
+        return JournalState(key: database.lastInsertedRowID, lastFrameNumber: 0, nodes: [])
     }
 
     // MARK: Rows
 
     func row(_ id: MessageID, _ recipient: UInt32) throws(DatabaseError) -> MailRow? {
-        if let entry = rows[RowID(id: id, recipient: recipient)] { return entry.row }
+        if let entry = cachedRows[RowID(id: id, recipient: recipient)] { return entry.row }
         // An index that exceeds 16 bits would find the row of another recipient.
-        guard recipient <= UInt16.max, RowKey(id, recipient).value <= highestKey else { return nil }
-        for place in 0..<RowKey.collisionSlots {
+        guard recipient <= UInt16.max, RowKey(id, recipient).value <= highestRowKey else { return nil }
+        for place in 0..<RowKey.maximumCollisionProbes {
             var found: MailRow?
             var isOther = false
             selectRowStatement.bind(1, .integer(RowKey(id, recipient, place: place).value))
@@ -202,7 +202,7 @@ final class DayFile {
 
     /// Changes a row if it exists. `body` returns whether the row must be written.
     func updateRow(_ id: MessageID, _ recipient: UInt32, _ body: (inout MailRow) -> Bool) throws(DatabaseError) {
-        var entry = rows[RowID(id: id, recipient: recipient)]
+        var entry = cachedRows[RowID(id: id, recipient: recipient)]
         if entry == nil, let stored = try row(id, recipient) { entry = cache(stored, isNew: false) }
         if let entry, body(&entry.row) { markChanged(of: entry) }
     }
@@ -231,11 +231,11 @@ final class DayFile {
         // Commit first, because the row's key is known only once the row is written.
         try commit()
         try selectJournal(complaint)
-        for place in 0..<RowKey.collisionSlots {
+        for place in 0..<RowKey.maximumCollisionProbes {
             try database.run(
                 "INSERT OR REPLACE INTO complaint_marks SELECT key, ? FROM mail WHERE key = ? AND id = ?",
                 [
-                    .integer(try entry(of: complaint).key),
+                    .integer(try journalState(of: complaint).key),
                     .integer(RowKey(copy.id, copy.recipientIndex, place: place).value),
                     .blob(copy.id.ulid.bytes),
                 ])
@@ -243,34 +243,34 @@ final class DayFile {
     }
 
     private func cache(_ row: MailRow, isNew: Bool) -> Entry {
-        let entry = Entry(row, isNew: isNew)
-        rows[RowID(id: row.id, recipient: row.recipientIndex)] = entry
+        let entry = Entry(row, needsInsert: isNew)
+        cachedRows[RowID(id: row.id, recipient: row.recipientIndex)] = entry
         return entry
     }
 
     private func markChanged(of entry: Entry) {
-        entry.journal = currentJournal?.entry.key ?? 0
+        entry.journalKey = currentJournal?.entry.key ?? 0
         guard !entry.isChanged else { return }
         entry.isChanged = true
         unwrittenRows.append((RowKey(entry.row.id, entry.row.recipientIndex).value, entry))
     }
 
-    func updateSums(_ key: SumKey, _ change: (inout Sums) -> Void) {
+    func updateSums(_ key: SumKey, _ change: (inout OutcomeSums) -> Void) {
         guard let journal = currentJournal?.entry else { preconditionFailure("counted before a frame began") }
-        change(&journal.sums[key, default: Sums()])
+        change(&journal.unwrittenSums[key, default: OutcomeSums()])
     }
 
     var pendingRowCount: Int { unwrittenRows.count }
 
     // MARK: Notes
 
-    func add(_ note: MailNote, on subject: MailNote.Subject) throws(DatabaseError) {
+    func add(_ note: MailNote, on subject: MailNote.RecipientKey) throws(DatabaseError) {
         if !isInTransaction { try beginTransaction() }
-        try notes.add(note, on: subject)
+        try noteWriter.add(note, on: subject)
     }
 
     /// Commits and syncs these notes, because unlike frames they are not read again after a power failure.
-    func store(_ added: [MailNote.WithSubject]) throws(DatabaseError) {
+    func store(_ added: [MailNote.WithRecipientKey]) throws(DatabaseError) {
         try commit()
         try database.execute("PRAGMA synchronous = FULL")
         for (subject, note) in added { try add(note, on: subject) }
@@ -281,8 +281,8 @@ final class DayFile {
     /// Runs `work`, which calls `merge` with another node's rows, and commits the result.
     func withCopyTransaction(_ work: () throws(DatabaseError) -> Void) throws(DatabaseError) {
         // A trimmed file may already have counted these rows before dropping them, so it takes the other node's totals instead.
-        notes.updatesTotals = try !database.flags().contains(.trimmed)
-        defer { notes.updatesTotals = true }
+        noteWriter.updatesTotals = try !database.flags().contains(.trimmed)
+        defer { noteWriter.updatesTotals = true }
         try work()
         try commit()
     }
@@ -300,12 +300,12 @@ final class DayFile {
         unwrittenRows.sort { $0.key < $1.key }
         let entries = unwrittenRows.map(\.entry)
         try writer.write(entries)
-        try notes.updateTotals(entries)
-        for (_, entry) in unwrittenRows { (entry.isNew, entry.isChanged) = (false, false) }
-        if let last = unwrittenRows.last { highestKey = max(highestKey, last.key) }
+        try noteWriter.updateTotals(entries)
+        for (_, entry) in unwrittenRows { (entry.needsInsert, entry.isChanged) = (false, false) }
+        if let last = unwrittenRows.last { highestRowKey = max(highestRowKey, last.key) }
         for entry in journals.values where entry.isChanged {
-            for (key, sums) in entry.sums { try database.add(sums, key, journal: entry.key) }
-            entry.sums = [:]
+            for (key, sums) in entry.unwrittenSums { try database.add(sums, key, journal: entry.key) }
+            entry.unwrittenSums = [:]
             entry.isChanged = false
             try database.run(
                 "UPDATE journals SET frames = ?, nodes = ? WHERE key = ?",
@@ -321,17 +321,17 @@ final class DayFile {
     }
 
     private func evictFinishedRows() {
-        let unfinished = rows.filter { !$0.value.row.state.isFinal }
-        rows.removeAll(keepingCapacity: true)
-        if unfinished.count <= DayFile.maximumCachedRows { for (id, entry) in unfinished { rows[id] = entry } }
+        let unfinished = cachedRows.filter { !$0.value.row.state.isFinal }
+        cachedRows.removeAll(keepingCapacity: true)
+        if unfinished.count <= DayFile.maximumCachedRows { for (id, entry) in unfinished { cachedRows[id] = entry } }
     }
 
     /// Records a spam complaint. Only one node receives the report, so it is not counted under a journal.
     func recordComplaint(_ message: MessageID, _ address: String, provider: (String) -> String) throws(DatabaseError) {
         try commit()
         // Drop the cached rows, which the update below would make stale.
-        rows = [:]
-        for (key, _, row) in try database.rows(of: MailNote.Subject(message, address)) where !row.isComplaint {
+        cachedRows = [:]
+        for (key, _, row) in try database.rows(of: MailNote.RecipientKey(message, address)) where !row.isComplaint {
             try database.transaction { () throws(DatabaseError) in
                 try database.run("UPDATE mail SET is_complaint = 1 WHERE key = ?", [.integer(key)])
                 try database.run(

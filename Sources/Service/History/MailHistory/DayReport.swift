@@ -3,7 +3,7 @@ internal import Routing
 
 /// Counts this node's share of one day for a report.
 struct DayReport {
-    /// The SQL expression for a clicked link: the full URL for a broadcast, otherwise only its origin (`MailNote.publicText`).
+    /// The SQL expression for a clicked link: the full URL for a broadcast, otherwise only its origin (`MailNote.textWithoutLinkPath`).
     private static let publicLinkSQL = """
         CASE WHEN \(MailNote.hasTagSQL("GLOB 'broadcast-[0-7]*' AND length(words) = 36")) THEN words ELSE substr(words, 1,
             instr(words, '://') + 1 + instr(substr(replace(words, '?', '/') || '/', instr(words, '://') + 3), '/')) END
@@ -13,9 +13,9 @@ struct DayReport {
     private let file: HistoryFile
     private let query: ReportQuery
     private let hasNotes: Bool
-    /// The origin node of each segment that this node counts, by journal key. Complaints are in `countedComplaintSegments`.
-    private var countedSegments: [Int64: String] = [:]
-    private var countedComplaintSegments: [Int64: String]
+    /// The origin node of each segment that this node counts, by journal key. Complaints are in `originNodesByComplaintSegment`.
+    private var originNodesBySegment: [Int64: String] = [:]
+    private var originNodesByComplaintSegment: [Int64: String]
 
     /// - Parameter me: This node's name. The node counts the segments that `query.counters` assigns to it, and each unassigned
     ///   segment for which it is the first replica among `query.nodes`.
@@ -25,7 +25,7 @@ struct DayReport {
         try database.run("BEGIN")
         hasNotes = try database.hasNotes()
         // Count this node's own complaints by default, because no peer has them until they are published.
-        countedComplaintSegments = [MailHistory.ownComplaintsSegmentKey: me]
+        originNodesByComplaintSegment = [MailHistory.ownComplaintsSegmentKey: me]
         try database.run("SELECT key, nodes, id FROM journals") { row in
             let nodes = row.text(1).split(separator: " ").map(String.init)
             let assigned =
@@ -34,29 +34,31 @@ struct DayReport {
             let counting = query.nodes.isEmpty ? me : assigned ?? nodes.first { query.nodes.contains($0) }
             let origin = counting == me ? nodes.first ?? "" : nil
             if nodes.last == MailHistory.complaintsSegmentMarker {
-                countedComplaintSegments[row.integer(0)] = origin
+                originNodesByComplaintSegment[row.integer(0)] = origin
             } else {
-                countedSegments[row.integer(0)] = origin
+                originNodesBySegment[row.integer(0)] = origin
             }
         }
     }
 
     private var countedSegmentsSQL: String {
-        "journal IN (\(countedSegments.keys.map(String.init).joined(separator: ",")))"
+        "journal IN (\(originNodesBySegment.keys.map(String.init).joined(separator: ",")))"
     }
 
     func sums() throws(DatabaseError) -> ReportSums {
-        var report = query.usesTags ? ReportSums() : try totals()
+        var report = query.usesTags ? ReportSums() : try sumStoredTotals()
         guard file.hasMessages, hasNotes || !query.usesTags else { return report }
-        if query.needsRows { report.groups = try countRows(by: query.by) }
+        if query.needsRowScan { report.groups = try countRows(by: query.by) }
         if query.by == .tag { report.total = try countRows(by: .day).values.first }
-        if query.links != nil, hasNotes { report.links = try links() }
+        if query.links != nil, hasNotes { report.links = try clicksByLink() }
         return report
     }
 
-    private func totals() throws(DatabaseError) -> ReportSums {
+    private func sumStoredTotals() throws(DatabaseError) -> ReportSums {
         var report = ReportSums()
-        func add(_ columns: String, from table: String, _ origins: [Int64: String], _ sums: (Database.Row) -> Sums)
+        func add(
+            _ columns: String, from table: String, _ origins: [Int64: String], _ sums: (Database.Row) -> OutcomeSums
+        )
             throws(DatabaseError)
         {
             guard try database.has(table: table) else { return }
@@ -68,25 +70,27 @@ struct DayReport {
                     return
                 }
                 let found = sums(row)
-                if !key.cause.isEmpty { report.causes[key.cause, default: Sums()].add(found) }
-                if !query.needsRows { report.groups[query.groupName(key, origin), default: Sums()].add(found) }
+                if !key.cause.isEmpty { report.causes[key.cause, default: OutcomeSums()].add(found) }
+                if !query.needsRowScan {
+                    report.groups[query.groupName(key, origin), default: OutcomeSums()].add(found)
+                }
             }
         }
-        try add("cause, journal, \(Sums.columns)", from: "sums", countedSegments) { row in
-            var sums = Sums(row, from: 6)
+        try add("cause, journal, \(OutcomeSums.columns)", from: "sums", originNodesBySegment) { row in
+            var sums = OutcomeSums(row, from: 6)
             if query.reportingUpstreams.contains(row.text(2)) { sums.noteCounts[.confirmable] = sums.delivered }
             return sums
         }
-        try add("cause, journal, counts, example", from: "note_sums", countedSegments) { row in
-            var sums = Sums(NoteCounts(encoded: row.blob(6)))
+        try add("cause, journal, counts, example", from: "note_sums", originNodesBySegment) { row in
+            var sums = OutcomeSums(NoteCounts(encoded: row.blob(6)))
             sums.exampleReply = row.text(7)
             return sums
         }
         for (table, journal) in [
             ("complaints", "\(MailHistory.ownComplaintsSegmentKey)"), ("complaint_copies", "journal"),
         ] {
-            try add("'', \(journal), count", from: table, countedComplaintSegments) { row in
-                var sums = Sums()
+            try add("'', \(journal), count", from: table, originNodesByComplaintSegment) { row in
+                var sums = OutcomeSums()
                 sums.complained = Int(row.integer(6))
                 return sums
             }
@@ -97,22 +101,23 @@ struct DayReport {
     // MARK: Rows
 
     /// Counts individual rows, for a grouping or a filter that the stored totals do not support.
-    private func countRows(by grouping: ReportQuery.Grouping) throws(DatabaseError) -> [String: Sums] {
-        let (condition, values) = try condition()
-        var isComplaint = countedComplaintSegments[MailHistory.ownComplaintsSegmentKey] != nil ? "is_complaint" : "0"
+    private func countRows(by grouping: ReportQuery.Grouping) throws(DatabaseError) -> [String: OutcomeSums] {
+        let (condition, values) = try rowFilterSQL()
+        var isComplaint =
+            originNodesByComplaintSegment[MailHistory.ownComplaintsSegmentKey] != nil ? "is_complaint" : "0"
         if try database.has(table: "complaint_marks") {
-            let keys = countedComplaintSegments.keys.map(String.init).joined(separator: ",")
+            let keys = originNodesByComplaintSegment.keys.map(String.init).joined(separator: ",")
             isComplaint += " OR mail.key IN (SELECT key FROM complaint_marks WHERE journal IN (\(keys)))"
         }
-        let (group, name) = expression(for: grouping)
+        let (group, name) = groupingExpression(for: grouping)
         let source =
             (query.usesTags ? "noted CROSS JOIN mail" : hasNotes ? "mail LEFT JOIN noted" : "mail")
             + (hasNotes ? " ON row = mail.key" : "")
             + (grouping == .tag ? " CROSS JOIN notes ON \(MailNote.tagJoinSQL)" : "")
-        var groups: [String: Sums] = [:]
-        func add(_ sums: Sums, _ upstream: String, _ row: Database.Row) {
-            guard sums != Sums(), query.upstream ?? upstream == upstream else { return }
-            groups[grouping == .upstream ? upstream : name(row), default: Sums()].add(sums)
+        var groups: [String: OutcomeSums] = [:]
+        func add(_ sums: OutcomeSums, _ upstream: String, _ row: Database.Row) {
+            guard sums != OutcomeSums(), query.upstream ?? upstream == upstream else { return }
+            groups[grouping == .upstream ? upstream : name(row), default: OutcomeSums()].add(sums)
         }
         try database.run(
             """
@@ -122,7 +127,7 @@ struct DayReport {
             """, values
         ) { row in
             let (count, upstream) = (Int(row.integer(4)), row.text(7))
-            var sums = Sums()
+            var sums = OutcomeSums()
             // Complaints form separate segments, so they count even if another node counts the row's journal.
             sums.complained = Int(row.integer(6))
             guard row.integer(3) == 1 else { return add(sums, upstream, row) }
@@ -136,17 +141,17 @@ struct DayReport {
             }
             if query.reportingUpstreams.contains(upstream) { sums.noteCounts[.confirmable] = sums.delivered }
             add(sums, upstream, row)
-            for one in Contribution.decode(row.blob(8)) {
+            for one in NoteContribution.decode(row.blob(8)) {
                 var counts = NoteCounts()
                 counts.add(one.counts, times: count)
                 // A resend has already reset the row's state, so its first delivery must not be subtracted again.
                 if query.reportingUpstreams.contains(one.upstream) { counts[.confirmable] = counts[.undoneByResend] }
                 counts[.undoneByResend] = 0
-                add(Sums(counts), one.upstream, row)
+                add(OutcomeSums(counts), one.upstream, row)
             }
         }
         guard grouping == .minute else { return groups }
-        let (delivered, parameters) = try self.condition(upstream: query.upstream)
+        let (delivered, parameters) = try self.rowFilterSQL(upstream: query.upstream)
         var names: [Int64: String] = [:]
         try database.run(
             "SELECT \(group), delay FROM \(source) WHERE \(delivered) AND state = 1 AND \(countedSegmentsSQL)",
@@ -160,7 +165,7 @@ struct DayReport {
     }
 
     /// Returns the SQL expression to group by, and a function that derives a group's name from a result row.
-    private func expression(for grouping: ReportQuery.Grouping) -> (String, (Database.Row) -> String) {
+    private func groupingExpression(for grouping: ReportQuery.Grouping) -> (String, (Database.Row) -> String) {
         switch grouping {
         case .tag: return ("words", { $0.text(0) })
         case .provider: return ("domain", { Providers.builtIn.name(Providers.builtIn.peekProvider($0.text(1))) })
@@ -176,9 +181,9 @@ struct DayReport {
         }
     }
 
-    private func links() throws(DatabaseError) -> [String: ReportSums.Clicks] {
-        guard try database.integer("SELECT 1 FROM noted WHERE is_clicked LIMIT 1") == 1 else { return [:] }
-        let (condition, values) = try condition(upstream: query.upstream)
+    private func clicksByLink() throws(DatabaseError) -> [String: ReportSums.Clicks] {
+        guard try database.queryInteger("SELECT 1 FROM noted WHERE is_clicked LIMIT 1") == 1 else { return [:] }
+        let (condition, values) = try rowFilterSQL(upstream: query.upstream)
         var links: [String: ReportSums.Clicks] = [:]
         try database.run(
             """
@@ -187,12 +192,12 @@ struct DayReport {
             WHERE is_clicked AND words <> '' AND \(countedSegmentsSQL) AND \(condition)
             GROUP BY 1 ORDER BY 2 DESC, 3 DESC, 1 LIMIT \(ReportSums.maximumLinks)
             """, values
-        ) { links[$0.text(0)] = .init(recipients: Int($0.integer(1)), requests: Int($0.integer(2))) }
+        ) { links[$0.text(0)] = .init(recipientCount: Int($0.integer(1)), clickCount: Int($0.integer(2))) }
         return links
     }
 
     /// The SQL condition that selects the rows that the report counts.
-    private func condition(upstream: String? = nil) throws(DatabaseError) -> (String, [Database.Value]) {
+    private func rowFilterSQL(upstream: String? = nil) throws(DatabaseError) -> (String, [Database.Value]) {
         var conditions = ["is_report IS NULL"]
         var values: [Database.Value] = []
         func add(_ condition: String, _ value: Database.Value) {

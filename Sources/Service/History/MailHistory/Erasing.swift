@@ -1,7 +1,7 @@
 package import Primitives
 internal import SMTP
 
-/// Erasure has two steps: `erase` deletes rows, which hides them from queries, and `scrub` rewrites each changed file, because
+/// Erasure has two steps: `erase` deletes rows, which hides them from queries, and `rewriteAfterErasure` rewrites each changed file, because
 /// SQLite leaves deleted bytes in the search index, in its log and in the unused parts of pages.
 extension MailHistory {
     /// The days that have a file, newest first.
@@ -13,12 +13,12 @@ extension MailHistory {
     package func erase(_ address: String, at time: WallTime, key: String? = nil) throws(DatabaseError) -> Int {
         try erasures.load()
         try erasures.add([erasures.entry(for: address, at: time, key: key)])
-        try removeLeftovers()
+        try removeRewriteLeftovers()
         var count = 0
         let spellings = spellings(of: address)
         for day in try days {
             for spelling in spellings {
-                let erased = try open(day, .write) { file, database throws(DatabaseError) in
+                let erased = try readWithoutLock(day, .write) { file, database throws(DatabaseError) in
                     // Erase regardless of the acceptance time, because another node's clock may be ahead.
                     try DayErasure(file, database).erase(spelling, at: time, until: nil)
                 }
@@ -32,7 +32,7 @@ extension MailHistory {
 
     /// Applies erasures for which only the address hash is known: those from other nodes, and those that a crash interrupted.
     package func applyErasures(to day: Int) throws(DatabaseError) {
-        _ = try open(day, .write) { file, database throws(DatabaseError) in
+        _ = try readWithoutLock(day, .write) { file, database throws(DatabaseError) in
             let erasure = DayErasure(file, database)
             for (address, time) in try erasure.addresses(in: erasures) where RowKey.day(of: time) >= day {
                 _ = try erasure.erase(address, at: time, until: time)
@@ -40,12 +40,14 @@ extension MailHistory {
         }
     }
 
-    package func needsScrub(_ day: Int) throws(DatabaseError) -> Bool {
-        try open(day, .read) { _, database throws(DatabaseError) in try database.flags().contains(.needsRewrite) }
+    package func needsRewriteAfterErasure(_ day: Int) throws(DatabaseError) -> Bool {
+        try readWithoutLock(day, .read) { _, database throws(DatabaseError) in
+            try database.flags().contains(.needsRewrite)
+        }
             == true
     }
 
-    package func scrub(_ day: Int) throws(DatabaseError) {
+    package func rewriteAfterErasure(_ day: Int) throws(DatabaseError) {
         guard let file = file(of: day) else { return }
         try rewrite(file, keeping: file.hasMessages ? .all : .none)
     }
@@ -94,7 +96,7 @@ private struct DayErasure {
     func erase(_ address: String, at time: WallTime, until: WallTime?) throws(DatabaseError) -> Int {
         var count = 0
         try database.transaction { () throws(DatabaseError) in
-            let before = try database.integer("SELECT total_changes()")
+            let before = try database.queryInteger("SELECT total_changes()")
             let hour = Database.Value.integer(until.map { $0.milliseconds / 3_600_000 } ?? .max)
             for table in ["sums", "note_sums"] where try database.has(table: table) {
                 try database.run(
@@ -107,7 +109,7 @@ private struct DayErasure {
                     [.text(Erasures.pseudonym(time)), hour, .text(address)])
             }
             if file.hasMessages { count = try eraseRows(address, at: time, until: until) }
-            if try database.integer("SELECT total_changes()") > before { try database.add(flags: .needsRewrite) }
+            if try database.queryInteger("SELECT total_changes()") > before { try database.add(flags: .needsRewrite) }
         }
         return count
     }
@@ -129,7 +131,7 @@ private struct DayErasure {
             [.blob(last.bytes), .containing(address)])
     }
 
-    /// Deleted rows stop appearing in searches at once, but their words stay in the full-text index until `scrub` rebuilds it.
+    /// Deleted rows stop appearing in searches at once, but their words stay in the full-text index until `rewriteAfterErasure` rebuilds it.
     private func eraseRows(_ address: String, at time: WallTime, until: WallTime?) throws(DatabaseError) -> Int {
         let (local, domain) = address.split(atLast: "@") ?? (address, "")
         var isDue = "1"
@@ -147,7 +149,7 @@ private struct DayErasure {
         // Unfinished messages have yet to be counted, so their rows stay, without the address.
         try database.run(
             """
-            UPDATE mail SET local = '\(Erasures.placeholder)', size = 0, message_id = NULL, message_hash = NULL,
+            UPDATE mail SET local = '\(Erasures.erasedLocalPart)', size = 0, message_id = NULL, message_hash = NULL,
                 subject = NULL, reply = NULL WHERE \(isOwn)
             """, values)
         count += database.changedRowCount
@@ -155,7 +157,7 @@ private struct DayErasure {
         let quotes = ["reply", "subject", "message_id"].map { "\($0) GLOB ?2 AND \($0) GLOB ?1" }
         // Clear each hash together with the text that it was computed from.
         var checksums = "message_hash = iif(message_id GLOB ?1, NULL, message_hash)"
-        if try database.hasQueueHashes() {
+        if try database.hasQueueIDHashes() {
             checksums += ", queue_hash = iif(reply GLOB ?1 OR message_id GLOB ?1, NULL, queue_hash)"
         }
         try database.run(
@@ -167,7 +169,7 @@ private struct DayErasure {
         var keys: [Int64] = []
         try database.run("SELECT key FROM names WHERE lower(text) = ?", [.text(address)]) { keys.append($0.integer(0)) }
         for key in keys {
-            for (column, name) in [("sender", Erasures.placeholder), ("user", Erasures.pseudonym(time))] {
+            for (column, name) in [("sender", Erasures.erasedLocalPart), ("user", Erasures.pseudonym(time))] {
                 try database.run("INSERT OR IGNORE INTO names (text) VALUES (?)", [.text(name)])
                 try database.run(
                     "UPDATE mail SET \(column) = (SELECT key FROM names WHERE text = ?) WHERE \(column) = ? AND \(isDue)",

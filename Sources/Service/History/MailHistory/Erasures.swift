@@ -27,28 +27,28 @@ package final class Erasures: Sendable {
 
     private struct State {
         var entries: [String: Entry] = [:]
-        var keys: Set<String> = []
+        var hashKeys: Set<String> = []
         /// The hashes of erasures that may not have been applied to every history database yet.
-        var pendingHashes: Set<String> = []
+        var hashesPendingInHistory: Set<String> = []
         /// The hashes of erasures that may not have been applied to the other files in the data directory yet.
-        var unsweptHashes: Set<String> = []
+        var hashesPendingInOtherFiles: Set<String> = []
         var latestErasureMilliseconds = Int64.min
         var isLoaded = false
 
         mutating func add(_ entry: Entry, isPending: Bool = true, isSwept: Bool = false) {
             entries[entry.hash] = entry
-            keys.insert(entry.key)
+            hashKeys.insert(entry.key)
             latestErasureMilliseconds = max(latestErasureMilliseconds, entry.time)
-            if isPending { pendingHashes.insert(entry.hash) }
-            if !isSwept { unsweptHashes.insert(entry.hash) }
+            if isPending { hashesPendingInHistory.insert(entry.hash) }
+            if !isSwept { hashesPendingInOtherFiles.insert(entry.hash) }
         }
     }
 
     static let fileName = "erasures.db"
     /// Replaces the local part of an erased address in a row.
-    static let placeholder = "erased"
+    static let erasedLocalPart = "erased"
     /// Replaces erased text in trace files. No valid address begins with it.
-    package static let marker = "<erased>"
+    package static let erasedTextMarker = "<erased>"
 
     private let path: String
     private let legacyHashKey: String
@@ -74,7 +74,8 @@ package final class Erasures: Sendable {
                 is_swept INTEGER NOT NULL) WITHOUT ROWID;
             """)
         // The first format had no keys: its hashes were derived from the cluster's name.
-        guard try database.integer("SELECT count(*) FROM pragma_table_info('erasures') WHERE name = 'key'") == 0 else {
+        guard try database.queryInteger("SELECT count(*) FROM pragma_table_info('erasures') WHERE name = 'key'") == 0
+        else {
             return database
         }
         try database.transaction { () throws(DatabaseError) in
@@ -128,20 +129,20 @@ package final class Erasures: Sendable {
 
     // MARK: Progress
 
-    package var hasPending: Bool { state.withLock { !$0.pendingHashes.isEmpty } }
+    package var hasPendingHistoryErasures: Bool { state.withLock { !$0.hashesPendingInHistory.isEmpty } }
 
     /// Records that the pending erasures have been applied to every history database.
     package func markPendingApplied() throws(DatabaseError) {
-        guard hasPending else { return }
+        guard hasPendingHistoryErasures else { return }
         try fileLock.withLock { _ throws(DatabaseError) in
             try open().run("UPDATE erasures SET is_pending = 0 WHERE is_pending")
-            state.withLock { $0.pendingHashes = [] }
+            state.withLock { $0.hashesPendingInHistory = [] }
         }
     }
 
     /// The erasures that may not have been applied to the journals, the trace files, and the stores.
     package var unsweptEntries: Set<Entry> {
-        state.withLock { state in Set(state.unsweptHashes.compactMap { state.entries[$0] }) }
+        state.withLock { state in Set(state.hashesPendingInOtherFiles.compactMap { state.entries[$0] }) }
     }
 
     /// Marks these erasures as swept. An address that was erased again in the meantime stays unswept.
@@ -154,17 +155,17 @@ package final class Erasures: Sendable {
                     try database.run("UPDATE erasures SET is_swept = 1 WHERE hash = ?", [.text(hash)])
                 }
             }
-            state.withLock { $0.unsweptHashes.subtract(hashes) }
+            state.withLock { $0.hashesPendingInOtherFiles.subtract(hashes) }
         }
     }
 
-    /// Returns nil if `id` is not a valid `Entry.id`.
+    /// Returns nil if `id` is not a valid `Entry.policyID`.
     package func progress(of id: String) -> Progress? {
         guard let (hash, digits) = id.split(atLast: "-"), let time = Int64(digits) else { return nil }
         return state.withLock { state in
             guard let entry = state.entries[hash], entry.time >= time else { return .unknown }
-            return state.pendingHashes.contains(hash)
-                ? .pending : state.unsweptHashes.contains(hash) ? .unswept : .complete
+            return state.hashesPendingInHistory.contains(hash)
+                ? .pending : state.hashesPendingInOtherFiles.contains(hash) ? .unswept : .complete
         }
     }
 
@@ -185,7 +186,7 @@ package final class Erasures: Sendable {
     // MARK: Matching
 
     /// The key for new entries. Call `load` first.
-    package var currentHashKey: String { state.withLock { $0.keys.min() } ?? initialHashKey }
+    package var currentHashKey: String { state.withLock { $0.hashKeys.min() } ?? initialHashKey }
 
     package func entry(for address: String, at time: WallTime, key: String? = nil) -> Entry {
         let key = key ?? currentHashKey
@@ -201,14 +202,14 @@ package final class Erasures: Sendable {
         guard address.contains(bytes: "@") else { return nil }
         // Older entries hashed the address as it was spelled.
         let spellings = spellings(of: address)
-        let hashes = state.withLock { $0.keys }.flatMap { key in spellings.map { Erasures.hash($0, key: key) } }
+        let hashes = state.withLock { $0.hashKeys }.flatMap { key in spellings.map { Erasures.hash($0, key: key) } }
         return state.withLock { state in hashes.compactMap { state.entries[$0]?.time }.max() }
             .map { WallTime(milliseconds: $0) }
     }
 
     /// Whether an erasure of this address applies to mail that was accepted at `time`.
-    package func covers(_ address: String, at time: WallTime) -> Bool {
-        mayCover(time) && self.erasureTime(of: address).map { time <= $0 } ?? false
+    package func appliesToAddress(_ address: String, at time: WallTime) -> Bool {
+        mayAffectMailAcceptedAt(time) && self.erasureTime(of: address).map { time <= $0 } ?? false
     }
 
     /// The strings to check for erasure: the whole text, and the words in it that look like addresses.
@@ -224,13 +225,14 @@ package final class Erasures: Sendable {
     }
 
     /// Whether any erasure can affect mail accepted at this time. This check avoids hashing for new mail.
-    package func mayCover(_ time: WallTime) -> Bool {
+    package func mayAffectMailAcceptedAt(_ time: WallTime) -> Bool {
         state.withLock { time.milliseconds <= $0.latestErasureMilliseconds }
     }
 
     /// Whether `text` quotes an address whose erasure applies to mail that was accepted at `time`.
     package func hasErasedAddress(in text: String, at time: WallTime) -> Bool {
-        mayCover(time) && Erasures.addressCandidates(in: text).contains { covers($0, at: time) }
+        mayAffectMailAcceptedAt(time)
+            && Erasures.addressCandidates(in: text).contains { appliesToAddress($0, at: time) }
     }
 
     /// Returns the text, or an empty string if it quotes an erased address.
@@ -242,24 +244,29 @@ package final class Erasures: Sendable {
         text.contains(0x40) && hasErasedAddress(in: String(decoding: text, as: UTF8.self), at: time) ? [] : text
     }
 
-    /// Replaces the local part of an erased address with `marker`. The domain stays, because totals are kept by provider.
+    /// Replaces the local part of an erased address with `erasedTextMarker`. The domain stays, because totals are kept by provider.
     package func redacted(address: [UInt8], at time: WallTime) -> [UInt8] {
-        guard let at = address.lastIndex(of: 0x40), covers(String(decoding: address, as: UTF8.self), at: time) else {
+        guard let at = address.lastIndex(of: 0x40), appliesToAddress(String(decoding: address, as: UTF8.self), at: time)
+        else {
             return address
         }
-        return Array(Erasures.marker.utf8) + address[at...]
+        return Array(Erasures.erasedTextMarker.utf8) + address[at...]
     }
 
     /// Whether `redacted(address:at:)` has replaced this address.
-    package static func hasErasureMarker(_ address: some Sequence<UInt8>) -> Bool { address.starts(with: marker.utf8) }
+    package static func hasErasureMarker(_ address: some Sequence<UInt8>) -> Bool {
+        address.starts(with: erasedTextMarker.utf8)
+    }
 
     /// Replaces a login name that is an erased address with a pseudonym, under which its totals are kept.
     func redacted(user: String, at time: WallTime) -> String {
-        guard mayCover(time), let erased = self.erasureTime(of: user), time <= erased else { return user }
+        guard mayAffectMailAcceptedAt(time), let erased = self.erasureTime(of: user), time <= erased else {
+            return user
+        }
         return Erasures.pseudonym(erased)
     }
 
-    static func pseudonym(_ erased: WallTime) -> String { "\(placeholder) \(erased.milliseconds)" }
+    static func pseudonym(_ erased: WallTime) -> String { "\(erasedLocalPart) \(erased.milliseconds)" }
 
     /// Redacts one row in the same way as `MailHistory.erase` redacts a file.
     func redact(_ row: inout MailRow) {
@@ -267,11 +274,11 @@ package final class Erasures: Sendable {
         let (isSenderMarked, isMarked) = (
             Erasures.hasErasureMarker(row.sender.utf8), Erasures.hasErasureMarker(row.localPart.utf8)
         )
-        guard isSenderMarked || isMarked || mayCover(time) else { return }
-        let isSender = isSenderMarked || covers(row.sender, at: time)
-        if isSender { row.sender = Erasures.placeholder }
-        if isSender || isMarked || covers(row.address, at: time) {
-            (row.localPart, row.size, row.messageID, row.subject, row.reply) = (Erasures.placeholder, 0, "", "", "")
+        guard isSenderMarked || isMarked || mayAffectMailAcceptedAt(time) else { return }
+        let isSender = isSenderMarked || appliesToAddress(row.sender, at: time)
+        if isSender { row.sender = Erasures.erasedLocalPart }
+        if isSender || isMarked || appliesToAddress(row.address, at: time) {
+            (row.localPart, row.size, row.messageID, row.subject, row.reply) = (Erasures.erasedLocalPart, 0, "", "", "")
         }
         row.user = redacted(user: row.user, at: time)
         row.messageID = redacted(row.messageID, at: time)
@@ -283,5 +290,5 @@ package final class Erasures: Sendable {
 extension MailRow {
     /// Whether the row's address was erased. Such a row stays until its outcome is counted. A size of 0 distinguishes the row from
     /// mail to a real address `erased@…`.
-    var isErased: Bool { size == 0 && localPart == Erasures.placeholder }
+    var isErased: Bool { size == 0 && localPart == Erasures.erasedLocalPart }
 }

@@ -26,7 +26,7 @@ package struct FrameRedaction {
 
     private mutating func redacted(_ original: AcceptRecord) -> AcceptRecord {
         let time = original.id.ulid.time
-        guard erasures.mayCover(time) else { return original }
+        guard erasures.mayAffectMailAcceptedAt(time) else { return original }
         var accept = original
         var erased: Set<UInt32> = []
         for (index, address) in original.recipients.enumerated() {
@@ -44,7 +44,9 @@ package struct FrameRedaction {
             Erasures.hasErasureMarker(erasures.redacted(address: $0, at: time))
         }
         if isSenderErased == true {
-            (accept.reversePath, accept.clientAddress, accept.helo) = (Array(Erasures.marker.utf8), Erasures.marker, [])
+            (accept.reversePath, accept.clientAddress, accept.helo) = (
+                Array(Erasures.erasedTextMarker.utf8), Erasures.erasedTextMarker, []
+            )
         }
         let hasOthers = erased.count < accept.recipients.count
         if isSenderErased == true || !hasOthers {
@@ -64,7 +66,8 @@ package struct FrameRedaction {
         let erased = erasedRecipients[outcome.message] ?? []
         for (index, result) in original.results.enumerated() {
             outcome.results[index].reply =
-                erased.contains(result.recipient) ? [] : erasures.redacted(result.reply, at: outcome.message.ulid.time)
+                erased.contains(result.recipientIndex)
+                ? [] : erasures.redacted(result.reply, at: outcome.message.ulid.time)
         }
         if let notice = original.notice { outcome.notice = redacted(notice) }
         return outcome
@@ -73,14 +76,18 @@ package struct FrameRedaction {
     /// Also clears the reason of an erased recipient's resend, because the reason is an SMTP reply that may quote the address.
     private func redacted(resend original: CommandRecord) -> CommandRecord {
         var command = redacted(original)
-        if erasedRecipients[command.message]?.isDisjoint(with: command.recipients) == false { command.reason = "" }
+        if erasedRecipients[command.message]?.isDisjoint(with: command.recipientIndices) == false {
+            command.reason = ""
+        }
         return command
     }
 
     private func redacted(_ original: CommandRecord) -> CommandRecord {
         var command = original
         command.reason = erasures.redacted(command.reason, at: command.message.ulid.time)
-        if erasures.hasErasedAddress(in: command.by, at: command.message.ulid.time) { command.by = Erasures.marker }
+        if erasures.hasErasedAddress(in: command.issuedBy, at: command.message.ulid.time) {
+            command.issuedBy = Erasures.erasedTextMarker
+        }
         return command
     }
 }

@@ -23,7 +23,7 @@ struct HistoryFile: Sendable {
     init(day: Int, hasMessages: Bool, in directory: String) {
         self.day = day
         self.hasMessages = hasMessages
-        name = hasMessages ? DayFile.name(of: day) : DayFile.sumsName(of: day)
+        name = hasMessages ? DayFile.fileName(of: day) : DayFile.sumsFileName(of: day)
         path = "\(directory)/\(name)"
     }
 
@@ -83,7 +83,7 @@ extension DatabaseError {
 
 extension Database {
     /// Runs a query and returns the first column of its last row, or 0 if there are no rows.
-    func integer(_ sql: String, _ values: [Value] = []) throws(DatabaseError) -> Int64 {
+    func queryInteger(_ sql: String, _ values: [Value] = []) throws(DatabaseError) -> Int64 {
         var value: Int64 = 0
         try run(sql, values) { value = $0.integer(0) }
         return value
@@ -91,15 +91,15 @@ extension Database {
 
     /// Whether a table or index exists. Files from older releases lack the newer ones.
     func has(table: String, in schema: String = "main") throws(DatabaseError) -> Bool {
-        try integer("SELECT count(*) FROM \(schema).sqlite_master WHERE name = ?", [.text(table)]) > 0
+        try queryInteger("SELECT count(*) FROM \(schema).sqlite_master WHERE name = ?", [.text(table)]) > 0
     }
 
-    func hasQueueHashes(in schema: String = "main") throws(DatabaseError) -> Bool {
+    func hasQueueIDHashes(in schema: String = "main") throws(DatabaseError) -> Bool {
         try has(table: "by_queue_id", in: schema)
     }
 
     func flags(in schema: String = "main") throws(DatabaseError) -> HistoryFile.Flags {
-        HistoryFile.Flags(rawValue: try integer("PRAGMA \(schema).user_version"))
+        HistoryFile.Flags(rawValue: try queryInteger("PRAGMA \(schema).user_version"))
     }
 
     func add(flags added: HistoryFile.Flags) throws(DatabaseError) {
@@ -127,11 +127,11 @@ extension MailHistory {
     func read<Value: Sendable>(
         _ day: Int, _ work: (HistoryFile, Database) throws(DatabaseError) -> Value
     ) throws(DatabaseError) -> Value? {
-        try fileLock.withLock { _ throws(DatabaseError) -> Value? in try open(day, .read, work) }
+        try fileLock.withLock { _ throws(DatabaseError) -> Value? in try readWithoutLock(day, .read, work) }
     }
 
     /// Runs `work`, which may replace or delete files, while no query has a file open.
-    func changeFiles(_ work: () throws(DatabaseError) -> Void) throws(DatabaseError) {
+    func withExclusiveFileAccess(_ work: () throws(DatabaseError) -> Void) throws(DatabaseError) {
         try fileLock.withLock { _ throws(DatabaseError) in
             noteReader.close()
             try work()
@@ -139,11 +139,11 @@ extension MailHistory {
     }
 
     /// Like `read`, but without the lock. Only the writer's thread may call it.
-    func open<Value>(
+    func readWithoutLock<Value>(
         _ day: Int, _ mode: Database.Mode, _ work: (HistoryFile, Database) throws(DatabaseError) -> Value
     ) throws(DatabaseError) -> Value? {
         guard let file = file(of: day) else { return nil }
-        return try unlessDamaged(file) { () throws(DatabaseError) -> Value? in
+        return try runRecordingDamage(file) { () throws(DatabaseError) -> Value? in
             let database = try Database(file.path, mode)
             // The tables are missing while the writer is still creating the file.
             guard try database.has(table: file.hasMessages ? "subjects" : "complaints") else { return nil }
@@ -152,7 +152,7 @@ extension MailHistory {
     }
 
     /// Runs `work`. If the file is damaged, marks it for `quarantine` and returns nil instead of throwing.
-    func unlessDamaged<Value>(
+    func runRecordingDamage<Value>(
         _ file: HistoryFile, _ work: () throws(DatabaseError) -> Value?
     ) throws(DatabaseError) -> Value? {
         guard !damagedFileNames.withLock({ $0.contains(file.name) }) else { return nil }
@@ -179,9 +179,9 @@ extension MailHistory {
         let part = target.path + ".part"
         try HistoryFile.remove(part)
         let result = Result { () throws(DatabaseError) in
-            try unlessDamaged(file) { () throws(DatabaseError) -> Bool? in
+            try runRecordingDamage(file) { () throws(DatabaseError) -> Bool? in
                 try MailHistory.copy(file, to: part, keeping: rows)
-                try changeFiles { () throws(DatabaseError) in try replace(file, by: part, as: target) }
+                try withExclusiveFileAccess { () throws(DatabaseError) in try replace(file, by: part, as: target) }
                 return true
             }
         }
@@ -205,7 +205,7 @@ extension MailHistory {
             }
             guard rows != .none else { return }
             let used = ["domain", "sender", "user", "upstream"].map { "SELECT \($0) FROM main.mail" }
-            let columns = try database.hasQueueHashes(in: "old") ? "*" : "*, NULL"
+            let columns = try database.hasQueueIDHashes(in: "old") ? "*" : "*, NULL"
             try database.execute(
                 """
                 INSERT INTO main.mail SELECT \(columns) FROM old.mail NOT INDEXED WHERE \(rows == .all ? "1" : changeableRowsSQL);
@@ -243,12 +243,12 @@ extension MailHistory {
     }
 
     /// Deletes what a crash during `rewrite` left behind.
-    func removeLeftovers() throws(DatabaseError) {
+    func removeRewriteLeftovers() throws(DatabaseError) {
         for name in try fileNames() where name.hasSuffix(".db.part") { try HistoryFile.remove("\(directory)/\(name)") }
         for file in try files() where !file.hasMessages {
             let expired = HistoryFile(day: file.day, hasMessages: true, in: directory)
             guard expired.exists else { continue }
-            try changeFiles { () throws(DatabaseError) in try HistoryFile.remove(expired.path) }
+            try withExclusiveFileAccess { () throws(DatabaseError) in try HistoryFile.remove(expired.path) }
         }
     }
 }

@@ -10,7 +10,7 @@ internal import SMTP
 /// committed frames, because a frame cannot be undone here. The writer is confined to one thread.
 package final class HistoryWriter {
     /// How far a journal has been read.
-    package struct Position: Hashable, Sendable {
+    package struct ReadPosition: Hashable, Sendable {
         /// From a checkpoint on, a frame's number is its offset plus this constant, which exceeds any journal's frame count.
         private static let offsetNumberingBase: UInt64 = 1 << 40
 
@@ -19,9 +19,9 @@ package final class HistoryWriter {
         package var offset: UInt64 = 0
         package var epoch: UInt64 = 0
         /// The node that opened the journal, followed by the other replicas.
-        package var nodes: [String] = []
+        package var replicaNodes: [String] = []
         /// Whether the journal is retired and was read to its end.
-        package var isDone = false
+        package var isReadToEnd = false
 
         package init() {}
 
@@ -31,17 +31,17 @@ package final class HistoryWriter {
         /// running count that skips content-only frames, because a retired journal's trace file keeps neither those frames nor the
         /// offsets. After a checkpoint a copy may have gaps, which make counting impossible, so the offset is used instead.
         package mutating func advance(to frame: ScannedFrame) -> Bool {
-            let byOffset = Position.offsetNumberingBase + frame.offset
+            let byOffset = ReadPosition.offsetNumberingBase + frame.offset
             switch frame.record {
             case .body, .abort, .gap, .position, .cursor, .answered, .unknown: return false
             case .checkpoint:
                 lastFrameNumber = byOffset
                 return false
             case .open(let open):
-                nodes = [open.origin.node] + open.replicas.map(\.node).filter { $0 != open.origin.node }
+                replicaNodes = [open.origin.node] + open.replicas.map(\.node).filter { $0 != open.origin.node }
             default: break
             }
-            lastFrameNumber = lastFrameNumber < Position.offsetNumberingBase ? lastFrameNumber + 1 : byOffset
+            lastFrameNumber = lastFrameNumber < ReadPosition.offsetNumberingBase ? lastFrameNumber + 1 : byOffset
             return true
         }
     }
@@ -51,7 +51,7 @@ package final class HistoryWriter {
     /// The maximum number of day files that stay open.
     private static let maximumOpenDayFiles = 16
     /// A day file is closed after this many commits without a change to it, which takes a few minutes.
-    private static let maximumIdleCommits = 300
+    private static let idleCommitsBeforeClose = 300
 
     private let directory: String
     private let classifier: RowClassifier
@@ -79,25 +79,25 @@ package final class HistoryWriter {
 
     // MARK: Positions
 
-    package func position(of journal: JournalID) throws(DatabaseError) -> Position {
-        var position = Position()
+    package func position(of journal: JournalID) throws(DatabaseError) -> ReadPosition {
+        var position = ReadPosition()
         try positionDatabase.run(
             "SELECT frames, offset, epoch, nodes, is_done FROM journals WHERE id = ?", [.blob(journal.ulid.bytes)]
         ) { row in
             position.lastFrameNumber = UInt64(row.integer(0))
             position.offset = UInt64(row.integer(1))
             position.epoch = UInt64(row.integer(2))
-            position.nodes = row.text(3).split(separator: " ").map(String.init)
-            position.isDone = row.integer(4) == 1
+            position.replicaNodes = row.text(3).split(separator: " ").map(String.init)
+            position.isReadToEnd = row.integer(4) == 1
         }
         return position
     }
 
     /// Commits the day files, then the read positions. A crash in between is safe, because day files skip repeated frames.
-    package func commit(_ read: [JournalID: Position]) throws(DatabaseError) {
+    package func commit(_ read: [JournalID: ReadPosition]) throws(DatabaseError) {
         for (number, day) in openDayFiles {
             try day.commit()
-            if day.idleCommitCount > HistoryWriter.maximumIdleCommits { openDayFiles[number] = nil }
+            if day.idleCommitCount > HistoryWriter.idleCommitsBeforeClose { openDayFiles[number] = nil }
         }
         if openDayFiles.count > HistoryWriter.maximumOpenDayFiles {
             for old in openDayFiles.keys.sorted().dropLast(HistoryWriter.maximumOpenDayFiles / 2) {
@@ -112,8 +112,8 @@ package final class HistoryWriter {
                     [
                         .blob(journal.ulid.bytes), .integer(Int64(position.lastFrameNumber)),
                         .integer(Int64(position.offset)),
-                        .integer(Int64(position.epoch)), .text(position.nodes.joined(separator: " ")),
-                        .integer(position.isDone ? 1 : 0),
+                        .integer(Int64(position.epoch)), .text(position.replicaNodes.joined(separator: " ")),
+                        .integer(position.isReadToEnd ? 1 : 0),
                     ])
             }
         }
@@ -140,12 +140,14 @@ package final class HistoryWriter {
     }
 
     /// Makes the next writer reread the journals from the start. Intact day files skip the frames that they have already read.
-    static func rewind(in directory: String, includingRetired: Bool) throws(DatabaseError) {
+    static func resetReadPositions(in directory: String, includingRetired: Bool) throws(DatabaseError) {
         try openPositions(in: directory, .write)?
             .run("DELETE FROM journals WHERE ? OR NOT is_done", [.integer(includingRetired ? 1 : 0)])
     }
 
-    static func progress(of journals: Set<JournalID>, in directory: String) throws(DatabaseError) -> [String: Int] {
+    static func lastFrameNumbers(of journals: Set<JournalID>, in directory: String) throws(DatabaseError) -> [String:
+        Int]
+    {
         var progress = Dictionary(uniqueKeysWithValues: journals.map { ($0.ulid.description, 0) })
         try openPositions(in: directory, .read)?.run("SELECT id, frames, is_done FROM journals") { row in
             let id = ULID(bytes: row.blob(0)).description
@@ -164,11 +166,11 @@ package final class HistoryWriter {
     /// Call this after `commit`, before other code changes the day's file.
     package func close(day: Int) { openDayFiles[day] = nil }
     /// Call this before other code writes to the day files.
-    package func closeDays() { openDayFiles = [:] }
+    package func closeDayFiles() { openDayFiles = [:] }
 
     // MARK: Frames
 
-    /// - Parameter number: The frame number from `Position.advance`.
+    /// - Parameter number: The frame number from `ReadPosition.advance`.
     /// - Parameter subject: Returns the subject of the message in an `accept` frame.
     package func applyFrame(
         _ frame: ScannedFrame, _ number: UInt64, of journal: JournalID, nodes: [String],
@@ -218,7 +220,7 @@ package final class HistoryWriter {
         guard day >= firstRetainedDay else { return nil }
         if let known = openDayFiles[day] { return known }
         guard !HistoryFile(day: day, hasMessages: false, in: directory).exists else { return nil }
-        let file = try DayFile("\(directory)/\(DayFile.name(of: day))", day: day, classifier)
+        let file = try DayFile("\(directory)/\(DayFile.fileName(of: day))", day: day, classifier)
         openDayFiles[day] = file
         return file
     }
@@ -243,12 +245,12 @@ package final class HistoryWriter {
                 domain: String(lowercasing: recipient[at...].dropFirst()).withoutInvisibles, sender: sender,
                 user: index < ownCount ? accept.user : "", size: accept.size, messageID: messageID, subject: subject,
                 changedAt: accept.id.ulid.time,
-                isReport: accept.originalMessageID != nil
+                isGeneratedDSN: accept.originalMessageID != nil
                     || accept.reversePath == nil && accept.clientAddress == "baton")
             erasures.redact(&row)
             day.add(row)
             // A message that was queued from a backup is already counted in the totals that were restored with it.
-            if !row.isReport, accept.clientAddress != AcceptRecord.restoreClientAddress {
+            if !row.isGeneratedDSN, accept.clientAddress != AcceptRecord.restoreClientAddress {
                 day.updateSums(classifier.key(of: row)) { $0.accepted += 1 }
             }
         }
@@ -257,13 +259,13 @@ package final class HistoryWriter {
     private func applyOutcome(_ result: Journal.RecipientResult, _ outcome: OutcomeRecord, in day: DayFile)
         throws(DatabaseError)
     {
-        try day.updateRow(outcome.message, result.recipient) { row in
+        try day.updateRow(outcome.message, result.recipientIndex) { row in
             guard !row.state.isFinal else { return false }
             let isFirstDeferral = !row.wasDeferred
             row.upstream = outcome.upstream.isEmpty ? row.upstream : outcome.upstream
             row.changedAt = max(outcome.time, row.acceptedAt)
             row.code = Int(result.code)
-            row.tries = max(row.tries, result.tries)
+            row.tries = max(row.tries, result.attemptCount)
             // An erased recipient gets no reply text, because replies quote the address.
             let text = row.isErased ? [] : result.reply.prefix(300)
             row.reply = String(unsafeUninitializedCapacity: result.enhanced.utf8.count + 1 + text.count) { reply in
@@ -289,10 +291,10 @@ package final class HistoryWriter {
     private func applyResend(_ command: CommandRecord, _ upstream: String, in day: DayFile) throws(DatabaseError) {
         var note = MailNote(.resent, at: command.time)
         (note.upstream, note.serial) = (upstream, command.time.milliseconds)
-        for recipient in command.recipients {
+        for recipient in command.recipientIndices {
             guard let row = try day.row(command.message, recipient), !row.isErased else { continue }
             note.text = row.queueID ?? ""
-            try day.add(note, on: row.noteSubject)
+            try day.add(note, on: row.recipientKey)
             try day.updateRow(command.message, recipient) { row in
                 guard row.state == .delivered, row.upstream == upstream else { return false }
                 (row.state, row.code, row.reply) = (.waiting, 0, "")
@@ -307,12 +309,12 @@ package final class HistoryWriter {
         note.text = command.reason
         for recipient in try recipients(of: command, in: day) {
             guard let row = try day.row(command.message, recipient), !row.isErased else { continue }
-            try day.add(note, on: row.noteSubject)
+            try day.add(note, on: row.recipientKey)
         }
     }
 
     private func recipients(of command: CommandRecord, in day: DayFile) throws(DatabaseError) -> [UInt32] {
-        guard command.recipients.isEmpty else { return command.recipients }
+        guard command.recipientIndices.isEmpty else { return command.recipientIndices }
         var count: UInt32 = 0
         while try day.row(command.message, count) != nil { count += 1 }
         return Array(0..<count)
@@ -330,7 +332,7 @@ package final class HistoryWriter {
                 row.state = state == .waiting && row.wasDeferred ? .deferred : state
                 row.changedAt = max(command.time, row.acceptedAt)
                 if state != .waiting {
-                    row.setOperatorComment(by: command.by, reason: command.reason)
+                    row.setOperatorComment(by: command.issuedBy, reason: command.reason)
                 }
                 row.reply = erasures.redacted(row.reply, at: row.acceptedAt)
                 if state == .cancelled { addToTotals(row, isFirstDeferral: false, in: day) }
@@ -342,7 +344,7 @@ package final class HistoryWriter {
     // MARK: Counting
 
     private func addToTotals(_ row: MailRow, isFirstDeferral: Bool, in day: DayFile) {
-        guard !row.isReport else { return }
+        guard !row.isGeneratedDSN else { return }
         var key = classifier.key(of: row)
         key.upstream = row.upstream
         if row.state != .delivered, row.state != .cancelled, row.state != .suppressed { key.cause = cause(row) }
@@ -363,7 +365,7 @@ package final class HistoryWriter {
 
     /// Reverses the count of a cancellation when the message is restored.
     private func subtractCancellation(_ row: MailRow, in day: DayFile) {
-        guard !row.isReport else { return }
+        guard !row.isGeneratedDSN else { return }
         var key = classifier.key(of: row)
         key.upstream = row.upstream
         day.updateSums(key) { $0.cancelled -= 1 }
@@ -377,7 +379,7 @@ package final class HistoryWriter {
     // MARK: Notes and copies
 
     /// Stores notes durably, except those that concern expired days or erased recipients.
-    package func store(_ notes: [MailNote.WithSubject]) throws(DatabaseError) {
+    package func store(_ notes: [MailNote.WithRecipientKey]) throws(DatabaseError) {
         let kept = notes.compactMap { subject, note in erasures.redacted(note, on: subject).map { (subject, $0) } }
         for (day, notes) in Dictionary(grouping: kept, by: { RowKey.day(of: $0.0.message.ulid.time) }) {
             try write(to: day) { file throws(DatabaseError) in try file.store(notes) }
@@ -415,7 +417,7 @@ package final class HistoryWriter {
         if !withSubject { row.subject = "" }
         erasures.redact(&row)
         for note in (copy.notes ?? []) + (copy.newerNotes ?? []) where !row.isErased || note.kind == .tag {
-            let subject = note.kind == .tag ? MailNote.Subject(row.id, "") : row.noteSubject
+            let subject = note.kind == .tag ? MailNote.RecipientKey(row.id, "") : row.recipientKey
             if let note = erasures.redacted(note, on: subject) { try file.add(note, on: subject) }
         }
         try file.merge(

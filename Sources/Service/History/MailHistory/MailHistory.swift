@@ -147,8 +147,8 @@ package final class MailHistory: Sendable {
     }
 
     /// How complete this node's copy of each segment in the period is. Keys are the day number, a dot and the journal id.
-    package func positions(since: WallTime, until: WallTime) throws(DatabaseError) -> [String: Position] {
-        var positions: [String: Position] = [:]
+    package func segmentPositions(since: WallTime, until: WallTime) throws(DatabaseError) -> [String: SegmentPosition] {
+        var positions: [String: SegmentPosition] = [:]
         for day in try days(from: since, to: until) {
             for (journal, position) in try segmentPositions(of: day) { positions["\(day).\(journal)"] = position }
         }

@@ -15,14 +15,14 @@ package struct MailNote: Codable, Hashable, Sendable {
         case uncertain
         /// Stored once for the whole message, under the empty address.
         case tag
-        /// `text` lists the features that the recipient's message uses: `openCount`, `clicks`, `list`, `tags`.
+        /// `text` lists the features that the recipient's message uses: `opens`, `clicks`, `list`, `tags`.
         case tracked
 
-        package var isReport: Bool { [.delivered, .deferred, .bounced, .complained].contains(self) }
+        package var isUpstreamReport: Bool { [.delivered, .deferred, .bounced, .complained].contains(self) }
     }
 
     /// The recipient that a note is about.
-    package struct Subject: Hashable, Sendable {
+    package struct RecipientKey: Hashable, Sendable {
         package let message: MessageID
         package let address: String
 
@@ -34,7 +34,7 @@ package struct MailNote: Codable, Hashable, Sendable {
         fileprivate init(_ row: MailRow) { (message, address) = (row.id, row.address.lowercased()) }
     }
 
-    package typealias WithSubject = (subject: Subject, note: MailNote)
+    package typealias WithRecipientKey = (subject: RecipientKey, note: MailNote)
 
     package var kind: Kind
     /// Distinguishes notes that have the same recipient, kind and upstream.
@@ -65,7 +65,7 @@ package struct MailNote: Codable, Hashable, Sendable {
     package var reply: String { (code == 0 ? "" : text.isEmpty ? "\(code)" : "\(code) ") + text }
 
     /// `text`, with a clicked link reduced to its origin, because the path or query can be a secret, as in `/reset/TOKEN`.
-    package var publicText: String {
+    package var textWithoutLinkPath: String {
         guard kind == .clicked, let (scheme, rest) = text.split(atFirst: ":") else { return text }
         return "\(scheme)://\(rest.dropFirst(2).prefix { $0 != "/" && $0 != "?" })"
     }
@@ -81,18 +81,18 @@ extension MailRow {
     package func notes(_ kind: MailNote.Kind) -> [MailNote] { notes.filter { $0.kind == kind } }
 
     /// The report of this kind from the upstream that last accepted the message.
-    func report(_ kind: MailNote.Kind) -> MailNote? {
+    func upstreamReport(_ kind: MailNote.Kind) -> MailNote? {
         state == .delivered ? notes(kind).first { $0.upstream == upstream && !$0.isSuperseded } : nil
     }
 
-    package var lateBounce: MailNote? { report(.bounced) }
+    package var lateBounce: MailNote? { upstreamReport(.bounced) }
     /// The upstream's delivery report, unless a bounce was reported too: a mailbox provider can accept mail and bounce it later.
-    package var confirmation: MailNote? { lateBounce == nil ? report(.delivered) : nil }
+    package var deliveryConfirmation: MailNote? { lateBounce == nil ? upstreamReport(.delivered) : nil }
     /// The number of opens. A click counts as one open if none was recorded, since the reader may load no images.
     package var openCount: Int { max(notes(.opened).count, min(1, notes(.clicked).count)) }
 
     var isTagged: Bool { notes(.tracked).contains { $0.text.contains(bytes: "tags") } }
-    var noteSubject: MailNote.Subject { MailNote.Subject(self) }
+    var recipientKey: MailNote.RecipientKey { MailNote.RecipientKey(self) }
 }
 
 extension MailNote {
@@ -113,7 +113,7 @@ extension MailNote {
         "EXISTS (SELECT 1 FROM notes WHERE \(rowJoinSQL) AND \(condition))"
     }
 
-    var values: [Database.Value] {
+    var columnValues: [Database.Value] {
         [
             .text(kind.rawValue), .integer(serial), .text(upstream), .integer(happened), .integer(heard),
             .integer(Int64(code)), .text(text), .text(host), .text(source), .text(node), .integer(isSuperseded ? 1 : 0),
@@ -134,7 +134,7 @@ extension Database {
     func hasNotes() throws(DatabaseError) -> Bool { try has(table: "notes") }
 
     /// Oldest first.
-    func notes(on subject: MailNote.Subject) throws(DatabaseError) -> [MailNote] {
+    func notes(on subject: MailNote.RecipientKey) throws(DatabaseError) -> [MailNote] {
         var notes: [MailNote] = []
         try run(
             "SELECT \(MailNote.columns) FROM notes WHERE message = ? AND address = ?",
@@ -149,12 +149,12 @@ extension Database {
         guard !rows.isEmpty, try hasNotes() else { return }
         var (message, tags) = (MessageID(.zero), [MailNote]())
         for index in rows.indices {
-            rows[index].notes = try notes(on: rows[index].noteSubject)
+            rows[index].notes = try notes(on: rows[index].recipientKey)
             guard rows[index].isTagged, !forCopy || rows[index].id != message else { continue }
             if rows[index].id != message {
                 message = rows[index].id
                 var room = forCopy ? Int.max : 1000
-                tags = try notes(on: MailNote.Subject(message, "")).filter { tag in
+                tags = try notes(on: MailNote.RecipientKey(message, "")).filter { tag in
                     room -= max(50, tag.text.utf8.count)
                     return room >= 0
                 }
@@ -166,12 +166,14 @@ extension Database {
 
 extension MailHistory {
     /// The notes on each recipient, whether or not this node has its row.
-    package func notes(on subjects: [MailNote.Subject]) throws(DatabaseError) -> [MailNote.Subject: [MailNote]] {
-        var found: [MailNote.Subject: [MailNote]] = [:]
+    package func notes(on subjects: [MailNote.RecipientKey]) throws(DatabaseError) -> [MailNote.RecipientKey:
+        [MailNote]]
+    {
+        var found: [MailNote.RecipientKey: [MailNote]] = [:]
         for (day, subjects) in Dictionary(grouping: subjects, by: { RowKey.day(of: $0.message.ulid.time) }) {
             let notes = try fileLock.withLock { _ throws(DatabaseError) -> [[MailNote]]? in
                 guard let file = file(of: day) else { return nil }
-                return try unlessDamaged(file) { () throws(DatabaseError) in
+                return try runRecordingDamage(file) { () throws(DatabaseError) in
                     try noteReader.notes(on: subjects, in: file)
                 }
             }
@@ -181,13 +183,13 @@ extension MailHistory {
     }
 
     /// The notes on all recipients of a message.
-    package func notes(on message: MessageID) throws(DatabaseError) -> [MailNote.WithSubject] {
-        var found: [MailNote.WithSubject] = []
+    package func notes(on message: MessageID) throws(DatabaseError) -> [MailNote.WithRecipientKey] {
+        var found: [MailNote.WithRecipientKey] = []
         try read(RowKey.day(of: message.ulid.time)) { _, database throws(DatabaseError) in
             guard try database.hasNotes() else { return }
             try database.run(
                 "SELECT \(MailNote.columns), address FROM notes WHERE message = ?", [.blob(message.ulid.bytes)]
-            ) { if let note = MailNote($0) { found.append((MailNote.Subject(message, $0.text(11)), note)) } }
+            ) { if let note = MailNote($0) { found.append((MailNote.RecipientKey(message, $0.text(11)), note)) } }
         }
         return found.compactMap { subject, note in erasures.redacted(note, on: subject).map { (subject, $0) } }
     }
@@ -195,7 +197,7 @@ extension MailHistory {
 
 extension Erasures {
     /// Nil if the recipient was erased.
-    func redacted(_ original: MailNote, on subject: MailNote.Subject) -> MailNote? {
+    func redacted(_ original: MailNote, on subject: MailNote.RecipientKey) -> MailNote? {
         let time = subject.message.ulid.time
         guard !Erasures.hasErasureMarker(redacted(address: Array(subject.address.utf8), at: time)) else { return nil }
         var note = original

@@ -8,7 +8,7 @@ package struct MailQuery: Hashable, Sendable {
     /// The sender, in the same forms as `to`.
     package var from: String?
     /// Any part of the recipient or the sender, which may span the `@`.
-    package var addressPart: String?
+    package var addressSubstring: String?
     /// Words of the subject.
     package var subject: String?
     /// The complete Message-ID.
@@ -115,7 +115,7 @@ struct DaySearch {
                 values += patterns.map(Database.Value.text)
             }
         }
-        if let part = query.addressPart?.lowercased() {
+        if let part = query.addressSubstring?.lowercased() {
             let names = "(SELECT key FROM names WHERE text LIKE ? ESCAPE '\\')"
             let halves = part.split(atLast: "@")
             add(
@@ -135,13 +135,15 @@ struct DaySearch {
         if let messageID = query.messageID {
             let whole = messageID.hasPrefix(bytes: "<") ? messageID : "<\(messageID)>"
             add(
-                "key IN (\(try IndexedHashes.rowKeysSQL(of: whole, .messageID, in: database))) AND message_id = ?",
+                "key IN (\(try PartitionedHashGenerator.rowKeysSQL(of: whole, .messageID, in: database))) AND message_id = ?",
                 .text(whole))
         }
         if let id = query.queueID.map(MailRow.withoutBrackets) {
-            if try database.hasQueueHashes() {
+            if try database.hasQueueIDHashes() {
                 let unindexed = "SELECT key FROM mail WHERE state = 1 AND queue_hash IS NULL"
-                add("key IN (\(try IndexedHashes.rowKeysSQL(of: id, .queueID, in: database)) UNION ALL \(unindexed))")
+                add(
+                    "key IN (\(try PartitionedHashGenerator.rowKeysSQL(of: id, .queueID, in: database)) UNION ALL \(unindexed))"
+                )
             }
             add("(instr(reply, ?) OR instr(message_id, ?))", .text(id), .text(id))
         }
@@ -155,7 +157,7 @@ struct DaySearch {
             add("(SELECT is_tagged FROM noted WHERE row = key) AND " + MailNote.hasTagSQL("= ?"), .text(tag))
         }
         if query.state != nil || query.reply != nil {
-            let result = resultCondition(query, hasNotes: hasNotes)
+            let result = stateAndReplyCondition(query, hasNotes: hasNotes)
             conditions.append(result.sql)
             values += result.values
         }
@@ -168,7 +170,9 @@ struct DaySearch {
         if let ids = query.ids {
             add("id BETWEEN ? AND ?", .blob(ids.lowerBound.bytes), .blob(ids.upperBound.bytes))
             let keys = query.recipientIndices.flatMap { recipient in
-                (0..<RowKey.collisionSlots).map { RowKey(MessageID(ids.lowerBound), recipient, place: $0).value }
+                (0..<RowKey.maximumCollisionProbes).map {
+                    RowKey(MessageID(ids.lowerBound), recipient, place: $0).value
+                }
             }
             if keys.isEmpty {
                 addTimeConditions(from: ids.lowerBound.time, to: ids.upperBound.time, add)
@@ -181,7 +185,7 @@ struct DaySearch {
     }
 
     /// The SQL condition on state and reply. A bounce reported after delivery overrides both.
-    private func resultCondition(_ query: MailQuery, hasNotes: Bool) -> (sql: String, values: [Database.Value]) {
+    private func stateAndReplyCondition(_ query: MailQuery, hasNotes: Bool) -> (sql: String, values: [Database.Value]) {
         let values = query.reply.map { [Database.Value.text(likePattern($0))] } ?? []
         let matches = "LIKE ? ESCAPE '\\'"
         // `state <> 1` is the condition of the partial index `by_failure`, which SQLite uses only if it is repeated.

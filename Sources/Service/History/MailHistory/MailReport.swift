@@ -6,7 +6,7 @@ package struct ReportQuery: Hashable, Sendable {
         case provider, upstream, domain, sender, user, node, month, day, hour, minute, cause, tag
 
         /// Totals are stored by the hour, without domains, senders and tags, so these groupings count the messages' rows.
-        package var needsRows: Bool { [.domain, .sender, .minute, .tag].contains(self) }
+        package var needsRowScan: Bool { [.domain, .sender, .minute, .tag].contains(self) }
 
         /// The milliseconds to which a report's period is rounded.
         package var resolutionMilliseconds: Int64 { self == .minute ? 60_000 : 3_600_000 }
@@ -51,10 +51,10 @@ package struct ReportQuery: Hashable, Sendable {
     /// The upstreams that report deliveries.
     package var reportingUpstreams: Set<String> = []
     /// Whether intervals without mail get a row, too.
-    package var fillsGaps = false
+    package var includesEmptyIntervals = false
     /// The nodes that are queried. Each journal is counted by only one of them: the journal's first replica that is in this list.
     package var nodes: [String] = []
-    /// Overrides the counting node of a segment (keyed as in `MailHistory.positions`) when another replica has read further.
+    /// Overrides the counting node of a segment (keyed as in `MailHistory.segmentPositions`) when another replica has read further.
     package var countingNodeBySegment: [String: String] = [:]
 
     package init(since: WallTime, until: WallTime) {
@@ -63,7 +63,7 @@ package struct ReportQuery: Hashable, Sendable {
     }
 
     package var usesTags: Bool { by == .tag || tag != nil }
-    package var needsRows: Bool { by.needsRows || usesTags }
+    package var needsRowScan: Bool { by.needsRowScan || usesTags }
 
     /// The keys of all intervals in the period; empty unless it is grouped by time.
     package var intervalKeys: Set<String> {
@@ -97,28 +97,30 @@ package struct ReportQuery: Hashable, Sendable {
 /// A report's totals by the requested grouping, and its rejections and deferrals by cause.
 package struct ReportSums: Hashable, Sendable {
     package struct Clicks: Hashable, Sendable {
-        package var recipients: Int
-        package var requests: Int
+        package var recipientCount: Int
+        package var clickCount: Int
 
-        package init(recipients: Int, requests: Int) { (self.recipients, self.requests) = (recipients, requests) }
+        package init(recipientCount: Int, clickCount: Int) {
+            (self.recipientCount, self.clickCount) = (recipientCount, clickCount)
+        }
     }
 
     /// How many links one day or one node contributes to a report.
     package static let maximumLinks = 200
 
-    package var groups: [String: Sums] = [:]
-    package var causes: [String: Sums] = [:]
+    package var groups: [String: OutcomeSums] = [:]
+    package var causes: [String: OutcomeSums] = [:]
     package var links: [String: Clicks] = [:]
     /// Set if the groups do not add up to the total, because a message can have several tags.
-    package var total: Sums?
+    package var total: OutcomeSums?
 
     package init() {}
 
     package mutating func add(_ other: ReportSums) {
-        for (name, sums) in other.groups { groups[name, default: Sums()].add(sums) }
-        for (name, sums) in other.causes { causes[name, default: Sums()].add(sums) }
+        for (name, sums) in other.groups { groups[name, default: OutcomeSums()].add(sums) }
+        for (name, sums) in other.causes { causes[name, default: OutcomeSums()].add(sums) }
         links.merge(other.links) {
-            Clicks(recipients: $0.recipients &+ $1.recipients, requests: $0.requests &+ $1.requests)
+            Clicks(recipientCount: $0.recipientCount &+ $1.recipientCount, clickCount: $0.clickCount &+ $1.clickCount)
         }
         if total == nil { total = other.total } else if let added = other.total { total?.add(added) }
     }

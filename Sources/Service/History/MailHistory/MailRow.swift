@@ -58,7 +58,7 @@ package struct MailRow: Hashable, Sendable {
     /// Whether the recipient reported the message as spam.
     package var isComplaint = false
     /// Whether this is a bounce or delay warning that Baton generated. Totals exclude these.
-    package var isReport = false
+    package var isGeneratedDSN = false
     /// The recipient's notes, oldest first. The fields above come only from the journal, so `state` ignores late bounces.
     package var notes: [MailNote] = []
 
@@ -86,7 +86,7 @@ package struct MailRow: Hashable, Sendable {
 /// A key has 27 bits for the millisecond of the day, 20 random bits from the message id and 16 for the recipient's index. If two
 /// messages have the same first 47 bits, the later one gets the next free key.
 struct RowKey: Hashable {
-    static let collisionSlots = 8
+    static let maximumCollisionProbes = 8
     private static let randomBitCount: Int64 = 20
     private static let recipientBits: Int64 = 16
     static let millisecondsPerDay: Int64 = 86_400_000

@@ -75,14 +75,14 @@ package struct NoteCounts: Codable, Hashable, Sendable {
 }
 
 /// What one row's notes add to the totals of one upstream and cause.
-struct Contribution {
+struct NoteContribution {
     var upstream: String
     var cause = ""
     var counts = NoteCounts()
     /// The reply that has this cause. It is not encoded.
     var exampleReply = ""
 
-    static func encode(_ all: [Contribution]) -> [UInt8] {
+    static func encode(_ all: [NoteContribution]) -> [UInt8] {
         var writer = ByteWriter()
         for one in all {
             writer.writeString(one.upstream)
@@ -92,23 +92,23 @@ struct Contribution {
         return writer.bytes
     }
 
-    static func decode(_ bytes: [UInt8]) -> [Contribution] {
-        var (reader, all) = (ByteReader(bytes), [Contribution]())
+    static func decode(_ bytes: [UInt8]) -> [NoteContribution] {
+        var (reader, all) = (ByteReader(bytes), [NoteContribution]())
         while let upstream = try? reader.readText(), let cause = try? reader.readText(),
             let counts = try? reader.readBytes()
         {
-            all.append(Contribution(upstream: upstream, cause: cause, counts: NoteCounts(encoded: counts)))
+            all.append(NoteContribution(upstream: upstream, cause: cause, counts: NoteCounts(encoded: counts)))
         }
         return all
     }
 }
 
 extension MailRow {
-    func contributions(_ classifier: RowClassifier) -> [Contribution] {
-        guard !isReport else { return [] }
-        var all = [Contribution(upstream: upstream, counts: engagement)]
+    func noteContributions(_ classifier: RowClassifier) -> [NoteContribution] {
+        guard !isGeneratedDSN else { return [] }
+        var all = [NoteContribution(upstream: upstream, counts: engagement)]
         func count(_ counter: NoteCounts.Counter, _ note: MailNote, hasCause: Bool) {
-            var one = Contribution(upstream: note.upstream)
+            var one = NoteContribution(upstream: note.upstream)
             if hasCause {
                 (one.cause, one.exampleReply) = (classifier.cause(note.code, note.text, at: domain), note.reply)
             }
@@ -117,7 +117,9 @@ extension MailRow {
         }
         all[0].counts[.notes] = notes.count
         all[0].counts[.uncertain] = notes(.uncertain).count
-        if let confirmation { all[0].counts.recordConfirmation(after: confirmation.receivedAt - changedAt) }
+        if let deliveryConfirmation {
+            all[0].counts.recordConfirmation(after: deliveryConfirmation.receivedAt - changedAt)
+        }
         if !wasDeferred, let deferral = notes(.deferred).first { count(.deferred, deferral, hasCause: true) }
         if let lateBounce {
             all[0].counts[.undoneByBounce] = 1
@@ -154,7 +156,7 @@ extension MailRow {
     }
 }
 
-extension Sums {
+extension OutcomeSums {
     /// The correction that these counts make to the totals from the journals.
     init(_ counts: NoteCounts) {
         self.init()

@@ -26,36 +26,36 @@ struct NoteWriter {
     private let database: Database
     private let classifier: RowClassifier
     /// The highest message id that has a note. Newer messages need no lookup.
-    private var highestNotedID = ULID.zero
-    private var changedSubjects: Set<MailNote.Subject> = []
+    private var highestMessageIDWithNote = ULID.zero
+    private var recipientsWithNewNotes: Set<MailNote.RecipientKey> = []
     /// Set to false while storing rows that the totals may already include.
     var updatesTotals = true
 
     init(_ database: Database, _ classifier: RowClassifier) throws(DatabaseError) {
         (self.database, self.classifier) = (database, classifier)
-        try database.run("SELECT max(message) FROM notes") { highestNotedID = ULID(bytes: $0.blob(0)) }
+        try database.run("SELECT max(message) FROM notes") { highestMessageIDWithNote = ULID(bytes: $0.blob(0)) }
     }
 
-    mutating func add(_ note: MailNote, on subject: MailNote.Subject) throws(DatabaseError) {
+    mutating func add(_ note: MailNote, on subject: MailNote.RecipientKey) throws(DatabaseError) {
         // A note from an older release's event lacks some details. Fill them in when that release's feedback file is imported.
         try database.run(
             """
             INSERT INTO notes VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)
             ON CONFLICT DO UPDATE SET happened = ?6, host = ?10, source = ?11, node = ?12 WHERE node = '' AND ?12 <> ''
-            """, [.blob(subject.message.ulid.bytes), .text(subject.address)] + note.values)
-        if database.changedRowCount > 0 { changedSubjects.insert(subject) }
-        highestNotedID = max(highestNotedID, subject.message.ulid)
+            """, [.blob(subject.message.ulid.bytes), .text(subject.address)] + note.columnValues)
+        if database.changedRowCount > 0 { recipientsWithNewNotes.insert(subject) }
+        highestMessageIDWithNote = max(highestMessageIDWithNote, subject.message.ulid)
     }
 
     /// Updates the note totals for recipients with new notes and for `written`, whose rows must be in the file already.
     mutating func updateTotals(_ written: [RowWriter.Entry]) throws(DatabaseError) {
-        if highestNotedID != .zero {
-            for entry in written where entry.row.id.ulid <= highestNotedID {
-                changedSubjects.insert(entry.row.noteSubject)
+        if highestMessageIDWithNote != .zero {
+            for entry in written where entry.row.id.ulid <= highestMessageIDWithNote {
+                recipientsWithNewNotes.insert(entry.row.recipientKey)
             }
         }
         var totals: [Int64: [SumKey: (counts: NoteCounts, example: String)]] = [:]
-        func count(_ contributions: [Contribution], of row: MailRow, in journal: Int64, times factor: Int) {
+        func count(_ contributions: [NoteContribution], of row: MailRow, in journal: Int64, times factor: Int) {
             for one in contributions where updatesTotals {
                 var key = classifier.key(of: row)
                 (key.upstream, key.cause) = (one.upstream, one.cause)
@@ -63,14 +63,14 @@ struct NoteWriter {
                 if !one.exampleReply.isEmpty { totals[journal]?[key]?.example = one.exampleReply }
             }
         }
-        for subject in changedSubjects {
+        for subject in recipientsWithNewNotes {
             let notes = try database.notes(on: subject)
             for (key, journal, var row) in notes.isEmpty ? [] : try database.rows(of: subject) {
                 row.notes = notes
                 try database.run("SELECT contributions, segment FROM noted WHERE row = ?", [.integer(key)]) {
-                    count(Contribution.decode($0.blob(0)), of: row, in: $0.integer(1), times: -1)
+                    count(NoteContribution.decode($0.blob(0)), of: row, in: $0.integer(1), times: -1)
                 }
-                let contributions = row.contributions(classifier)
+                let contributions = row.noteContributions(classifier)
                 count(contributions, of: row, in: journal, times: 1)
                 if notes.contains(where: { $0.kind == .uncertain }) {
                     try database.run("REPLACE INTO uncertain VALUES (?)", [.integer(key)])
@@ -78,11 +78,11 @@ struct NoteWriter {
                 let flags = [row.lateBounce != nil, !row.notes(.clicked).isEmpty, row.isTagged]
                 try database.run(
                     "REPLACE INTO noted VALUES (?, ?, ?, ?, ?, ?)",
-                    [.integer(key), .integer(journal), .blob(Contribution.encode(contributions))]
+                    [.integer(key), .integer(journal), .blob(NoteContribution.encode(contributions))]
                         + flags.map { .integer($0 ? 1 : 0) })
             }
         }
-        changedSubjects = []
+        recipientsWithNewNotes = []
         for (journal, lines) in totals {
             for (key, line) in lines { try database.add(line.counts, example: line.example, key, journal: journal) }
         }
@@ -91,7 +91,7 @@ struct NoteWriter {
 
 extension Database {
     /// The rows of one address in one message. It uses the recipient index, because a message can have 50,000 rows.
-    func rows(of subject: MailNote.Subject) throws(DatabaseError) -> [(key: Int64, journal: Int64, row: MailRow)] {
+    func rows(of subject: MailNote.RecipientKey) throws(DatabaseError) -> [(key: Int64, journal: Int64, row: MailRow)] {
         let (local, domain) = subject.address.split(atLast: "@") ?? (subject.address, "")
         let first = RowKey.lowestKey(at: subject.message.ulid.time)
         var (rows, places) = ([MailRow](), [(key: Int64, journal: Int64)]())
@@ -114,15 +114,15 @@ extension Database {
 
     /// Adds to a segment's totals of notes.
     func add(_ added: NoteCounts, example: String, _ key: SumKey, journal: Int64) throws(DatabaseError) {
-        let place = key.values(in: journal)
+        let place = key.conditionValues(in: journal)
         var (counts, example) = (added, example)
-        try run("DELETE FROM note_sums WHERE \(SumKey.condition) RETURNING counts, example", place) {
+        try run("DELETE FROM note_sums WHERE \(SumKey.matchConditionSQL) RETURNING counts, example", place) {
             counts.add(NoteCounts(encoded: $0.blob(0)))
             if example.isEmpty { example = $0.text(1) }
         }
         guard !counts.isEmpty else { return }
         try run(
             "INSERT INTO note_sums VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?)",
-            place + [.integer(Int64(counts[.notes])), .blob(counts.encoded), .optional(example)])
+            place + [.integer(Int64(counts[.notes])), .blob(counts.encoded), .textOrNull(example)])
     }
 }

@@ -57,20 +57,22 @@ extension MailHistory {
     ///
     /// - Parameter includingRetired: Whether to reread retired journals too. Older releases keep no subjects in their trace
     /// files, so another node's copy of the history is the better source.
-    package func quarantine(now: WallTime, includingRetired: Bool, moved: (String) -> Void) throws(DatabaseError) {
-        // Handle the positions database first, because `rewind` needs it.
+    package func quarantineDamagedFiles(now: WallTime, includingRetired: Bool, moved: (String) -> Void)
+        throws(DatabaseError)
+    {
+        // Handle the positions database first, because `resetReadPositions` needs it.
         let names = damagedFileNames.withLock { $0 }.sorted { $0 == HistoryWriter.fileName && $1 != $0 }
         for name in names {
             let path = "\(directory)/\(name)"
             if name == HistoryWriter.fileName {
                 // The positions need no quarantine, because reading the journals again rebuilds them.
-                try changeFiles { () throws(DatabaseError) in try HistoryFile.remove(path) }
+                try withExclusiveFileAccess { () throws(DatabaseError) in try HistoryFile.remove(path) }
             } else {
-                try HistoryWriter.rewind(in: directory, includingRetired: includingRetired)
+                try HistoryWriter.resetReadPositions(in: directory, includingRetired: includingRetired)
                 let isKept =
                     try quarantinedFiles.count { $0.originalName == name && !$0.isReplaced }
                     < MailHistory.maximumQuarantinedCopies
-                try changeFiles { () throws(DatabaseError) in
+                try withExclusiveFileAccess { () throws(DatabaseError) in
                     if isKept { try move(name, to: "damaged-\(now.milliseconds)-\(name)") }
                     try HistoryFile.remove(path)
                 }
@@ -86,7 +88,7 @@ extension MailHistory {
 
     /// Truncates the quarantined files, because erasure cannot edit a damaged file. The empty files keep the damage on record.
     /// - Returns: The names of the files that had content.
-    package func emptyQuarantine() throws(DatabaseError) -> [String] {
+    package func truncateQuarantinedFiles() throws(DatabaseError) -> [String] {
         var emptied: [String] = []
         for file in try quarantinedFiles {
             let path = "\(directory)/\(file.name)"

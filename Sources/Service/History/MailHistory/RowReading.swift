@@ -23,12 +23,13 @@ extension MailRow {
         tries = UInt32(truncatingIfNeeded: row.integer(13))
         wasDeferred = row.integer(14) == 1
         isComplaint = row.integer(15) == 1
-        isReport = row.integer(16) == 1
+        isGeneratedDSN = row.integer(16) == 1
     }
 }
 
 extension SumKey {
-    static let condition = "journal = ? AND hour = ? AND provider = ? AND upstream = ? AND user = ? AND cause = ?"
+    static let matchConditionSQL =
+        "journal = ? AND hour = ? AND provider = ? AND upstream = ? AND user = ? AND cause = ?"
 
     /// Reads the first five columns.
     init(_ row: Database.Row) {
@@ -37,12 +38,12 @@ extension SumKey {
             cause: row.text(4))
     }
 
-    func values(in journal: Int64) -> [Database.Value] {
+    func conditionValues(in journal: Int64) -> [Database.Value] {
         [.integer(journal), .integer(Int64(hour)), .text(provider), .text(upstream), .text(user), .text(cause)]
     }
 }
 
-extension Sums {
+extension OutcomeSums {
     static let columns = "accepted, delivered, deferred, bounced, suppressed, cancelled, delays, example"
 
     /// - Parameter first: The index of the column `accepted`.
@@ -75,14 +76,16 @@ extension Database {
     }
 
     /// Adds to a segment's totals.
-    func add(_ added: Sums, _ key: SumKey, journal: Int64) throws(DatabaseError) {
-        let place = key.values(in: journal)
-        var sums = Sums()
-        try run("SELECT \(Sums.columns) FROM sums WHERE \(SumKey.condition)", place) { sums = Sums($0, from: 0) }
+    func add(_ added: OutcomeSums, _ key: SumKey, journal: Int64) throws(DatabaseError) {
+        let place = key.conditionValues(in: journal)
+        var sums = OutcomeSums()
+        try run("SELECT \(OutcomeSums.columns) FROM sums WHERE \(SumKey.matchConditionSQL)", place) {
+            sums = OutcomeSums($0, from: 0)
+        }
         sums.add(added)
         let counts = [sums.accepted, sums.delivered, sums.deferred, sums.bounced, sums.suppressed, sums.cancelled]
         try run(
             "INSERT OR REPLACE INTO sums VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)",
-            place + counts.map { .integer(Int64($0)) } + [.blob(sums.delays.encoded), .optional(sums.exampleReply)])
+            place + counts.map { .integer(Int64($0)) } + [.blob(sums.delays.encoded), .textOrNull(sums.exampleReply)])
     }
 }

@@ -6,14 +6,14 @@ struct RowWriter {
     final class Entry {
         var row: MailRow
         /// The key of the journal that last changed the row.
-        var journal: Int64 = 0
+        var journalKey: Int64 = 0
         /// Whether the row has yet to be inserted into the file.
-        var isNew: Bool
+        var needsInsert: Bool
         var isChanged = false
 
-        init(_ row: MailRow, isNew: Bool) {
+        init(_ row: MailRow, needsInsert: Bool) {
             self.row = row
-            self.isNew = isNew
+            self.needsInsert = needsInsert
         }
     }
 
@@ -31,8 +31,8 @@ struct RowWriter {
     private let insertBatch: Database.Statement
     private let update: Database.Statement
     private let insertName: Database.Statement
-    private var messageHashes: IndexedHashes
-    private var queueHashes: IndexedHashes
+    private var messageIDHashes: PartitionedHashGenerator
+    private var queueIDHashes: PartitionedHashGenerator
     /// Cache of the table `nameKeyCache`: a text that many rows share is stored once, and the rows have its key.
     private var nameKeyCache: [String: Int64] = [:]
 
@@ -47,8 +47,8 @@ struct RowWriter {
             WHERE key = ?1 AND id = ?2
             """)
         insertName = try database.statement("INSERT OR IGNORE INTO names (text) VALUES (?)")
-        messageHashes = try IndexedHashes(.messageID, in: database)
-        queueHashes = try IndexedHashes(.queueID, in: database)
+        messageIDHashes = try PartitionedHashGenerator(.messageID, in: database)
+        queueIDHashes = try PartitionedHashGenerator(.queueID, in: database)
     }
 
     private static func insertSQL(rows: Int) -> String {
@@ -64,7 +64,7 @@ struct RowWriter {
         for entry in entries {
             if entry.row.isErased, entry.row.state.isFinal {
                 try delete(entry.row)
-            } else if entry.isNew {
+            } else if entry.needsInsert {
                 batch.append(entry)
             } else {
                 try write(entry, with: update)
@@ -94,14 +94,14 @@ struct RowWriter {
     }
 
     private func containsRow(_ id: MessageID, at key: Int64) throws(DatabaseError) -> Bool {
-        try database.integer(
+        try database.queryInteger(
             "SELECT count(*) FROM mail WHERE key = ? AND id = ?", [.integer(key), .blob(id.ulid.bytes)]) > 0
     }
 
     /// Writes one row, trying its possible keys in turn, since another message may occupy the first.
     private mutating func write(_ entry: Entry, with statement: Database.Statement) throws(DatabaseError) {
         try bind(entry, to: statement, after: 0)
-        for place in 0..<RowKey.collisionSlots {
+        for place in 0..<RowKey.maximumCollisionProbes {
             let key = RowKey(entry.row.id, entry.row.recipientIndex, place: place).value
             statement.bind(1, .integer(key))
             try database.run(statement)
@@ -110,13 +110,13 @@ struct RowWriter {
     }
 
     private func indexSubject(of entry: Entry, at key: Int64) throws(DatabaseError) {
-        guard entry.isNew, !entry.row.subject.isEmpty else { return }
+        guard entry.needsInsert, !entry.row.subject.isEmpty else { return }
         try database.run(
             "INSERT INTO subjects (rowid, subject) VALUES (?, ?)", [.integer(key), .text(entry.row.subject)])
     }
 
     private func delete(_ row: MailRow) throws(DatabaseError) {
-        for place in 0..<RowKey.collisionSlots {
+        for place in 0..<RowKey.maximumCollisionProbes {
             try database.run(
                 "DELETE FROM mail WHERE key = ? AND id = ?",
                 [.integer(RowKey(row.id, row.recipientIndex, place: place).value), .blob(row.id.ulid.bytes)])
@@ -130,37 +130,40 @@ struct RowWriter {
         let row = entry.row
         statement.bind(offset + 1, .integer(RowKey(row.id, row.recipientIndex).value))
         statement.bind(offset + 2, .blob(row.id.ulid.bytes))
-        statement.bind(offset + 3, .integer(entry.journal))
+        statement.bind(offset + 3, .integer(entry.journalKey))
         statement.bind(offset + 4, .integer(Int64(row.state.rawValue)))
-        statement.bind(offset + 5, row.upstream.isEmpty ? .null : .integer(try key(of: row.upstream)))
+        statement.bind(offset + 5, row.upstream.isEmpty ? .null : .integer(try internedKey(of: row.upstream)))
         statement.bind(offset + 6, .integer(row.delay.milliseconds))
         statement.bind(offset + 7, row.code == 0 ? .null : .integer(Int64(row.code)))
-        statement.bind(offset + 8, .optional(row.reply))
+        statement.bind(offset + 8, .textOrNull(row.reply))
         statement.bind(offset + 9, .integer(Int64(row.tries)))
         statement.bind(offset + 10, row.wasDeferred ? .integer(1) : .null)
         statement.bind(offset + 11, row.isComplaint ? .integer(1) : .null)
         statement.bind(
-            offset + 12, row.state == .delivered ? .integer(row.queueID.map { queueHashes.next(for: $0) } ?? 0) : .null)
-        guard entry.isNew else { return }
-        statement.bind(offset + 13, .integer(try key(of: row.domain)))
+            offset + 12,
+            row.state == .delivered ? .integer(row.queueID.map { queueIDHashes.nextHash(for: $0) } ?? 0) : .null)
+        guard entry.needsInsert else { return }
+        statement.bind(offset + 13, .integer(try internedKey(of: row.domain)))
         statement.bind(offset + 14, .text(row.localPart))
-        statement.bind(offset + 15, .integer(try key(of: row.sender)))
-        statement.bind(offset + 16, row.user.isEmpty ? .null : .integer(try key(of: row.user)))
+        statement.bind(offset + 15, .integer(try internedKey(of: row.sender)))
+        statement.bind(offset + 16, row.user.isEmpty ? .null : .integer(try internedKey(of: row.user)))
         statement.bind(offset + 17, .integer(Int64(row.size)))
-        statement.bind(offset + 18, .optional(row.messageID))
-        statement.bind(offset + 19, row.messageID.isEmpty ? .null : .integer(messageHashes.next(for: row.messageID)))
-        statement.bind(offset + 20, .optional(row.subject))
-        statement.bind(offset + 21, row.isReport ? .integer(1) : .null)
+        statement.bind(offset + 18, .textOrNull(row.messageID))
+        statement.bind(
+            offset + 19, row.messageID.isEmpty ? .null : .integer(messageIDHashes.nextHash(for: row.messageID)))
+        statement.bind(offset + 20, .textOrNull(row.subject))
+        statement.bind(offset + 21, row.isGeneratedDSN ? .integer(1) : .null)
     }
 
-    private mutating func key(of name: String) throws(DatabaseError) -> Int64 {
+    private mutating func internedKey(of name: String) throws(DatabaseError) -> Int64 {
         if let known = nameKeyCache[name] { return known }
         // Try the insert first, because most names that are not cached are new.
         insertName.bind(1, .text(name))
         try database.run(insertName)
         let key =
             database.changedRowCount > 0
-            ? database.lastInsertedRowID : try database.integer("SELECT key FROM names WHERE text = ?", [.text(name)])
+            ? database.lastInsertedRowID
+            : try database.queryInteger("SELECT key FROM names WHERE text = ?", [.text(name)])
         nameKeyCache[name] = key
         return key
     }

@@ -16,7 +16,7 @@ package struct SegmentTotals: Codable, Hashable, Sendable {
     }
 
     package var journal: String
-    package var position: MailHistory.Position
+    package var position: MailHistory.SegmentPosition
     var sums: [Line] = []
     var complaints: [Line] = []
     /// The note totals. Older releases omit them.
@@ -48,7 +48,7 @@ package struct SegmentRows: Codable, Hashable, Sendable {
 
 extension MailHistory {
     /// No further segment is added to a response once it has this many lines.
-    private static let linesPerResponse = 10_000
+    private static let totalsLinesPerResponse = 10_000
     private static let noteBytesPerPage = 256 << 10
 
     // MARK: Sending
@@ -60,7 +60,7 @@ extension MailHistory {
             try database.run("BEGIN")
             let positions = try database.segmentPositions(of: file)
             var (all, lines) = ([SegmentTotals](), 0)
-            for journal in journals where lines < MailHistory.linesPerResponse {
+            for journal in journals where lines < MailHistory.totalsLinesPerResponse {
                 guard let position = positions[journal.description], let key = try database.key(ofSegment: journal)
                 else { continue }
                 var totals = SegmentTotals(journal: journal.description, position: position)
@@ -80,7 +80,7 @@ extension MailHistory {
             for journal in journals {
                 // The file may have been replaced since the peer read the totals, and then has only some of their rows.
                 guard let key = try database.key(ofSegment: journal),
-                    try database.integer("SELECT frames FROM journals WHERE key = ?", [.integer(key)]) > 0
+                    try database.queryInteger("SELECT frames FROM journals WHERE key = ?", [.integer(key)]) > 0
                 else { return nil }
                 ids[key] = journal.description
             }
@@ -168,7 +168,8 @@ extension SegmentTotals {
             }
         }
         try database.run(
-            "SELECT hour, provider, upstream, user, cause, \(Sums.columns) FROM sums WHERE journal = ?", [.integer(key)]
+            "SELECT hour, provider, upstream, user, cause, \(OutcomeSums.columns) FROM sums WHERE journal = ?",
+            [.integer(key)]
         ) { row in
             let counts = (5...10).map { Int32(clamping: row.integer($0)) }
             sums.append(Line(key: SumKey(row), counts: counts, delays: row.blob(11), example: row.text(12)))
@@ -206,7 +207,7 @@ extension SegmentTotals {
         guard let key = try database.key(ofSegment: id) else { throw .malformed("the id \(journal)") }
         try database.run("DELETE FROM sums WHERE journal = ?", [.integer(key)])
         for line in sums.map({ $0.redacted(erasures) }) {
-            var sums = Sums()
+            var sums = OutcomeSums()
             let counts = line.counts.map(Int.init)
             (sums.accepted, sums.delivered, sums.deferred) = (counts[0], counts[1], counts[2])
             (sums.bounced, sums.suppressed, sums.cancelled) = (counts[3], counts[4], counts[5])
@@ -251,7 +252,7 @@ extension SegmentRows.Row {
             ],
             numbers: [
                 Int64(row.recipientIndex), Int64(clamping: row.size), Int64(row.state.rawValue), row.delay.milliseconds,
-                Int64(row.code), Int64(row.tries), row.wasDeferred ? 1 : 0, row.isReport ? 1 : 0,
+                Int64(row.code), Int64(row.tries), row.wasDeferred ? 1 : 0, row.isGeneratedDSN ? 1 : 0,
             ], notes: older.isEmpty ? nil : older, newerNotes: newer.isEmpty ? nil : newer)
     }
 
@@ -267,6 +268,6 @@ extension SegmentRows.Row {
             sender: texts[2],
             user: texts[3], size: size, messageID: texts[4], subject: texts[5], state: state, upstream: texts[6],
             changedAt: id.time + .milliseconds(numbers[3]), code: Int(numbers[4]), reply: texts[7], tries: tries,
-            wasDeferred: numbers[6] == 1, isReport: numbers[7] == 1)
+            wasDeferred: numbers[6] == 1, isGeneratedDSN: numbers[7] == 1)
     }
 }

@@ -4,8 +4,8 @@ package import Primitives
 /// counts each segment on exactly one node. A node's complaints of one day form a segment too, under a random id.
 extension MailHistory {
     /// How complete a node's copy of a segment is.
-    package struct Position: Codable, Hashable, Sendable {
-        /// The number of the last frame that was read (`HistoryWriter.Position.lastFrameNumber`), or the number of complaints.
+    package struct SegmentPosition: Codable, Hashable, Sendable {
+        /// The number of the last frame that was read (`HistoryWriter.ReadPosition.lastFrameNumber`), or the number of complaints.
         package var frames: Int
         /// The node that opened the journal, then the other replicas.
         package var nodes: String
@@ -26,8 +26,8 @@ extension MailHistory {
 
         package var nodeNames: [String] { nodes.split(separator: " ").map(String.init) }
 
-        func isBehind(_ other: Position) -> Bool { (events, frames) < (other.events, other.frames) }
-        func lacksNotes(of other: Position) -> Bool { notes ?? .max < other.notes ?? 0 }
+        func isBehind(_ other: SegmentPosition) -> Bool { (events, frames) < (other.events, other.frames) }
+        func lacksNotes(of other: SegmentPosition) -> Bool { notes ?? .max < other.notes ?? 0 }
     }
 
     /// The key in the table `journals` of the segment for this node's own complaints (the table `complaints`).
@@ -41,21 +41,23 @@ extension MailHistory {
     }
 
     /// The positions of a day's segments, keyed by journal id.
-    package func segmentPositions(of day: Int) throws(DatabaseError) -> [String: Position] {
+    package func segmentPositions(of day: Int) throws(DatabaseError) -> [String: SegmentPosition] {
         try read(day) { file, database throws(DatabaseError) in try database.segmentPositions(of: file) } ?? [:]
     }
 
     /// The number of the last frame read from each of these journals. Journals that were read to their end are omitted.
-    package func progress(of journals: Set<JournalID>) throws(DatabaseError) -> [String: Int] {
-        try fileLock.withLock { _ throws(DatabaseError) in try HistoryWriter.progress(of: journals, in: directory) }
+    package func lastFrameNumbers(of journals: Set<JournalID>) throws(DatabaseError) -> [String: Int] {
+        try fileLock.withLock { _ throws(DatabaseError) in
+            try HistoryWriter.lastFrameNumbers(of: journals, in: directory)
+        }
     }
 
     /// Updates the segment of this node's own complaints, so that peers copy them. Creates the segment if the file lacks it.
-    package func publishComplaints(of day: Int) throws(DatabaseError) {
-        _ = try open(day, .write) { _, database throws(DatabaseError) in
-            let count = try database.integer("SELECT total(count) FROM complaints")
+    package func updateComplaintsSegment(of day: Int) throws(DatabaseError) {
+        _ = try readWithoutLock(day, .write) { _, database throws(DatabaseError) in
+            let count = try database.queryInteger("SELECT total(count) FROM complaints")
             let key = Database.Value.integer(MailHistory.ownComplaintsSegmentKey)
-            guard try count != database.integer("SELECT frames FROM journals WHERE key = ?", [key]) else { return }
+            guard try count != database.queryInteger("SELECT frames FROM journals WHERE key = ?", [key]) else { return }
             try database.run(
                 """
                 INSERT INTO journals VALUES (?, randomblob(16), ?, ?)
@@ -67,9 +69,9 @@ extension MailHistory {
 }
 
 extension Database {
-    func segmentPositions(of file: HistoryFile) throws(DatabaseError) -> [String: MailHistory.Position] {
+    func segmentPositions(of file: HistoryFile) throws(DatabaseError) -> [String: MailHistory.SegmentPosition] {
         let hasRows = try !flags().contains(.trimmed) && file.hasMessages
-        var segments: [String: MailHistory.Position] = [:]
+        var segments: [String: MailHistory.SegmentPosition] = [:]
         // A complaints segment reports no notes, because its rows' notes are counted in their journals' segments.
         let notes =
             try has(table: "note_sums")
@@ -84,7 +86,7 @@ extension Database {
             FROM journals WHERE frames > 0
             """
         ) { row in
-            segments[ULID(bytes: row.blob(0)).description] = MailHistory.Position(
+            segments[ULID(bytes: row.blob(0)).description] = MailHistory.SegmentPosition(
                 frames: Int(row.integer(1)), nodes: row.text(2), events: Int(row.integer(3)), hasRows: hasRows,
                 notes: Int(row.integer(4)))
         }

@@ -31,7 +31,7 @@ package struct StoredResponse: Codable, Hashable, Sendable {
         let time = WallTime(milliseconds: at)
         let entry = StoreEntry(
             collection: StoredResponse.collection, key: name, value: Array("\(digest)\n\(answer)".utf8),
-            expiry: time + StoredResponse.lifetime, time: time)
+            expiry: time + StoredResponse.lifetime, writtenAt: time)
         return entry.validationError == nil ? entry : nil
     }
 }

@@ -31,8 +31,8 @@ extension MailHistory {
         let first = today - Int(retention.components.seconds / 86400)
         // An idle connection would keep an earlier day's write-ahead log on disk.
         fileLock.withLock { _ in noteReader.close() }
-        try removeLeftovers()
-        if pressure() > .none { for name in try emptyQuarantine() { dropped(name, .disk) } }
+        try removeRewriteLeftovers()
+        if pressure() > .none { for name in try truncateQuarantinedFiles() { dropped(name, .disk) } }
         for file in try quarantinedFiles where now - file.time > retention {
             try HistoryFile.remove("\(directory)/\(file.name)")
             dropped(file.name, .retention)
@@ -44,7 +44,7 @@ extension MailHistory {
             do throws(DatabaseError) {
                 guard file.hasMessages else {
                     guard file.day < today - MailHistory.totalsRetentionDays else { continue }
-                    try changeFiles { () throws(DatabaseError) in try HistoryFile.remove(file.path) }
+                    try withExclusiveFileAccess { () throws(DatabaseError) in try HistoryFile.remove(file.path) }
                     continue
                 }
                 let reason: DropReason
@@ -74,17 +74,18 @@ extension MailHistory {
 
     private func keepsNotes(of day: Int, today: Int, _ limits: Limits) throws(DatabaseError) -> Bool {
         guard limits.retention == nil, day >= today - MailHistory.noteRetentionDays else { return false }
-        return try open(day, .read) { _, database throws(DatabaseError) in
-            try database.integer("SELECT 1 FROM mail LIMIT 1")
+        return try readWithoutLock(day, .read) { _, database throws(DatabaseError) in
+            try database.queryInteger("SELECT 1 FROM mail LIMIT 1")
         } == 0
     }
 
     /// Whether the day has anything to trim: finished rows, or notes without a row.
     private func hasFinishedRows(_ day: Int) throws(DatabaseError) -> Bool {
-        try open(day, .read) { _, database throws(DatabaseError) -> Int64 in
-            let found = try database.integer("SELECT 1 FROM mail WHERE NOT \(MailHistory.changeableRowsSQL) LIMIT 1")
+        try readWithoutLock(day, .read) { _, database throws(DatabaseError) -> Int64 in
+            let found = try database.queryInteger(
+                "SELECT 1 FROM mail WHERE NOT \(MailHistory.changeableRowsSQL) LIMIT 1")
             guard found == 0, try database.hasNotes() else { return found }
-            return try database.integer("SELECT 1 FROM notes WHERE message NOT IN (SELECT id FROM mail) LIMIT 1")
+            return try database.queryInteger("SELECT 1 FROM notes WHERE message NOT IN (SELECT id FROM mail) LIMIT 1")
         } == 1
     }
 }

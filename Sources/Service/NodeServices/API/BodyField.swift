@@ -7,12 +7,12 @@ package struct BodyField: Sendable, CustomStringConvertible {
     package let name: String
     let shape: Shape
     /// The fields of an object, or of the objects in a list. Empty if they are not checked.
-    let members: [BodyField]
+    let nestedFields: [BodyField]
 
-    package init(_ name: String, _ shape: Shape = .scalar, members: [BodyField] = []) {
+    package init(_ name: String, _ shape: Shape = .scalar, nestedFields: [BodyField] = []) {
         self.name = name
         self.shape = shape
-        self.members = members
+        self.nestedFields = nestedFields
     }
 
     /// The stored properties of a value. Nested objects are described as far as the sample contains one.
@@ -23,7 +23,7 @@ package struct BodyField: Sendable, CustomStringConvertible {
         }
         return mirror.children.compactMap { label, value in
             let shape = Self.shape(of: type(of: value))
-            return label.map { BodyField($0, shape, members: shape == .scalar ? [] : all(in: value)) }
+            return label.map { BodyField($0, shape, nestedFields: shape == .scalar ? [] : all(in: value)) }
         }
     }
 
@@ -38,15 +38,15 @@ package struct BodyField: Sendable, CustomStringConvertible {
 
     /// - Parameter names: Nil keeps all members.
     func keeping(members names: [String]?) -> BodyField {
-        BodyField(name, shape, members: members.filter { names?.contains($0.name) ?? true })
+        BodyField(name, shape, nestedFields: nestedFields.filter { names?.contains($0.name) ?? true })
     }
 
     /// Such as `name`, `ids[]` or `suppressions[{address, reason}]`.
     package var description: String {
-        let object = "{\(members.map(\.description).joined(separator: ", "))}"
+        let object = "{\(nestedFields.map(\.description).joined(separator: ", "))}"
         return switch shape {
         case .scalar: name
-        case .list: "\(name)[\(members.isEmpty ? "" : object)]"
+        case .list: "\(name)[\(nestedFields.isEmpty ? "" : object)]"
         case .object: name + object
         }
     }

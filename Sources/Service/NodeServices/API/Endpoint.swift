@@ -9,12 +9,12 @@ package enum Endpoints {
 /// What the route table enforces for an endpoint, and what the manual says about it.
 package struct EndpointDescription: Sendable {
     package enum Access: Hashable, Sendable {
-        case role(Role)
+        case role(AdminRole)
         /// Other nodes of the cluster only. For everyone else the endpoint does not exist.
         case peers
     }
 
-    package enum DryRun: Hashable, Sendable {
+    package enum DryRunSupport: Hashable, Sendable {
         /// The handler honours `"dryRun": true`.
         case supported
         /// The same, but the body is not searched for a misplaced `dryRun`, because its type rejects every unknown field.
@@ -30,11 +30,11 @@ package struct EndpointDescription: Sendable {
     let requestType: any EndpointRequest.Type
     /// For the manual: the equivalent command, such as `baton queue list`, or else what the endpoint returns.
     package var summary = ""
-    var queryNames: [String] = []
+    var queryParameterNames: [String] = []
     /// The action that the audit log records. Nil for queries and between nodes.
     package var auditAction: String?
     /// Nil for queries and between nodes.
-    package var dryRun: DryRun?
+    package var dryRun: DryRunSupport?
     /// Whether the handler writes a whole record from what this node knows, which on a stale node would undo a removal or a
     /// rotation. Removals and rules do not, so that an operator can always stop mail.
     package var needsMajority = false
@@ -49,7 +49,7 @@ package struct EndpointDescription: Sendable {
     }
 
     /// For the manual: the query parameters of a GET, or the fields in the body of a POST.
-    package var inputSummary: String { (queryNames + fields.map(\.description)).joined(separator: ", ") }
+    package var inputSummary: String { (queryParameterNames + fields.map(\.description)).joined(separator: ", ") }
 }
 
 /// One endpoint of the admin API. The server binds a handler to it, and commands and other nodes call it.
@@ -66,7 +66,7 @@ package typealias QueryEndpoint<Response> = Endpoint<NoBody, Response>
 // MARK: Declaring
 
 extension Endpoint {
-    package static func get(_ path: String, _ role: Role, _ summary: String) -> Self
+    package static func get(_ path: String, _ role: AdminRole, _ summary: String) -> Self
     where Request == NoBody {
         Self(
             description: .init(
@@ -74,18 +74,18 @@ extension Endpoint {
     }
 
     /// - Parameter unlisted: The parameters that the manual's table omits, such as those that only nodes send.
-    package static func get<Name>(_ path: String, _ role: Role, _ summary: String, unlisted: [Name] = []) -> Self
+    package static func get<Name>(_ path: String, _ role: AdminRole, _ summary: String, unlisted: [Name] = []) -> Self
     where Request == Query<Name> {
         Self(
             description: .init(
                 method: "GET", path: path, access: .role(role), requestType: Request.self, summary: summary,
-                queryNames: Name.allCases.filter { !unlisted.contains($0) }.map(\.rawValue)))
+                queryParameterNames: Name.allCases.filter { !unlisted.contains($0) }.map(\.rawValue)))
     }
 
     /// An endpoint that changes state, and so must name an audit action. The summary defaults to `baton` and that action.
     package static func post(
-        _ path: String, _ role: Role, _ summary: String? = nil, audit: String,
-        dryRun: EndpointDescription.DryRun = .rejected, needsMajority: Bool = false
+        _ path: String, _ role: AdminRole, _ summary: String? = nil, audit: String,
+        dryRun: EndpointDescription.DryRunSupport = .rejected, needsMajority: Bool = false
     ) -> Self {
         Self(
             description: .init(
@@ -94,12 +94,12 @@ extension Endpoint {
     }
 
     /// An endpoint that only other nodes may call.
-    package static func peer(_ method: String, _ path: String) -> Self {
+    package static func peerOnly(_ method: String, _ path: String) -> Self {
         Self(description: .init(method: method, path: path, access: .peers, requestType: Request.self))
     }
 
     /// Treats the other fields of a shared request type as unknown.
-    package func acceptingFields(_ keys: Request.CodingKeys...) -> Self where Request: SharedRequest {
+    package func acceptingFields(_ keys: Request.CodingKeys...) -> Self where Request: MultiEndpointRequest {
         var endpoint = self
         endpoint.description.acceptedFields = keys.map(\.stringValue)
         return endpoint

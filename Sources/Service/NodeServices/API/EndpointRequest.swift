@@ -31,7 +31,7 @@ extension StrictRequest {
 }
 
 /// A body that several endpoints share, each with some of its fields.
-package protocol SharedRequest: EndpointRequest {
+package protocol MultiEndpointRequest: EndpointRequest {
     associatedtype CodingKeys: CodingKey
 }
 

@@ -6,7 +6,7 @@ package struct HTTPRoute<Context: Sendable>: Sendable {
 
     package let endpoint: EndpointDescription
     /// Decodes a body or query, and returns the handler for it.
-    let prepare: @Sendable (JSONBody, [(name: String, value: String)]) throws -> Handler
+    let decodeAndMakeHandler: @Sendable (JSONBody, [(name: String, value: String)]) throws -> Handler
 
     package static func bind<Request, Response: Encodable & Sendable>(
         _ endpoint: Endpoint<Request, Response>,
@@ -36,7 +36,7 @@ package struct HTTPRoute<Context: Sendable>: Sendable {
         _ handler: @escaping @Sendable (Context, RoutedRequest, Request) async throws -> HTTPResponse
     ) {
         self.endpoint = endpoint
-        prepare = { json, query in
+        decodeAndMakeHandler = { json, query in
             let body = try Request(body: json, query: query)
             return { try await handler($0, $1, body) }
         }

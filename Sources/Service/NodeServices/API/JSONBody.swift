@@ -24,14 +24,14 @@ package struct JSONBody {
         if request is any StrictRequest.Type, let parsed = try? ParsedJSON(bytes) {
             return try work(JSONBody(bytes: bytes, parsed: parsed))
         }
-        let visit: Visitor<Value>.DecodingConfiguration = { try work(JSONBody(bytes: bytes, decoder: $0)) }
+        let visit: DecoderAccess<Value>.DecodingConfiguration = { try work(JSONBody(bytes: bytes, decoder: $0)) }
         guard !bytes.isEmpty,
-            let visitor = try? JSONDecoder().decode(Visitor<Value>.self, from: Data(bytes), configuration: visit)
+            let visitor = try? JSONDecoder().decode(DecoderAccess<Value>.self, from: Data(bytes), configuration: visit)
         else { return try work(JSONBody(bytes: bytes, decoder: nil)) }
         return try visitor.result.get()
     }
 
-    private struct Visitor<Value>: DecodableWithConfiguration {
+    private struct DecoderAccess<Value>: DecodableWithConfiguration {
         typealias DecodingConfiguration = (any Decoder) throws -> Value
 
         let result: Result<Value, any Error>
@@ -46,13 +46,13 @@ package struct JSONBody {
         let expectation = "expected JSON such as \(example)"
         guard let decoder else { throw ServiceError(expectation) }
         do { return try Value(from: decoder) } catch {
-            throw ServiceError((fieldProblem(error).map { $0 + "; " } ?? "") + expectation)
+            throw ServiceError((describeDecodingError(error).map { $0 + "; " } ?? "") + expectation)
         }
     }
 
     package func decodeIfValid<Value: Decodable>(_: Value.Type) -> Value? { try? decoder.map(Value.init(from:)) }
 
-    private func fieldProblem(_ error: any Error) -> String? {
+    private func describeDecodingError(_ error: any Error) -> String? {
         func name(_ path: [any CodingKey]) -> String {
             String(path.map { key in key.intValue.map { "[\($0)]" } ?? ".\(key.stringValue)" }.joined().dropFirst())
         }
@@ -66,7 +66,7 @@ package struct JSONBody {
             return "\(name(context.codingPath)): invalid value"
         default:
             // The decoder does not say which number it could not convert.
-            let fields = decodeIfValid([String: AnyNumber].self) ?? [:]
+            let fields = decodeIfValid([String: WholeNumberCheck].self) ?? [:]
             return fields.filter(\.value.isUnfit).keys.min().map { "\($0): must be a whole number from 0" }
         }
     }
@@ -88,7 +88,7 @@ package struct JSONBody {
     }
 }
 
-private struct AnyNumber: Decodable {
+private struct WholeNumberCheck: Decodable {
     let isUnfit: Bool
 
     init(from decoder: any Decoder) {

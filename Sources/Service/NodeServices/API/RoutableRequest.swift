@@ -8,7 +8,7 @@ package protocol RoutableRequest: Sendable {
     var routePath: String { get }
     var query: [(name: String, value: String)] { get }
     var bodyBytes: [UInt8] { get }
-    var client: String { get }
+    var clientAddress: String { get }
 }
 
 extension HTTPRequest: RoutableRequest {

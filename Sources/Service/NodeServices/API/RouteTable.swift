@@ -5,11 +5,11 @@ internal import Primitives
 package struct RouteTable<Context: Sendable>: Sendable {
     /// The first match wins, so literal paths come before placeholders.
     package let routes: [HTTPRoute<Context>]
-    private let patterns: [[String]]
+    private let pathPatterns: [[String]]
 
     package init(_ routes: [HTTPRoute<Context>]) {
         self.routes = routes
-        patterns = routes.map { $0.endpoint.path.split(bytes: "/") }
+        pathPatterns = routes.map { $0.endpoint.path.split(bytes: "/") }
     }
 
     /// Finds the route from the request's head alone. Throws if there is none, or the caller may not use it.
@@ -20,8 +20,8 @@ package struct RouteTable<Context: Sendable>: Sendable {
             throw BadRequest("expected GET or POST, got \(head.method)", status: 405)
         }
         let segments = head.routePath.removing(prefix: Endpoints.prefix)?.split(bytes: "/") ?? []
-        for index in patterns.indices {
-            guard let parameter = RouteTable.match(segments, patterns[index]),
+        for index in pathPatterns.indices {
+            guard let parameter = RouteTable.match(segments, pathPatterns[index]),
                 routes[index].endpoint.method == head.method
             else { continue }
             let route = routes[index]
@@ -52,10 +52,10 @@ package struct RouteTable<Context: Sendable>: Sendable {
                 try RequestLimits.check(attribution.reason, "reason", atMost: RequestLimits.maximumReasonBytes)
                 let warnings = try route.endpoint.checkFields(of: body, from: principal)
                 try route.endpoint.checkDryRun(of: request, body)
-                return (attribution, warnings, try route.prepare(body, request.query))
+                return (attribution, warnings, try route.decodeAndMakeHandler(body, request.query))
             }
             let routed = RoutedRequest(
-                path: request.routePath, pathParameter: parameter, query: request.query, client: request.client,
+                path: request.routePath, pathParameter: parameter, query: request.query, client: request.clientAddress,
                 principal: principal,
                 callerName: user ?? attribution.by ?? "admin", reason: attribution.reason ?? "",
                 auditAction: route.endpoint.auditAction)

@@ -14,7 +14,7 @@ package struct RoutedRequest: Sendable {
     package let auditAction: String?
 
     /// Whether the request asks for this node's data only.
-    package var isLocal: Bool { Query<CommonParameter>(items: query)[.scope] == "local" }
+    package var hasLocalScope: Bool { Query<CommonParameter>(items: query)[.scope] == "local" }
 
     package func limit(otherwise: Int) throws(ServiceError) -> Int {
         let text = Query<CommonParameter>(items: query)[.limit] ?? "\(otherwise)"
@@ -26,13 +26,14 @@ package struct RoutedRequest: Sendable {
 
 /// Who was authenticated.
 package enum Principal: Sendable {
-    case user(name: String, role: Role)
+    case user(name: String, role: AdminRole)
     /// Another node of the cluster. That node has already authorized the user for whom it sends the request.
     case peer
 }
 
 extension Caller {
     package init(of request: RoutedRequest, origin: String?) {
-        self.init(name: request.callerName, reason: request.reason, origin: origin, action: request.auditAction)
+        self.init(
+            name: request.callerName, reason: request.reason, clientAddress: origin, auditAction: request.auditAction)
     }
 }

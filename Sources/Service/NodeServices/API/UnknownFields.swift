@@ -11,7 +11,7 @@ extension EndpointDescription {
         }
         let fields = fields
         var known = ["": fields.map(\.name) + ["by", "reason", "dryRun"]]
-        for field in fields where !field.members.isEmpty { known[field.name] = field.members.map(\.name) }
+        for field in fields where !field.nestedFields.isEmpty { known[field.name] = field.nestedFields.map(\.name) }
         let found = UnknownField.all(in: tree, known: known).sorted { $0.path < $1.path }
         guard found.count <= 100 else {
             throw ServiceError("the body has \(found.count) unknown fields; nothing was done")
@@ -19,7 +19,7 @@ extension EndpointDescription {
         return try found.map { field throws(ServiceError) in
             // Skip `dryRun`, which is checked separately.
             let names = known[field.parent, default: []].filter { $0 != "dryRun" }
-            guard let meant = nearest(field.name.filter { $0 != "_" && $0 != "-" }, of: names, edits: 1) else {
+            guard let meant = closestMatch(field.name.filter { $0 != "_" && $0 != "-" }, of: names, edits: 1) else {
                 return "\(field.path): unknown field, which was ignored"
             }
             throw ServiceError("\(field.path): unknown field; did you mean \(meant)? Nothing was done")

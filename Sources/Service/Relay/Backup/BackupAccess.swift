@@ -13,7 +13,7 @@ package struct BackupAccess: Sendable {
 
     /// Returns nil until cluster version 2 is active.
     package func store() async -> BackupStore? {
-        await relay.onLoop { [relay] in relay.host.store.map { BackupStore(store: $0.store) } }
+        await relay.onLoop { [relay] in relay.host.storeHost.map { BackupStore(store: $0.store) } }
     }
 
     /// The cluster records of one kind, including tombstones, in no particular order.
@@ -28,7 +28,7 @@ package struct BackupAccess: Sendable {
 
     /// Reads a message's list, tags and labels from its journal. Returns nil if the read fails.
     package func storedFields(of message: MessageStatus) async -> [String]? {
-        guard let offset = message.acceptFrame else { return [] }
+        guard let offset = message.acceptFrameOffset else { return [] }
         return await relay.onLoopAsync { await $0.storedFields(at: offset, of: message.content) }
     }
 
@@ -81,7 +81,7 @@ package struct BackupStore: Sendable {
         return await store.read { file throws(DatabaseError) in
             let page = try file.export(
                 after: StoreExport.Cursor(session: numbers[0], position: numbers[1]), bytes: BackupStore.pageBytes)
-            return (page.entries, page.next.map { "\($0.session)_\($0.position)" })
+            return (page.encodedEntries, page.next.map { "\($0.session)_\($0.position)" })
         }
     }
 
@@ -96,7 +96,7 @@ package struct BackupStore: Sendable {
             records.map {
                 StoreEntry(
                     collection: SuppressionStore.collection, key: $0.key.removing(prefix: Suppression.prefix) ?? $0.key,
-                    value: $0.value, expiry: $0.expiry, time: $0.version.wall)
+                    value: $0.value, expiry: $0.expiry, writtenAt: $0.version.wall)
             })
     }
 

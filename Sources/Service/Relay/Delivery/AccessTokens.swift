@@ -40,7 +40,7 @@ final class AccessTokens {
         timer = DeadlineTimer(on: loop) { [weak self] in
             if let self { loop.spawnLocal { await self.renewIfDue() } }
         }
-        timer?.fire(by: schedule.nextRequest)
+        timer?.scheduleToFire(by: schedule.nextRequestAt)
     }
 
     func stop() { timer.take()?.cancel() }
@@ -57,9 +57,9 @@ final class AccessTokens {
 
     private func renewIfDue() async {
         guard waiters == nil else { return await withUnsafeContinuation { waiters?.append($0) } }
-        defer { timer?.fire(by: schedule.nextRequest) }
+        defer { timer?.scheduleToFire(by: schedule.nextRequestAt) }
         let start = Clock.instant()
-        guard start >= schedule.nextRequest, !host.isStopped else { return }
+        guard start >= schedule.nextRequestAt, !host.isStopped else { return }
         waiters = []
         let (client, rotation) = (client, rotation)
         switch await thread.run({ Result { () throws(Failure) in try AccessTokens.fetch(client, rotation) } }) {
@@ -106,7 +106,7 @@ final class AccessTokens {
             .oauthFailed, severity: .warning, subject: upstream,
             summary: "Baton cannot get an OAuth token for \(upstream) from \(client.tokenURL)",
             remoteReply: failure.text,
-            effect: left.map { "none for \($0.short), while the current token is valid" }
+            effect: left.map { "none for \($0.shortDescription), while the current token is valid" }
                 ?? "its mail uses the other upstreams or waits",
             automaticAction: "does not bounce mail because of this, and retries at least every 30 s",
             remedy: failure.isPermanent

@@ -11,33 +11,34 @@ internal import SMTP
 final class Deliveries {
     let host: NodeHost
     let pool: LoopPool
-    let reader: WorkThread
+    let readerThread: WorkThread
     let files: JournalFiles
     private var hostname: String
-    private var routes: [String: UpstreamRoute] = [:]
+    private var routesByUpstream: [String: UpstreamRoute] = [:]
     private let resolver: Resolver
     /// The MX host resolver. Nil until an upstream of type `mx` is configured.
-    private(set) var exchangers: MailExchangers?
+    private(set) var mxResolver: MXResolver?
     private var connections: [ConnectionID: UpstreamConnection] = [:]
-    var dialogues = Dialogues()
+    var dialogues = RecentDialogues()
 
     init(
-        host: NodeHost, upstreams: [Upstream], hostname: String, resolver: Resolver, pool: LoopPool, reader: WorkThread,
+        host: NodeHost, upstreams: [Upstream], hostname: String, resolver: Resolver, pool: LoopPool,
+        readerThread: WorkThread,
         files: JournalFiles
     ) throws(TLSConfigurationError) {
         self.host = host
         self.hostname = hostname
         self.pool = pool
-        self.reader = reader
+        self.readerThread = readerThread
         self.files = files
         self.resolver = resolver
-        reload(upstreams, try Deliveries.readTLS(upstreams), hostname: hostname)
+        reload(upstreams, try Deliveries.loadTLSSettings(upstreams), hostname: hostname)
     }
 
     var connectionCount: Int { connections.count }
 
     /// Reads each upstream's certificate, key and CA files for `reload`. May be called from any thread.
-    static func readTLS(_ upstreams: [Upstream]) throws(TLSConfigurationError) -> [String: UpstreamTLS] {
+    static func loadTLSSettings(_ upstreams: [Upstream]) throws(TLSConfigurationError) -> [String: UpstreamTLS] {
         var result: [String: UpstreamTLS] = [:]
         for upstream in upstreams { result[upstream.name] = try UpstreamTLS(upstream) }
         return result
@@ -46,27 +47,27 @@ final class Deliveries {
     /// Applies a new configuration to future connections. `tls` is keyed by upstream name.
     func reload(_ upstreams: [Upstream], _ tls: [String: UpstreamTLS], hostname: String) {
         self.hostname = hostname
-        let before = routes
-        routes = [:]
+        let before = routesByUpstream
+        routesByUpstream = [:]
         for upstream in upstreams {
             guard let tls = tls[upstream.name] else { continue }
             if let same = before[upstream.name], same.upstream == upstream {
                 same.tls = tls
-                routes[upstream.name] = same
+                routesByUpstream[upstream.name] = same
             } else {
-                routes[upstream.name] = UpstreamRoute(upstream, resolver, tls, host)
+                routesByUpstream[upstream.name] = UpstreamRoute(upstream, resolver, tls, host)
             }
         }
-        for (name, old) in before where routes[name] !== old { old.tokens?.stop() }
+        for (name, old) in before where routesByUpstream[name] !== old { old.accessTokens?.stop() }
     }
 
     /// Starts renewing the OAuth tokens of new upstreams. Call it on the loop.
     func startTokenRenewal() {
-        for route in routes.values { route.tokens?.start() }
+        for route in routesByUpstream.values { route.accessTokens?.start() }
     }
 
     var problems: [Problem] {
-        routes.sorted { $0.key < $1.key }.compactMap { $0.value.tokens?.problem }
+        routesByUpstream.sorted { $0.key < $1.key }.compactMap { $0.value.accessTokens?.problem }
     }
 
     /// Validates the DNS settings for direct delivery and creates their resolver, without applying them yet.
@@ -74,9 +75,9 @@ final class Deliveries {
         _ configuration: Configuration, _ directory: DataDirectory
     ) throws(DNSSettingsError) -> PreparedDNS? {
         let isDirect = configuration.upstreams.contains { $0.kind == .mx }
-        guard isDirect || exchangers != nil else { return nil }
-        let settings = MailExchangers.Settings(configuration)
-        let isSame = exchangers?.settings.dns == settings.dns
+        guard isDirect || mxResolver != nil else { return nil }
+        let settings = MXResolver.Settings(configuration)
+        let isSame = mxResolver?.settings.dns == settings.dns
         return PreparedDNS(
             settings: settings, resolver: isSame ? nil : try DNSResolver(settings.dns.settings, on: host.loop),
             directory: directory.path)
@@ -84,15 +85,15 @@ final class Deliveries {
 
     func adopt(_ names: PreparedDNS?) {
         guard let names else { return }
-        if let exchangers {
-            exchangers.reload(names.settings, names.resolver)
+        if let mxResolver {
+            mxResolver.reload(names.settings, names.resolver)
         } else if let resolver = names.resolver {
-            exchangers = MailExchangers(names.settings, resolver, host: host, directory: names.directory)
+            mxResolver = MXResolver(names.settings, resolver, host: host, directory: names.directory)
         }
     }
 
     struct PreparedDNS {
-        let settings: MailExchangers.Settings
+        let settings: MXResolver.Settings
         /// Nil keeps the current resolver.
         let resolver: DNSResolver?
         let directory: String
@@ -100,25 +101,27 @@ final class Deliveries {
 
     /// The client certificates that are presented to upstreams.
     var certificates: [PresentedCertificate] {
-        routes.values.sorted { $0.upstream.name < $1.upstream.name }.compactMap { route in
-            route.tls.client?.certificate.map { PresentedCertificate(loaded: $0, upstream: route.upstream.name) }
+        routesByUpstream.values.sorted { $0.upstream.name < $1.upstream.name }.compactMap { route in
+            route.tls.clientContext?.certificate.map { PresentedCertificate(loaded: $0, upstream: route.upstream.name) }
         }
     }
 
     func upstreams(using files: CertificateFiles) -> [Upstream] {
-        routes.values.map(\.upstream).filter { $0.ownCertificate == files }
+        routesByUpstream.values.map(\.upstream).filter { $0.clientCertificateFiles == files }
     }
 
-    /// Applies the result of `readTLS` to the upstreams that no reload has changed meanwhile.
+    /// Applies the result of `loadTLSSettings` to the upstreams that no reload has changed meanwhile.
     func replaceTLS(_ upstreams: [Upstream], _ tls: [String: UpstreamTLS]) {
-        for (name, route) in routes where upstreams.contains(route.upstream) { route.tls = tls[name] ?? route.tls }
+        for (name, route) in routesByUpstream where upstreams.contains(route.upstream) {
+            route.tls = tls[name] ?? route.tls
+        }
     }
 
-    func findHosts(of domain: String, by name: String) {
+    func resolveMailHosts(of domain: String, by name: String) {
         host.loop.spawnLocal {
             var result = Result<MailHosts, DomainFailure>.failure(
                 DomainFailure(Reply(451, 4, 4, 4, "no upstream is named \(name)")))
-            if let exchangers = self.exchangers, let upstream = self.routes[name]?.upstream {
+            if let exchangers = self.mxResolver, let upstream = self.routesByUpstream[name]?.upstream {
                 result = await exchangers.hosts(of: domain, upstream)
             }
             self.host.feed(.hostsFound(upstream: name, domain: domain, result))
@@ -126,12 +129,12 @@ final class Deliveries {
     }
 
     func connect(_ id: ConnectionID, _ name: String, to target: DirectTarget?, from source: String?) {
-        guard let route = routes[name] else {
+        guard let route = routesByUpstream[name] else {
             host.feed(.connectionFailed(id, .init(stage: .connect, text: "no upstream is named \(name)")))
             return
         }
         let connection = UpstreamConnection(id, route, self, hostname: hostname, to: target)
-        connection.requestedSource = source
+        connection.requestedSourceAddress = source
         connections[id] = connection
         connection.task = host.loop.spawnLocal {
             await connection.run()
@@ -141,25 +144,26 @@ final class Deliveries {
     }
 
     /// Tests whether the named upstream accepts a connection, the login and these senders.
-    func check(_ name: String, senders: [Address], timeLimit: Duration) async -> Result<CheckedSession, UpstreamFailure>
-    {
-        guard let route = routes[name] else {
+    func check(_ name: String, senders: [Address], timeLimit: Duration) async -> Result<
+        CheckedSession, ConnectionSetupFailure
+    > {
+        guard let route = routesByUpstream[name] else {
             return .failure(.init(stage: .connect, text: "no upstream is named \(name)"))
         }
         let connection = UpstreamConnection(ConnectionID(0), route, self, hostname: hostname, to: nil)
         return await connection.check(senders, timeLimit: timeLimit)
     }
 
-    func transact(_ id: ConnectionID, _ transaction: Transaction) {
+    func beginTransaction(_ id: ConnectionID, _ transaction: Transaction) {
         guard let connection = connections[id] else { return }
-        let sender = host.feedback?.trackAndTagSender(for: transaction, at: connection.upstream)
+        let sender = host.feedbackRecorder?.trackAndTagSender(for: transaction, at: connection.upstreamName)
         connection.begin(sender.map { transaction.sent(by: $0) } ?? transaction)
     }
 
     /// Describes the hosts to which an upstream of type `mx` would send a domain's mail; nil for other upstreams.
-    func mailHosts(of domain: String, by name: String) async -> (first: String?, lines: [String])? {
-        guard let exchangers, let upstream = routes[name]?.upstream, upstream.kind == .mx else { return nil }
-        return await exchangers.describe(domain, upstream)
+    func describeMailHosts(of domain: String, by name: String) async -> (first: String?, lines: [String])? {
+        guard let mxResolver, let upstream = routesByUpstream[name]?.upstream, upstream.kind == .mx else { return nil }
+        return await mxResolver.describeMailHosts(domain, upstream)
     }
 
     func markAttemptCommitted(_ id: ConnectionID, _ transaction: UInt64) {
@@ -170,6 +174,6 @@ final class Deliveries {
 
     func abortAll() {
         for connection in connections.values { connection.abort() }
-        for route in routes.values { route.tokens?.stop() }
+        for route in routesByUpstream.values { route.accessTokens?.stop() }
     }
 }

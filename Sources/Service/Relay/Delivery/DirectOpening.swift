@@ -6,28 +6,28 @@ internal import Routing
 internal import SMTP
 
 /// Collects the failures of a recipient domain's MX hosts, and picks the one to report.
-struct DirectFailure {
+struct MXFailureCollector {
     /// The error of the last connection attempt.
     var connectionError: ConnectionError?
     /// A local system error prevented a connection, so the recipient domain is not at fault.
-    private(set) var isLocal = false
+    private(set) var hasLocalCause = false
     private var domainFailure: DomainFailure?
     private var anyHostResponded = false
     private var anyHostFailedTLS = false
     /// With several source addresses, one that this machine lacks must not stop the others.
-    var hasOtherSources = false
+    var hasOtherSourceAddresses = false
 
     /// The failure to attribute to the domain; nil if there is none, or the cause was local.
     var reportableFailure: DomainFailure? {
-        guard !isLocal, var domainFailure else { return nil }
-        domainFailure.isSilent = !anyHostResponded
+        guard !hasLocalCause, var domainFailure else { return nil }
+        domainFailure.gotNoResponse = !anyHostResponded
         domainFailure.isAboutTLS = anyHostFailedTLS
         return domainFailure
     }
 
     /// A permanent failure never replaces a transient one: the mail waits as long as one host may recover.
     mutating func add(_ failure: DomainFailure) {
-        if !failure.isSilent { anyHostResponded = true }
+        if !failure.gotNoResponse { anyHostResponded = true }
         if failure.isAboutTLS { anyHostFailedTLS = true }
         // What a host has said is more useful than that a later one is dead.
         if domainFailure?.refusal != nil, failure.refusal == nil { return }
@@ -35,22 +35,22 @@ struct DirectFailure {
         domainFailure = failure
     }
 
-    mutating func add(_ failure: UpstreamFailure, at target: UpstreamAddresses.Target, from source: String?) {
-        if case .system(let error)? = connectionError, !hasOtherSources || error.errorNumber != EADDRNOTAVAIL {
-            isLocal = true
+    mutating func add(_ failure: ConnectionSetupFailure, at target: UpstreamAddresses.Target, from source: String?) {
+        if case .system(let error)? = connectionError, !hasOtherSourceAddresses || error.errorNumber != EADDRNOTAVAIL {
+            hasLocalCause = true
         }
         if failure.stage == .connect, let reply = failure.reply {
             // No server has replied yet at this stage: Baton generated this reply, because the connection leads back to itself.
             return add(DomainFailure(reply, remote: target.displayName))
         }
         var found = DomainFailure(failure, remote: target.displayName)
-        found.source = source
+        found.sourceAddress = source
         if failure.stage == .startTLS, let reason = target.tls?.requiredBy, !reason.isEmpty {
             found.reply = Reply(451, 4, 7, 5, "\(reason) requires authenticated TLS: \(failure.text)")
         }
         switch connectionError {
         case .timedOut?, .unreachable?: break
-        default: found.isSilent = false
+        default: found.gotNoResponse = false
         }
         add(found)
     }
@@ -58,7 +58,7 @@ struct DirectFailure {
 
 extension UpstreamConnection {
     /// Tries a domain's MX hosts by preference (RFC 5321 §5.1). Addresses that were recently unreachable come last.
-    func open(for direct: DirectTarget, _ exchangers: MailExchangers) async {
+    func open(for direct: DirectTarget, _ exchangers: MXResolver) async {
         let domain = direct.domain
         let found =
             if let hosts = direct.hosts { Result<_, DomainFailure>.success(hosts) } else {
@@ -67,20 +67,20 @@ extension UpstreamConnection {
         let hosts: MailHosts
         switch found {
         case .success(let known): hosts = known
-        case .failure(let failure): return directFailure.add(failure)
+        case .failure(let failure): return mxFailures.add(failure)
         }
-        directFailure.hasOtherSources = route.upstream.sourceAddresses.count > 1
+        mxFailures.hasOtherSourceAddresses = route.upstream.sourceAddresses.count > 1
         var later: [UpstreamAddresses.Target] = []
-        var left = MailExchangers.maximumAddresses
+        var left = MXResolver.maximumAddressAttempts
         let names = hosts.inConnectionOrder()
         for host in names where left > 0 && !isQuitting {
             switch await exchangers.targets(at: host, among: hosts, of: domain, route.upstream) {
-            case .failure(let failure): directFailure.add(failure)
+            case .failure(let failure): mxFailures.add(failure)
             case .success(let targets):
                 // One host with many dead addresses must leave attempts for the others.
                 let reserved = host == names.last ? 0 : left / 2
-                for target in route.addresses.ordered(targets, for: direct.sources.first)
-                where left > reserved && route.addresses.mayConnect(to: target.address, from: direct.sources) {
+                for target in route.addresses.ordered(targets, for: direct.sourceAddresses.first)
+                where left > reserved && route.addresses.mayConnect(to: target.address, from: direct.sourceAddresses) {
                     if exchangers.isUnreachable(target.address) {
                         later.append(target)
                         continue
@@ -93,22 +93,22 @@ extension UpstreamConnection {
         for target in later.prefix(left) {
             if await tryAddress(target, exchangers) { return }
         }
-        if directFailure.reportableFailure == nil, !directFailure.isLocal {
+        if mxFailures.reportableFailure == nil, !mxFailures.hasLocalCause {
             let reason = "No MX host can be reached from the configured source addresses"
-            directFailure.add(DomainFailure(Reply(451, 4, 4, 1, reason)))
+            mxFailures.add(DomainFailure(Reply(451, 4, 4, 1, reason)))
         }
     }
 
     /// Tries one address. Returns true if no other is needed: the connection is ready, or no longer wanted.
-    private func tryAddress(_ target: UpstreamAddresses.Target, _ exchangers: MailExchangers) async -> Bool {
+    private func tryAddress(_ target: UpstreamAddresses.Target, _ exchangers: MXResolver) async -> Bool {
         if isQuitting { return true }
-        directFailure.connectionError = nil
+        mxFailures.connectionError = nil
         let mode = target.tls?.mode ?? route.upstream.tls
         let began = Clock.instant()
         var opening = await open(target, tls: mode)
         // Opportunistic TLS falls back to plaintext (RFC 7435).
         if opening == .tlsFailed, mode == .opportunistic, !isQuitting { opening = await open(target, tls: .off) }
-        switch directFailure.connectionError {
+        switch mxFailures.connectionError {
         case .cancelled?: break
         case .timedOut?, .unreachable?: exchangers.markUnreachable(target.address)
         case nil
@@ -118,9 +118,9 @@ extension UpstreamConnection {
         default: exchangers.markReachable(target.address)
         }
         if opening == .ready || isQuitting { return true }
-        directFailure.add(
-            failure ?? UpstreamFailure(stage: .connect, text: "\(target.displayName): no response"), at: target,
-            from: usedSource)
+        mxFailures.add(
+            failure ?? ConnectionSetupFailure(stage: .connect, text: "\(target.displayName): no response"), at: target,
+            from: usedSourceAddress)
         return false
     }
 }

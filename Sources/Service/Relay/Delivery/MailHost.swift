@@ -14,7 +14,7 @@ struct MailHost: Hashable, Sendable {
         of domain: String, _ answer: DNSAnswer, own: Set<String>
     ) -> Result<[MailHost], DomainFailure> {
         switch answer.outcome {
-        case .noName: return .failure(DomainFailure(Reply(550, 5, 1, 2, "The domain \(domain) does not exist")))
+        case .noSuchDomain: return .failure(DomainFailure(Reply(550, 5, 1, 2, "The domain \(domain) does not exist")))
         // The implicit MX is the domain itself, or its CNAME target.
         case .noData:
             if own.contains(domain) { return .failure(mailLoopFailure(domain)) }
@@ -49,10 +49,10 @@ extension MailHosts {
         let tiers = Dictionary(grouping: hosts.prefix(Self.maximumHosts), by: \.preference).sorted { $0.key < $1.key }
         self.init(tiers.map { $0.value.map(\.name) })
         isImplicit = answer.outcome == .noData
-        isDNSSECValidated = answer.isSecure
+        isDNSSECValidated = answer.isDNSSECValidated
         if !isImplicit { timeToLive = .seconds(answer.timeToLive) }
     }
 
     /// By preference, and randomly within one preference (RFC 5321 §5.1).
-    func inConnectionOrder() -> [String] { tiers.flatMap { $0.shuffled() } }
+    func inConnectionOrder() -> [String] { hostsByPreference.flatMap { $0.shuffled() } }
 }

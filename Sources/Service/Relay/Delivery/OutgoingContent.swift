@@ -4,7 +4,7 @@ internal import SMTP
 /// Writes a message to an upstream. If necessary, it edits the header, converts to 7 bits and splits into BDAT chunks.
 final class OutgoingContent {
     private var editor: HeaderEditor?
-    private var sevenBitEncoder: SevenBitContent?
+    private var sevenBitEncoder: SevenBitConverter?
     private var chunkWriter: ChunkWriter?
 
     /// Header fields to write before the stored content.
@@ -13,11 +13,11 @@ final class OutgoingContent {
     init(isSevenBit: Bool, isChunked: Bool, under head: [UInt8], editor: HeaderEditor?) {
         self.headerPrefix = head
         self.editor = editor
-        if isSevenBit { sevenBitEncoder = SevenBitContent() }
+        if isSevenBit { sevenBitEncoder = SevenBitConverter() }
         if isChunked { chunkWriter = ChunkWriter() }
     }
 
-    var chunkCount: Int { chunkWriter?.count ?? 0 }
+    var chunkCount: Int { chunkWriter?.chunkCount ?? 0 }
 
     func write(_ piece: ArraySlice<UInt8>, to connection: Connection) {
         if !headerPrefix.isEmpty {

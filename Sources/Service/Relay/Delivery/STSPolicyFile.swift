@@ -23,7 +23,7 @@ package enum STSPolicyFile {
     ) -> Result<STSPolicy, Failure> {
         let url = "https://mta-sts.\(domain)/.well-known/mta-sts.txt"
         var client = HTTPClient(timeout: timeout, maximumResponseSize: maximumSize)
-        client.address = SocketAddress.ip(address, port: 443).description
+        client.connectAddress = SocketAddress.ip(address, port: 443).description
         client.caFile = caFile
         do throws(HTTPClient.Failure) {
             let (status, body) = try client.send(to: url)

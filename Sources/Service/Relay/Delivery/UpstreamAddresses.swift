@@ -103,7 +103,9 @@ final class UpstreamAddresses {
             sources.first { $0.configuredText == entry && $0.address.isSameFamily(as: target) }
         }
         // Nodes may share one list, of which each has only some addresses.
-        if let source = fitting.dropLast().first(where: { $0.address.address?.isUnassigned == false }) ?? fitting.last {
+        if let source = fitting.dropLast().first(where: { $0.address.address?.isNotAssignedLocally == false })
+            ?? fitting.last
+        {
             return source
         }
         for _ in sources.indices {

@@ -29,20 +29,20 @@ final class UpstreamConnection {
     private var timeouts: ClientTimeouts
     /// Nil unless this connection is only a check.
     private var sendersToCheck: [Address]?
-    var directFailure = DirectFailure()
-    /// The `sourceAddresses` entry that the node requested. `usedSource` is the entry that the last attempt actually used.
-    var requestedSource: String?
-    private(set) var usedSource: String?
+    var mxFailures = MXFailureCollector()
+    /// The `sourceAddresses` entry that the node requested. `usedSourceAddress` is the entry that the last attempt actually used.
+    var requestedSourceAddress: String?
+    private(set) var usedSourceAddress: String?
 
     private(set) var session: ClientSession
     private(set) var connection: Connection?
     private var actions: [ClientSession.Action] = []
     private var currentActions: [ClientSession.Action] = []
-    private var isPerforming = false
+    private var isPerformingActions = false
     var deadline = Instant.distantFuture
-    private var wantsTLS = false
-    var failure: UpstreamFailure?
-    private var login: ClientExchange?
+    private var isStartTLSPending = false
+    var failure: ConnectionSetupFailure?
+    private var saslExchange: SASLClientExchange?
     private var secret: UpstreamRoute.Secret?
     /// Describes the last connection that was established.
     private var connectionDetails: ConnectionDetails?
@@ -55,12 +55,12 @@ final class UpstreamConnection {
     private var isEndReported = false
     private(set) var isQuitting = false
     var assignedTransactions: [AssignedTransaction] = []
-    var dialogue = DialogueRecorder()
+    var dialogueRecorder = DialogueRecorder()
 
     struct ConnectionDetails {
         var remote: String
         /// A description of the TLS session; empty for plaintext.
-        var tls: String
+        var tlsDescription: String
         var facts: ConnectionFacts
     }
 
@@ -68,9 +68,9 @@ final class UpstreamConnection {
     struct AssignedTransaction {
         let transaction: Transaction
         /// The journal's `attempt` frame is committed.
-        var isCommitted = false
+        var isAttemptCommitted = false
         /// The upstream is ready for the content, which is held back until the attempt is committed.
-        var isContentDue = false
+        var isContentAwaitingCommit = false
         var isContentSent = false
     }
 
@@ -86,7 +86,7 @@ final class UpstreamConnection {
         session = ClientSession(ClientSession.Configuration(helo: hostname))
     }
 
-    var upstream: String { route.upstream.name }
+    var upstreamName: String { route.upstream.name }
 
     // MARK: Effects from the node
 
@@ -98,14 +98,14 @@ final class UpstreamConnection {
         var request = transaction.request
         request.downgrade(for: session.capabilities)
         request.size? += UInt64(feedbackHeader(of: transaction).count + (headerEditor?.maximumAddedBytes ?? 0))
-        dialogue.begin(request.id)
+        dialogueRecorder.begin(request.id)
         handle(.begin(request))
     }
 
     func markAttemptCommitted(_ transaction: UInt64) {
-        guard let index = index(transaction) else { return }
-        assignedTransactions[index].isCommitted = true
-        if assignedTransactions[index].isContentDue {
+        guard let index = transactionIndex(transaction) else { return }
+        assignedTransactions[index].isAttemptCommitted = true
+        if assignedTransactions[index].isContentAwaitingCommit {
             sendContent(transaction)
         } else {
             sendFinalDotIfPermitted(transaction)
@@ -134,10 +134,10 @@ final class UpstreamConnection {
         guard isReady, let connection, let connectionDetails, !hasEnded else {
             connection?.close()
             guard !isEndReported else { return }
-            if directTarget != nil, let failure = directFailure.reportableFailure {
+            if directTarget != nil, let failure = mxFailures.reportableFailure {
                 return deliveries.host.feed(.domainFailed(id, failure))
             }
-            let failure = failure ?? UpstreamFailure(stage: .connect, text: "no address could be reached")
+            let failure = failure ?? ConnectionSetupFailure(stage: .connect, text: "no address could be reached")
             return deliveries.host.feed(.connectionFailed(id, failure))
         }
         headerEditor = route.headerEditor(greeting: session.greeting)
@@ -146,7 +146,8 @@ final class UpstreamConnection {
         capabilities.eightBitMIME = true
         deliveries.host.feed(
             .connected(
-                id, capabilities, remote: connectionDetails.remote, tls: connectionDetails.tls, connectionDetails.facts)
+                id, capabilities, remote: connectionDetails.remote, tls: connectionDetails.tlsDescription,
+                connectionDetails.facts)
         )
         await runSession(on: connection)
         connection.close()
@@ -160,7 +161,7 @@ final class UpstreamConnection {
     }
 
     /// Opens a connection, logs in, names each sender and quits.
-    func check(_ senders: [Address], timeLimit: Duration) async -> Result<CheckedSession, UpstreamFailure> {
+    func check(_ senders: [Address], timeLimit: Duration) async -> Result<CheckedSession, ConnectionSetupFailure> {
         sendersToCheck = senders
         for limit in [\ClientTimeouts.connect, \.greeting, \.command] {
             timeouts[keyPath: limit] = min(timeouts[keyPath: limit], timeLimit)
@@ -169,26 +170,26 @@ final class UpstreamConnection {
         defer { connection?.close() }
         // Some servers hang up after they have rejected a sender.
         guard isReady || session.senderReplies.last?.isPermanent == true, let connectionDetails else {
-            return .failure(failure ?? UpstreamFailure(stage: .connect, text: "no address could be reached"))
+            return .failure(failure ?? ConnectionSetupFailure(stage: .connect, text: "no address could be reached"))
         }
         handle(.quit)
         return .success(
             CheckedSession(
-                remote: connectionDetails.remote, tls: connectionDetails.tls, facts: connectionDetails.facts,
-                replies: session.senderReplies))
+                remote: connectionDetails.remote, tls: connectionDetails.tlsDescription, facts: connectionDetails.facts,
+                mailFromReplies: session.senderReplies))
     }
 
     /// Tries the upstream's addresses until a connection is ready for mail.
     private func open() async {
-        if let directTarget, let exchangers = deliveries.exchangers { return await open(for: directTarget, exchangers) }
+        if let directTarget, let exchangers = deliveries.mxResolver { return await open(for: directTarget, exchangers) }
         let targets: [UpstreamAddresses.Target]
         switch await route.addresses.targets() {
         case .success(let found): targets = found
         case .failure(let error):
-            failure = UpstreamFailure(stage: .connect, text: error.description)
+            failure = ConnectionSetupFailure(stage: .connect, text: error.description)
             return
         }
-        do throws(UpstreamFailure) {
+        do throws(ConnectionSetupFailure) {
             secret = try await route.secret()
             await open(targets)
             guard !isReady, !isQuitting, let rejected = secret, failure?.stage == .login, failure?.reply != nil else {
@@ -204,8 +205,8 @@ final class UpstreamConnection {
 
     private func open(_ targets: [UpstreamAddresses.Target]) async {
         let mode = route.tls.mode
-        for target in route.addresses.ordered(targets, for: requestedSource) where !isQuitting {
-            login = nil
+        for target in route.addresses.ordered(targets, for: requestedSourceAddress) where !isQuitting {
+            saslExchange = nil
             switch await open(target, tls: mode) {
             case .tlsFailed where mode == .opportunistic:
                 // Opportunistic TLS falls back to plaintext (RFC 7435).
@@ -225,26 +226,26 @@ final class UpstreamConnection {
         let opened: Connection
         let began = Clock.instant()
         let source = route.addresses.source(
-            for: target.address, preferring: directTarget?.sources ?? requestedSource.map { [$0] } ?? [])
-        usedSource = source?.configuredText
+            for: target.address, preferring: directTarget?.sourceAddresses ?? requestedSourceAddress.map { [$0] } ?? [])
+        usedSourceAddress = source?.configuredText
         do throws(ConnectionError) {
             opened = try await Connection.connect(
                 to: target.address, from: source?.address, on: deliveries.host.loop,
                 deadline: Clock.instant() + timeouts.connect)
             opened.honoursCancellation = false
-            opened.pool = deliveries.pool
+            opened.workerPool = deliveries.pool
             connection = opened
             if isQuitting { throw .cancelled }
-            if upstream.implicitTLS { try await encrypt(opened, target) }
+            if upstream.implicitTLS { try await performTLSHandshake(opened, target) }
         } catch {
             connection?.close()
-            failure = UpstreamFailure(stage: .connect, text: "\(target.displayName): \(error)")
-            directFailure.connectionError = error
+            failure = ConnectionSetupFailure(stage: .connect, text: "\(target.displayName): \(error)")
+            mxFailures.connectionError = error
             return .failed
         }
-        if directTarget != nil, deliveries.exchangers?.isOwnListener(opened.local, target.address) == true {
+        if directTarget != nil, deliveries.mxResolver?.isOwnListener(opened.localAddress, target.address) == true {
             opened.close()
-            failure = UpstreamFailure(
+            failure = ConnectionSetupFailure(
                 stage: .connect, reply: MailHost.mailLoopFailure(directTarget?.domain ?? "").reply,
                 text: target.displayName)
             return .failed
@@ -254,38 +255,39 @@ final class UpstreamConnection {
             upstream.implicitTLS || tls == .off ? .off : tls == .opportunistic ? .opportunistic : .required
         session = ClientSession(
             ClientSession.Configuration(
-                helo: upstream.helo(from: usedSource) ?? hostname, tls: mode, pipelining: upstream.pipelining,
+                helo: upstream.helo(from: usedSourceAddress) ?? hostname, tls: mode, pipelining: upstream.pipelining,
                 chunking: upstream.chunking,
-                mechanisms: route.mechanisms, sendersToCheck: sendersToCheck ?? []))
+                mechanisms: route.saslMechanisms, sendersToCheck: sendersToCheck ?? []))
         hasEnded = false
         failure = nil
-        dialogue = DialogueRecorder()
-        if upstream.implicitTLS { dialogue.annotate(UpstreamTLS.displayText(opened.tls)) }
+        dialogueRecorder = DialogueRecorder()
+        if upstream.implicitTLS { dialogueRecorder.annotate(UpstreamTLS.displayText(opened.tls)) }
         session.start(&actions)
         perform()
         while !isReady, !hasEnded {
-            if wantsTLS {
-                wantsTLS = false
+            if isStartTLSPending {
+                isStartTLSPending = false
                 do throws(ConnectionError) {
-                    try await encrypt(opened, target)
-                    dialogue.annotate(UpstreamTLS.displayText(opened.tls))
+                    try await performTLSHandshake(opened, target)
+                    dialogueRecorder.annotate(UpstreamTLS.displayText(opened.tls))
                     handle(.tlsStarted)
                 } catch {
                     opened.close()
-                    failure = UpstreamFailure(stage: .startTLS, text: "\(target.displayName): \(error)")
+                    failure = ConnectionSetupFailure(stage: .startTLS, text: "\(target.displayName): \(error)")
                     return .tlsFailed
                 }
             }
             await readOnce(opened)
         }
         var facts = ConnectionFacts(
-            connect: stood - began, greeting: Clock.instant() - stood,
+            connectDuration: stood - began, sessionSetupDuration: Clock.instant() - stood,
             certificateExpiry: opened.tls?.peerCertificate?.expiry,
             certificateWarningPeriod: opened.tls?.peerCertificate?.expiryWarningPeriod ?? .zero,
-            isVerified: opened.tls?.verified ?? false && target.tls?.isSecure ?? true, source: usedSource)
-        facts.proof = target.tls?.proof ?? .nothing
+            hasVerifiedCertificate: opened.tls?.verified ?? false && target.tls?.isMXAuthenticated ?? true,
+            sourceAddress: usedSourceAddress)
+        facts.tlsVerification = target.tls?.hostVerification ?? .unverified
         self.connectionDetails = ConnectionDetails(
-            remote: target.displayName, tls: UpstreamTLS.displayText(opened.tls), facts: facts)
+            remote: target.displayName, tlsDescription: UpstreamTLS.displayText(opened.tls), facts: facts)
         guard isReady else {
             opened.close()
             let text = failure?.text ?? ""
@@ -295,8 +297,10 @@ final class UpstreamConnection {
         return .ready
     }
 
-    private func encrypt(_ connection: Connection, _ target: UpstreamAddresses.Target) async throws(ConnectionError) {
-        guard let client = route.tls.client else { throw .tls("TLS is disabled for this upstream") }
+    private func performTLSHandshake(_ connection: Connection, _ target: UpstreamAddresses.Target)
+        async throws(ConnectionError)
+    {
+        guard let client = route.tls.clientContext else { throw .tls("TLS is disabled for this upstream") }
         try await connection.startTLS(
             client: client, serverName: target.tls?.serverName ?? route.tls.serverName ?? target.host,
             verify: target.tls?.verification ?? route.tls.verification,
@@ -320,9 +324,9 @@ final class UpstreamConnection {
             if !hasEnded, Clock.instant() >= expiry {
                 // An upstream may reject the commands of a session whose access token has expired.
                 secret = nil
-                deliveries.host.feed(.connectionExpired(id))
+                deliveries.host.feed(.connectionTokenExpiring(id))
             }
-            if watchesSilence, !assignedTransactions.isEmpty, connection.isSilent(for: timeouts.connect) {
+            if watchesSilence, !assignedTransactions.isEmpty, connection.isPeerUnresponsive(for: timeouts.connect) {
                 watchesSilence = false
                 deliveries.host.feed(.connectionSilent(id))
             }
@@ -331,7 +335,7 @@ final class UpstreamConnection {
 
     /// Handles an expired deadline: sends the content if it was held back for a commit, and otherwise times out.
     private func handleDeadline() {
-        guard let due = assignedTransactions.first(where: \.isContentDue) else { return handle(.timedOut) }
+        guard let due = assignedTransactions.first(where: \.isContentAwaitingCommit) else { return handle(.timedOut) }
         sendContent(due.transaction.request.id, waitsForDisk: false)
     }
 
@@ -341,7 +345,7 @@ final class UpstreamConnection {
             case .transferred: processInput(connection)
             case .wouldBlock: return
             case _ where isDotWithheld: handle(.connectionEnded("the lease ended before the final dot was sent"))
-            case .end: handle(.connectionEnded("closed by the upstream"))
+            case .endOfStream: handle(.connectionEnded("closed by the upstream"))
             case .failed(let error): handle(.connectionEnded(error.description))
             }
         }
@@ -370,7 +374,7 @@ final class UpstreamConnection {
         let mark = assignedTransactions.first.map { Activity.begin("delivery", of: $0.transaction.message) }
         defer { mark?.end() }
         connection.input.withUnreadBytes { bytes in
-            dialogue.add(.upstream, bytes)
+            dialogueRecorder.add(.upstream, bytes)
             session.receive(bytes, &actions)
         }
         connection.input.consumeAll()
@@ -391,8 +395,8 @@ final class UpstreamConnection {
 
     /// Carries out the session's actions in order. Any new actions that result are appended to the queue.
     private func perform() {
-        guard !isPerforming else { return }
-        isPerforming = true
+        guard !isPerformingActions else { return }
+        isPerformingActions = true
         while !actions.isEmpty {
             swap(&actions, &currentActions)
             for index in currentActions.indices {
@@ -403,18 +407,18 @@ final class UpstreamConnection {
             }
             currentActions.removeAll(keepingCapacity: true)
         }
-        isPerforming = false
+        isPerformingActions = false
     }
 
     private func perform(_ action: consuming ClientSession.Action) {
         switch action {
         case .write(let bytes):
-            dialogue.add(bytes, isLogin: session.stage == .login)
+            dialogueRecorder.add(bytes, isLogin: session.stage == .login)
             connection?.write(bytes)
         case .sendContent(let transaction): sendContent(transaction)
         case .writeDot(let transaction):
-            dialogue.add(session.endOfContent, isLogin: false)
-            dialogue.markFinalDot()
+            dialogueRecorder.add(session.endOfContent, isLogin: false)
+            dialogueRecorder.markFinalDot()
             // Check the journal's lease just before the socket write, which may be delayed by the loop turn or by queued content.
             connection?.sendCondition = { [unowned self] instant in
                 isDotWithheld = !deliveries.host.permitsFinalDot(transaction, at: instant)
@@ -422,13 +426,13 @@ final class UpstreamConnection {
             }
             connection?.write(session.endOfContent)
             deliveries.host.feed(.dotSent(id))
-        case .startTLS: wantsTLS = true
+        case .startTLS: isStartTLSPending = true
         case .authenticate(let mechanism, let challenge): answerChallenge(challenge, by: mechanism)
         case .ready: isReady = true
         case .wait(let kind):
             deadline = timeouts.limit(kind).map { Clock.instant() + $0 } ?? .distantFuture
         case .finished(let result):
-            if let index = index(result.id) {
+            if let index = transactionIndex(result.id) {
                 saveDialogue(of: assignedTransactions.remove(at: index).transaction, result)
             }
             if !result.connectionUsable { isEndReported = true }
@@ -442,16 +446,17 @@ final class UpstreamConnection {
     }
 
     private func saveDialogue(of transaction: Transaction, _ result: TransactionResult) {
-        guard let words = dialogue.end(result.id) else { return }
+        guard let words = dialogueRecorder.end(result.id) else { return }
         deliveries.dialogues.keep(
-            words, of: transaction.message, attempt: transaction.attempt, at: upstream, connectionDetails?.remote ?? "",
+            words, of: transaction.message, attempt: transaction.attempt, at: upstreamName,
+            connectionDetails?.remote ?? "",
             isSmooth: result.recipients.allSatisfy { if case .delivered = $0.outcome { true } else { false } })
     }
 
     /// Computes the SASL response off the loop, because with SCRAM the upstream chooses the iteration count.
     private func answerChallenge(_ challenge: String?, by mechanism: String) {
-        let exchange = login ?? route.makeSASLExchange(mechanism, secret)
-        login = exchange
+        let exchange = saslExchange ?? route.makeSASLExchange(mechanism, secret)
+        saslExchange = exchange
         deliveries.host.loop.spawnLocal {
             let (answer, isComplete) = await self.deliveries.host.loginWorker.run {
                 guard let exchange, challenge != nil || exchange.hasInitialResponse else {
@@ -463,7 +468,7 @@ final class UpstreamConnection {
         }
     }
 
-    func index(_ transaction: UInt64) -> Int? {
+    func transactionIndex(_ transaction: UInt64) -> Int? {
         assignedTransactions.firstIndex { $0.transaction.request.id == transaction }
     }
 }

@@ -13,20 +13,20 @@ extension UpstreamConnection {
     /// The header field that lets the upstream's feedback events identify the message; empty if none is needed.
     func feedbackHeader(of transaction: Transaction) -> [UInt8] {
         guard let feedback = route.upstream.feedback else { return [] }
-        return Array((feedback.form.field(naming: transaction.message) ?? "").utf8)
+        return Array((feedback.form.messageIDHeader(naming: transaction.message) ?? "").utf8)
     }
 
     func sendContent(_ transaction: UInt64, waitsForDisk: Bool = true) {
-        guard let index = index(transaction), let connection else { return }
+        guard let index = transactionIndex(transaction), let connection else { return }
         let mark = Activity.begin("delivery", of: assignedTransactions[index].transaction.message)
         defer { mark.end() }
         let content = assignedTransactions[index].transaction.content
         // The final dot must wait for the attempt's commit. Delay short content too, to send it in one write with the dot.
-        assignedTransactions[index].isContentDue =
-            waitsForDisk && !assignedTransactions[index].isCommitted
-            && content.count <= UpstreamConnection.maximumCoalescedContentSize
+        assignedTransactions[index].isContentAwaitingCommit =
+            waitsForDisk && !assignedTransactions[index].isAttemptCommitted
+            && content.byteCount <= UpstreamConnection.maximumCoalescedContentSize
             && content.isInMemory
-        if assignedTransactions[index].isContentDue { return }
+        if assignedTransactions[index].isContentAwaitingCommit { return }
         let outgoing = OutgoingContent(
             isSevenBit: assignedTransactions[index].transaction.request.needsSevenBit(for: session.capabilities),
             isChunked: session.sendsChunks,
@@ -45,17 +45,17 @@ extension UpstreamConnection {
     }
 
     private func markContentSent(_ transaction: UInt64, _ outgoing: OutgoingContent, _ connection: Connection) {
-        guard let index = index(transaction) else { return }
+        guard let index = transactionIndex(transaction) else { return }
         outgoing.finish(on: connection)
         assignedTransactions[index].isContentSent = true
-        dialogue.annotate("the message")
+        dialogueRecorder.annotate("the message")
         handle(.contentSent(transaction, chunks: outgoing.chunkCount))
         sendFinalDotIfPermitted(transaction)
     }
 
     /// Once the attempt is committed and the content is sent, asks the node for permission to write the final dot.
     func sendFinalDotIfPermitted(_ transaction: UInt64) {
-        guard let index = index(transaction), assignedTransactions[index].isCommitted,
+        guard let index = transactionIndex(transaction), assignedTransactions[index].isAttemptCommitted,
             assignedTransactions[index].isContentSent
         else { return }
         handle(
@@ -67,21 +67,21 @@ extension UpstreamConnection {
         _ transaction: UInt64, _ content: ContentReference, _ outgoing: OutgoingContent, _ connection: Connection
     ) async {
         await deliveries.host.waitUntilWritten(content)
-        guard index(transaction) != nil else { return }
+        guard transactionIndex(transaction) != nil else { return }
         for run in content.byteRanges {
             if let slice = content.cachedBytes(run) {
                 outgoing.write(slice, to: connection)
                 continue
             }
             var done = 0
-            while done < Int(run.count), index(transaction) != nil {
-                let count = min(UpstreamConnection.chunkSize, Int(run.count) - done)
+            while done < Int(run.byteCount), transactionIndex(transaction) != nil {
+                let count = min(UpstreamConnection.chunkSize, Int(run.byteCount) - done)
                 let offset = run.offset + UInt64(done)
                 let files = deliveries.files
-                let piece = await deliveries.reader.run { files.read(content.journal, at: offset, count: count) }
-                guard index(transaction) != nil else { return }
+                let piece = await deliveries.readerThread.run { files.read(content.journal, at: offset, count: count) }
+                guard transactionIndex(transaction) != nil else { return }
                 guard case .success(let piece) = piece else {
-                    if case .failure(let error) = piece, let index = index(transaction) {
+                    if case .failure(let error) = piece, let index = transactionIndex(transaction) {
                         let message = assignedTransactions[index].transaction.message
                         deliveries.host.feed(.unreadable(content.journal, message, reason: error.description))
                     }

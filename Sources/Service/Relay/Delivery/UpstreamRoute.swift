@@ -17,31 +17,33 @@ final class UpstreamRoute {
     let upstream: Upstream
     let addresses: UpstreamAddresses
     var tls: UpstreamTLS
-    private(set) var tokens: AccessTokens?
+    private(set) var accessTokens: AccessTokens?
     private let host: NodeHost
     private let isAmazonSES: Bool
     private var lastSecret: Secret?
     /// Why the secret file was unusable at the last login; each reason is logged once.
-    private var fileFailure: SecretFile.Refusal?
+    private var secretFileFailure: SecretFile.Refusal?
 
     init(_ upstream: Upstream, _ resolver: Resolver, _ tls: UpstreamTLS, _ host: NodeHost) {
         (self.upstream, self.tls, self.host) = (upstream, tls, host)
         addresses = UpstreamAddresses(upstream, resolver)
         isAmazonSES = upstream.isAmazonSES
-        if case .oauth(let client) = upstream.login?.secret { tokens = AccessTokens(client, of: upstream.name, host) }
+        if case .oauth(let client) = upstream.login?.secret {
+            accessTokens = AccessTokens(client, of: upstream.name, host)
+        }
     }
 
     /// Nil if headers need no editing. The SMTP greeting is checked to recognise Amazon SES behind a proxy or a private host name.
     func headerEditor(greeting: [UInt8]) -> HeaderEditor? {
         let isSES = isAmazonSES || String(decoding: greeting, as: UTF8.self).contains(bytes: "SimpleEmailService")
         return HeaderEditor(
-            defaults: upstream.defaultHeaders, keepsOneSignature: upstream.singleSignature ?? isSES,
+            defaultFields: upstream.defaultHeaders, keepsOneSignature: upstream.singleSignature ?? isSES,
             replacedFields: isSES ? Upstream.fieldsReplacedBySES : [])
     }
 
     /// The usable SASL mechanisms, best first; empty without a login.
-    var mechanisms: [String] {
-        let known: [ClientExchange.Mechanism] =
+    var saslMechanisms: [String] {
+        let known: [SASLClientExchange.Mechanism] =
             switch upstream.login?.secret {
             case .password: [.scramSHA256, .plain, .login]
             case .token, .oauth: [.xoauth2]
@@ -50,44 +52,46 @@ final class UpstreamRoute {
         return known.map(\.rawValue)
     }
 
-    func makeSASLExchange(_ mechanism: String, _ secret: Secret?) -> ClientExchange? {
-        guard let login = upstream.login, let secret, let mechanism = ClientExchange.Mechanism(rawValue: mechanism)
+    func makeSASLExchange(_ mechanism: String, _ secret: Secret?) -> SASLClientExchange? {
+        guard let login = upstream.login, let secret, let mechanism = SASLClientExchange.Mechanism(rawValue: mechanism)
         else { return nil }
-        return ClientExchange(mechanism, user: login.user, secret: secret.text)
+        return SASLClientExchange(mechanism, user: login.user, secret: secret.text)
     }
 
     /// The secret for the next login; nil if the upstream needs none.
     ///
     /// - Parameter rejected: The secret that the upstream has just rejected.
-    func secret(replacing rejected: Secret? = nil) async throws(UpstreamFailure) -> Secret? {
-        guard let tokens else {
+    func secret(replacing rejected: Secret? = nil) async throws(ConnectionSetupFailure) -> Secret? {
+        guard let accessTokens else {
             guard let file = upstream.login?.files.first else { return nil }
             return try await readSecret(file.path)
         }
         do throws(TokenRequest.Failure) {
-            let token = try await tokens.token(replacing: rejected?.text)
+            let token = try await accessTokens.token(replacing: rejected?.text)
             return Secret(text: token.text, expiry: token.expiry)
         } catch {
-            throw UpstreamFailure(
+            throw ConnectionSetupFailure(
                 stage: .login, text: "no OAuth token: \(error.text)", isLoginNegotiationFailure: error.isPermanent)
         }
     }
 
     /// Reads the secret file at each login, so a change needs no reload. If that fails, the last secret is used.
-    private func readSecret(_ path: String) async throws(UpstreamFailure) -> Secret? {
-        let found = await host.reader.run { Result { () throws(SecretFile.Refusal) in try SecretFile.readText(path) } }
+    private func readSecret(_ path: String) async throws(ConnectionSetupFailure) -> Secret? {
+        let found = await host.readerThread.run {
+            Result { () throws(SecretFile.Refusal) in try SecretFile.readText(path) }
+        }
         switch found {
         case .success(let bytes):
-            (lastSecret, fileFailure) = (Secret(text: String(decoding: bytes, as: UTF8.self)), nil)
+            (lastSecret, secretFileFailure) = (Secret(text: String(decoding: bytes, as: UTF8.self)), nil)
         case .failure(let error):
-            if error != fileFailure {
+            if error != secretFileFailure {
                 host.log.log(
                     "upstream-secret-unusable", .warning,
                     [.init("upstream", upstream.name), .init("reason", error.text)])
             }
-            fileFailure = error
+            secretFileFailure = error
             guard lastSecret != nil else {
-                throw UpstreamFailure(stage: .login, text: error.text, isLoginNegotiationFailure: true)
+                throw ConnectionSetupFailure(stage: .login, text: error.text, isLoginNegotiationFailure: true)
             }
         }
         return lastSecret

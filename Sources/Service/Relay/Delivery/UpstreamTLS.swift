@@ -7,19 +7,19 @@ struct UpstreamTLS: Sendable {
     let serverName: String?
     let verification: TLSVerification
     /// Nil if TLS is off.
-    let client: TLSClientContext?
+    let clientContext: TLSClientContext?
 
     init(_ upstream: Upstream) throws(TLSConfigurationError) {
         mode = upstream.tls
         serverName = upstream.serverName
-        let trust: TLSVerification.Trust = upstream.tls == .verify ? .authorities : .anyone
-        verification = TLSVerification(trust: trust, publicKeys: upstream.publicKeyPins)
+        let trust: TLSVerification.Trust = upstream.tls == .verify ? .authorities : .anyCertificate
+        verification = TLSVerification(trust: trust, pinnedPublicKeyDigests: upstream.publicKeyPins)
         if upstream.tls == .off, !upstream.implicitTLS {
-            client = nil
+            clientContext = nil
         } else {
-            client = try TLSClientContext(
+            clientContext = try TLSClientContext(
                 authorityFile: upstream.tls == .verify || upstream.kind == .mx ? upstream.caFile : nil,
-                certificate: upstream.ownCertificate)
+                certificate: upstream.clientCertificateFiles)
         }
     }
 

@@ -17,7 +17,7 @@ final class EventCollector: @unchecked Sendable {
     private static let retryPeriod = Duration.seconds(30)
 
     private unowned let host: NodeHost
-    private let log: EventLog
+    private let eventLog: EventLog
     private let erasures: Erasures
     private let thread = WorkThread("events")
     private let sleeper = Sleeper("event-timer")
@@ -25,7 +25,7 @@ final class EventCollector: @unchecked Sendable {
     private var readers: [JournalID: JournalEventReader] = [:]
 
     init(_ host: NodeHost, _ log: EventLog, erasures: Erasures) {
-        (self.host, self.log, self.erasures) = (host, log, erasures)
+        (self.host, self.eventLog, self.erasures) = (host, log, erasures)
     }
 
     /// Sets whether this node has caught up with its peers' event logs, which record how far each journal has been collected. While
@@ -67,13 +67,14 @@ final class EventCollector: @unchecked Sendable {
     ) async -> UInt64 {
         var cursor: UInt64 = 0
         // The cursor is the journal offset up to which events are stored. Losing it only causes some duplicate events.
-        if await thread.run({ [self] in readers[id] == nil }), case .success(let stored) = await log.cursor(of: id) {
+        if await thread.run({ [self] in readers[id] == nil }), case .success(let stored) = await eventLog.cursor(of: id)
+        {
             cursor = stored
         }
         let policy = JournalEventReader.Policy(
-            webhooks: log.webhooks, reportingUpstreams: host.eventSettings.withLock { $0.reportingUpstreams },
+            webhooks: eventLog.webhooks, reportingUpstreams: host.eventSettings.withLock { $0.reportingUpstreams },
             quarantine: host.quarantine)
-        let read = await thread.run { [self, cursor, files = host.disk.files] () -> JournalEventReader.Step in
+        let read = await thread.run { [self, cursor, files = host.disk.files] () -> JournalEventReader.CollectedBatch in
             var reader =
                 readers.removeValue(forKey: id) ?? JournalEventReader(id, epoch: epoch, alreadyStoredOffset: cursor)
             defer { readers[id] = reader }
@@ -88,14 +89,14 @@ final class EventCollector: @unchecked Sendable {
             await sleeper.sleep(seconds: 5)
         }
         if read.lostBytes > 0 {
-            log.recordLoss(
+            eventLog.recordLoss(
                 of: max(1, Int(read.lostBytes / 4096)), "journal \(id) is damaged (the number is an estimate)")
         }
         guard !read.events.isEmpty else { return read.end }
         var isStoredHere = false
         while !Task.isCancelled {
             let isOverdue = failingSince.map { Clock.instant() - $0 > EventCollector.retryPeriod } ?? false
-            let result = await log.append(
+            let result = await eventLog.append(
                 isStoredHere ? [] : read.events, cursor: (id, read.end),
                 within: isOverdue ? .milliseconds(100) : .seconds(2))
             switch result {
@@ -104,7 +105,7 @@ final class EventCollector: @unchecked Sendable {
                 return read.end
             case .success(false): isStoredHere = true
             case .failure(let error) where isOverdue && !isStoredHere:
-                log.recordLoss(of: read.events.count, error.description)
+                eventLog.recordLoss(of: read.events.count, error.description)
             case .failure: if !isOverdue { await sleeper.sleep(seconds: 1) }
             }
             if isOverdue { return read.end }

@@ -22,27 +22,28 @@ package final class EventHost: @unchecked Sendable {
     /// The gossip key under which a node announces whether it can send to webhooks.
     private static let gossipKey = "webhooks"
 
-    package let log: EventLog
+    package let eventLog: EventLog
     private unowned let host: NodeHost
     private let directory: String
-    private let link: StoreLink
+    private let storeLink: StoreLink
     private let collector: EventCollector
     private let sleeper = Sleeper("event-upkeep")
-    private let senders = Mutex<[String: (webhook: Webhook, sender: WebhookSender, task: Task<Void, Never>)]>([:])
-    private let sendingNodeNames = Mutex<[String]>([])
+    private let webhookSenders = Mutex<[String: (webhook: Webhook, sender: WebhookSender, task: Task<Void, Never>)]>([:]
+    )
+    private let webhookSenderNodes = Mutex<[String]>([])
     private let webhookProblems = Mutex<[Problem]>([])
     private var tasks: [Task<Void, Never>] = []
     private var seenWebhookChangeCount: UInt64?
-    private var isAnnouncedAsSender = false
+    private var isAnnouncedAsWebhookSender = false
 
     init(_ host: NodeHost, erasures: Erasures) {
         (self.host, directory) = (host, "\(host.dataPath)/\(StoreChannel.events)")
-        link = StoreLink(.events, host) { [weak host, loop = host.loop] entries in
+        storeLink = StoreLink(.events, host) { [weak host, loop = host.loop] entries in
             let collections = Set(entries.lazy.filter { !$0.value.isEmpty }.map(\.collection))
             loop.post { [weak host] _ in host?.eventHost?.wakeSenders(of: collections) }
         }
-        log = EventLog(link.store, directory: directory, erasures: erasures, quarantine: host.quarantine)
-        collector = EventCollector(host, log, erasures: erasures)
+        eventLog = EventLog(storeLink.store, directory: directory, erasures: erasures, quarantine: host.quarantine)
+        collector = EventCollector(host, eventLog, erasures: erasures)
     }
 
     func start() {
@@ -50,48 +51,50 @@ package final class EventHost: @unchecked Sendable {
         syncWebhookSenders()
         host.loop.spawnLocal {
             repeat {
-                await self.link.tick()
+                await self.storeLink.tick()
                 self.syncWebhookSenders()
                 self.updateReadiness()
-            } while await host.pause(StoreHost.tickInterval)
+            } while await host.sleepWhileRunning(StoreHost.tickInterval)
         }
         tasks = [
             Task(executorPreference: TaskPool.shared) { [collector] in await collector.run() },
             Task(executorPreference: TaskPool.shared) { [self, host] in await runUpkeep(host) },
-            Task(executorPreference: TaskPool.shared) { [log, mail = host.historyFollower] in await mail?.follow(log) },
+            Task(executorPreference: TaskPool.shared) { [eventLog, mail = host.historyFollower] in
+                await mail?.follow(eventLog)
+            },
         ]
     }
 
     /// Cancels the background tasks. Call it after the loop has stopped.
     func stop() {
-        for task in tasks + senders.withLock({ $0.values.map(\.task) }) { task.cancel() }
+        for task in tasks + webhookSenders.withLock({ $0.values.map(\.task) }) { task.cancel() }
         collector.stop()
-        log.index.stop()
+        eventLog.index.stop()
     }
 
     // MARK: Webhooks
 
     /// Starts and stops webhook senders to match the webhooks in the cluster records.
     func syncWebhookSenders() {
-        let changes = host.withNode { $0.recordChanges(ofKind: Node.webhookKind) }
+        let changes = host.withNode { $0.recordChangeCount(ofKind: Node.webhookKind) }
         guard changes != seenWebhookChangeCount else { return }
         seenWebhookChangeCount = changes
         let webhooks = host.withNode { $0.records(prefix: Webhook.recordPrefix, at: Clock.now()) }.compactMap {
             Webhook($0)
         }
-        log.webhooks = webhooks
+        eventLog.webhooks = webhooks
         let writer = host.log
         let environment = WebhookSender.Environment(
-            node: host.withNode { $0.replica.node }, eligibleNodes: { [self] in sendingNodeNames.withLock { $0 } },
+            node: host.withNode { $0.replica.node }, eligibleNodes: { [self] in webhookSenderNodes.withLock { $0 } },
             onFailure: { writer.log("webhook-failed", .warning, [.init("webhook", $0), .init("reason", $1)]) },
             onDrop: { writer.log("webhook-dropped", .error, [.init("webhook", $0), .init("events", String($1))]) })
-        senders.withLock { [log] senders in
+        webhookSenders.withLock { [eventLog] senders in
             for (backlog, old) in senders where !webhooks.contains(old.webhook) {
                 old.task.cancel()
                 senders[backlog] = nil
             }
             for webhook in webhooks where senders[webhook.backlogCollection] == nil {
-                let sender = WebhookSender(webhook, log, environment)
+                let sender = WebhookSender(webhook, eventLog, environment)
                 senders[webhook.backlogCollection] = (
                     webhook, sender, Task(executorPreference: TaskPool.shared) { await sender.run() }
                 )
@@ -100,28 +103,28 @@ package final class EventHost: @unchecked Sendable {
     }
 
     private func wakeSenders(of collections: Set<String>) {
-        senders.withLock { senders in for name in collections { senders[name]?.sender.wake() } }
+        webhookSenders.withLock { senders in for name in collections { senders[name]?.sender.wake() } }
     }
 
     private var livePeers: Set<String> { Set(host.livePeers.map(\.node)) }
 
     /// Enables event collection and webhooks once this node has caught up with its peers' event logs, so as not to redo their work.
     private func updateReadiness() {
-        let (status, live) = (log.store.status, livePeers)
-        let isCurrent = link.hasFetchedAll && 2 * (live.count + 1) > host.peerNames.count + 1
+        let (status, live) = (eventLog.store.status, livePeers)
+        let isCurrent = storeLink.hasFetchedAllPeerLogs && 2 * (live.count + 1) > host.peerNames.count + 1
         collector.setCaughtUp(isCurrent)
-        log.flush()
+        eventLog.flush()
         let canSend = isCurrent && status.writeFailure == nil && status.readFailure == nil
-        if canSend != isAnnouncedAsSender { host.feed(.describe(EventHost.gossipKey, canSend ? [1] : [])) }
-        isAnnouncedAsSender = canSend
-        guard !log.webhooks.isEmpty else { return }
+        if canSend != isAnnouncedAsWebhookSender { host.feed(.publishGossip(EventHost.gossipKey, canSend ? [1] : [])) }
+        isAnnouncedAsWebhookSender = canSend
+        guard !eventLog.webhooks.isEmpty else { return }
         let others = host.withNode { node in
             node.live(at: Clock.now()).filter {
                 live.contains($0.node) && node.gossipValue(EventHost.gossipKey, of: $0) == [1]
             }
         }
         let names = canSend ? Set(others.map(\.node) + [host.withNode { $0.replica.node }]).sorted() : []
-        sendingNodeNames.withLock { $0 = names }
+        webhookSenderNodes.withLock { $0 = names }
     }
 
     // MARK: Upkeep
@@ -134,8 +137,8 @@ package final class EventHost: @unchecked Sendable {
             let room = min(settings.maximumSize.bytes, DiskSpace(at: directory).map { $0.total.bytes / 10 } ?? .max)
             do throws(DatabaseError) {
                 try await updateWebhookProblems()
-                isBusy = try await log.trim(retention: settings.retention, maximumSize: room)
-                try await log.index.catchUp()
+                isBusy = try await eventLog.trim(retention: settings.retention, maximumSize: room)
+                try await eventLog.index.catchUp()
             } catch {
                 // The store and the index keep their last failure, which `status` shows.
                 host.log.log("events-failed", .warning, [.init("reason", error.description)])
@@ -147,19 +150,19 @@ package final class EventHost: @unchecked Sendable {
 
     private func updateWebhookProblems() async throws(DatabaseError) {
         var found: [Problem] = []
-        for webhook in log.webhooks {
-            let (state, due) = try await log.state(of: webhook)
+        for webhook in eventLog.webhooks {
+            let (state, due) = try await eventLog.state(of: webhook)
             if let problem = Problem(webhook, state, due: due, at: Clock.wall()) { found.append(problem) }
         }
         webhookProblems.withLock { [found] in $0 = found }
     }
 
-    func describe(in status: inout NodeStatus) {
+    func reportStatus(in status: inout NodeStatus) {
         status.problems += webhookProblems.withLock { $0 }
-        link.describe(
-            in: &status, otherFailure: log.index.health.failure,
+        storeLink.reportStatus(
+            in: &status, otherFailure: eventLog.index.health.failure,
             effect: "this node may not record events, or report opens and clicks")
-        if case (let count, let last?) = log.losses, Clock.instant() - last.at < .days(1) {
+        if case (let count, let last?) = eventLog.lostEventSummary, Clock.instant() - last.at < .days(1) {
             status.problems.append(
                 Problem(
                     .eventsLost, severity: .warning, summary: "\(count) events could not be stored: \(last.reason)",
@@ -206,7 +209,7 @@ struct EventSettings: Sendable {
     /// The upstreams whose reports decide whether mail was delivered.
     var reportingUpstreams: Set<String> = []
     var isTrackingOn = false
-    var recipients = RecipientPolicy()
+    var recipientPolicy = RecipientPolicy()
 
     init() {}
 
@@ -214,6 +217,6 @@ struct EventSettings: Sendable {
         limits = configuration.events
         reportingUpstreams = Set(configuration.upstreams.filter { $0.feedback != nil }.map(\.name))
         isTrackingOn = configuration.tracking.url != nil
-        recipients = configuration.recipients
+        recipientPolicy = configuration.recipients
     }
 }

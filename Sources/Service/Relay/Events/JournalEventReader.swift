@@ -14,7 +14,7 @@ struct JournalEventReader {
         var quarantine: QuarantinedItems
     }
 
-    struct Step: Sendable {
+    struct CollectedBatch: Sendable {
         var events: [MailEvent] = []
         var end: UInt64
         /// The error of a failed read, which the next step retries.
@@ -25,7 +25,7 @@ struct JournalEventReader {
 
     private struct StopScanning: Error {}
 
-    private static let eventsPerStep = 10_000
+    private static let eventsPerBatch = 10_000
     /// After this many failed reads at one offset, the rest of the step's frames are skipped.
     private static let maximumReadAttempts = 6
 
@@ -37,8 +37,8 @@ struct JournalEventReader {
     /// The journal range of the accept frame of each message that may still have outcomes.
     private var acceptFrameRanges: [MessageID: Range<UInt64>] = [:]
     /// A cache of the messages from this step and the previous one, since most outcomes follow soon after acceptance.
-    private var currentStepMessages: [MessageID: AcceptedMessage] = [:]
-    private var previousStepMessages: [MessageID: AcceptedMessage] = [:]
+    private var currentBatchMessages: [MessageID: AcceptedMessage] = [:]
+    private var previousBatchMessages: [MessageID: AcceptedMessage] = [:]
     /// Recipients whose mail was resent after the first `250` had already been published as a delivery event.
     private var recipientsReportedDelivered: [MessageID: Set<UInt32>] = [:]
     private var failureCount = 0
@@ -47,12 +47,12 @@ struct JournalEventReader {
         (self.journal, self.epoch, self.alreadyStoredOffset) = (journal, epoch, alreadyStoredOffset)
     }
 
-    mutating func read(_ file: OpenJournal, upTo end: UInt64, _ policy: Policy) -> Step {
-        (previousStepMessages, currentStepMessages) = (currentStepMessages, [:])
-        var step = Step(end: end)
+    mutating func read(_ file: OpenJournal, upTo end: UInt64, _ policy: Policy) -> CollectedBatch {
+        (previousBatchMessages, currentBatchMessages) = (currentBatchMessages, [:])
+        var step = CollectedBatch(end: end)
         // Skip the compacted range, which had no events left to collect.
-        if position < file.layout.tail {
-            position = file.layout.storedExtents(position..<file.layout.tail + 1)[0].range.lowerBound
+        if position < file.layout.compactedEndOffset {
+            position = file.layout.storedExtents(position..<file.layout.compactedEndOffset + 1)[0].range.lowerBound
         }
         do {
             let scan = try scanJournal(
@@ -68,9 +68,9 @@ struct JournalEventReader {
                         step.events += try events(of: frame, in: file, policy)
                     }
                     position = frame.end
-                    if step.events.count >= JournalEventReader.eventsPerStep { throw StopScanning() }
+                    if step.events.count >= JournalEventReader.eventsPerBatch { throw StopScanning() }
                 })
-            if scan.end < end {
+            if scan.intactPrefixEnd < end {
                 step.failure = "journal \(journal): \(scan.damage?.description ?? "its frames end early")"
             }
         } catch {
@@ -87,23 +87,23 @@ struct JournalEventReader {
     private mutating func events(of frame: ScannedFrame, in file: OpenJournal, _ policy: Policy) throws -> [MailEvent] {
         switch frame.record {
         case .resend(let command, let upstream) where !policy.reportingUpstreams.contains(upstream):
-            recipientsReportedDelivered[command.message, default: []].formUnion(command.recipients)
+            recipientsReportedDelivered[command.message, default: []].formUnion(command.recipientIndices)
             return []
         case .accept(let accept) where accept.originalMessageID == nil:
             guard frame.offset >= alreadyStoredOffset, let message = try message(of: frame, in: file, policy) else {
                 return []
             }
-            currentStepMessages[accept.id] = message
+            currentBatchMessages[accept.id] = message
             return message.acceptedEvents
         case .outcome(var outcome) where frame.offset >= alreadyStoredOffset:
             guard let message = try message(outcome.message, in: file, policy) else { return [] }
             let isFinal = outcome.results.allSatisfy {
                 [.delivered, .failed, .expired].contains($0.status) && !$0.isKeptForResend
             }
-            let own = outcome.results.count { $0.recipient < message.recipients.count }
+            let own = outcome.results.count { $0.recipientIndex < message.recipients.count }
             if isFinal, own == message.recipients.count { acceptFrameRanges[outcome.message] = nil }
             if let announced = recipientsReportedDelivered[outcome.message] {
-                outcome.results.removeAll { $0.status == .delivered && announced.contains($0.recipient) }
+                outcome.results.removeAll { $0.status == .delivered && announced.contains($0.recipientIndex) }
             }
             return message.events(
                 of: outcome, isReported: policy.reportingUpstreams.contains(outcome.upstream),
@@ -118,14 +118,14 @@ struct JournalEventReader {
     }
 
     private mutating func message(_ id: MessageID, in file: OpenJournal, _ policy: Policy) throws -> AcceptedMessage? {
-        if let known = currentStepMessages[id] ?? previousStepMessages[id] { return known }
+        if let known = currentBatchMessages[id] ?? previousBatchMessages[id] { return known }
         guard let place = acceptFrameRanges[id] else { return nil }
         var found: AcceptedMessage?
         _ = try scanJournal(
             journal, from: place.lowerBound, length: place.upperBound, afterDamage: .stop,
             read: { try file.read(at: $0, count: $1) }, frame: { found = try message(of: $0, in: file, policy) })
         // Cache it. Otherwise a message with many recipients is decoded again for each of its many `outcome` frames.
-        currentStepMessages[id] = found
+        currentBatchMessages[id] = found
         return found
     }
 
@@ -134,7 +134,7 @@ struct JournalEventReader {
         guard case .accept(let accept) = frame.record else { return nil }
         let webhooks = policy.webhooks.lazy.filter { [user = accept.user] in $0.covers(user: user) }
         guard !webhooks.isEmpty || !StoredField.events.values(in: accept.headerFields).isEmpty else { return nil }
-        let echoed = webhooks.map(\.format.echoedHeaders).max() ?? EchoedHeaders.none
+        let echoed = webhooks.map(\.format.echoedHeaders).max() ?? EchoedHeaderScope.none
         return AcceptedMessage(accept, start: echoed == .none ? [] : try file.contentPrefix(of: frame), echoing: echoed)
     }
 }

@@ -15,16 +15,17 @@ package struct EventServices: Sendable {
 }
 
 extension RelayHandle {
-    package var reportingUpstreams: Set<String> { host.eventSettings.withLock { $0.reportingUpstreams } }
+    package var deliveryReportingUpstreams: Set<String> { host.eventSettings.withLock { $0.reportingUpstreams } }
 
     /// Returns nil until cluster version 2 is active.
     package func eventServices() async -> EventServices? {
         await onLoop { [host] in
-            guard let store = host.store, let events = host.eventHost, let unsubscriptions = host.unsubscriptions
+            guard let store = host.storeHost, let events = host.eventHost, let unsubscriptions = host.unsubscriptions
             else { return nil }
             // A command may have added a webhook just now.
             events.syncWebhookSenders()
-            return EventServices(log: events.log, unsubscriptions: unsubscriptions, trackingKeys: store.trackingKeys)
+            return EventServices(
+                log: events.eventLog, unsubscriptions: unsubscriptions, trackingKeys: store.trackingKeys)
         }
     }
 }
@@ -33,12 +34,12 @@ extension NodeHost {
     /// Stores upstreams' reports in the event log or, before cluster version 2, only in this node's history. Returns the reason for
     /// a failure, or nil on success.
     func record(_ reports: [MatchedReport], on node: String) async -> String? {
-        let (log, mail) = await loop.perform { (self.eventHost?.log, self.historyFollower) }
-        let (policy, reporting) = eventSettings.withLock { ($0.recipients, $0.reportingUpstreams) }
+        let (log, mail) = await loop.perform { (self.eventHost?.eventLog, self.historyFollower) }
+        let (policy, reporting) = eventSettings.withLock { ($0.recipientPolicy, $0.reportingUpstreams) }
         let events = reports.map { report in
             var event = MailEvent(report.record, user: report.user, node: node)
             // An application would stop writing to the whole group after a hard bounce.
-            if event.kind == .bounced, report.isOfOtherAddress { event.cause = .soft }
+            if event.kind == .bounced, report.concernsForwardedAddress { event.cause = .soft }
             // If the mail was first sent to an upstream without feedback, that `250` has already produced a delivery event.
             let interceptRepeat =
                 event.kind == .delivered
@@ -46,7 +47,9 @@ extension NodeHost {
             // Senders must not learn of the archive copy.
             let isArchive = policy.isArchive(Address(parsed: report.record.recipient))
             let isDoubtful = event.kind == .unsubscribed && !report.isRecipientVerified
-            if interceptRepeat || isDoubtful || isArchive || report.record.isSuperseded || report.event.isUnattributed {
+            if interceptRepeat || isDoubtful || isArchive || report.record.isSuperseded
+                || report.event.isBounceWithoutRecipient
+            {
                 event.kind = .relayed
             }
             return event
@@ -82,11 +85,11 @@ extension MailEvent {
         (upstream, code, enhanced, reply) = (
             record.upstream, record.code ?? 0, record.enhanced?.description ?? "", text
         )
-        var report = Report(kind: kind.rawValue, at: record.at)
-        (report.source, report.host, report.node) = (record.source, record.remoteHost, node)
+        var report = UpstreamReportDetails(kind: kind.rawValue, at: record.occurredAt)
+        (report.source, report.host, report.node) = (record.arrivalChannel, record.remoteHost, node)
         report.isSuperseded = record.isSuperseded
         self.report = report
-        if kind == .unsubscribed { detail = MailingList.wildcardName }
+        if kind == .unsubscribed { linkOrListName = MailingList.wildcardName }
         guard kind == .bounced else { return }
         cause = Cause(of: record)
         if record.cause?.isProviderSuppression == true { self.kind = .suppressed }
@@ -100,7 +103,7 @@ extension MailEvent.Cause {
         case .earlierBounce: self = .suppression
         case .earlierComplaint: self = .complaint
         case .earlierUnsubscribe: self = .unsubscribe
-        case let cause where hasReply && cause?.mayBeHard != false:
+        case let cause where hasReply && cause?.mayBeHardBounce != false:
             self.init(
                 bounce: String(decoding: bounce.text, as: UTF8.self), code: bounce.code,
                 enhanced: bounce.enhanced?.description ?? "",

@@ -10,14 +10,16 @@ extension FeedbackRecorder {
     /// A transaction without a result is forgotten after this time, the longest wait for the reply to the final dot.
     static let maximumTransactionDuration = Duration.minutes(10)
 
-    func find(_ event: ReportedEvent, _ upstream: String) -> SentIndex.SentDelivery? {
+    func findIndexedDelivery(_ event: ReportedEvent, _ upstream: String) -> SentIndex.SentDelivery? {
         let (address, now) = (Array(event.recipient.utf8), Clock.wall())
         var names: [SentIndex.LookupKey] = []
         if let tag = event.tag {
             if let index = tag.recipient { names.append(.index(tag.message, index)) }
             names.append(.message(tag.message))
             // The recipient is unknown, so try every index: any delivery of the message identifies its node and journal.
-            if event.isUnattributed { names += (0..<ReceivedReport.maximumRecipients).map { .index(tag.message, $0) } }
+            if event.isBounceWithoutRecipient {
+                names += (0..<ReceivedReport.maximumRecipients).map { .index(tag.message, $0) }
+            }
         }
         if let id = event.batonMessageID { names.append(.message(id)) }
         if !event.remoteID.isEmpty {
@@ -26,21 +28,21 @@ extension FeedbackRecorder {
         if !event.messageID.isEmpty { names.append(.messageID(event.messageID, upstream: upstream)) }
         return state.withLock { state -> SentIndex.SentDelivery? in
             for name in names {
-                if let sent = state.index.find(name, to: address, at: now) { return sent }
+                if let sent = state.deliveryIndex.find(name, to: address, at: now) { return sent }
             }
             return nil
         }
     }
 
-    /// Like `find`, but also searches the history for other nodes' deliveries. Waits up to a second for an outstanding `250`.
-    func search(_ events: [ReportedEvent], _ upstream: String) async -> [(
+    /// Like `findIndexedDelivery`, but also searches the history for other nodes' deliveries. Waits up to a second for an outstanding `250`.
+    func searchDeliveries(_ events: [ReportedEvent], _ upstream: String) async -> [(
         sent: SentIndex.SentDelivery?, isInFlight: Bool
     )] {
         func findAll() -> [(sent: SentIndex.SentDelivery?, isInFlight: Bool)] {
             events.map { event in
-                if let sent = find(event, upstream) { return (sent, false) }
+                if let sent = findIndexedDelivery(event, upstream) { return (sent, false) }
                 // Look again, because the transaction may have ended in between.
-                return isInFlight(event, upstream) ? (nil, true) : (find(event, upstream), false)
+                return isInFlight(event, upstream) ? (nil, true) : (findIndexedDelivery(event, upstream), false)
             }
         }
         var found = findAll()
@@ -51,7 +53,9 @@ extension FeedbackRecorder {
         let byTransaction = reportsPerTransaction(upstream)
         let queries = found.indices.filter { found[$0].sent == nil && !found[$0].isInFlight }
             .flatMap { index in
-                events[index].queries(byTransaction: byTransaction, at: Clock.wall()).map { (index: index, query: $0) }
+                events[index].historyQueries(byTransaction: byTransaction, at: Clock.wall()).map {
+                    (index: index, query: $0)
+                }
             }
         guard !queries.isEmpty, historyFollower.isEnabled else { return found }
         // The history may lag, but that is harmless: unmatched reports are deferred while the sending node is unreachable.
@@ -85,7 +89,7 @@ extension FeedbackRecorder {
     private func isInFlight(_ event: ReportedEvent, _ upstream: String) -> Bool {
         let (message, address) = (event.tag?.message ?? event.batonMessageID, canonicalAddress(event.recipient))
         let isAnyRecipient = address.isEmpty && reportsPerTransaction(upstream)
-        let (all, now) = (state.withLock { $0.inFlight }, Clock.instant())
+        let (all, now) = (state.withLock { $0.inFlightRecipients }, Clock.instant())
         return all.contains { key, flight in
             guard flight.upstream == upstream, now - flight.since < FeedbackRecorder.maximumTransactionDuration else {
                 return false
@@ -108,7 +112,7 @@ extension FeedbackRecorder {
 
 extension ReportedEvent {
     /// Returns one history query for each identifier in the event, the most reliable first.
-    fileprivate func queries(byTransaction: Bool, at now: WallTime) -> [MailQuery] {
+    fileprivate func historyQueries(byTransaction: Bool, at now: WallTime) -> [MailQuery] {
         var query = MailQuery()
         (query.limit, query.since) = (10, now + (Duration.zero - SentIndex.lifetime))
         if byTransaction, !remoteID.isEmpty {
@@ -119,7 +123,7 @@ extension ReportedEvent {
             query.recipientIndices = [UInt32(clamping: index)]
         } else if let (local, domain) = recipient.split(atLast: "@"), !local.isEmpty, !domain.isEmpty {
             query.to = recipient
-        } else if !isUnattributed {
+        } else if !isBounceWithoutRecipient {
             return []
         }
         if let id = (tag?.message ?? batonMessageID)?.ulid {

@@ -14,21 +14,21 @@ extension FeedbackRecorder {
     package func record(
         _ events: [ReportedEvent], upstream: String, source: String, header: [UInt8] = [], quote: String? = nil
     ) async -> RecordingResult {
-        let batch = BatchContext(upstream: upstream, source: source, header: header, bounceText: quote)
+        let batch = BatchContext(upstream: upstream, source: source, originalHeader: header, bounceText: quote)
         var own: [(ReportedEvent, SentIndex.SentDelivery?)] = []
         var others: [ReportedEvent] = []
         for event in events {
             // Always ask the peers about a tagged bounce: a peer may have notified the sender while this node was down.
-            if !event.isTaggedBounce, let sent = find(event, upstream), isFromThisProcess(sent) {
+            if !event.isTaggedBounce, let sent = findIndexedDelivery(event, upstream), isFromThisProcess(sent) {
                 own.append((event, sent))
             } else {
                 others.append(event)
             }
         }
-        var taken = await write(own, batch)
+        var taken = await recordMatchedEvents(own, batch)
         // Nodes of 0.3.0 refuse a whole request that contains an unsubscribe.
         let groups = [others.filter { $0.kind != .unsubscribed }, others.filter { $0.kind == .unsubscribed }]
-        for part in groups.flatMap(batch.parts) { taken.add(await recordWithPeers(part, batch)) }
+        for part in groups.flatMap(batch.requestBatches) { taken.add(await recordWithPeers(part, batch)) }
         countEvent("unmatched", at: upstream, taken.unmatched)
         if taken.unmatched == events.count {
             monitor.recordUnmatched(events.map(\.recipient), at: upstream, Clock.instant())
@@ -39,10 +39,10 @@ extension FeedbackRecorder {
     struct BatchContext: Sendable {
         var upstream: String
         var source: String
-        var header: [UInt8]
+        var originalHeader: [UInt8]
         var bounceText: String?
 
-        func record(_ event: ReportedEvent, of message: MessageID, _ sent: SentIndex.SentDelivery? = nil)
+        func makeRecord(_ event: ReportedEvent, of message: MessageID, _ sent: SentIndex.SentDelivery? = nil)
             -> FeedbackRecord
         {
             // A delivery without a `spelling` went to an ASCII address.
@@ -51,23 +51,24 @@ extension FeedbackRecorder {
             return FeedbackRecord(
                 message: message, recipient: sent?.submittedAddress ?? Array(reported.utf8), upstream: upstream,
                 event: event,
-                receivedAt: Clock.wall(), source: source)
+                receivedAt: Clock.wall(), arrivalChannel: source)
         }
 
         func peerRequest(_ verb: PeerFeedback.Verb, _ events: [ReportedEvent]) -> PeerFeedback.Request {
             // Only the recording node needs the header, for the bounce that it writes.
             PeerFeedback.Request(
                 verb: verb, upstream: upstream, source: source, events: events.map { WireEvent($0) },
-                header: verb == .record ? String(decoding: header, as: UTF8.self) : "",
+                header: verb == .record ? String(decoding: originalHeader, as: UTF8.self) : "",
                 quote: verb == .record ? bounceText : nil)
         }
 
         /// Splits the events so that each part fits into one peer request.
-        func parts(of events: [ReportedEvent]) -> [[ReportedEvent]] {
+        func requestBatches(of events: [ReportedEvent]) -> [[ReportedEvent]] {
             var (parts, rest) = ([[ReportedEvent]](), events[...])
             while !rest.isEmpty {
                 var some = Array(rest.prefix(PeerFeedback.maximumEventsPerRequest))
-                while some.count > 1, PeerFeedback.encode(peerRequest(.record, some)).count > PeerFeedback.maximumBytes
+                while some.count > 1,
+                    PeerFeedback.encode(peerRequest(.record, some)).count > PeerFeedback.maximumRequestBytes
                 {
                     some.removeLast(some.count / 2)
                 }
@@ -88,7 +89,7 @@ extension FeedbackRecorder {
         var matches = [(node: localNode, matches: await self.matches(events, batch, searches: searches))]
         var question = batch.peerRequest(.match, events)
         question.searches = searches
-        let answers = await state.withLock { $0.peers }?.askAll(PeerFeedback.encode(question))
+        let answers = await state.withLock { $0.peerCallbacks }?.askAll(PeerFeedback.encode(question))
         for (node, body) in answers?.answers ?? [] {
             let theirs = PeerFeedback.decode(body, as: PeerFeedback.Response.self)?.matches ?? []
             if theirs.count == events.count { matches.append((node, theirs)) } else { mayKnow = true }
@@ -101,7 +102,7 @@ extension FeedbackRecorder {
         -> RecordingResult
     {
         let (matches, mayKnow) = await askNodes(about: events, batch, searches: searches)
-        let isShared = searches ? await state.withLock { $0.callbacks }?.areReportsShared() == true : false
+        let isShared = searches ? await state.withLock { $0.nodeCallbacks }?.areReportsReplicated() == true : false
         var unowned: [ReportedEvent] = []
         var taken = RecordingResult()
         // A mailed report covers one transaction, so a node that sent to any of its addresses owns all of its events.
@@ -133,7 +134,7 @@ extension FeedbackRecorder {
             }
         }
         for (home, events) in groups.sorted(by: { $0.key < $1.key }) {
-            taken.add(home == localNode ? await recordHere(events, batch) : await forward(events, to: home, batch))
+            taken.add(home == localNode ? await recordLocally(events, batch) : await forward(events, to: home, batch))
         }
         if !unowned.isEmpty { taken.add(await recordWithPeers(unowned, batch, searches: true)) }
         return taken
@@ -146,7 +147,8 @@ extension FeedbackRecorder {
     }
 
     private func forward(_ events: [ReportedEvent], to node: String, _ batch: BatchContext) async -> RecordingResult {
-        let body = await state.withLock { $0.peers }?.ask(node, PeerFeedback.encode(batch.peerRequest(.record, events)))
+        let body = await state.withLock { $0.peerCallbacks }?.ask(
+            node, PeerFeedback.encode(batch.peerRequest(.record, events)))
         let answer: PeerFeedback.Response? = body.flatMap { PeerFeedback.decode($0) }
         if let taken = answer?.taken { return taken }
         var taken = RecordingResult()
@@ -154,17 +156,19 @@ extension FeedbackRecorder {
         return taken
     }
 
-    private func recordHere(_ events: [ReportedEvent], _ batch: BatchContext) async -> RecordingResult {
-        await write(zip(events, await search(events, batch.upstream)).map { ($0, $1.sent) }, batch)
+    private func recordLocally(_ events: [ReportedEvent], _ batch: BatchContext) async -> RecordingResult {
+        await recordMatchedEvents(
+            zip(events, await searchDeliveries(events, batch.upstream)).map { ($0, $1.sent) }, batch)
     }
 
     private func matches(_ events: [ReportedEvent], _ batch: BatchContext, searches: Bool) async -> [PeerFeedback.Match]
     {
         let found =
             searches
-            ? await search(events, batch.upstream) : events.map { (sent: find($0, batch.upstream), isInFlight: false) }
+            ? await searchDeliveries(events, batch.upstream)
+            : events.map { (sent: findIndexedDelivery($0, batch.upstream), isInFlight: false) }
         return zip(events, found).map { event, found in
-            let record = (found.sent?.message ?? event.tag?.message).map { batch.record(event, of: $0, found.sent) }
+            let record = (found.sent?.message ?? event.tag?.message).map { batch.makeRecord(event, of: $0, found.sent) }
             return PeerFeedback.Match(
                 knowledge: found.sent.map { $0.isSentByThisNode ? .own : .copy } ?? .none,
                 isRecorded: record.map(isAlreadyRecorded) ?? false,
@@ -176,7 +180,7 @@ extension FeedbackRecorder {
     package func answer(peer what: [UInt8]) async -> [UInt8]? {
         guard let question: PeerFeedback.Request = PeerFeedback.decode(what) else { return nil }
         let batch = BatchContext(
-            upstream: question.upstream, source: question.source, header: Array(question.header.utf8),
+            upstream: question.upstream, source: question.source, originalHeader: Array(question.header.utf8),
             bounceText: question.quote)
         let events = question.events.compactMap { $0.event(upstream: question.upstream) }
         guard events.count == question.events.count else { return nil }
@@ -186,10 +190,12 @@ extension FeedbackRecorder {
             guard state.withLock({ $0.deliveriesDuringLoad == nil }) else { return nil }
             let matches = await matches(events, batch, searches: question.searches == true)
             return PeerFeedback.encode(PeerFeedback.Response(matches: matches))
-        case .record: return PeerFeedback.encode(PeerFeedback.Response(taken: await recordHere(events, batch)))
+        case .record: return PeerFeedback.encode(PeerFeedback.Response(taken: await recordLocally(events, batch)))
         case .settle:
             let reports = zip(events, question.events).compactMap { event, wire in
-                wire.sent.map { MatchedReport(event: event, record: batch.record(event, of: $0.message), sent: $0) }
+                wire.sentDelivery.map {
+                    MatchedReport(event: event, record: batch.makeRecord(event, of: $0.message), sentDelivery: $0)
+                }
             }
             guard reports.count == events.count else { return nil }
             return PeerFeedback.encode(PeerFeedback.Response(verdicts: await applyToLocalKeptMail(reports)))

@@ -7,22 +7,22 @@ internal import Synchronization
 /// Finds feedback that does not work: events on this node's mail that are refused or match nothing, and mail that is never
 /// confirmed (`ops/docs/reference/health.md`). Thread-safe.
 package final class FeedbackMonitor: Sendable {
-    private struct UpstreamEvidence {
+    private struct UpstreamFeedbackStats {
         /// Hashes of recent recipients, each in the place that its low bits give.
         var recipientHashes = [UInt32](repeating: 0, count: 1 << 16)
-        var hasMatched = false
+        var hasMatchedEvent = false
         /// The recipients without a report since the last confirmed delivery, and since when they are enough to judge.
-        var unreportedCount = 0
-        var unreportedSince: Instant?
+        var unconfirmedRecipientCount = 0
+        var unconfirmedSince: Instant?
         /// The events that were of no use since the last one that matched.
         var unusableEvents: (count: Int, reason: String, at: Instant)?
 
         func hasRecentRecipient(_ address: some Sequence<UInt8>) -> Bool {
-            let (place, hash) = UpstreamEvidence.key(address)
+            let (place, hash) = UpstreamFeedbackStats.slotAndHash(address)
             return recipientHashes[place] == hash
         }
 
-        static func key(_ address: some Sequence<UInt8>) -> (place: Int, hash: UInt32) {
+        static func slotAndHash(_ address: some Sequence<UInt8>) -> (place: Int, hash: UInt32) {
             // FNV-1a, ignoring case.
             let hash = address.reduce(14_695_981_039_346_656_037) { ($0 ^ UInt64($1 | 0x20)) &* 1_099_511_628_211 }
             return (Int(hash & 0xffff), UInt32(hash >> 32) | 1)
@@ -31,24 +31,24 @@ package final class FeedbackMonitor: Sendable {
 
     private static let minimumSamples = 3
     private static let maximumSearchedBytes = 16 << 10
-    private static let evidenceLifetime = Duration.days(1)
+    private static let unusableEventRetention = Duration.days(1)
 
-    private let evidenceByUpstream = Mutex<[String: UpstreamEvidence]>([:])
+    private let statsByUpstream = Mutex<[String: UpstreamFeedbackStats]>([:])
 
     func recordDelivery(to recipient: [UInt8], by upstream: String, at now: Instant) {
-        let (place, hash) = UpstreamEvidence.key(recipient)
+        let (place, hash) = UpstreamFeedbackStats.slotAndHash(recipient)
         update(upstream) { evidence in
             evidence.recipientHashes[place] = hash
-            evidence.unreportedCount += 1
-            if evidence.unreportedCount == Self.minimumSamples { evidence.unreportedSince = now }
+            evidence.unconfirmedRecipientCount += 1
+            if evidence.unconfirmedRecipientCount == Self.minimumSamples { evidence.unconfirmedSince = now }
         }
     }
 
     /// This node has recorded a report, whichever node received it.
     func recordReport(by upstream: String, isDelivery: Bool) {
         update(upstream) { evidence in
-            (evidence.hasMatched, evidence.unusableEvents) = (true, nil)
-            evidence.unreportedCount = isDelivery ? 0 : max(0, evidence.unreportedCount - 1)
+            (evidence.hasMatchedEvent, evidence.unusableEvents) = (true, nil)
+            evidence.unconfirmedRecipientCount = isDelivery ? 0 : max(0, evidence.unconfirmedRecipientCount - 1)
         }
     }
 
@@ -61,7 +61,7 @@ package final class FeedbackMonitor: Sendable {
 
     /// Other applications may use the same account and write to the same people, so this counts only until an event has matched.
     func recordUnmatched(_ recipients: [String], at upstream: String, _ now: Instant) {
-        guard evidenceByUpstream.withLock({ $0[upstream]?.hasMatched }) == false else { return }
+        guard statsByUpstream.withLock({ $0[upstream]?.hasMatchedEvent }) == false else { return }
         countUnusableEvent(recipients.map(\.utf8), upstream, "match no message", now)
     }
 
@@ -74,14 +74,14 @@ package final class FeedbackMonitor: Sendable {
         }
     }
 
-    private func update(_ upstream: String, _ change: (inout UpstreamEvidence) -> Void) {
-        evidenceByUpstream.withLock { change(&$0[upstream, default: UpstreamEvidence()]) }
+    private func update(_ upstream: String, _ change: (inout UpstreamFeedbackStats) -> Void) {
+        statsByUpstream.withLock { change(&$0[upstream, default: UpstreamFeedbackStats()]) }
     }
 
     /// Nil stands for all upstreams.
-    func forget(_ upstream: String?) { evidenceByUpstream.withLock { $0 = $0.filter { $0.key != upstream ?? $0.key } } }
+    func forget(_ upstream: String?) { statsByUpstream.withLock { $0 = $0.filter { $0.key != upstream ?? $0.key } } }
 
-    func describe(_ configuration: Configuration, in status: inout NodeStatus, at now: Instant) {
+    func reportStatus(_ configuration: Configuration, in status: inout NodeStatus, at now: Instant) {
         for (index, upstream) in status.upstreams.enumerated() {
             guard let feedback = configuration.upstreams.first(where: { $0.name == upstream.name })?.feedback else {
                 continue
@@ -91,7 +91,7 @@ package final class FeedbackMonitor: Sendable {
             let reportTimeout =
                 isProved || feedback.isFailuresOnly ? nil : configuration.delivery.checkInterval.map { $0 * 2 }
             update(upstream.name) { evidence in
-                if !isProved, !evidence.hasMatched { status.upstreams[index].untested?.append("feedback") }
+                if !isProved, !evidence.hasMatchedEvent { status.upstreams[index].untested?.append("feedback") }
                 if let problem = problem(of: upstream.name, evidence, reportTimeout: reportTimeout, now) {
                     status.problems.append(problem)
                 }
@@ -99,21 +99,22 @@ package final class FeedbackMonitor: Sendable {
         }
     }
 
-    private func problem(of name: String, _ evidence: UpstreamEvidence, reportTimeout: Duration?, _ now: Instant)
+    private func problem(of name: String, _ evidence: UpstreamFeedbackStats, reportTimeout: Duration?, _ now: Instant)
         -> Problem?
     {
         let summary: String
         let advice: String
         if let useless = evidence.unusableEvents, useless.count >= Self.minimumSamples,
-            now - useless.at < Self.evidenceLifetime
+            now - useless.at < Self.unusableEventRetention
         {
             summary = "the events of \(name) on recent mail \(useless.reason)"
             advice = "compare the feedback settings of \(name) with the webhook at the provider, then: baton reload"
-        } else if let reportTimeout, let since = evidence.unreportedSince,
-            evidence.unreportedCount >= Self.minimumSamples,
+        } else if let reportTimeout, let since = evidence.unconfirmedSince,
+            evidence.unconfirmedRecipientCount >= Self.minimumSamples,
             now - since >= reportTimeout
         {
-            summary = "\(name) has confirmed none of the mail that it accepted in the last \((now - since).short)"
+            summary =
+                "\(name) has confirmed none of the mail that it accepted in the last \((now - since).shortDescription)"
             advice =
                 "check that its webhook reaches /feedback/\(name), and includes deliveries · if it reports only "
                 + "failures, set failuresOnly: true in its feedback"

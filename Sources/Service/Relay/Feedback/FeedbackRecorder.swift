@@ -55,28 +55,28 @@ package final class FeedbackRecorder: Sendable {
     struct NodeCallbacks: Sendable {
         var applyFeedback: @Sendable (FeedbackEvent) -> Void
         /// Submits a bounce; returns false if it was not queued.
-        var submitBounce: @Sendable (SenderNotice) async -> Bool
+        var submitBounce: @Sendable (LateBounceNotice) async -> Bool
         var log: @Sendable (FeedbackRecord) -> Void
         /// Stores reports for the history and for webhooks. Returns the reason for a failure, or nil on success.
-        var publish: @Sendable ([MatchedReport]) async -> String?
+        var storeReports: @Sendable ([MatchedReport]) async -> String?
         var applyToKeptMail: @Sendable ([RecipientReport]) async -> [KeptVerdict]
         /// False while any node may run an older release, which does not replicate all of its reports.
-        var areReportsShared: @Sendable () async -> Bool
+        var areReportsReplicated: @Sendable () async -> Bool
     }
 
     struct State: Sendable {
-        var index = SentIndex()
+        var deliveryIndex = SentIndex()
         var seenEvents = SeenEvents()
         /// The `seenEvents` that are not on disk yet. Their duplicates are not acknowledged, because the write may still fail.
         var unstoredEvents: Set<EventKey> = []
         /// The recipients whose transaction with a reporting upstream has no result yet.
-        var inFlight: [Recipient: (upstream: String, address: [UInt8], since: Instant)] = [:]
-        var nextPurge = Instant(nanoseconds: 0)
+        var inFlightRecipients: [Recipient: (upstream: String, address: [UInt8], since: Instant)] = [:]
+        var nextInFlightPurgeAt = Instant(nanoseconds: 0)
         /// Deliveries made while the index is being loaded; nil once it is loaded.
         var deliveriesDuringLoad: [SentRecipient]? = []
-        var counts: [CountKey: UInt64] = [:]
-        var peers: PeerCallbacks?
-        var callbacks: NodeCallbacks?
+        var eventCounts: [EventCountKey: UInt64] = [:]
+        var peerCallbacks: PeerCallbacks?
+        var nodeCallbacks: NodeCallbacks?
         var isStopped = false
 
         func hasStored(_ record: FeedbackRecord) -> Bool {
@@ -100,10 +100,10 @@ package final class FeedbackRecorder: Sendable {
     struct SentRecipient: Sendable {
         var sent: SentIndex.SentDelivery
         var recipient: [UInt8]
-        var names: [SentIndex.LookupKey]
+        var lookupKeys: [SentIndex.LookupKey]
     }
 
-    package struct CountKey: Hashable, Sendable {
+    package struct EventCountKey: Hashable, Sendable {
         package var upstream: String
         /// A `FeedbackKind`, `unmatched`, `unknown`, `forged` or `malformed`.
         package var event: String
@@ -111,14 +111,14 @@ package final class FeedbackRecorder: Sendable {
 
     package let monitor = FeedbackMonitor()
     let localNode: String
-    let history: SentHistory
+    let sentMailReader: SentMailReader
     let historyFollower: HistoryFollower
     private let startedAt = Clock.wall()
     /// Threads for blocking work: `lookupThread` queries the message history, and `journalScanThread` scans journals.
     let lookupThread: WorkThread
     let journalScanThread: WorkThread
     /// Batches note lookups, so that concurrent reports share one job on the `lookupThread` thread.
-    let noteLookups = Batcher<MailNote.Subject, [MailNote.Subject: [MailNote]]?>()
+    let noteLookups = Batcher<MailNote.RecipientKey, [MailNote.RecipientKey: [MailNote]]?>()
     let state = Mutex(State())
     let settings: Mutex<FeedbackSettings>
 
@@ -131,13 +131,13 @@ package final class FeedbackRecorder: Sendable {
         localNode = directory.replica.node
         lookupThread = WorkThread("feedback")
         journalScanThread = WorkThread("feedback-history")
-        history = SentHistory(directory: directory, quarantine: quarantine, log: log)
+        sentMailReader = SentMailReader(directory: directory, quarantine: quarantine, log: log)
         self.settings = Mutex(settings)
     }
 
     /// Starts loading earlier deliveries in the background.
     func start(_ outlets: NodeCallbacks) {
-        state.withLock { $0.callbacks = outlets }
+        state.withLock { $0.nodeCallbacks = outlets }
         journalScanThread.enqueue { [self] in loadRecentDeliveries() }
     }
 
@@ -148,17 +148,17 @@ package final class FeedbackRecorder: Sendable {
         lookupThread.stop()
     }
 
-    var isNeeded: Bool { settings.withLock { $0.isNeeded } }
+    var isFeedbackConfigured: Bool { settings.withLock { $0.isFeedbackConfigured } }
 
     func reload(_ new: FeedbackSettings) { settings.withLock { $0 = new } }
 
-    package func connect(to peers: PeerCallbacks) { state.withLock { $0.peers = peers } }
+    package func connect(to peers: PeerCallbacks) { state.withLock { $0.peerCallbacks = peers } }
 
-    package func counts() -> [CountKey: UInt64] { state.withLock { $0.counts } }
+    package func eventCounts() -> [EventCountKey: UInt64] { state.withLock { $0.eventCounts } }
 
     package func countEvent(_ event: String, at upstream: String, _ number: Int = 1) {
         guard number > 0 else { return }
-        state.withLock { $0.counts[CountKey(upstream: upstream, event: event), default: 0] += UInt64(number) }
+        state.withLock { $0.eventCounts[EventCountKey(upstream: upstream, event: event), default: 0] += UInt64(number) }
     }
 
     // MARK: Sent messages
@@ -172,14 +172,14 @@ package final class FeedbackRecorder: Sendable {
     func indexDelivery(_ result: LogEvent.Result) {
         defer {
             state.withLock { state in
-                if !state.inFlight.isEmpty {
-                    state.inFlight[Recipient(message: result.id, index: result.recipient)] = nil
+                if !state.inFlightRecipients.isEmpty {
+                    state.inFlightRecipients[Recipient(message: result.id, index: result.recipientIndex)] = nil
                 }
             }
         }
         guard result.status == .sent, let journal = result.journal else { return }
         var sent = SentIndex.SentDelivery(
-            message: result.id, journal: journal, recipient: Int(result.recipient), at: Clock.wall(),
+            message: result.id, journal: journal, recipient: Int(result.recipientIndex), at: Clock.wall(),
             isSentByThisNode: true,
             user: result.user)
         sent.client = result.client
@@ -190,9 +190,9 @@ package final class FeedbackRecorder: Sendable {
         monitor.recordDelivery(to: result.to, by: result.upstream, at: Clock.instant())
         state.withLock { state in
             if state.deliveriesDuringLoad == nil {
-                state.index.add(sent, to: result.to, names: names)
+                state.deliveryIndex.add(sent, to: result.to, names: names)
             } else {
-                state.deliveriesDuringLoad?.append(SentRecipient(sent: sent, recipient: result.to, names: names))
+                state.deliveriesDuringLoad?.append(SentRecipient(sent: sent, recipient: result.to, lookupKeys: names))
             }
         }
     }
@@ -229,17 +229,17 @@ package final class FeedbackRecorder: Sendable {
         )
         historyFollower.log.catchingHistoryFailure { try historyFollower.erasures.load() }
         var index = SentIndex()
-        history.forEachDelivery(at: upstreams, since: since, isOver: isStopped) {
+        sentMailReader.forEachDelivery(at: upstreams, since: since, isOver: isStopped) {
             sent, recipient, outcome, result, messageID in
             let names = deliveryIdentifiers(sent, upstream: outcome.upstream, reply: result.reply, messageID: messageID)
             if !names.isEmpty { index.add(sent, to: recipient, names: names) }
         }
         state.withLock { state in
             for sending in state.deliveriesDuringLoad ?? [] {
-                index.add(sending.sent, to: sending.recipient, names: sending.names)
+                index.add(sending.sent, to: sending.recipient, names: sending.lookupKeys)
             }
             state.deliveriesDuringLoad = nil
-            state.index = index
+            state.deliveryIndex = index
         }
     }
 
@@ -249,14 +249,16 @@ package final class FeedbackRecorder: Sendable {
     private func markInFlight(_ transaction: Transaction, at upstream: String) {
         let now = Clock.instant()
         state.withLock { state in
-            if now >= state.nextPurge {
-                state.inFlight = state.inFlight.filter {
+            if now >= state.nextInFlightPurgeAt {
+                state.inFlightRecipients = state.inFlightRecipients.filter {
                     now - $0.value.since < FeedbackRecorder.maximumTransactionDuration
                 }
-                state.nextPurge = now + .minutes(1)
+                state.nextInFlightPurgeAt = now + .minutes(1)
             }
-            for (index, address) in zip(transaction.recipients, transaction.request.recipients) {
-                state.inFlight[Recipient(message: transaction.message, index: index)] = (upstream, address.bytes, now)
+            for (index, address) in zip(transaction.recipientIndices, transaction.request.recipients) {
+                state.inFlightRecipients[Recipient(message: transaction.message, index: index)] = (
+                    upstream, address.bytes, now
+                )
             }
         }
     }
@@ -267,25 +269,28 @@ package final class FeedbackRecorder: Sendable {
         else { return nil }
         markInFlight(transaction, at: upstream)
         guard transaction.request.reversePath != nil else { return nil }
-        let recipient = transaction.recipients.count == 1 ? transaction.recipients.first.map { Int($0) } : nil
-        return settings.withLock { $0.tags?.sender(of: transaction.message, recipient: recipient, at: upstream) }
+        let recipient =
+            transaction.recipientIndices.count == 1 ? transaction.recipientIndices.first.map { Int($0) } : nil
+        return settings.withLock {
+            $0.envelopeTags?.taggedSender(of: transaction.message, recipient: recipient, at: upstream)
+        }
     }
 
-    package var tags: EnvelopeTags? { settings.withLock { $0.tags } }
+    package var envelopeTags: EnvelopeTags? { settings.withLock { $0.envelopeTags } }
 }
 
 struct FeedbackSettings: Sendable {
-    var formatsByUpstream: [String: UpstreamFeedback.Form]
+    var formatsByUpstream: [String: UpstreamFeedback.EventFormat]
     /// The upstreams for which the envelope sender is replaced by a tagged address.
     var taggedUpstreams: Set<String>
-    var tags: EnvelopeTags?
+    var envelopeTags: EnvelopeTags?
     /// The lowercase domain that receives delivery reports.
-    var domain: String?
+    var reportDomain: String?
     var bounces: BounceSettings
     var hostname: String
 
     var upstreams: Set<String> { taggedUpstreams.union(formatsByUpstream.keys) }
-    var isNeeded: Bool { !upstreams.isEmpty || domain != nil }
+    var isFeedbackConfigured: Bool { !upstreams.isEmpty || reportDomain != nil }
 
     init(_ configuration: Configuration) throws(SecretFile.Refusal) {
         formatsByUpstream = [:]
@@ -295,7 +300,7 @@ struct FeedbackSettings: Sendable {
             if let sender = upstream.envelopeSender { senders.append((upstream.name, sender)) }
         }
         taggedUpstreams = Set(senders.map(\.upstream))
-        domain = configuration.feedback.domain
+        reportDomain = configuration.feedback.domain
         bounces = configuration.delivery.bounces
         hostname = configuration.smtp.hostname
         guard !senders.isEmpty else { return }
@@ -305,6 +310,6 @@ struct FeedbackSettings: Sendable {
             } else {
                 try configuration.cluster.readSecrets()
             }
-        tags = EnvelopeTags(secrets: secrets, senders: senders)
+        envelopeTags = EnvelopeTags(secrets: secrets, senders: senders)
     }
 }

@@ -11,28 +11,29 @@ internal import Synchronization
 struct MatchedReport: Sendable {
     var event: ReportedEvent
     var record: FeedbackRecord
-    var sent: SentIndex.SentDelivery?
+    var sentDelivery: SentIndex.SentDelivery?
     /// The message's envelope, which is loaded from the journal only if needed.
-    var envelope: SentHistory.Envelope?
+    var envelope: SentMailReader.Envelope?
     /// The history's notes on this recipient of the message.
     var notes: [MailNote] = []
     /// A further deferral is not recorded, but the kept copy notes it: the last one explains an expiry.
-    var isRepeat = false
+    var isDuplicate = false
     /// The history shows a complaint about any user's list mail, which explains what the provider remembers.
     var followsListComplaint = false
 
-    var subject: MailNote.Subject { .init(record.message, String(decoding: record.recipient, as: UTF8.self)) }
-    var user: String { sent?.user ?? envelope?.user ?? "" }
+    var noteSubject: MailNote.RecipientKey { .init(record.message, String(decoding: record.recipient, as: UTF8.self)) }
+    var user: String { sentDelivery?.user ?? envelope?.user ?? "" }
     /// Whether this is list mail. The result is reliable for complaints, for which the envelope is always looked up.
     var isListMail: Bool { envelope?.isListMail ?? notes.contains(where: \.marksListMail) }
 
     /// Whether the report's recipient is verified. The `Node` acts only on verified reports, since any recipient can forge one.
     var isRecipientVerified: Bool {
-        !event.isOnlyRecorded && !event.isUnattributed && !isOfOtherAddress && (sent != nil || envelope != nil)
+        !event.isOnlyRecorded && !event.isBounceWithoutRecipient && !concernsForwardedAddress
+            && (sentDelivery != nil || envelope != nil)
     }
 
     /// Whether what failed is a member of a group, or a forwarding address. The recipient itself may have worked.
-    var isOfOtherAddress: Bool {
+    var concernsForwardedAddress: Bool {
         record.kind != .delivered && !event.finalRecipient.isEmpty
             && canonicalAddress(event.finalRecipient) != canonicalAddress(record.recipient)
     }
@@ -43,17 +44,18 @@ struct MatchedReport: Sendable {
             record.kind, of: record.message, upstream: record.upstream, recipient: Address(parsed: record.recipient),
             code: record.code, enhanced: record.enhanced, text: record.text,
             // Any recipient can forge a mailed report, so the node must not learn mail hosts from it.
-            remoteHost: record.remoteHost.isEmpty || record.source == "report" ? nil : record.remoteHost)
-        (lesson.cause, lesson.user, lesson.sentAt) = (record.cause, user, sent?.at)
-        lesson.isRecordedAsUnsubscribe = optOut != nil || followsListComplaint
-        (lesson.journal, lesson.client) = (sent?.journal, sent?.client ?? "")
-        lesson.categories = sent?.categories
+            remoteHost: record.remoteHost.isEmpty || record.arrivalChannel == "report" ? nil : record.remoteHost)
+        (lesson.cause, lesson.user, lesson.sentAt) = (record.cause, user, sentDelivery?.at)
+        lesson.isRecordedAsUnsubscribe = optOutOrigin != nil || followsListComplaint
+        (lesson.journal, lesson.client) = (sentDelivery?.journal, sentDelivery?.client ?? "")
+        lesson.categories = sentDelivery?.categories
         return lesson
     }
 
     /// The recipient's index in the envelope; nil unless `isRecipientVerified`.
     var recipientIndex: Int? {
-        isRecipientVerified ? sent?.recipient ?? event.tag?.recipient ?? envelope?.index(of: record.recipient) : nil
+        isRecipientVerified
+            ? sentDelivery?.recipient ?? event.tag?.recipient ?? envelope?.index(of: record.recipient) : nil
     }
 
     /// `recipientIndex`, if the report concerns the kept copy. An unsubscribe does not, since a resend checks for one.
@@ -65,25 +67,28 @@ extension FeedbackRecorder {
     /// Stores the new reports, then publishes their effects to the log, the counters and the node.
     ///
     /// Resends and bounce notices are queued before a report is stored, so a crash can duplicate a notice but loses neither.
-    func write(_ events: [(event: ReportedEvent, sent: SentIndex.SentDelivery?)], _ batch: BatchContext) async
+    func recordMatchedEvents(_ events: [(event: ReportedEvent, sent: SentIndex.SentDelivery?)], _ batch: BatchContext)
+        async
         -> RecordingResult
     {
         var taken = RecordingResult()
         guard !events.isEmpty else { return taken }
-        guard let outlets = state.withLock({ $0.callbacks }) else {
+        guard let outlets = state.withLock({ $0.nodeCallbacks }) else {
             taken.tryAgain = "\(localNode) has no upstream that reports back"
             return taken
         }
-        let reserved = await reserveNewReports(await identify(events, batch, &taken), &taken)
+        let reserved = await reserveNewReports(await matchToMessages(events, batch, &taken), &taken)
         defer {
-            state.withLock { $0.unstoredEvents.subtract(reserved.filter { !$0.isRepeat }.map { EventKey($0.record) }) }
+            state.withLock {
+                $0.unstoredEvents.subtract(reserved.filter { !$0.isDuplicate }.map { EventKey($0.record) })
+            }
         }
         var reports: [MatchedReport] = []
         func postpone(_ reports: [MatchedReport], _ reason: String) {
             state.withLock { state in for report in reports { state.seenEvents.remove(report.record) } }
             taken.tryAgain = reason
         }
-        for (var report, verdict) in zip(reserved, await applyToKeptMail(reserved, batch)) where !report.isRepeat {
+        for (var report, verdict) in zip(reserved, await applyToKeptMail(reserved, batch)) where !report.isDuplicate {
             switch verdict {
             case .resent: report.record.isSuperseded = true
             case .stands: break
@@ -96,14 +101,14 @@ extension FeedbackRecorder {
                 continue
             }
             // A complaint or an unsubscribe is never superseded: the recipient did receive a copy, whichever upstream sent it.
-            if report.record.kind.isByRecipient { report.record.isSuperseded = false }
-            if let notice = notice(for: report, batch), await !outlets.submitBounce(notice) {
+            if report.record.kind.isRecipientAction { report.record.isSuperseded = false }
+            if let notice = bounceNotice(for: report, batch), await !outlets.submitBounce(notice) {
                 postpone([report], "this node cannot record feedback now")
             } else {
                 reports.append(report)
             }
         }
-        if !reports.isEmpty, let failure = await outlets.publish(reports) {
+        if !reports.isEmpty, let failure = await outlets.storeReports(reports) {
             postpone(reports, failure)
             return taken
         }
@@ -113,7 +118,7 @@ extension FeedbackRecorder {
             monitor.recordReport(by: batch.upstream, isDelivery: report.record.kind == .delivered)
             outlets.log(report.record)
             if report.record.kind == .complained {
-                historyFollower.recordComplaint(report.record.message, by: report.subject.address)
+                historyFollower.recordComplaint(report.record.message, by: report.noteSubject.address)
             }
             if report.isRecipientVerified { outlets.applyFeedback(report.feedbackEvent) }
         }
@@ -121,36 +126,39 @@ extension FeedbackRecorder {
     }
 
     /// Determines each event's message and recipient. Unmatched and already stored events are only counted in `taken`.
-    private func identify(
+    private func matchToMessages(
         _ events: [(event: ReportedEvent, sent: SentIndex.SentDelivery?)], _ batch: BatchContext,
         _ taken: inout RecordingResult
     ) async -> [MatchedReport] {
         var reports: [MatchedReport] = []
-        var envelopes: [MessageID: SentHistory.Envelope?] = [:]
+        var envelopes: [MessageID: SentMailReader.Envelope?] = [:]
         for (event, sent) in events {
             guard let message = sent?.message ?? event.tag?.message else {
                 taken.unmatched += 1
                 continue
             }
-            var record = batch.record(event, of: message, sent)
+            var record = batch.makeRecord(event, of: message, sent)
             guard !isAlreadyRecorded(record) else {
                 taken.known += 1
                 continue
             }
             let needsEnvelope =
-                notifiesSender(of: event, batch) || sent == nil || event.tag?.recipient != nil || event.isUnattributed
+                notifiesSender(of: event, batch) || sent == nil || event.tag?.recipient != nil
+                || event.isBounceWithoutRecipient
                 || record.recipient.isEmpty
                 || event.kind == .complained || event.cause == .earlierComplaint
             // Search for the envelope once per message. Retry a failed search only if `sent` now says which journal to read.
             if needsEnvelope, envelopes[message].map({ $0 == nil && sent?.journal != nil }) ?? true {
                 envelopes[message] = .some(
-                    await journalScanThread.run { [history] in history.envelope(of: message, in: sent?.journal) })
+                    await journalScanThread.run { [sentMailReader] in
+                        sentMailReader.envelope(of: message, in: sent?.journal)
+                    })
             }
             let envelope = envelopes[message] ?? nil
             // Trust an address from a free-text bounce only if the message is known to have had that recipient.
             var isMatched = batch.bounceText == nil || sent != nil || envelope != nil
             // Prefer the envelope's recipient address, because a report may name a forwarding address.
-            if let envelope, !event.isUnattributed {
+            if let envelope, !event.isBounceWithoutRecipient {
                 if let index = sent?.recipient ?? event.tag?.recipient, envelope.recipients.indices.contains(index) {
                     record.recipient = envelope.recipients[index]
                 }
@@ -159,14 +167,14 @@ extension FeedbackRecorder {
             // Treat mail to an erased address as unknown, even if the in-memory index still has it.
             let address = historyFollower.erasures.redacted(address: record.recipient, at: message.ulid.time)
             if isMatched, !address.isEmpty, !Erasures.hasErasureMarker(address) {
-                reports.append(MatchedReport(event: event, record: record, sent: sent, envelope: envelope))
+                reports.append(MatchedReport(event: event, record: record, sentDelivery: sent, envelope: envelope))
             } else {
                 taken.unmatched += 1
             }
         }
-        await compareWithOriginals(&reports)
+        await reclassifyProviderSuppressions(&reports)
         // A provider's batch is in no particular order.
-        return reports.sorted { $0.record.at < $1.record.at }
+        return reports.sorted { $0.record.occurredAt < $1.record.occurredAt }
     }
 
     /// Whether a repetition of this report needs no work.
@@ -177,7 +185,7 @@ extension FeedbackRecorder {
     /// Returns further deferrals and the reports that are new, and reserves the latter against concurrent duplicates.
     private func reserveNewReports(_ reports: [MatchedReport], _ taken: inout RecordingResult) async -> [MatchedReport]
     {
-        let earlier = reports.filter { !isFromThisProcess($0.sent) }
+        let earlier = reports.filter { !isFromThisProcess($0.sentDelivery) }
         if !earlier.isEmpty {
             let isImported = historyFollower.hasImportedFeedback.load(ordering: .relaxed)
             let isCurrent = await historyFollower.catchUp(within: .seconds(2)) && isImported
@@ -187,7 +195,7 @@ extension FeedbackRecorder {
                 return []
             }
         }
-        let notes = await noteLookups.run(reports.map(\.subject)) { [self] subjects in
+        let notes = await noteLookups.run(reports.map(\.noteSubject)) { [self] subjects in
             await queryHistory { history throws(DatabaseError) in try history.notes(on: subjects) }
         }
         // A duplicate is acknowledged only once the first request has stored the event, so wait briefly for that.
@@ -198,7 +206,7 @@ extension FeedbackRecorder {
         }
         var (new, reserved) = ([MatchedReport](), Set<EventKey>())
         for (var report, key) in zip(reports, keys) {
-            report.notes = notes?[report.subject] ?? []
+            report.notes = notes?[report.noteSubject] ?? []
             let record = report.record
             let isNoted = report.notes.contains {
                 $0.kind.rawValue == record.kind.rawValue && $0.upstream == record.upstream
@@ -209,7 +217,7 @@ extension FeedbackRecorder {
                 }
                 defer { state.seenEvents.add(record) }
                 guard !isNoted, !state.seenEvents.contains(record) else {
-                    report.isRepeat = true
+                    report.isDuplicate = true
                     if record.kind == .deferred { new.append(report) }
                     return taken.known += 1
                 }
@@ -225,16 +233,17 @@ extension FeedbackRecorder {
         event.kind == .bounced && settings.withLock { $0.taggedUpstreams.contains(batch.upstream) && $0.bounces.send }
     }
 
-    private func notice(for report: MatchedReport, _ batch: BatchContext) -> SenderNotice? {
+    private func bounceNotice(for report: MatchedReport, _ batch: BatchContext) -> LateBounceNotice? {
         guard notifiesSender(of: report.event, batch), !report.record.isSuperseded, let envelope = report.envelope,
             let sender = envelope.reversePath, envelope.wantsFailureNotice(for: report.record.recipient)
         else { return nil }
         var record = report.record
-        if report.isOfOtherAddress {
+        if report.concernsForwardedAddress {
             record.text += " (for \(report.event.finalRecipient), to which this address forwards)".utf8
         }
-        return SenderNotice(
-            record: record, envelope: envelope, sender: sender, header: batch.header, bounceText: batch.bounceText)
+        return LateBounceNotice(
+            record: record, envelope: envelope, sender: sender, originalHeader: batch.originalHeader,
+            bounceText: batch.bounceText)
     }
 
     // MARK: Kept mail
@@ -246,11 +255,11 @@ extension FeedbackRecorder {
             if case .askOwner = verdicts[index] { return true }
             // A node that did not send the message may have no replica of its journal.
             return verdicts[index] == .notKept && reports[index].keptRecipientIndex != nil
-                && reports[index].sent?.isSentByThisNode != true
+                && reports[index].sentDelivery?.isSentByThisNode != true
         }
-        guard let peers = state.withLock({ $0.peers }) else { return verdicts }
+        guard let peers = state.withLock({ $0.peerCallbacks }) else { return verdicts }
         var rest = elsewhere[...]
-        for part in batch.parts(of: elsewhere.map { reports[$0].event }) {
+        for part in batch.requestBatches(of: elsewhere.map { reports[$0].event }) {
             let positions = rest.prefix(part.count)
             rest = rest.dropFirst(part.count)
             var question = batch.peerRequest(.settle, part)
@@ -272,11 +281,13 @@ extension FeedbackRecorder {
         let matches = reports.map { report in
             report.keptRecipientIndex.map {
                 RecipientReport(
-                    report.feedbackEvent, message: report.record.message, recipient: $0, journal: report.sent?.journal,
-                    mayResend: report.record.source != "report" || report.event.tag?.recipient != nil)
+                    report.feedbackEvent, message: report.record.message, recipient: $0,
+                    journal: report.sentDelivery?.journal,
+                    mayResend: report.record.arrivalChannel != "report" || report.event.tag?.recipient != nil)
             }
         }
-        var verdicts = (await state.withLock { $0.callbacks }?.applyToKeptMail(matches.compactMap(\.self)) ?? [])[...]
+        var verdicts = (await state.withLock { $0.nodeCallbacks }?.applyToKeptMail(matches.compactMap(\.self)) ?? [])[
+            ...]
         return matches.map { $0 == nil ? .notKept : verdicts.popFirst() ?? .notKept }
     }
 }

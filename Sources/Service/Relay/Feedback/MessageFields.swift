@@ -2,7 +2,7 @@ internal import Feedback
 internal import Primitives
 internal import Routing
 
-extension UpstreamFeedback.Form {
+extension UpstreamFeedback.EventFormat {
     /// Whether Baton adds its message id as a header that events echo, because matching by 250 reply or Message-ID is unreliable.
     var echoesMessageIDHeader: Bool { self == .postmark || self == .mailgun }
 
@@ -10,10 +10,10 @@ extension UpstreamFeedback.Form {
     var reportsPerTransaction: Bool { self == .resend }
 
     /// The header field that carries Baton's id, prepended to the message; nil if the upstream needs none.
-    func field(naming message: MessageID) -> String? {
+    func messageIDHeader(naming message: MessageID) -> String? {
         switch self {
-        case .postmark: PostmarkEvents.field(naming: message)
-        case .mailgun: MailgunEvents.field(naming: message)
+        case .postmark: PostmarkEvents.headerField(naming: message)
+        case .mailgun: MailgunEvents.headerField(naming: message)
         case .ses, .sendgrid, .resend, .plain: nil
         }
     }

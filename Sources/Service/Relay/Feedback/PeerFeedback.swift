@@ -51,7 +51,7 @@ enum PeerFeedback {
 
     static let maximumEventsPerRequest = 50
     /// The maximum size of an encoded question, leaving room for the request's header and for `WireEvent.setDeliveryIdentifiers`.
-    static let maximumBytes = PeerRequests.partSize - 1024 - maximumEventsPerRequest * 448
+    static let maximumRequestBytes = PeerRequests.maximumPartSize - 1024 - maximumEventsPerRequest * 448
 
     static func encode(_ value: some Encodable) -> [UInt8] {
         (try? JSONEncoder().encode(value)).map { Array($0) } ?? []
@@ -95,7 +95,7 @@ struct WireEvent: Codable {
         tagMessage = event.tag?.message.description
         tagRecipient = event.tag?.recipient
         eventID = event.eventID
-        at = event.at?.milliseconds
+        at = event.occurredAt?.milliseconds
         code = event.code
         enhanced = event.enhanced?.description
         text = event.text
@@ -110,11 +110,11 @@ struct WireEvent: Codable {
         (sentID, recipient) = (
             report.record.message.description, String(decoding: report.record.recipient, as: UTF8.self)
         )
-        (index, sentAt) = (report.recipientIndex.map { UInt32(clamping: $0) }, report.sent?.at.milliseconds)
-        journal = report.sent?.journal?.description
+        (index, sentAt) = (report.recipientIndex.map { UInt32(clamping: $0) }, report.sentDelivery?.at.milliseconds)
+        journal = report.sentDelivery?.journal?.description
     }
 
-    var sent: SentIndex.SentDelivery? {
+    var sentDelivery: SentIndex.SentDelivery? {
         guard let id = sentID.flatMap({ ULID(text: $0) }), let index else { return nil }
         let time = sentAt.map { WallTime(milliseconds: min(max(0, $0), 1 << 42)) } ?? id.time
         let journal = journal.flatMap { ULID(text: $0) }.map { JournalID($0) }
@@ -133,7 +133,7 @@ struct WireEvent: Codable {
             event.tag = EnvelopeTags.Tag(message: MessageID(id), recipient: tagRecipient, upstream: upstream)
         }
         event.eventID = eventID
-        event.at = at.map { WallTime(milliseconds: $0) }
+        event.occurredAt = at.map { WallTime(milliseconds: $0) }
         event.code = code
         event.enhanced = enhanced.flatMap { EnhancedCode(leading: $0.utf8) }
         event.text = text

@@ -7,14 +7,14 @@ internal import SMTP
 /// A provider does not say which event it remembers, but the history may have it.
 extension FeedbackRecorder {
     /// Keeps a remembered event from doing more than the original did.
-    func compareWithOriginals(_ reports: inout [MatchedReport]) async {
+    func reclassifyProviderSuppressions(_ reports: inout [MatchedReport]) async {
         let remembered = reports.indices.filter {
             [.earlierBounce, .earlierComplaint].contains(reports[$0].record.cause)
         }
         guard !remembered.isEmpty, historyFollower.isEnabled else { return }
         let queries = remembered.map { index in
             var query = MailQuery()
-            query.to = reports[index].subject.address
+            query.to = reports[index].noteSubject.address
             return query
         }
         await historyFollower.catchUp()

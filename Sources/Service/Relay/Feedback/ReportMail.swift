@@ -4,16 +4,18 @@ internal import Primitives
 package import SMTP
 
 extension NodeHost {
-    package var reportDomain: String? { feedback?.settings.withLock { $0.domain } }
+    package var reportDomain: String? { feedbackRecorder?.settings.withLock { $0.reportDomain } }
 
     package func receive(report content: [UInt8], _ envelope: Envelope) async -> Reply {
-        guard let address = envelope.recipients.first, let recorder = feedback else { return .onlyReports }
-        guard let tag = TagKeys.tag(in: address, on: self) else { return .noSuchReportAddress }
+        guard let address = envelope.recipients.first, let recorder = feedbackRecorder else {
+            return .onlyReportsAccepted
+        }
+        guard let tag = EnvelopeTagKeys.tag(in: address, on: self) else { return .noSuchReportAddress }
         // Parsed off the loop, because the client controls how long that takes.
-        let report = await reader.run {
+        let report = await readerThread.run {
             ReceivedReport(message: DotStuffing.unstuffed(content), hasNullSender: envelope.reversePath == nil)
         }
-        guard let report else { return .onlyReports }
+        guard let report else { return .onlyReportsAccepted }
         if report.kind == .informational {
             log.log(
                 "feedback-ignored", .info,
@@ -24,8 +26,8 @@ extension NodeHost {
         return Reply(250, 2, 0, 0, "Ok: report recorded")
     }
 
-    package func reportAddressReply(for address: Address) -> Reply? {
-        TagKeys.tag(in: address, on: self) == nil ? .noSuchReportAddress : nil
+    package func reportAddressRefusal(for address: Address) -> Reply? {
+        EnvelopeTagKeys.tag(in: address, on: self) == nil ? .noSuchReportAddress : nil
     }
 }
 
@@ -34,14 +36,14 @@ extension FeedbackRecorder {
         func record(_ recipients: [ReceivedReport.Recipient]) async -> RecordingResult {
             await self.record(
                 recipients.compactMap { report.event(for: $0, tag) }, upstream: tag.upstream, source: "report",
-                header: report.originalHeader, quote: report.plain?.quote)
+                header: report.originalHeader, quote: report.plain?.explanationExcerpt)
         }
         guard tag.recipient == nil else { return await record(report.soleRecipient.map { [$0] } ?? []) }
         let taken = await record(
             (report.plain?.mentionedRecipients ?? report.recipients).filter { !$0.address.isEmpty })
         guard let plain = report.plain, taken.new + taken.known == 0, taken.tryAgain == nil else { return taken }
         // The report names none of the recipients, but the sender must still be notified of the failure.
-        return await record([plain.summary])
+        return await record([plain.overallResult])
     }
 }
 
@@ -49,7 +51,7 @@ extension ReceivedReport {
     /// The outcome of a transaction with one recipient, whom the report may name by a forwarding address or not at all.
     fileprivate var soleRecipient: Recipient? {
         if let plain {
-            var summary = plain.summary
+            var summary = plain.overallResult
             // The address to which the quoted reply belongs.
             summary.final = plain.mentionedRecipients.first { $0.code != nil }?.final ?? []
             return summary

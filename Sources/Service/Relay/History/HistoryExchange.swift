@@ -16,7 +16,7 @@ extension HistoryFollower {
     package func overview() async -> Result<HistoryOverview, DatabaseError> {
         await runOnExportThread { [self] history throws(DatabaseError) in
             var reading: [String: Int] = [:]
-            if writerFailure == nil, !upkeep.isDiskFull { reading = try history.progress(of: journalsOnDisk()) }
+            if writerFailure == nil, !upkeep.isDiskFull { reading = try history.lastFrameNumbers(of: journalsOnDisk()) }
             return HistoryOverview(stamps: try history.changeStampsByDay, reading: reading)
         }
     }
@@ -60,7 +60,7 @@ extension HistoryFollower {
         await runOnWriterThread { [upkeep] _ throws(DatabaseError) in try upkeep.add(erasures) }
     }
 
-    package func markSwept(_ erasures: Set<Erasures.Entry>) async -> Result<Void, DatabaseError> {
+    package func markErasuresSwept(_ erasures: Set<Erasures.Entry>) async -> Result<Void, DatabaseError> {
         await runOnWriterThread { [history] _ throws(DatabaseError) in try history.erasures.markSwept(erasures) }
     }
 

@@ -19,7 +19,7 @@ package final class HistoryFollower: Sendable {
     private static let pollSeconds = 1.0
 
     /// A search that waits until the history is up to date.
-    private final class Waiter: Sendable {
+    private final class CatchUpWaiter: Sendable {
         private let continuation: Mutex<UnsafeContinuation<Bool, Never>?>
 
         init(_ continuation: UnsafeContinuation<Bool, Never>) { self.continuation = Mutex(continuation) }
@@ -28,7 +28,7 @@ package final class HistoryFollower: Sendable {
     }
 
     private enum Work: Sendable {
-        case wake(Waiter, hasAllNotes: Bool)
+        case wake(CatchUpWaiter, hasAllNotes: Bool)
         case run(@Sendable (HistoryWriter?) -> Void)
     }
 
@@ -39,14 +39,14 @@ package final class HistoryFollower: Sendable {
     let directory: DataDirectory
     let history: MailHistory
     let upkeep: HistoryUpkeep
-    let drafts = TraceDrafts()
+    let traceDrafts = TraceDrafts()
     let exportThread = WorkThread("history-export")
     let eventLog = Mutex<EventLog?>(nil)
     let isCopyingNotes = Atomic(false)
     let hasImportedFeedback = Atomic(false)
-    private let migration = Mutex<Task<Void, Never>?>(nil)
+    private let feedbackMigrationTask = Mutex<Task<Void, Never>?>(nil)
     private let classifier: ReplyClassifier
-    private let quarantined: QuarantinedItems
+    private let quarantinedItems: QuarantinedItems
     let log: LogWriter
     private let limits: Mutex<MailHistory.Limits>
     private let inbox = Mailbox<Work>()
@@ -56,13 +56,13 @@ package final class HistoryFollower: Sendable {
     init(_ configuration: Configuration, _ directory: DataDirectory, _ quarantined: QuarantinedItems, _ log: LogWriter)
     {
         self.directory = directory
-        self.quarantined = quarantined
+        self.quarantinedItems = quarantined
         self.log = log
         limits = Mutex(configuration.history)
         history = MailHistory(
             directory: directory.historyPath, node: directory.replica.node, cluster: configuration.cluster.name)
         upkeep = HistoryUpkeep(
-            history, path: directory.path, node: configuration.nodeConfiguration(in: directory),
+            history, path: directory.path, nodeConfiguration: configuration.nodeConfiguration(in: directory),
             isReplicated: configuration.cluster.replicas > 1, log: log)
         let rules = configuration.delivery.replyRules
         do {
@@ -76,15 +76,15 @@ package final class HistoryFollower: Sendable {
     /// - Parameter traces: The trace files. The history thread prunes them too, since an idle node has no writes to trigger that.
     func start(with host: NodeHost, traces: TraceFiles) {
         let loop = host.loop
-        let journals: @Sendable () -> HistoryReader.Journals = {
-            let answer = Mailbox<HistoryReader.Journals>()
+        let journals: @Sendable () -> HistoryReader.JournalCommitOffsets = {
+            let answer = Mailbox<HistoryReader.JournalCommitOffsets>()
             loop.post { _ in answer.put(host.withNode { $0.committedJournals.map { (id: $0, committed: $1) } }) }
-            var batch: [HistoryReader.Journals] = []
+            var batch: [HistoryReader.JournalCommitOffsets] = []
             // Wait with a timeout, because the loop may have stopped.
             _ = answer.receive(into: &batch, within: 2)
             return batch.first ?? []
         }
-        migration.withLock {
+        feedbackMigrationTask.withLock {
             $0 = Task(executorPreference: TaskPool.shared) { await self.migrateFeedbackFiles(on: host) }
         }
         thread.withLock {
@@ -98,7 +98,7 @@ package final class HistoryFollower: Sendable {
     func reload(_ new: MailHistory.Limits) { limits.withLock { $0 = new } }
 
     func stop() {
-        migration.withLock { $0.take() }?.cancel()
+        feedbackMigrationTask.withLock { $0.take() }?.cancel()
         inbox.close()
         thread.withLock { $0.take() }?.join()
         searchThread.stop()
@@ -117,7 +117,7 @@ package final class HistoryFollower: Sendable {
     package var failure: DatabaseError? { writerFailure ?? upkeepHealth.failure ?? searchHealth.failure }
     var writerFailure: DatabaseError? { writerHealth.failure }
 
-    package var condition: HistoryCondition { upkeep.condition }
+    package var condition: HistoryFileStatus { upkeep.condition }
 
     var currentLimits: MailHistory.Limits { limits.withLock { $0 } }
 
@@ -142,8 +142,8 @@ package final class HistoryFollower: Sendable {
 
     package func positions(
         since: WallTime, until: WallTime
-    ) async -> Result<[String: MailHistory.Position], DatabaseError> {
-        await search { history throws(DatabaseError) in try history.positions(since: since, until: until) }
+    ) async -> Result<[String: MailHistory.SegmentPosition], DatabaseError> {
+        await search { history throws(DatabaseError) in try history.segmentPositions(since: since, until: until) }
     }
 
     func search<Value: Sendable>(
@@ -151,12 +151,13 @@ package final class HistoryFollower: Sendable {
     ) async -> Result<Value, DatabaseError> {
         await catchUp()
         return await searchThread.run { [history, searchHealth] in
-            searchHealth.observe { () throws(DatabaseError) in try work(history) }
+            searchHealth.runRecordingFailure { () throws(DatabaseError) in try work(history) }
         }
     }
 
     /// The time of the oldest stored message, the history's size, and the dates whose files are damaged.
-    package func extent() async -> Result<(begin: WallTime?, size: ByteCount, damaged: [String]), DatabaseError> {
+    package func storageSummary() async -> Result<(begin: WallTime?, size: ByteCount, damaged: [String]), DatabaseError>
+    {
         await searchThread.run { [history] in
             Result { () throws(DatabaseError) in
                 try (history.earliestRetainedTime(), history.size, history.damagedDates)
@@ -191,7 +192,7 @@ package final class HistoryFollower: Sendable {
             .run { [history, log] writer in
                 do throws(DatabaseError) {
                     try writer?.recordComplaint(message, by: address)
-                    try history.publishComplaints(of: MailHistory.day(of: message.ulid.time))
+                    try history.updateComplaintsSegment(of: MailHistory.day(of: message.ulid.time))
                 } catch {
                     log.logHistoryFailure(error)
                     history.recordDamage(error)
@@ -203,14 +204,14 @@ package final class HistoryFollower: Sendable {
     @discardableResult
     func catchUp(within limit: Duration = .milliseconds(500)) async -> Bool {
         await withUnsafeContinuation { continuation in
-            let waiter = Waiter(continuation)
+            let waiter = CatchUpWaiter(continuation)
             Task(executorPreference: TaskPool.shared) { [self] in
                 let end = Clock.instant() + limit
                 // Errors can be ignored here, because `follow` logs them.
-                var hasMore = try? await copyNotes()
+                var hasMore = try? await copyNotesFromEventLog()
                 while hasMore == true, Clock.instant() < end {
                     try? await Task.sleep(for: .milliseconds(10))
-                    hasMore = try? await copyNotes()
+                    hasMore = try? await copyNotesFromEventLog()
                 }
                 inbox.put(.wake(waiter, hasAllNotes: hasMore == false))
             }
@@ -224,7 +225,7 @@ package final class HistoryFollower: Sendable {
 
     // MARK: The thread
 
-    private func run(_ journals: () -> HistoryReader.Journals, _ traces: TraceFiles) {
+    private func run(_ journals: () -> HistoryReader.JournalCommitOffsets, _ traces: TraceFiles) {
         // Lowers the priority of this thread only.
         _ = baton_yield_to_others()
         var reader: HistoryReader?
@@ -232,7 +233,7 @@ package final class HistoryFollower: Sendable {
         var limitsDueAt = Clock.instant() + .minutes(1)
         var quarantines = 0
         var batch: [Work] = []
-        while inbox.receive(into: &batch, within: upkeep.isBusy ? 0 : HistoryFollower.pollSeconds) {
+        while inbox.receive(into: &batch, within: upkeep.hasMaintenanceDue ? 0 : HistoryFollower.pollSeconds) {
             let now = Clock.instant()
             let limits = currentLimits
             do throws(DatabaseError) {
@@ -244,11 +245,11 @@ package final class HistoryFollower: Sendable {
                 if limits.retention == nil {
                     reader = nil
                 } else if now >= retryAt, !upkeep.isDiskFull {
-                    try writerHealth.observe { () throws(DatabaseError) in
+                    try writerHealth.runRecordingFailure { () throws(DatabaseError) in
                         if reader == nil {
                             reader = try HistoryReader(
-                                history, classifier: classifier, directory: directory, drafts: drafts,
-                                quarantine: quarantined, log: log)
+                                history, classifier: classifier, directory: directory, drafts: traceDrafts,
+                                quarantine: quarantinedItems, log: log)
                         }
                         reader?.writer.firstRetainedDay = firstRetainedDay
                         reader?.keepsSubjects = keepsSubjects

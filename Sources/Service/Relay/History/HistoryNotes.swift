@@ -7,11 +7,11 @@ internal import Synchronization
 
 /// Stores and reads notes. Upstreams' reports, opens and clicks are kept even while the history is off.
 extension HistoryFollower {
-    package func notes(on message: MessageID) async -> Result<[MailNote.WithSubject], DatabaseError> {
+    package func notes(on message: MessageID) async -> Result<[MailNote.WithRecipientKey], DatabaseError> {
         await search { history throws(DatabaseError) in try history.notes(on: message) }
     }
 
-    func store(_ all: [MailNote.WithSubject]) async throws(DatabaseError) {
+    func store(_ all: [MailNote.WithRecipientKey]) async throws(DatabaseError) {
         let notes = isEnabled ? all : all.filter { $0.note.kind != .tag && $0.note.kind != .tracked }
         guard !notes.isEmpty else { return }
         try await runOnWriterThread { [self] writer throws(DatabaseError) in
@@ -34,7 +34,7 @@ extension HistoryFollower {
                     try await events.index.rebuild()
                     quarantines = count
                 }
-                hasMore = try await copyNotes()
+                hasMore = try await copyNotesFromEventLog()
                 lastFailure = ""
             } catch {
                 if error.description != lastFailure { log.logHistoryFailure(error) }
@@ -45,7 +45,7 @@ extension HistoryFollower {
     }
 
     /// Copies a batch of notes from the event log. Returns true if more may be pending, or another task is copying them.
-    func copyNotes() async throws(DatabaseError) -> Bool {
+    func copyNotesFromEventLog() async throws(DatabaseError) -> Bool {
         guard let events = eventLog.withLock({ $0 }) else { return false }
         guard isCopyingNotes.exchange(true, ordering: .acquiring) == false else { return true }
         defer { isCopyingNotes.store(false, ordering: .releasing) }

@@ -11,8 +11,8 @@ internal import Routing
 /// `DatabaseError` the reader's positions are ahead of the database, so replace the reader. Confined to the history's thread.
 final class HistoryReader {
     /// The commit offset of each live journal.
-    typealias Journals = [(id: JournalID, committed: UInt64)]
-    private typealias Position = HistoryWriter.Position
+    typealias JournalCommitOffsets = [(id: JournalID, committed: UInt64)]
+    private typealias Position = HistoryWriter.ReadPosition
 
     private static let readBufferSize = 1 << 20
     private static let rowsPerTransaction = 4000
@@ -44,14 +44,14 @@ final class HistoryReader {
         try writer.recordHistoryStart(at: Clock.wall())
     }
 
-    func readNewFrames(of journals: Journals) throws(DatabaseError) {
+    func readNewFrames(of journals: JournalCommitOffsets) throws(DatabaseError) {
         let live = Set(journals.map(\.id))
         drafts.discardAll(but: live)
         let names = try history.fileNames()
         let parts = TracePart.all(among: names, in: directory)
         let traces = names.filter { $0.hasSuffix(".journal") }
             .compactMap { ULID(text: $0.dropLast(8)).map(JournalID.init) }.filter { !live.contains($0) }
-        for part in parts { try readPart(part) }
+        for part in parts { try readTracePart(part) }
         for (id, committed) in journals { try readJournal(id, upTo: committed) }
         for id in traces { try readTrace(of: id) }
         try commit()
@@ -63,10 +63,11 @@ final class HistoryReader {
         var position = try position(of: journal)
         guard committed > position.offset else { return }
         try withFile(of: journal, at: directory.journalPath(journal)) { file in
-            if position.offset < file.layout.tail {
+            if position.offset < file.layout.compactedEndOffset {
                 guard try !hasUnreadPart(journal, after: position.offset) else { return }
                 // The `TracePart` with these compacted frames has expired. Skip to the next frame that is still in the journal.
-                position.offset = file.layout.storedExtents(position.offset..<file.layout.tail + 1)[0].range.lowerBound
+                position.offset =
+                    file.layout.storedExtents(position.offset..<file.layout.compactedEndOffset + 1)[0].range.lowerBound
             }
             let length = min(try file.size, committed)
             try scan(journal, file, from: position, length: length, afterDamage: .stop) { frame, next in
@@ -75,7 +76,7 @@ final class HistoryReader {
                     let subject = keepsSubjects ? try file.subject(of: frame) : nil
                     drafts.add(frame, subject: subject, of: journal)
                     guard isCounted else { return }
-                    try writer.applyFrame(frame, next.lastFrameNumber, of: journal, nodes: next.nodes) { _ in
+                    try writer.applyFrame(frame, next.lastFrameNumber, of: journal, nodes: next.replicaNodes) { _ in
                         subject ?? ""
                     }
                 }
@@ -86,7 +87,7 @@ final class HistoryReader {
     /// Reads the unread frames of a deleted journal from its trace file, where they lack content and so have different offsets.
     private func readTrace(of journal: JournalID) throws(DatabaseError) {
         let known = try position(of: journal)
-        guard !known.isDone else { return }
+        guard !known.isReadToEnd else { return }
         try withFile(of: journal, at: "\(directory.historyPath)/\(journal).journal") { file in
             let size = try file.size
             var start = known
@@ -98,17 +99,17 @@ final class HistoryReader {
                 guard next.advance(to: frame), next.lastFrameNumber > known.lastFrameNumber else { return }
                 try unlessQuarantined(frame) {
                     try writer.applyFrame(
-                        frame, next.lastFrameNumber, of: journal, nodes: next.nodes, subject: keptSubject)
+                        frame, next.lastFrameNumber, of: journal, nodes: next.replicaNodes, subject: storedSubject)
                 }
             }
         }
         var end = try position(of: journal)
-        end.isDone = true
+        end.isReadToEnd = true
         setPosition(journal, to: end)
     }
 
     /// Reads from a `TracePart` the frames that compaction removed from the journal before this reader reached them.
-    private func readPart(_ part: TracePart) throws(DatabaseError) {
+    private func readTracePart(_ part: TracePart) throws(DatabaseError) {
         var position = try position(of: part.journal)
         guard part.end > position.offset else { return }
         drafts.discard(part.journal)
@@ -118,7 +119,8 @@ final class HistoryReader {
                 guard frame.offset >= position.offset, position.advance(to: frame) else { return }
                 try unlessQuarantined(frame) {
                     try writer.applyFrame(
-                        frame, position.lastFrameNumber, of: part.journal, nodes: position.nodes, subject: keptSubject)
+                        frame, position.lastFrameNumber, of: part.journal, nodes: position.replicaNodes,
+                        subject: storedSubject)
                 }
                 if writer.pendingRowCount >= HistoryReader.rowsPerTransaction { try commit() }
             }
@@ -145,7 +147,7 @@ final class HistoryReader {
         }
     }
 
-    private func keptSubject(of frame: ScannedFrame) -> String { keepsSubjects ? frame.keptSubject : "" }
+    private func storedSubject(of frame: ScannedFrame) -> String { keepsSubjects ? frame.storedSubject : "" }
 
     /// Whether a compaction has happened since the parts were listed.
     private func hasUnreadPart(_ journal: JournalID, after offset: UInt64) throws(DatabaseError) -> Bool {
@@ -170,7 +172,7 @@ final class HistoryReader {
 
     /// Scans a journal, and saves the position after the last frame for which `visit` did not throw.
     private func scan(
-        _ journal: JournalID, _ file: OpenJournal, from start: Position, length: UInt64, afterDamage: AfterDamage,
+        _ journal: JournalID, _ file: OpenJournal, from start: Position, length: UInt64, afterDamage: DamagePolicy,
         visit: (ScannedFrame, inout Position) throws -> Void
     ) throws {
         var position = start

@@ -6,9 +6,9 @@ package import Primitives
 internal import Synchronization
 
 /// What `baton status` reports about this node's history files.
-package struct HistoryCondition: Sendable {
+package struct HistoryFileStatus: Sendable {
     /// Damaged files whose contents have not been restored from another node yet.
-    package var quarantined: [QuarantinedFile] = []
+    package var quarantinedFiles: [QuarantinedFile] = []
     /// How many times a file was quarantined since the process started.
     package var quarantineCount = 0
     /// When history was last dropped for lack of disk space, and the newest file that was affected.
@@ -25,7 +25,7 @@ final class HistoryUpkeep: Sendable {
     private static let scrubbedBytesPerSecond = 5e6
 
     private struct Schedule {
-        var limitsDueAt = Instant(nanoseconds: 0)
+        var limitCheckDueAt = Instant(nanoseconds: 0)
         var diskPressure = MailHistory.DiskPressure.none
         /// The days that `maintainNextDay` has yet to visit; nil before the list is made.
         var daysToMaintain: [Int]?
@@ -34,21 +34,22 @@ final class HistoryUpkeep: Sendable {
 
     private let history: MailHistory
     private let path: String
-    private let node: NodeConfiguration
+    private let nodeConfiguration: NodeConfiguration
     private let isReplicated: Bool
     private let log: LogWriter
-    private let publishedCondition = Mutex(HistoryCondition())
+    private let publishedCondition = Mutex(HistoryFileStatus())
     private let schedule = Mutex(Schedule())
 
-    init(_ history: MailHistory, path: String, node: NodeConfiguration, isReplicated: Bool, log: LogWriter) {
+    init(_ history: MailHistory, path: String, nodeConfiguration: NodeConfiguration, isReplicated: Bool, log: LogWriter)
+    {
         self.history = history
         self.path = path
-        self.node = node
+        self.nodeConfiguration = nodeConfiguration
         self.isReplicated = isReplicated
         self.log = log
     }
 
-    var condition: HistoryCondition { publishedCondition.withLock { $0 } }
+    var condition: HistoryFileStatus { publishedCondition.withLock { $0 } }
 
     /// `.tight` if free disk space is below 1.5 times the configured minimum, and `.critical` if it is below 1.1 times.
     var diskPressure: MailHistory.DiskPressure {
@@ -60,10 +61,11 @@ final class HistoryUpkeep: Sendable {
 
     private func isFreeSpaceBelow(percent: UInt64) -> Bool {
         guard let space = DiskSpace(at: path) else { return false }
-        return node.isBelowMinimumFree(free: ByteCount(bytes: space.free.bytes / percent * 100), total: space.total)
+        return nodeConfiguration.isBelowMinimumFree(
+            free: ByteCount(bytes: space.free.bytes / percent * 100), total: space.total)
     }
 
-    var isBusy: Bool {
+    var hasMaintenanceDue: Bool {
         schedule.withLock { $0.daysToMaintain?.isEmpty == false && $0.maintenanceDueAt <= Clock.instant() }
     }
 
@@ -73,12 +75,12 @@ final class HistoryUpkeep: Sendable {
         // Until a majority of the nodes agrees on the time, delete only if disk space is low.
         let mayDelete = ClockWatch.timeForDeletion(retention: limits.retention ?? .zero) != nil || pressure > .none
         let (isBoundDue, isTidyDue) = schedule.withLock { schedule in
-            let isDue = mayDelete && now >= schedule.limitsDueAt || pressure > schedule.diskPressure
-            if isDue { (schedule.limitsDueAt, schedule.diskPressure) = (now + HistoryUpkeep.interval, pressure) }
+            let isDue = mayDelete && now >= schedule.limitCheckDueAt || pressure > schedule.diskPressure
+            if isDue { (schedule.limitCheckDueAt, schedule.diskPressure) = (now + HistoryUpkeep.interval, pressure) }
             return (isDue, schedule.daysToMaintain != [] && now >= schedule.maintenanceDueAt)
         }
         func attempt(_ work: () throws(DatabaseError) -> Void) {
-            guard case .failure(let error) = health.observe(work) else { return }
+            guard case .failure(let error) = health.runRecordingFailure(work) else { return }
             log.logHistoryFailure(error)
             history.recordDamage(error)
             schedule.withLock { $0.maintenanceDueAt = now + HistoryUpkeep.interval }
@@ -88,7 +90,7 @@ final class HistoryUpkeep: Sendable {
     }
 
     private func enforceLimits(_ limits: MailHistory.Limits, _ writer: HistoryWriter?) throws(DatabaseError) {
-        defer { publishQuarantine() }
+        defer { publishQuarantinedFiles() }
         try history.enforceLimits(
             limits, now: Clock.wall(), pressure: { diskPressure }, close: { writer?.close(day: $0) },
             dropped: recordDroppedFile)
@@ -107,30 +109,30 @@ final class HistoryUpkeep: Sendable {
     /// Quarantines damaged files. This invalidates the writer's positions, so callers must watch `condition.quarantines`.
     func quarantineDamagedFiles(_ writer: HistoryWriter?) throws(DatabaseError) {
         guard history.hasDamage else { return }
-        writer?.closeDays()
-        defer { publishQuarantine() }
-        try history.quarantine(now: Clock.wall(), includingRetired: !isReplicated) { name in
+        writer?.closeDayFiles()
+        defer { publishQuarantinedFiles() }
+        try history.quarantineDamagedFiles(now: Clock.wall(), includingRetired: !isReplicated) { name in
             log.log("history-damaged", .warning, [.init("file", name)])
             publishedCondition.withLock { $0.quarantineCount += 1 }
         }
-        if history.erasures.hasPending { try emptyQuarantine() }
+        if history.erasures.hasPendingHistoryErasures { try emptyQuarantine() }
     }
 
     func markReplaced(_ file: QuarantinedFile) throws(DatabaseError) {
         try history.markReplaced(file)
         log.log("history-replaced", .info, [.init("file", file.originalName)])
-        publishQuarantine()
+        publishQuarantinedFiles()
     }
 
-    private func publishQuarantine() {
+    private func publishQuarantinedFiles() {
         log.catchingHistoryFailure {
             let files = try history.quarantinedFiles.filter { !$0.isReplaced }
-            publishedCondition.withLock { $0.quarantined = files }
+            publishedCondition.withLock { $0.quarantinedFiles = files }
         }
     }
 
     private func emptyQuarantine() throws(DatabaseError) {
-        for name in try history.emptyQuarantine() { recordDroppedFile(name, .erasure) }
+        for name in try history.truncateQuarantinedFiles() { recordDroppedFile(name, .erasure) }
     }
 
     // MARK: Erasure
@@ -139,16 +141,20 @@ final class HistoryUpkeep: Sendable {
     func erase(_ address: String, at time: WallTime, key: String, _ writer: HistoryWriter?) throws(DatabaseError) -> Int
     {
         let deadline = Clock.instant() + HistoryUpkeep.scrubTimeLimit
-        writer?.closeDays()
+        writer?.closeDayFiles()
         try history.erasures.load()
-        let hadPending = history.erasures.hasPending
+        let hadPending = history.erasures.hasPendingHistoryErasures
         // `maintainNextDay` later completes any erasure work that this call does not finish.
-        defer { if history.erasures.hasPending { restartDayMaintenance() } }
+        defer { if history.erasures.hasPendingHistoryErasures { restartDayMaintenance() } }
         let rows = try history.erase(address, at: time, key: key)
         var isScrubbed = true
-        for day in try history.days where try history.needsScrub(day) {
+        for day in try history.days where try history.needsRewriteAfterErasure(day) {
             let expected = Duration.seconds(Double(history.size(of: day).bytes) / HistoryUpkeep.scrubbedBytesPerSecond)
-            if Clock.instant() + expected < deadline { try history.scrub(day) } else { isScrubbed = false }
+            if Clock.instant() + expected < deadline {
+                try history.rewriteAfterErasure(day)
+            } else {
+                isScrubbed = false
+            }
         }
         try quarantineDamagedFiles(writer)
         try emptyQuarantine()
@@ -172,12 +178,12 @@ final class HistoryUpkeep: Sendable {
         if let untidy = schedule.withLock({ $0.daysToMaintain }) { days = untidy } else { days = try history.days }
         if let day = days.first {
             writer?.close(day: day)
-            try history.publishComplaints(of: day)
-            if history.erasures.hasPending { try history.applyErasures(to: day) }
-            if try history.needsScrub(day) { try history.scrub(day) }
+            try history.updateComplaintsSegment(of: day)
+            if history.erasures.hasPendingHistoryErasures { try history.applyErasures(to: day) }
+            if try history.needsRewriteAfterErasure(day) { try history.rewriteAfterErasure(day) }
             days.removeFirst()
         }
-        if days.isEmpty, history.erasures.hasPending {
+        if days.isEmpty, history.erasures.hasPendingHistoryErasures {
             try quarantineDamagedFiles(writer)
             try emptyQuarantine()
             try history.erasures.markPendingApplied()

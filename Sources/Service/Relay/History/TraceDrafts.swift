@@ -16,27 +16,27 @@ struct TraceFileContents {
 
 /// A trace file that is being built in memory, from the frames of a live journal that were read so far.
 struct TraceDraft {
-    fileprivate(set) var extract: TraceFileContents
+    fileprivate(set) var contents: TraceFileContents
     let hasSubjects: Bool
     /// The end and the epoch of the last frame that was added.
-    fileprivate(set) var end: UInt64 = 0
+    fileprivate(set) var endOffset: UInt64 = 0
     fileprivate(set) var epoch: UInt64 = 0
     /// The oldest message's time, which decides which erasures apply. A recovered message can be older than its journal.
-    fileprivate(set) var oldestMessage: WallTime
+    fileprivate(set) var oldestMessageTime: WallTime
 
     /// Adds a frame only if it directly follows the previous one. Returns how many bytes were added.
     fileprivate mutating func add(_ frame: ScannedFrame, subject: String?) -> Int {
-        guard frame.offset == end, hasSubjects == (subject != nil) else { return 0 }
-        if case .accept(let accept) = frame.record { oldestMessage = min(oldestMessage, accept.id.ulid.time) }
-        let before = extract.bytes.count
+        guard frame.offset == endOffset, hasSubjects == (subject != nil) else { return 0 }
+        if case .accept(let accept) = frame.record { oldestMessageTime = min(oldestMessageTime, accept.id.ulid.time) }
+        let before = contents.bytes.count
         do {
-            if let record = frame.traceRecord(subject: subject ?? "") { try extract.add(record, of: frame) }
+            if let record = frame.traceRecord(subject: subject ?? "") { try contents.add(record, of: frame) }
         } catch {
             // The draft ends before this frame. The error is reported when the rest is read from the journal.
             return 0
         }
-        (end, epoch) = (frame.end, frame.header.epoch)
-        return extract.bytes.count - before
+        (endOffset, epoch) = (frame.end, frame.header.epoch)
+        return contents.bytes.count - before
     }
 }
 
@@ -62,8 +62,8 @@ final class TraceDrafts: Sendable {
             guard state.size < maximumTotalSize else { return }
             if frame.offset == 0, state.drafts[journal] == nil {
                 state.drafts[journal] = TraceDraft(
-                    extract: TraceFileContents(journal: journal), hasSubjects: subject != nil,
-                    oldestMessage: journal.ulid.time)
+                    contents: TraceFileContents(journal: journal), hasSubjects: subject != nil,
+                    oldestMessageTime: journal.ulid.time)
             }
             let added = state.drafts[journal]?.add(frame, subject: subject) ?? 0
             state.size += added
@@ -73,7 +73,7 @@ final class TraceDrafts: Sendable {
     func take(_ journal: JournalID) -> TraceDraft? {
         state.withLock { state in
             let draft = state.drafts.removeValue(forKey: journal)
-            state.size -= draft?.extract.bytes.count ?? 0
+            state.size -= draft?.contents.bytes.count ?? 0
             return draft
         }
     }

@@ -11,8 +11,8 @@ package import Primitives
 /// has the journal format without message content (`TraceFilter`), so one scanner reads both. Age and size are limited.
 package final class TraceFiles: Sendable {
     package struct Limits: Hashable, Sendable {
-        package var age = Duration.days(7)
-        package var size = ByteCount.gibibytes(1)
+        package var maximumAge = Duration.days(7)
+        package var maximumTotalSize = ByteCount.gibibytes(1)
         package init() {}
     }
 
@@ -49,7 +49,7 @@ package final class TraceFiles: Sendable {
     func save(_ journal: JournalID, _ file: OpenJournal) {
         let draft = drafts.take(journal)
         log.catchingHistoryFailure {
-            let hasParts = try file.layout.tail > 0 || files().contains { $0.hasPrefix("\(journal).0") }
+            let hasParts = try file.layout.compactedEndOffset > 0 || files().contains { $0.hasPrefix("\(journal).0") }
             if try hasParts || !saveAsSingleFile(journal, file, continuing: draft) { try saveLastPart(journal, file) }
         }
         enforceLimits()
@@ -62,8 +62,8 @@ package final class TraceFiles: Sendable {
         var (extract, filter, hasCheckpoint) = (TraceFileContents(journal: journal), filter(for: file), false)
         var start: (offset: UInt64, epoch: UInt64) = (0, 0)
         // Drafts are not redacted, so use one only if no erasure can apply to it.
-        if let draft, draft.hasSubjects == keepsSubjects(), !erasures.mayCover(draft.oldestMessage) {
-            (extract, start) = (draft.extract, (draft.end, draft.epoch))
+        if let draft, draft.hasSubjects == keepsSubjects(), !erasures.mayAffectMailAcceptedAt(draft.oldestMessageTime) {
+            (extract, start) = (draft.contents, (draft.endOffset, draft.epoch))
         }
         var unconfirmed = UnconfirmedAccepts()
         try scanTraceFrames(of: journal, in: file.file, from: start.offset, epoch: start.epoch) { frame in
@@ -73,7 +73,7 @@ package final class TraceFiles: Sendable {
         }
         guard !hasCheckpoint else { return false }
         let bytes = unconfirmed.first.map { Array(extract.bytes[..<$0.traceSize]) } ?? extract.bytes
-        try writeFile("\(journal).journal", in: directory.historyPath, bytes)
+        try writeFileAtomically("\(journal).journal", in: directory.historyPath, bytes)
         return true
     }
 
@@ -118,7 +118,7 @@ package final class TraceFiles: Sendable {
             }
             let bytes = isExtract ? extract.bytes : part.bytes
             if try file.read(at: 0, count: bytes.count + 1) != bytes {
-                try rewriteFile(name, in: directory.historyPath, bytes)
+                try rewriteFileKeepingTimestamp(name, in: directory.historyPath, bytes)
             }
         }
     }
@@ -129,9 +129,9 @@ package final class TraceFiles: Sendable {
     func enforceLimits() { log.catchingHistoryFailure(dropOldest) }
 
     private func dropOldest() throws {
-        var left = limits.size.bytes
+        var left = limits.maximumTotalSize.bytes
         let oldest =
-            (ClockWatch.timeForDeletion(retention: limits.age) ?? .epoch) + (Duration.zero - limits.age)
+            (ClockWatch.timeForDeletion(retention: limits.maximumAge) ?? .epoch) + (Duration.zero - limits.maximumAge)
         for name in try files().sorted(by: >) {
             let path = directory.historyPath + "/" + name
             var status = stat()
@@ -169,7 +169,7 @@ package final class TraceFiles: Sendable {
         log.catchingHistoryFailure { files = try TraceFiles.files(in: directory) }
         for (journal, paths) in files {
             // A journal opened after the message was accepted contains it only if the message was recovered from a damaged journal.
-            guard journal.ulid < id.ulid || !builder.isFound else { break }
+            guard journal.ulid < id.ulid || !builder.hasAcceptRecord else { break }
             // Search newest first: the newest file with the message's `accept` frame has all of its frames.
             for path in paths.reversed() {
                 guard Clock.instant() < end else { return nil }

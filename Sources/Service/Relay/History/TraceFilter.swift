@@ -7,19 +7,19 @@ internal import SMTP
 struct TraceFilter {
     private var redaction: FrameRedaction?
     /// The journal to read subjects from; nil if they are not wanted.
-    private let source: OpenJournal?
+    private let subjectSource: OpenJournal?
     private let quarantine: QuarantinedItems
 
     init(erasures: Erasures? = nil, subjectsFrom source: OpenJournal? = nil, quarantine: QuarantinedItems = .init()) {
         redaction = erasures.map(FrameRedaction.init)
-        self.source = source
+        self.subjectSource = source
         self.quarantine = quarantine
     }
 
     mutating func record(of frame: ScannedFrame) throws -> Record? {
         // Keep a quarantined message's frames, because readers track their position by frame count, but do not parse its content.
         let subject = try quarantine.runUnlessQuarantined(frame.record.message, stage: "history") {
-            try source?.subject(of: frame) ?? ""
+            try subjectSource?.subject(of: frame) ?? ""
         }
         guard let record = frame.traceRecord(subject: subject ?? "") else { return nil }
         return redaction?.redacted(record) ?? record
@@ -28,7 +28,7 @@ struct TraceFilter {
 
 extension AcceptRecord {
     /// The prefix of the `headerFields` entry that holds the decoded subject in a trace file. No real field has an empty name.
-    fileprivate static let subjectField = Array(":subject ".utf8)
+    fileprivate static let subjectFieldPrefix = Array(":subject ".utf8)
 }
 
 extension ScannedFrame {
@@ -37,14 +37,14 @@ extension ScannedFrame {
         switch record {
         case .accept(var accept):
             if !subject.isEmpty, hasRoom(for: subject) {
-                accept.headerFields.append(AcceptRecord.subjectField + subject.utf8)
+                accept.headerFields.append(AcceptRecord.subjectFieldPrefix + subject.utf8)
             }
-            (accept.content, accept.cursor) = (.inline([]), [])
+            (accept.content, accept.producerCursor) = (.inline([]), [])
             return .accept(accept)
         case .outcome(var outcome) where outcome.notice != nil:
             outcome.notice?.content = .inline([])
             return .outcome(outcome)
-        // Keep an empty checkpoint, because its position affects frame numbering (`HistoryWriter.Position.advance`).
+        // Keep an empty checkpoint, because its position affects frame numbering (`HistoryWriter.ReadPosition.advance`).
         case .checkpoint: return .checkpoint(retained: [])
         case .body, .abort, .gap, .position, .cursor, .answered, .unknown: return nil
         default: return record
@@ -56,41 +56,41 @@ extension ScannedFrame {
         let limit =
             header.bodyLength > FrameHeader.maximumBody ? FrameHeader.maximumAcceptBody : FrameHeader.maximumBody
         // 32 bytes cover the field's tag, length and name.
-        return header.bodyLength - (content?.count ?? 0) + subject.utf8.count + 32 <= limit
+        return header.bodyLength - (contentRange?.count ?? 0) + subject.utf8.count + 32 <= limit
     }
 
     var acceptedRecipients: [[UInt8]] { if case .accept(let accept) = record { accept.recipients } else { [] } }
 
     /// The subject of an `accept` frame in a trace file; empty if it was not kept.
-    var keptSubject: String {
+    var storedSubject: String {
         guard case .accept(let accept) = record,
-            let field = accept.headerFields.last(where: { $0.starts(with: AcceptRecord.subjectField) })
+            let field = accept.headerFields.last(where: { $0.starts(with: AcceptRecord.subjectFieldPrefix) })
         else { return "" }
-        return String(decoding: field.dropFirst(AcceptRecord.subjectField.count), as: UTF8.self)
+        return String(decoding: field.dropFirst(AcceptRecord.subjectFieldPrefix.count), as: UTF8.self)
     }
 }
 
 extension OpenJournal {
     /// How many leading bytes of a message are searched for the subject.
-    private static let headerLimit = 16 << 10
+    private static let maximumHeaderScanBytes = 16 << 10
 
     /// The decoded subject of one of this journal's frames; empty unless it is an `accept`.
     func subject(of frame: ScannedFrame) throws -> String {
         guard case .accept = frame.record else { return "" }
-        return DecodedText.subject(of: try contentPrefix(of: frame))
+        return EncodedWordDecoder.subject(of: try contentPrefix(of: frame))
     }
 
     /// The first bytes of the content of one of this journal's `accept` frames.
     func contentPrefix(of frame: ScannedFrame) throws -> [UInt8] {
-        var ranges = frame.content.map { [$0] } ?? []
+        var ranges = frame.contentRange.map { [$0] } ?? []
         if case .accept(let accept) = frame.record, case .pieces(_, let pieces) = accept.content {
             // The first piece holds only the fields that Baton added.
-            ranges = pieces.map { $0.offset..<$0.offset + UInt64($0.count) }
+            ranges = pieces.map { $0.offset..<$0.offset + UInt64($0.byteCount) }
         }
         var start: [UInt8] = []
-        for range in ranges where start.count < OpenJournal.headerLimit {
+        for range in ranges where start.count < OpenJournal.maximumHeaderScanBytes {
             start += try readToleratingBadBlocks(
-                at: range.lowerBound, count: min(range.count, OpenJournal.headerLimit - start.count))
+                at: range.lowerBound, count: min(range.count, OpenJournal.maximumHeaderScanBytes - start.count))
         }
         return start
     }

@@ -62,7 +62,7 @@ struct TracePart: Sendable {
             let name = "\(journal).\(String(repeating: "0", count: max(0, 12 - digits.count)))\(digits).journal"
             guard access("\(directory.historyPath)/\(name)", F_OK) != 0 else { return }
             do throws(FileError) {
-                try writeFile(name, in: directory.historyPath, bytes)
+                try writeFileAtomically(name, in: directory.historyPath, bytes)
             } catch {
                 unlink("\(directory.historyPath)/\(name).new")
                 throw error

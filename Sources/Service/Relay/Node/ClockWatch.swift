@@ -6,46 +6,46 @@ internal import Synchronization
 
 /// Compares the system's wall clock with the peers', and makes `Clock` follow the majority. Confined to the loop.
 final class ClockWatch {
-    private static let hasStepped = Atomic(false)
+    private static let hasClockStepped = Atomic(false)
 
     /// The current time for expiring records. Nil until a majority agrees on the time, and for a while after a clock step.
     static func timeForDeletion(retention: Duration) -> WallTime? {
         Clock.agreedWall(
-            grace: hasStepped.load(ordering: .acquiring) ? min(retention, WallTime.expiryGracePeriod) : .zero)
+            grace: hasClockStepped.load(ordering: .acquiring) ? min(retention, WallTime.expiryGracePeriod) : .zero)
     }
 
     private unowned let host: NodeHost
-    /// The system clock's `Now.origin` at the last review.
-    private var lastOrigin = Clock.systemNow().origin
-    private var agreedOrigin: WallTime?
+    /// The system clock's `Now.monotonicOrigin` at the last review.
+    private var lastSystemClockOrigin = Clock.systemNow().monotonicOrigin
+    private var majorityClockOrigin: WallTime?
 
     init(_ host: NodeHost) { self.host = host }
 
     /// Call it before the node starts, and after the known peers are loaded.
     func start() {
         host.feed(.timeAgreed(false))
-        host.loop.addTurnHook { [weak self] in self?.checkForStep() }
+        host.loop.addTurnHook { [weak self] in self?.checkForClockStep() }
         host.peers?.onPeerClock = { [weak self] in self?.adoptMajorityTime() }
         adoptMajorityTime()
         let host = host
-        host.loop.spawnLocal { while await host.pause(.seconds(1)) { self.adoptMajorityTime() } }
+        host.loop.spawnLocal { while await host.sleepWhileRunning(.seconds(1)) { self.adoptMajorityTime() } }
     }
 
     /// Runs in every turn of the loop, so that the nodes follow within milliseconds if all their clocks are corrected at once.
-    private func checkForStep() {
-        if !Clock.systemNow().origin.agrees(with: lastOrigin) { adoptMajorityTime() }
+    private func checkForClockStep() {
+        if !Clock.systemNow().monotonicOrigin.agrees(with: lastSystemClockOrigin) { adoptMajorityTime() }
     }
 
     private func adoptMajorityTime() {
-        let own = Clock.systemNow().origin
-        if !own.agrees(with: lastOrigin) { host.peers?.sendHelloToAllPeers() }
-        lastOrigin = own
+        let own = Clock.systemNow().monotonicOrigin
+        if !own.agrees(with: lastSystemClockOrigin) { host.peers?.sendHelloToAllPeers() }
+        lastSystemClockOrigin = own
         let size = host.peers == nil ? 1 : host.clusterSize
         guard let origin = MajorityTime.choose(own: own, peers: host.peers?.clockOrigins ?? [], nodes: size) else {
             return
         }
-        let before = exchange(&agreedOrigin, with: origin)
-        if before?.agrees(with: origin) == false { ClockWatch.hasStepped.store(true, ordering: .releasing) }
+        let before = exchange(&majorityClockOrigin, with: origin)
+        if before?.agrees(with: origin) == false { ClockWatch.hasClockStepped.store(true, ordering: .releasing) }
         Clock.adopt(origin: origin)
         if before == nil { host.feed(.timeAgreed(true)) }
     }

@@ -20,10 +20,10 @@ package final class ClusterCredentials {
     private let pipeline: Pipeline
     private let worker = WorkThread("credentials")
     private var configuration: Configuration
-    private var decoded = DecodedCredentials()
+    private var decodedCredentials = DecodedCredentials()
     /// Until the records have caught up or this deadline passes, the SMTP listeners stay closed and the API responds with 503.
     private var catchUpDeadline: Instant?
-    private(set) var managedKeys: [ManagedKey] = []
+    private(set) var managedDKIMKeys: [ManagedDKIMKey] = []
 
     var isCatchingUp: Bool { catchUpDeadline != nil }
 
@@ -31,9 +31,9 @@ package final class ClusterCredentials {
     init(_ host: NodeHost, _ pipeline: Pipeline, _ configuration: Configuration) {
         (self.host, self.pipeline, self.configuration) = (host, pipeline, configuration)
         if host.peers != nil { catchUpDeadline = Clock.instant() + ClusterCredentials.catchUpTimeout }
-        host.keys.isCatchingUp = isCatchingUp
-        decoded.update(changedRecords())
-        apply(Set(DecodedCredentials.kinds))
+        host.sendingKeys.isCatchingUp = isCatchingUp
+        decodedCredentials.update(changedRecords())
+        apply(Set(DecodedCredentials.recordKinds))
     }
 
     deinit { worker.stopWithoutWaiting() }
@@ -41,7 +41,9 @@ package final class ClusterCredentials {
     func start() {
         let host = host
         host.loop.spawnLocal {
-            while await host.pause(self.isCatchingUp ? .milliseconds(20) : ClusterCredentials.refreshInterval) {
+            while await host.sleepWhileRunning(
+                self.isCatchingUp ? .milliseconds(20) : ClusterCredentials.refreshInterval)
+            {
                 await self.refresh()
             }
         }
@@ -49,15 +51,15 @@ package final class ClusterCredentials {
 
     func reload(_ configuration: Configuration) {
         self.configuration = configuration
-        apply(Set(DecodedCredentials.kinds))
+        apply(Set(DecodedCredentials.recordKinds))
     }
 
     private func refresh() async {
         let hasCaughtUp = isCatchingUp && (host.withNode { $0.hasCaughtUpWithRecords } || isReadyWithoutPeers)
         let changed = changedRecords()
         if !changed.isEmpty {
-            decoded = await worker.run { [decoded] in
-                var decoded = decoded
+            decodedCredentials = await worker.run { [decodedCredentials] in
+                var decoded = decodedCredentials
                 decoded.update(changed)
                 return decoded
             }
@@ -68,7 +70,7 @@ package final class ClusterCredentials {
         if !host.peerNames.isEmpty, host.livePeers.isEmpty, host.admissionRefusal() != nil {
             catchUpDeadline = Clock.instant() + ClusterCredentials.catchUpTimeout
         } else if hasCaughtUp || Clock.instant() >= deadline {
-            (catchUpDeadline, host.keys.isCatchingUp) = (nil, false)
+            (catchUpDeadline, host.sendingKeys.isCatchingUp) = (nil, false)
         }
     }
 
@@ -76,9 +78,9 @@ package final class ClusterCredentials {
 
     private func changedRecords() -> [String: DecodedCredentials.Snapshot] {
         var changed: [String: DecodedCredentials.Snapshot] = [:]
-        for kind in DecodedCredentials.kinds {
-            let changes = host.withNode { $0.recordChanges(ofKind: kind) }
-            guard changes != decoded.changeCounts[kind] else { continue }
+        for kind in DecodedCredentials.recordKinds {
+            let changes = host.withNode { $0.recordChangeCount(ofKind: kind) }
+            guard changes != decodedCredentials.changeCounts[kind] else { continue }
             changed[kind] = (changes, host.withNode { $0.records(prefix: kind + "/", at: Clock.now()) })
         }
         return changed
@@ -86,17 +88,19 @@ package final class ClusterCredentials {
 
     /// A stored user or key overrides a configured one of the same name.
     private func apply(_ kinds: Set<String>) {
-        if kinds.contains(SendingKey.kind) { host.keys.replace(with: decoded.keys.values.map(\.key)) }
+        if kinds.contains(SendingKey.kind) { host.sendingKeys.replace(with: decodedCredentials.keys.values.map(\.key)) }
         if !kinds.isDisjoint(with: [StoredUser.kind, SendingKey.kind]) {
-            let (users, keys) = (decoded.users.values, decoded.keys.values)
-            host.server?.replaceUsers(
+            let (users, keys) = (decodedCredentials.users.values, decodedCredentials.keys.values)
+            host.smtpServer?.replaceUsers(
                 with: configuration.smtp.users, stored: users.flatMap(\.logins), keys: keys.flatMap(\.logins))
-            pipeline.applyTracking(of: users.map { $0.user as any Credential } + keys.map { $0.key as any Credential })
+            pipeline.applyTrackingOverrides(
+                of: users.map { $0.user as any Credential } + keys.map { $0.key as any Credential })
         }
         guard !kinds.isDisjoint(with: [StoredDomainKey.kind, StoredDomainKey.Activation.kind]) else { return }
-        managedKeys = ManagedKey.assigningStates(decoded.domainKeys.values, by: decoded.activations.values)
+        managedDKIMKeys = ManagedDKIMKey.assigningStates(
+            decodedCredentials.domainKeys.values, by: decodedCredentials.activations.values)
         let replacedFields = configuration.fieldsReplacedByUpstreams
-        let signing = managedKeys.filter { $0.state == .signing }.map { managed in
+        let signing = managedDKIMKeys.filter { $0.state == .signing }.map { managed in
             var key = managed.key
             key.unsignedFields = replacedFields
             return key
@@ -128,18 +132,18 @@ private struct DecodedCredentials: Sendable {
         }
     }
 
-    static let kinds = [SendingKey.kind, StoredUser.kind, StoredDomainKey.kind, StoredDomainKey.Activation.kind]
+    static let recordKinds = [SendingKey.kind, StoredUser.kind, StoredDomainKey.kind, StoredDomainKey.Activation.kind]
 
     private(set) var changeCounts: [String: UInt64] = [:]
     private(set) var keys = Cache<(key: SendingKey, logins: [Login])>()
     private(set) var users = Cache<(user: StoredUser, logins: [Login])>()
-    private(set) var domainKeys = Cache<ManagedKey>()
+    private(set) var domainKeys = Cache<ManagedDKIMKey>()
     private(set) var activations = Cache<StoredDomainKey.Activation>()
 
     mutating func update(_ snapshots: [String: Snapshot]) {
         keys.update(snapshots[SendingKey.kind]) { SendingKey($0).map { ($0, Login.all(of: $0)) } }
         users.update(snapshots[StoredUser.kind]) { StoredUser($0).map { ($0, Login.all(of: $0)) } }
-        domainKeys.update(snapshots[StoredDomainKey.kind]) { StoredDomainKey($0).flatMap(ManagedKey.init) }
+        domainKeys.update(snapshots[StoredDomainKey.kind]) { StoredDomainKey($0).flatMap(ManagedDKIMKey.init) }
         activations.update(snapshots[StoredDomainKey.Activation.kind]) { StoredDomainKey.Activation($0) }
         changeCounts.merge(snapshots.mapValues(\.changes)) { _, new in new }
     }

@@ -6,24 +6,24 @@ internal import SMTPServer
 /// the first 10 s and must finish by 20 s. The last 5 s are for handing over the journals.
 struct DrainSchedule {
     /// How long a node without clients waits for a slow balancer.
-    private static let idleWait = Duration.seconds(3)
+    private static let balancerWaitWhenIdle = Duration.seconds(3)
 
     let startedAt: Instant
-    var end: Instant
+    var deadline: Instant
     /// When the load balancers noticed the drain. The drain waits only for connections that were open by then.
     private(set) var balancerNoticedAt: Instant?
 
     init(at now: Instant, timeout: Duration) {
         startedAt = now
-        end = now + timeout
+        deadline = now + timeout
     }
 
     /// When the handover begins at the latest.
-    var clientDeadline: Instant { startedAt + (end - startedAt - min((end - startedAt) / 5, .seconds(30))) }
+    var clientDeadline: Instant { startedAt + (deadline - startedAt - min((deadline - startedAt) / 5, .seconds(30))) }
 
     /// Returns a new schedule that ends `timeout` from now, unless this one ends sooner.
     func shortened(to timeout: Duration, at now: Instant) -> DrainSchedule {
-        guard now + timeout < end else { return self }
+        guard now + timeout < deadline else { return self }
         var schedule = DrainSchedule(at: now, timeout: timeout)
         schedule.balancerNoticedAt = balancerNoticedAt
         return schedule
@@ -32,11 +32,13 @@ struct DrainSchedule {
     /// - Parameters:
     ///   - isInRotation: Whether a balancer may still send clients here.
     ///   - lastUse: When a client last sent a message or a request.
-    mutating func stage(at now: Instant, isInRotation: Bool, lastUse: Instant?) -> DrainStage {
+    mutating func advanceStage(at now: Instant, isInRotation: Bool, lastUse: Instant?) -> DrainStage {
         guard now < clientDeadline else { return .closed }
         if balancerNoticedAt == nil {
-            let isIdle = lastUse.map { now - $0 >= ClientPauses.maximumIdleThreshold } ?? true
-            if isInRotation, !isIdle || now - startedAt < DrainSchedule.idleWait { return .announced }
+            let isIdle = lastUse.map { now - $0 >= ClientIdleDetector.maximumIdleThreshold } ?? true
+            if isInRotation, !isIdle || now - startedAt < DrainSchedule.balancerWaitWhenIdle {
+                return .reportingNotReady
+            }
             balancerNoticedAt = now
         }
         let (time, left) = (clientDeadline - startedAt, clientDeadline - now)

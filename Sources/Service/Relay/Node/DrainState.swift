@@ -19,11 +19,11 @@ struct DrainState {
 
     fileprivate static let pollInterval = Duration.milliseconds(25)
     /// How long a stopping node waits beyond its timeout for the last commits.
-    fileprivate static let grace = Duration.seconds(3)
+    fileprivate static let finalCommitGracePeriod = Duration.seconds(3)
 
     var timeout: Duration
     fileprivate(set) var phase = Phase.serving
-    fileprivate(set) var listeners: [HTTPClients] = []
+    fileprivate(set) var httpListeners: [HTTPClientTracker] = []
     /// The process is about to exit, so the drain can be neither extended nor cancelled.
     fileprivate var isStopping = false
     fileprivate var timer: TimerToken?
@@ -42,21 +42,21 @@ private struct DrainRecord: Decodable {
 }
 
 extension NodeHost {
-    func watch(_ listeners: [HTTPClients]) {
-        draining.listeners = listeners
-        for listener in listeners { listener.isDraining = server?.isDraining == true }
+    func includeInDrain(_ listeners: [HTTPClientTracker]) {
+        drainState.httpListeners = listeners
+        for listener in listeners { listener.isDraining = smtpServer?.isDraining == true }
     }
 
     /// Starts a drain or updates its timeout, after `baton drain` has written its cluster record.
     func handleDrainRequest(_ record: [UInt8]) {
-        guard !draining.isStopping else { return }
+        guard !drainState.isStopping else { return }
         // A record without a valid timeout still asks for a drain.
         let text = (try? JSONDecoder().decode(DrainRecord.self, from: Data(record)))?.timeout
-        let timeout = text.flatMap { Duration(text: $0) } ?? draining.timeout
-        switch draining.phase {
+        let timeout = text.flatMap { Duration(text: $0) } ?? drainState.timeout
+        switch drainState.phase {
         case .serving: enter(.waitingForClients(DrainSchedule(at: Clock.instant(), timeout: timeout)))
         case .waitingForClients(var schedule):
-            schedule.end = Clock.instant() + timeout
+            schedule.deadline = Clock.instant() + timeout
             enter(.waitingForClients(schedule))
         case .handingOver, .overdue, .drained: break
         }
@@ -67,16 +67,16 @@ extension NodeHost {
     func drainToStop() async {
         guard !isStopped else { return }
         let now = Clock.instant()
-        if !draining.isStopping { log("stopping") }
-        draining.isStopping = true
+        if !drainState.isStopping { log("stopping") }
+        drainState.isStopping = true
         await withUnsafeContinuation { continuation in
-            draining.waiters.append(continuation)
-            switch draining.phase {
-            case .serving: enter(.waitingForClients(DrainSchedule(at: now, timeout: draining.timeout)))
+            drainState.waiters.append(continuation)
+            switch drainState.phase {
+            case .serving: enter(.waitingForClients(DrainSchedule(at: now, timeout: drainState.timeout)))
             case .waitingForClients(let schedule):
-                enter(.waitingForClients(schedule.shortened(to: draining.timeout, at: now)))
-            case .handingOver(let end): enter(.handingOver(until: min(end, now + draining.timeout)))
-            case .overdue, .drained: enter(draining.phase)
+                enter(.waitingForClients(schedule.shortened(to: drainState.timeout, at: now)))
+            case .handingOver(let end): enter(.handingOver(until: min(end, now + drainState.timeout)))
+            case .overdue, .drained: enter(drainState.phase)
             }
         }
     }
@@ -85,22 +85,22 @@ extension NodeHost {
 
     /// Called when the `Node` has begun its handover and accepts no new mail.
     func drainSessions() {
-        switch draining.phase {
-        case .waitingForClients(let schedule): enter(.handingOver(until: schedule.end))
+        switch drainState.phase {
+        case .waitingForClients(let schedule): enter(.handingOver(until: schedule.deadline))
         case .handingOver: break
-        case .serving, .overdue, .drained: enter(.handingOver(until: Clock.instant() + draining.timeout))
+        case .serving, .overdue, .drained: enter(.handingOver(until: Clock.instant() + drainState.timeout))
         }
     }
 
-    func admitSessions() {
-        if draining.isStopping {
-            if case .waitingForClients = draining.phase { return }
+    func resumeAcceptingSessions() {
+        if drainState.isStopping {
+            if case .waitingForClients = drainState.phase { return }
             return feed(.drain)
         }
         enter(.serving)
         log("resume")
         do throws(ListenError) {
-            try server?.resume()
+            try smtpServer?.resume()
         } catch {
             log("listen-failed", .error, [.init("reason", "\(error)")])
         }
@@ -115,56 +115,57 @@ extension NodeHost {
 
     private func enter(_ phase: DrainState.Phase) {
         let isServing = if case .serving = phase { true } else { false }
-        if case .serving = draining.phase, !isServing { log("drain") }
-        draining.phase = phase
-        for listener in draining.listeners { listener.isDraining = !isServing }
+        if case .serving = drainState.phase, !isServing { log("drain") }
+        drainState.phase = phase
+        for listener in drainState.httpListeners { listener.isDraining = !isServing }
         if case .handingOver = phase {
-            server?.drain()
-            for listener in draining.listeners { listener.closeKeptAlive() }
+            smtpServer?.drain()
+            for listener in drainState.httpListeners { listener.closeKeptAlive() }
         }
         advanceDrain()
     }
 
     private func advanceDrain() {
         let now = Clock.instant()
-        draining.cancelTimer(on: loop)
-        draining.timer = loop.timer(at: now + DrainState.pollInterval) { [weak self] in self?.advanceDrain() }
-        switch draining.phase {
-        case .serving: draining.cancelTimer(on: loop)
+        drainState.cancelTimer(on: loop)
+        drainState.timer = loop.scheduleTimer(at: now + DrainState.pollInterval) { [weak self] in self?.advanceDrain() }
+        switch drainState.phase {
+        case .serving: drainState.cancelTimer(on: loop)
         case .waitingForClients(let schedule): waitForClients(schedule, at: now)
         case .handingOver(let end) where now >= end:
-            server?.interruptSessions()
-            draining.phase = .overdue(since: now)
+            smtpServer?.interruptSessions()
+            drainState.phase = .overdue(since: now)
             feed(.drainTimedOut)
-        case .handingOver: if server?.connectionCount ?? 0 == 0 { feed(.sessionsEnded) }
-        case .overdue(let since) where now - since < DrainState.grace: break
+        case .handingOver: if smtpServer?.connectionCount ?? 0 == 0 { feed(.sessionsEnded) }
+        case .overdue(let since) where now - since < DrainState.finalCommitGracePeriod: break
         case .overdue, .drained:
-            draining.cancelTimer(on: loop)
-            for waiter in exchange(&draining.waiters, with: []) { waiter.resume() }
+            drainState.cancelTimer(on: loop)
+            for waiter in exchange(&drainState.waiters, with: []) { waiter.resume() }
         }
     }
 
     private func waitForClients(_ schedule: DrainSchedule, at now: Instant) {
-        guard let server else { return feed(.drain) }
+        guard let smtpServer else { return feed(.drain) }
         var schedule = schedule
-        let listeners = draining.listeners
-        let stage = schedule.stage(
+        let listeners = drainState.httpListeners
+        let stage = schedule.advanceStage(
             at: now, isInRotation: listeners.contains { $0.isInRotation(at: now) },
-            lastUse: (listeners.map(\.lastRequest) + [server.lastMessageAt]).compactMap { $0 }.max())
-        draining.phase = .waitingForClients(schedule)
+            lastUse: (listeners.map(\.lastResponseAt) + [smtpServer.lastMessageAt]).compactMap { $0 }.max())
+        drainState.phase = .waitingForClients(schedule)
         if stage == .closed {
             if let left = drainProgress?.connections, left > 0 {
                 log("drain-closing", .warning, [.init("connections", "\(left)")])
             }
             return feed(.drain)
         }
-        server.drain(to: stage)
+        smtpServer.drain(to: stage)
         guard let noticed = schedule.balancerNoticedAt else { return }
         // Refusing connections makes clients try another node. A single node keeps listening, because its clients have no other.
-        if peers != nil { server.stopListening() }
+        if peers != nil { smtpServer.stopListening() }
         for listener in listeners { listener.closeIdle(at: now) }
         let isBusy =
-            server.hasSession(openedBy: noticed) || listeners.contains { $0.all.contains { $0.openedAt <= noticed } }
+            smtpServer.hasSession(openedBy: noticed)
+            || listeners.contains { $0.all.contains { $0.openedAt <= noticed } }
         if !isBusy { feed(.drain) }
     }
 }

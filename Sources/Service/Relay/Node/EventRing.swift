@@ -16,7 +16,7 @@ package final class EventRing: Sendable {
         package var fields: [LogWriter.Field]
     }
 
-    package static let limit = 10_000
+    package static let capacity = 10_000
 
     private struct State: Sendable {
         var events = Deque<Event>()
@@ -31,7 +31,7 @@ package final class EventRing: Sendable {
     // MARK: Thread-safe access
 
     /// Returns events oldest first. A sequence number beyond the last one is from an earlier process, and selects all events.
-    package func events(after sequence: UInt64, limit: Int = EventRing.limit) -> [Event] {
+    package func events(after sequence: UInt64, limit: Int = EventRing.capacity) -> [Event] {
         state.withLock { state in
             let after = sequence > state.lastSequence ? 0 : sequence
             let count = min(UInt64(state.events.count), state.lastSequence - after)
@@ -46,7 +46,7 @@ package final class EventRing: Sendable {
             state.lastSequence += 1
             state.events.append(
                 Event(sequence: state.lastSequence, time: now, node: node, name: name.description, fields: fields))
-            if state.events.count > EventRing.limit { _ = state.events.popFirst() }
+            if state.events.count > EventRing.capacity { _ = state.events.popFirst() }
         }
     }
 

@@ -5,7 +5,7 @@ internal import Node
 internal import Primitives
 internal import Submission
 
-/// Enforces the hourly limits of users and keys across the cluster, by sharing `HourlyUse` with peers. Confined to the loop.
+/// Enforces the hourly limits of users and keys across the cluster, by sharing `HourlyUserQuota` with peers. Confined to the loop.
 final class HourlyLimits {
     /// How often this node gossips its usage.
     private static let gossipInterval = Duration.milliseconds(500)
@@ -14,7 +14,7 @@ final class HourlyLimits {
 
     private unowned let host: NodeHost
     private let localNode: ReplicaID
-    private var usage = HourlyUse()
+    private var usage = HourlyUserQuota()
 
     init(_ host: NodeHost, me: ReplicaID) {
         self.host = host
@@ -29,28 +29,28 @@ final class HourlyLimits {
     private func gossipUsage() {
         guard !host.isStopped else { return }
         let now = Clock.now()
-        if host.server?.hasUserLimits == true || host.keys.hasLimits {
-            for said in host.withNode({ $0.gossipValues(HourlyUse.gossipKey, at: now) }) {
+        if host.smtpServer?.hasUserLimits == true || host.sendingKeys.hasHourlyLimits {
+            for said in host.withNode({ $0.gossipValues(HourlyUserQuota.gossipKey, at: now) }) {
                 usage.mergeGossip(said, at: now.wall)
             }
-            host.feed(.describe(HourlyUse.gossipKey, usage.encodeForGossip(at: now.wall)))
+            host.feed(.publishGossip(HourlyUserQuota.gossipKey, usage.encodeForGossip(at: now.wall)))
         }
-        host.loop.timer(at: now.instant + HourlyLimits.gossipInterval) { [weak self] in self?.gossipUsage() }
+        host.loop.scheduleTimer(at: now.instant + HourlyLimits.gossipInterval) { [weak self] in self?.gossipUsage() }
     }
 
-    func check(_ quota: Quota) -> HourlyUse.Reservation {
+    func check(_ quota: Quota) -> HourlyUserQuota.ReservationResult {
         usage.checkLimits(quota.user, recipients: 1, quota.limits, at: Clock.wall())
     }
 
-    func charge(_ quota: Quota, messages: Int, recipients: Int) async -> HourlyUse.Reservation {
+    func charge(_ quota: Quota, messages: Int, recipients: Int) async -> HourlyUserQuota.ReservationResult {
         await reserve(QuotaRequest(user: quota.user, messages: messages, recipients: recipients, limits: quota.limits))
     }
 
-    private func reserve(_ question: QuotaRequest) async -> HourlyUse.Reservation {
+    private func reserve(_ question: QuotaRequest) async -> HourlyUserQuota.ReservationResult {
         let living = host.withNode { $0.live(at: Clock.now()) }
-        if let counter = HourlyUse.countingNode(of: question.user, among: living), counter != localNode,
+        if let counter = HourlyUserQuota.countingNode(of: question.user, among: living), counter != localNode,
             let answer = await host.peerRequests.ask(counter, question.encoded, timeout: HourlyLimits.timeout),
-            let taken = HourlyUse.Reservation(answer: answer)
+            let taken = HourlyUserQuota.ReservationResult(answer: answer)
         {
             return taken
         }
@@ -77,9 +77,9 @@ private struct QuotaRequest {
     var user: String
     var messages: Int
     var recipients: Int
-    var limits: HourlyUse.Limits
+    var limits: HourlyUserQuota.Limits
 
-    init(user: String, messages: Int, recipients: Int, limits: HourlyUse.Limits) {
+    init(user: String, messages: Int, recipients: Int, limits: HourlyUserQuota.Limits) {
         self.user = user
         self.messages = messages
         self.recipients = recipients
@@ -109,7 +109,7 @@ private struct QuotaRequest {
             let (messages, recipients) = (
                 Int(clamping: try reader.readVarint()), Int(clamping: try reader.readVarint())
             )
-            limits = HourlyUse.Limits(
+            limits = HourlyUserQuota.Limits(
                 messages: messages == 0 ? nil : messages, recipients: recipients == 0 ? nil : recipients)
             self.messages = reader.isAtEnd ? 1 : Int(UInt32(clamping: try reader.readVarint()))
         } catch {
@@ -118,14 +118,14 @@ private struct QuotaRequest {
     }
 }
 
-extension HourlyUse.Reservation {
+extension HourlyUserQuota.ReservationResult {
     /// The encoded response: the seconds to wait, 0 if granted, or `UInt64.max` if it can never be granted.
     fileprivate var encodedResponse: [UInt8] {
         var writer = ByteWriter()
         switch self {
         case .granted: writer.writeVarint(0)
         case .wait(let time): writer.writeVarint(UInt64(max(1, time.inSeconds.rounded(.up))))
-        case .never: writer.writeVarint(.max)
+        case .exceedsHourlyLimit: writer.writeVarint(.max)
         }
         return writer.bytes
     }
@@ -133,6 +133,7 @@ extension HourlyUse.Reservation {
     fileprivate init?(answer: [UInt8]) {
         var reader = ByteReader(answer)
         guard let seconds = try? reader.readVarint(), reader.isAtEnd else { return nil }
-        self = seconds == 0 ? .granted : seconds == .max ? .never : .wait(.seconds(Int64(clamping: seconds)))
+        self =
+            seconds == 0 ? .granted : seconds == .max ? .exceedsHourlyLimit : .wait(.seconds(Int64(clamping: seconds)))
     }
 }

@@ -21,11 +21,11 @@ internal import Synchronization
 package final class NodeHost: @unchecked Sendable {
     struct Dependencies {
         var disk: DiskThread
-        var reader: WorkThread
+        var readerThread: WorkThread
         /// Checks clients' passwords, and computes responses to upstreams' login challenges.
         var loginWorker: WorkThread
         var log: LogWriter
-        var events: EventRing
+        var eventRing: EventRing
         var quarantine: QuarantinedItems
         var dataPath: String
         var drainTimeout: Duration
@@ -36,23 +36,23 @@ package final class NodeHost: @unchecked Sendable {
     package let loop: Loop
     private var node: Node
     let disk: DiskThread
-    let reader: WorkThread
+    let readerThread: WorkThread
     let loginWorker: WorkThread
     let log: LogWriter
-    let events: EventRing
+    let eventRing: EventRing
     package let quarantine: QuarantinedItems
     let terminateProcess: @Sendable (String) -> Void
     // Set once, before `start`.
     weak var deliveries: Deliveries?
-    weak var server: SMTPServer?
+    weak var smtpServer: SMTPServer?
     /// Nil on a single node.
     var peers: Peers?
     /// Nil until the configuration enables feedback from upstreams.
-    private(set) var feedback: FeedbackRecorder?
+    private(set) var feedbackRecorder: FeedbackRecorder?
     var historyFollower: HistoryFollower?
     var hourlyLimits: HourlyLimits?
     /// Nil until cluster version 2 is active.
-    var store: StoreHost?
+    var storeHost: StoreHost?
     var eventHost: EventHost?
     /// Nil until cluster version 3 is active.
     var expiringStores: ExpiringStores?
@@ -61,11 +61,11 @@ package final class NodeHost: @unchecked Sendable {
     let dataPath: String
     let eventSettings = Mutex(EventSettings())
     /// The API keys of applications that send over HTTP.
-    let keys = SendingKeys()
+    let sendingKeys = SendingKeys()
     var credentials: ClusterCredentials?
     lazy var peerRequests = PeerRequests(self)
     lazy var requestClaims = RequestClaimHost(self)
-    private lazy var clock = ClockWatch(self)
+    private lazy var clockWatch = ClockWatch(self)
 
     private var effects: [NodeEffect] = []
     /// Events that arrived while effects were running.
@@ -78,33 +78,33 @@ package final class NodeHost: @unchecked Sendable {
     private var submissionWaiters: [UInt64: UnsafeContinuation<SubmissionAnswer, Never>] = [:]
     private var commandCallbacks: [UInt64: (CommandAnswer) -> Void] = [:]
     var recordWriteWaiters: [UInt64: UnsafeContinuation<RecordOutcome, Never>] = [:]
-    private var streams: [StreamID: StreamFlow] = [:]
+    private var streamFlows: [StreamID: StreamFlowControl] = [:]
     /// Known peers, ordered so that the last entry for a node name is that node's current disk.
     var knownPeers: [KnownPeer] = []
-    var draining: DrainState
+    var drainState: DrainState
     private var tickTimer: DeadlineTimer?
-    private var cachedQueueCount: (queue: QueueCount, until: Instant)?
+    private var cachedQueueCount: (queue: IncrementalQueueCount, until: Instant)?
     private(set) var isStopped = false
 
     init(node: consuming Node, loop: Loop, in surroundings: Dependencies) {
         self.node = node
         self.loop = loop
         disk = surroundings.disk
-        reader = surroundings.reader
+        readerThread = surroundings.readerThread
         loginWorker = surroundings.loginWorker
         log = surroundings.log
-        events = surroundings.events
+        eventRing = surroundings.eventRing
         quarantine = surroundings.quarantine
         dataPath = surroundings.dataPath
         terminateProcess = surroundings.terminateProcess
-        draining = DrainState(timeout: surroundings.drainTimeout)
+        drainState = DrainState(timeout: surroundings.drainTimeout)
     }
 
     /// Claims the journals, and starts accepting mail once the disk and the peers respond. Call it on the loop.
     func start() {
         tickTimer = DeadlineTimer(on: loop) { [weak self] in self?.feed(.tick) }
-        clock.start()
-        loop.addTurnHook { [weak self] in self?.endTurn() }
+        clockWatch.start()
+        loop.addTurnHook { [weak self] in self?.endLoopTurn() }
         openStoreIfActive(isNew: false)
         isHandlingEvents = true
         node.start(at: Clock.now(), into: &effects)
@@ -114,16 +114,16 @@ package final class NodeHost: @unchecked Sendable {
     }
 
     func startFeedback(_ recorder: FeedbackRecorder, _ pipeline: Pipeline) {
-        guard feedback == nil else { return }
-        feedback = recorder
+        guard feedbackRecorder == nil else { return }
+        feedbackRecorder = recorder
         recorder.start(with: self, pipeline)
-        loop.spawnLocal { await TagKeys.maintain(for: recorder, on: self) }
+        loop.spawnLocal { await EnvelopeTagKeys.keepSigningKeyStored(for: recorder, on: self) }
     }
 
     func stop() {
         isStopped = true
         tickTimer?.cancel()
-        draining.cancelTimer(on: loop)
+        drainState.cancelTimer(on: loop)
         peerRequests.stop()
         for continuation in recordWriteWaiters.values { continuation.resume(returning: .unanswered) }
         recordWriteWaiters = [:]
@@ -175,35 +175,35 @@ package final class NodeHost: @unchecked Sendable {
         switch effect {
         case .cluster(let request): carryOut(request)
         case .versionActive(let versions, let peers): activateVersion(versions, with: peers)
-        case .suppressions(let request): store?.suppressions.carryOut(request)
+        case .suppressions(let request): storeHost?.suppressions.carryOut(request)
         case .quarantineChanged(let items): quarantine.replace(with: items)
         case .readContent(let ticket, let content, let limit): readContent(ticket, content, limit)
         case .answer(let ticket, let answer):
             submissionWaiters.removeValue(forKey: ticket.number)?.resume(returning: answer)
-        case .streamDurable(let stream, let bytes): streams[stream]?.markDurable(bytes)
-        case .streamLost(let stream): streams[stream]?.markLost()
-        case .findHosts(let upstream, let domain): deliveries?.findHosts(of: domain, by: upstream)
+        case .streamDurable(let stream, let bytes): streamFlows[stream]?.markDurable(bytes)
+        case .streamLost(let stream): streamFlows[stream]?.markLost()
+        case .findHosts(let upstream, let domain): deliveries?.resolveMailHosts(of: domain, by: upstream)
         case .connect(let connection, let upstream, let target, let source):
             deliveries?.connect(connection, upstream, to: target, from: source)
-        case .transact(let connection, let transaction): deliveries?.transact(connection, transaction)
+        case .transact(let connection, let transaction): deliveries?.beginTransaction(connection, transaction)
         case .attemptCommitted(let connection, let transaction):
             deliveries?.markAttemptCommitted(connection, transaction)
         case .interrupt(let connection, let transaction): deliveries?.interrupt(connection, transaction)
         case .close(let connection): deliveries?.close(connection)
         case .commandAnswer(let ticket, let answer):
             commandCallbacks.removeValue(forKey: ticket.number)?(answer)
-        case .recorded(let ticket, let refused):
+        case .writeAnswer(let ticket, let refused):
             let outcome = refused.map { RecordOutcome.refused($0) } ?? .done
             recordWriteWaiters.removeValue(forKey: ticket.number)?.resume(returning: outcome)
-        case .forgotten(let peer): forget(peer)
+        case .diskForgotten(let peer): forget(peer)
         case .asked(let peer, let ask): peerRequests.handleRequest(by: peer, ask)
         case .answered(let peer, let answer): peerRequests.handleResponse(by: peer, answer)
         case .log(let logEvent):
-            if case .result(let result) = logEvent { feedback?.indexDelivery(result) }
+            if case .result(let result) = logEvent { feedbackRecorder?.indexDelivery(result) }
             publish(logEvent)
         case .drainRequested(let record): handleDrainRequest(record)
         case .drainSessions: drainSessions()
-        case .admitSessions: admitSessions()
+        case .admitSessions: resumeAcceptingSessions()
         case .drained: finishDrain()
         }
     }
@@ -216,16 +216,18 @@ package final class NodeHost: @unchecked Sendable {
     func read(_ content: ContentReference, limit: Int) async -> [UInt8]? {
         await waitUntilWritten(content)
         let files = disk.files
-        return await reader.run { files.read(content, limit: limit) }
+        return await readerThread.run { files.read(content, limit: limit) }
     }
 
     /// Reads the stored fields of the accept frame at this offset; nil if the read fails.
     func storedFields(at offset: UInt64, of content: ContentReference) async -> [String]? {
         var header = content
-        (header.frame, header.byteRanges) = (nil, [ContentPiece(offset: offset, count: UInt32(FrameHeader.size))])
+        (header.cachedSegment, header.byteRanges) = (
+            nil, [ContentPiece(offset: offset, byteCount: UInt32(FrameHeader.size))]
+        )
         await waitUntilWritten(header)
         let (files, journal) = (disk.files, content.journal)
-        return await reader.run {
+        return await readerThread.run {
             try? StoredField.read(at: offset, of: journal) { try files.read(journal, at: $0, count: $1).get() }
         }
     }
@@ -245,7 +247,7 @@ package final class NodeHost: @unchecked Sendable {
 
     // MARK: Turns
 
-    private func endTurn() {
+    private func endLoopTurn() {
         if !isStopped {
             isHandlingEvents = true
             node.endTurn(at: Clock.now(), into: &effects)
@@ -258,17 +260,19 @@ package final class NodeHost: @unchecked Sendable {
             }
             isHandlingEvents = false
         }
-        if let server, server.opensWhenReady, credentials?.isCatchingUp != true, admissionRefusal() == nil {
-            open(server)
+        if let smtpServer, smtpServer.listensWhenNodeIsReady, credentials?.isCatchingUp != true,
+            admissionRefusal() == nil
+        {
+            open(smtpServer)
         }
         disk.enqueue(&diskJobs)
         if !logEntries.isEmpty { log.log(all: &logEntries) }
-        if !isStopped, let deadline = withNode({ $0.nextDeadline() }) { tickTimer?.fire(by: deadline) }
+        if !isStopped, let deadline = withNode({ $0.nextDeadline() }) { tickTimer?.scheduleToFire(by: deadline) }
     }
 
     private func open(_ server: SMTPServer) {
         do throws(ListenError) {
-            try server.open()
+            try server.startListening()
         } catch {
             terminateProcess("smtp.listeners: \(error)")
         }
@@ -282,13 +286,13 @@ package final class NodeHost: @unchecked Sendable {
     /// Logs an event, and adds it to the event ring.
     func log(_ event: StaticString, _ level: LogWriter.Level = .info, _ fields: [LogWriter.Field] = []) {
         logEntries.append(.event(event, level, fields, Clock.wall()))
-        events.add(event, fields)
+        eventRing.add(event, fields)
     }
 
     @inline(__always)
     func publish(_ logEvent: LogEvent) {
         logEntries.append(.nodeEvent(logEvent, Clock.wall()))
-        events.add(logEvent)
+        eventRing.add(logEvent)
     }
 
     func takeTicket() -> Ticket {
@@ -315,22 +319,22 @@ extension NodeHost {
             if isWatched { client?.whenPeerEnds = { [self] in feed(.submitterGone(id)) } }
         }
         if isWatched { client?.whenPeerEnds = nil }
-        if case .streamed(let stream) = submission.content { streams[stream] = nil }
+        if case .streamed(let stream) = submission.content { streamFlows[stream] = nil }
         return answer
     }
 
     package func beginStream() -> StreamID? {
         guard let stream = node.beginStream(at: Clock.now()) else { return nil }
-        streams[stream] = StreamFlow(id: stream, host: self)
+        streamFlows[stream] = StreamFlowControl(id: stream, host: self)
         return stream
     }
 
     package func append(_ piece: [UInt8], to stream: StreamID) async -> Bool {
-        await streams[stream]?.send(piece) ?? false
+        await streamFlows[stream]?.send(piece) ?? false
     }
 
     package func abortStream(_ stream: StreamID) {
-        guard streams.removeValue(forKey: stream) != nil else { return }
+        guard streamFlows.removeValue(forKey: stream) != nil else { return }
         feed(.streamAborted(stream))
     }
 
@@ -363,8 +367,8 @@ extension NodeHost {
         if let cachedQueueCount, cachedQueueCount.until > Clock.instant() {
             return withNode { $0.status(at: Clock.now(), counted: cachedQueueCount.queue) }
         }
-        var count = QueueCount()
-        while !withNode({ $0.count(&count, most: NodeHost.messagesCountedPerTurn, at: Clock.now()) }) {
+        var count = IncrementalQueueCount()
+        while !withNode({ $0.advanceQueueCount(&count, most: NodeHost.messagesCountedPerTurn, at: Clock.now()) }) {
             // On cancellation, return the partial count without caching it.
             do { try await loop.sleep(until: Clock.instant()) } catch {
                 return withNode { $0.status(at: Clock.now(), counted: count) }
@@ -379,7 +383,7 @@ extension NodeHost {
 
     /// Scans the queue over several turns, so that mail and heartbeats are not delayed.
     func list(_ filter: QueueFilter, limit: Int) async -> (messages: [MessageStatus], matched: Int) {
-        var walk = QueueWalk(filter, limit: limit)
+        var walk = QueueSearch(filter, limit: limit)
         while !withNode({ $0.advance(&walk, most: NodeHost.messagesListedPerTurn, at: Clock.now()) }) {
             do { try await loop.sleep(until: Clock.instant()) } catch { break }
         }

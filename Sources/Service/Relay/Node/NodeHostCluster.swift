@@ -18,7 +18,7 @@ extension NodeHost {
         case .disk(let request): diskJobs.append(.request(request))
         case .probePort(let peer): peers?.probeLiveness(peer)
         case .rememberPeerDisk(let peer): recordContact(peer)
-        case .stop(let reason):
+        case .exitProcess(let reason):
             log.log("broken-promise", .error, [.init("reason", reason)])
             // Flush the log now, because `terminateProcess` exits without doing so.
             log.stop()
@@ -49,7 +49,7 @@ extension NodeHost {
         if case .received(.store(let bytes), from: let peer, _) = event {
             return receive(forStore: bytes, from: peer.node)
         }
-        if case .greeted(let peer, let incarnation) = event,
+        if case .peerConnected(let peer, let incarnation) = event,
             let place = knownPeers.firstIndex(where: { $0.replica == peer })
         {
             let known = knownPeers[place]
@@ -71,7 +71,7 @@ extension NodeHost {
             guard !peers.isConnected(to: peer), let address = withNode({ $0.address(of: peer) }) else { continue }
             peers.addKnownPeer(peer, address: address)
         }
-        loop.timer(at: now.instant + .seconds(1)) { [weak self] in self?.dialGossipedPeers() }
+        loop.scheduleTimer(at: now.instant + .seconds(1)) { [weak self] in self?.dialGossipedPeers() }
     }
 
     private func rememberPeer(_ peer: ReplicaID, at address: String?, _ incarnation: UInt64?) {
@@ -96,7 +96,7 @@ extension NodeHost {
     func writeRecord(within timeout: Duration, _ event: (Ticket) -> NodeEvent) async -> RecordOutcome {
         guard !isStopped else { return .unanswered }
         let ticket = takeTicket()
-        let timer = loop.timer(at: Clock.instant() + timeout) { [weak self] in
+        let timer = loop.scheduleTimer(at: Clock.instant() + timeout) { [weak self] in
             self?.recordWriteWaiters.removeValue(forKey: ticket.number)?.resume(returning: .unanswered)
         }
         defer { loop.cancel(timer) }

@@ -15,7 +15,7 @@ extension NodeHost: NodeGateway {
         withNode { $0.suspensionReply(forSender: sender, user: user, at: Clock.now()) }
     }
 
-    package func blockedRecipientReply(for address: Address, stored: StoredSuppressions) -> Reply? {
+    package func blockedRecipientReply(for address: Address, stored: SuppressionLookupResult) -> Reply? {
         withNode { $0.blockedRecipientReply(for: address, stored: stored, at: Clock.now()) }
     }
 
@@ -23,27 +23,27 @@ extension NodeHost: NodeGateway {
         withNode { $0.suspensionReply(to: address, at: Clock.now()) }
     }
 
-    package func suppression(of address: Address, stored: StoredSuppressions) -> Suppression? {
+    package func suppression(of address: Address, stored: SuppressionLookupResult) -> Suppression? {
         withNode { $0.suppression(atSubmissionTo: address, stored: stored, at: Clock.now()) }
     }
 
     package func suppressionKeys(of address: Address) -> [String] { withNode { $0.keysToCheck(atRCPT: address) } }
 
-    package func lookUpSuppressions(_ keys: [String]) async -> StoredSuppressions {
-        await store?.suppressions.lookUp(keys) ?? StoredSuppressions()
+    package func lookUpSuppressions(_ keys: [String]) async -> SuppressionLookupResult {
+        await storeHost?.suppressions.lookUp(keys) ?? SuppressionLookupResult()
     }
 
     package func allotMessageID() -> MessageID { withNode { $0.allotMessageID(at: Clock.now()) } }
 
-    package func reportLostSubmitter(_ id: MessageID) { feed(.submitterGone(id)) }
+    package func reportClientMissedReply(_ id: MessageID) { feed(.submitterGone(id)) }
 
-    package func check(_ quota: Quota) -> HourlyUse.Reservation { hourlyLimits?.check(quota) ?? .granted }
+    package func check(_ quota: Quota) -> HourlyUserQuota.ReservationResult { hourlyLimits?.check(quota) ?? .granted }
 
-    package func charge(_ quota: Quota, messages: Int, recipients: Int) async -> HourlyUse.Reservation {
+    package func charge(_ quota: Quota, messages: Int, recipients: Int) async -> HourlyUserQuota.ReservationResult {
         await hourlyLimits?.charge(quota, messages: messages, recipients: recipients) ?? .granted
     }
 
-    package func withClients<Result>(_ body: (inout ClientUsage) -> Result) -> Result {
+    package func withClientUsage<Result>(_ body: (inout ClientUsage) -> Result) -> Result {
         withNode { body(&$0.clients) }
     }
 
@@ -55,20 +55,20 @@ extension NodeHost: NodeGateway {
             "banned", .warning,
             [.init("client", ban.address), .init("until", ban.until.rfc3339), .init("reason", ban.reason)])
         // The ban applies here at once and elsewhere with the next heartbeat, without waiting for a majority.
-        feed(.records(takeTicket(), [ban.write], by: "baton"))
+        feed(.writeRecords(takeTicket(), [ban.write], by: "baton"))
     }
 
     package var recordsEvents: Bool { eventHost != nil }
 
     package func hasBounceWebhook(of user: String) -> Bool {
         eventHost?.syncWebhookSenders()
-        return eventHost?.log.webhooks.contains { $0.covers(user: user) && $0.events.contains(.bounced) } == true
+        return eventHost?.eventLog.webhooks.contains { $0.covers(user: user) && $0.events.contains(.bounced) } == true
     }
 
     package var trackingKeys: TrackingKeys? {
-        guard let store else { return withNode { $0.isNewCluster } ? TrackingKeys() : nil }
-        return store.trackingKeys.keys ?? TrackingKeys()
+        guard let storeHost else { return withNode { $0.isNewCluster } ? TrackingKeys() : nil }
+        return storeHost.trackingKeys.keys ?? TrackingKeys()
     }
 
-    package var sendsReports: Bool { self.withNode { $0.sendsReports } }
+    package var sendsDSNs: Bool { self.withNode { $0.sendsReports } }
 }

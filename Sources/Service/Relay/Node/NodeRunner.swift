@@ -61,7 +61,7 @@ package final class NodeRunner: Sendable {
             level: LogWriter.Level(configuration.log.level), format: configuration.log.format,
             node: configuration.node.name, descriptor: options.logDescriptor)
         let crashFile =
-            options.recordsCrashes ? NodeRunner.recordCrashes(in: directory, version: options.version, log) : nil
+            options.recordsCrashes ? NodeRunner.installCrashHandler(in: directory, version: options.version, log) : nil
         let quarantine = QuarantinedItems()
         loop = try Loop(name: "baton")
         pool = try LoopPool(count: configuration.node.ioThreads)
@@ -73,7 +73,7 @@ package final class NodeRunner: Sendable {
         historyFollower = HistoryFollower(configuration, directory, quarantine, log)
         let history = TraceFiles(
             directory: directory, limits: options.traceLimits, erasures: historyFollower.erasures,
-            drafts: historyFollower.drafts,
+            drafts: historyFollower.traceDrafts,
             quarantine: quarantine, log: log,
             keepsSubjects: { [historyFollower] in historyFollower.keepsSubjects })
         var node = Node(configuration: configuration.nodeConfiguration(in: directory), at: Clock.now())
@@ -85,7 +85,7 @@ package final class NodeRunner: Sendable {
             directory: directory, ledger: found.ledger, made: found.createdJournals, files: JournalFiles(),
             zeroFillChunkSize: options.zeroFillChunkSize.bytes,
             helpers: DiskThread.Helpers(
-                reader: reader, background: background, saveTraces: { history.save($0, $1) },
+                readerThread: reader, backgroundThread: background, saveTraces: { history.save($0, $1) },
                 traceFilter: { history.filter(for: $0) }, trimTraces: { history.enforceLimits() },
                 report: { events in loop.post { _ in relay.value?.feed(events) } }, onDiskFailure: options.onDiskFailure
             ))
@@ -93,19 +93,19 @@ package final class NodeRunner: Sendable {
         let host = NodeHost(
             node: node, loop: loop,
             in: NodeHost.Dependencies(
-                disk: disk, reader: reader, loginWorker: loginWorker, log: log,
-                events: EventRing(node: configuration.node.name), quarantine: quarantine,
+                disk: disk, readerThread: reader, loginWorker: loginWorker, log: log,
+                eventRing: EventRing(node: configuration.node.name), quarantine: quarantine,
                 dataPath: directory.path,
                 drainTimeout: configuration.delivery.drainTimeout, terminateProcess: options.terminateProcess))
         relay.value = host
         let resolver = try Resolver(on: loop)
-        let pipeline = Pipeline(configuration, node: host, loop: loop, log: log, composer: reader)
+        let pipeline = Pipeline(configuration, node: host, loop: loop, log: log, composerThread: reader)
         let server = SMTPServer(
-            pipeline, pool: pool, tls: try ClientTLS(configuration.smtp), room: configuration.smtpClientCapacity,
+            pipeline, pool: pool, tls: try InboundTLS(configuration.smtp), room: configuration.smtpClientCapacity,
             loginSecret: try loginSecret(configuration, directory), loginWorker: loginWorker)
         let deliveries = try Deliveries(
             host: host, upstreams: configuration.upstreams, hostname: configuration.smtp.hostname,
-            resolver: resolver, pool: pool, reader: reader, files: disk.files)
+            resolver: resolver, pool: pool, readerThread: reader, files: disk.files)
         host.peers = try makePeers(configuration, directory, resolver, host)
         host.historyFollower = historyFollower
         host.eventSettings.withLock { $0 = EventSettings(configuration) }
@@ -117,23 +117,23 @@ package final class NodeRunner: Sendable {
                 feedback: FeedbackRecorder(
                     try feedbackSettings(configuration), directory: directory, historyFollower: historyFollower,
                     quarantine: quarantine, log: log),
-                tracer: tracer,
+                traceThread: tracer,
                 traceFiles: history,
                 configuration: configuration, directory: directory))
         try loop.start()
         loop.post { [health = handle.health] loop in health.sample(on: loop) }
-        if let failure = directory.writeFailure {
+        if let failure = directory.writeTestFailure {
             log.log("disk-broken", .error, [.init("reason", failure.description)])
             return
         }
         try start(configuration, found.knownPeers, options)
-        if let crashFile { loop.post { _ in host.clearWhenRecorded(crashFile) } }
+        if let crashFile { loop.post { _ in host.clearOnceReplicated(crashFile) } }
     }
 
     private static func recover(
         _ directory: DataDirectory, into node: inout Node, _ log: LogWriter
     ) throws -> JournalRecovery.RecoveredState {
-        guard directory.writeFailure == nil else { return JournalRecovery.RecoveredState(ledger: Ledger()) }
+        guard directory.writeTestFailure == nil else { return JournalRecovery.RecoveredState(ledger: JournalLedger()) }
         let recovery = JournalRecovery(directory: directory) { text in
             log.log("recovery", .warning, [.init("reason", text)])
         }
@@ -149,7 +149,7 @@ package final class NodeRunner: Sendable {
         loop.post { _ in
             let host = handle.host
             host.deliveries = handle.deliveries
-            host.server = handle.server
+            host.smtpServer = handle.server
             host.credentials = ClusterCredentials(
                 host, handle.pipeline, configuration)
             do throws(ListenError) {
@@ -164,9 +164,9 @@ package final class NodeRunner: Sendable {
                 outcome.value = StartError("dns: \(error)")
                 return started.put(true)
             }
-            host.peers?.listenerFailed = { [weak host] in host?.terminateProcess($0) }
+            host.peers?.onListenerFailure = { [weak host] in host?.terminateProcess($0) }
             host.restorePeers(acquainted)
-            if handle.feedback.isNeeded { host.startFeedback(handle.feedback, handle.pipeline) }
+            if handle.feedback.isFeedbackConfigured { host.startFeedback(handle.feedback, handle.pipeline) }
             host.hourlyLimits?.start()
             host.start()
             host.credentials?.start()
@@ -202,12 +202,12 @@ package final class NodeRunner: Sendable {
         let (handle, pool) = (handle, pool)
         await loop.spawn { loop in
             let host = handle.host
-            if let limit { host.draining.timeout = limit }
+            if let limit { host.drainState.timeout = limit }
             await host.drainToStop()
             handle.server.closeAll()
             handle.deliveries.abortAll()
-            await pool.catchUp(with: loop)
-            await host.peers?.drain(within: .seconds(1))
+            await pool.synchronize(with: loop)
+            await host.peers?.flushOutput(within: .seconds(1))
             host.stop()
             host.peers?.stop()
         }.value
@@ -236,11 +236,11 @@ package final class NodeRunner: Sendable {
     private func beginShutdown() -> Bool { isShuttingDown.exchange(true, ordering: .relaxed) == false }
 
     private func finishShutdown() {
-        if directory.writeFailure == nil { disk.stop() }
+        if directory.writeTestFailure == nil { disk.stop() }
         loop.post { [pool] in pool.stop(from: $0) }
         loop.stop()
         for worker in workers { worker.stop() }
-        handle.deliveries.exchangers?.stop()
+        handle.deliveries.mxResolver?.stop()
         handle.pipeline.stop()
         handle.feedback.stop()
         historyFollower.stop()

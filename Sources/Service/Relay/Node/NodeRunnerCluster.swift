@@ -15,15 +15,15 @@ func makePeers(
         throw StartError("cluster.listen: \(listen) is not a valid address")
     }
     var settings = Peers.Settings(
-        cluster: cluster.name, me: directory.replica, incarnation: directory.incarnation,
+        cluster: cluster.name, localReplica: directory.replica, incarnation: directory.incarnation,
         previousIncarnation: directory.previousIncarnation, listen: address,
         // With port 0, advertise the port that is actually bound.
         advertise: cluster.advertise.flatMap { $0.port == 0 ? nil : $0.description }, seeds: cluster.peers,
         lease: cluster.lease)
-    settings.protocols = directory.versions.helloVersionRange
+    settings.protocolVersions = directory.versionGate.helloVersionRange
     let peers = Peers(
         loop: host.loop, settings: settings, secrets: secrets, resolver: resolver, seed: randomBits(),
-        report: { [weak host] event, level, fields in host?.log(event, level, fields) },
+        logHandler: { [weak host] event, level, fields in host?.log(event, level, fields) },
         feed: { [weak host] event in host?.feed(fromPeers: event) },
         live: { [weak host] in host?.withNode { $0.live(at: Clock.now()) } ?? [] },
         isForgotten: { [weak host] disk in host?.withNode { $0.isForgotten(disk, at: Clock.now()) } ?? false })
@@ -45,7 +45,7 @@ extension Configuration {
     func nodeConfiguration(in directory: DataDirectory) -> NodeConfiguration {
         var result = nodeConfiguration(
             replica: directory.replica, incarnation: directory.incarnation, seed: randomBits())
-        result.versions = directory.versions
+        result.versions = directory.versionGate
         return result
     }
 }
@@ -53,7 +53,7 @@ extension Configuration {
 extension NodeHost {
     /// Announces these keys and values to all nodes by gossip.
     func publishGossip(_ description: [String: String]) {
-        for (key, value) in description.sorted(by: { $0.key < $1.key }) { feed(.describe(key, Array(value.utf8))) }
+        for (key, value) in description.sorted(by: { $0.key < $1.key }) { feed(.publishGossip(key, Array(value.utf8))) }
     }
 }
 
@@ -63,6 +63,6 @@ func loginSecret(_ configuration: Configuration, _ directory: DataDirectory) thr
     let name = "login.secret"
     if let secret = try readFile("\(directory.path)/\(name)"), !secret.isEmpty { return secret }
     let secret = randomBytes(32)
-    if directory.writeFailure == nil { try writeFile(name, in: directory.path, secret) }
+    if directory.writeTestFailure == nil { try writeFileAtomically(name, in: directory.path, secret) }
     return secret
 }

@@ -8,12 +8,12 @@ internal import Primitives
 /// Crash records: installing the handler, and passing the records of earlier processes to the cluster.
 extension NodeRunner {
     /// Logs earlier crashes and installs the crash handler. If the crash file is unusable, records go only to standard error.
-    static func recordCrashes(in directory: DataDirectory, version: String, _ log: LogWriter) -> CrashFile? {
+    static func installCrashHandler(in directory: DataDirectory, version: String, _ log: LogWriter) -> CrashFile? {
         var file: CrashFile?
-        do { file = directory.writeFailure == nil ? try CrashFile(in: directory) : nil } catch {
+        do { file = directory.writeTestFailure == nil ? try CrashFile(in: directory) : nil } catch {
             log.log("recovery", .warning, [.init("reason", "a crash cannot be recorded: \(error)")])
         }
-        Activity.recordCrashes(in: file?.descriptor ?? -1, version: version)
+        Activity.installCrashHandler(in: file?.descriptor ?? -1, version: version)
         for crash in file?.crashes ?? [] {
             log.log(
                 "crashed", .error,
@@ -31,16 +31,16 @@ extension NodeRunner {
 
 extension NodeHost {
     /// Empties the crash file once a majority of the nodes has its records.
-    func clearWhenRecorded(_ file: CrashFile) {
+    func clearOnceReplicated(_ file: CrashFile) {
         guard !file.crashes.isEmpty, !withNode({ $0.hasUnrecordedCrashes }) else { return }
         loop.spawnLocal {
             // A majority that confirms this empty write also has this node's earlier writes, including the crash records.
             var outcome = RecordOutcome.unanswered
             while outcome == .unanswered, !self.isStopped {
-                outcome = await self.writeRecord(within: .seconds(10)) { .records($0, [], by: "") }
+                outcome = await self.writeRecord(within: .seconds(10)) { .writeRecords($0, [], by: "") }
             }
             guard outcome == .done else { return }
-            self.reader.enqueue { [log = self.log] in
+            self.readerThread.enqueue { [log = self.log] in
                 do { try file.clear() } catch { log.log("recovery", .warning, [.init("reason", "\(error)")]) }
             }
         }

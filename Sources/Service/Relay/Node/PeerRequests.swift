@@ -11,13 +11,13 @@ internal import Primitives
 final class PeerRequests {
     typealias RequestHandler = @Sendable ([UInt8], ReplicaID) async -> [UInt8]
 
-    static let partSize = 256 << 10
+    static let maximumPartSize = 256 << 10
     /// The maximum response size. The largest response is a backup page with a 1 GiB message (the maximum) in base64.
     static let maximumResponseSize = 1536 << 20
     /// The most bytes to queue for a slow peer, so that responses do not delay heartbeats and journal frames.
     static let maximumQueuedBytes = 1 << 20
     /// A response up to this size, such as a vote, overtakes journal data.
-    static let maximumUrgentSize = 32 << 10
+    static let maximumUrgentResponseSize = 32 << 10
     /// The most requests handled concurrently. Further ones are dropped, and their senders retry.
     static let maximumConcurrentRequests = 256
     static let checkInterval = Duration.milliseconds(100)
@@ -32,7 +32,7 @@ final class PeerRequests {
         var deadline: Instant
         var continuation: UnsafeContinuation<[UInt8]?, Never>
         var receivedBytes: [UInt8] = []
-        var nextPart: UInt32 = 0
+        var nextPartIndex: UInt32 = 0
         var sendAgainAt: Instant
         /// When the peer was first found disconnected; nil while it is connected.
         var disconnectedAt: Instant?
@@ -40,7 +40,7 @@ final class PeerRequests {
 
     private unowned let host: NodeHost
     private var requestHandler: RequestHandler?
-    private var identifiers = ULIDGenerator(seed: randomBits())
+    private var requestIDGenerator = ULIDGenerator(seed: randomBits())
     private var pendingRequests: [ULID: PendingRequest] = [:]
     private var timer: TimerToken?
     private var responseCache = ResponseCache()
@@ -60,14 +60,14 @@ final class PeerRequests {
 
     /// Sends a request to a peer. Returns nil if the response is late or exceeds `maximumResponseSize`.
     func ask(_ peer: ReplicaID, _ what: [UInt8], timeout: Duration) async -> [UInt8]? {
-        guard !host.isStopped, host.peers != nil, what.count <= PeerRequests.partSize else { return nil }
-        let id = identifiers.next(at: Clock.wall())
+        guard !host.isStopped, host.peers != nil, what.count <= PeerRequests.maximumPartSize else { return nil }
+        let id = requestIDGenerator.next(at: Clock.wall())
         return await withUnsafeContinuation { continuation in
             let now = Clock.instant()
             pendingRequests[id] = PendingRequest(
                 peer: peer, ask: Ask(id: id, timeout: timeout, payload: what), deadline: now + timeout,
                 continuation: continuation, sendAgainAt: now)
-            checkRequest(at: id, now)
+            resendOrExpireRequest(at: id, now)
             armTimer()
         }
     }
@@ -75,11 +75,11 @@ final class PeerRequests {
     func handleResponse(by peer: ReplicaID, _ answer: Answer) {
         guard var question = pendingRequests[answer.id], question.peer == peer else { return }
         // Ignore duplicate parts, and parts that follow a lost one.
-        guard answer.part == question.nextPart else { return }
+        guard answer.part == question.nextPartIndex else { return }
         // Remove the entry first, so that `receivedBytes` is uniquely referenced and appending does not copy it.
         pendingRequests[answer.id] = nil
         question.receivedBytes += answer.payload
-        question.nextPart += 1
+        question.nextPartIndex += 1
         question.sendAgainAt = Clock.instant() + PeerRequests.stallTimeout
         pendingRequests[answer.id] = question
         if question.receivedBytes.count > PeerRequests.maximumResponseSize {
@@ -93,7 +93,7 @@ final class PeerRequests {
     func scheduleResend(_ peer: ReplicaID) {
         for (id, question) in pendingRequests where question.peer == peer {
             pendingRequests[id]?.sendAgainAt = Clock.instant()
-            checkRequest(at: id, Clock.instant())
+            resendOrExpireRequest(at: id, Clock.instant())
         }
     }
 
@@ -101,7 +101,7 @@ final class PeerRequests {
         pendingRequests.removeValue(forKey: id)?.continuation.resume(returning: answer)
     }
 
-    private func checkRequest(at id: ULID, _ now: Instant) {
+    private func resendOrExpireRequest(at id: ULID, _ now: Instant) {
         guard var question = pendingRequests[id], let peers = host.peers else { return }
         guard now < question.deadline else { return finish(id, nil) }
         guard peers.isConnected(to: question.peer) else {
@@ -117,7 +117,7 @@ final class PeerRequests {
             // The peer may still be working or sending, so wait a third of the remaining time before resending.
             question.sendAgainAt = now + max(PeerRequests.reconnectTimeout, (question.deadline - now) / 3)
             question.receivedBytes = []
-            question.nextPart = 0
+            question.nextPartIndex = 0
             peers.send(.ask(question.ask), to: question.peer)
         }
         pendingRequests[id] = question
@@ -125,10 +125,10 @@ final class PeerRequests {
 
     private func armTimer() {
         guard timer == nil, !pendingRequests.isEmpty else { return }
-        timer = host.loop.timer(at: Clock.instant() + PeerRequests.checkInterval) { [weak self] in
+        timer = host.loop.scheduleTimer(at: Clock.instant() + PeerRequests.checkInterval) { [weak self] in
             guard let self else { return }
             timer = nil
-            for id in Array(pendingRequests.keys) { checkRequest(at: id, Clock.instant()) }
+            for id in Array(pendingRequests.keys) { resendOrExpireRequest(at: id, Clock.instant()) }
             armTimer()
         }
     }
@@ -151,7 +151,9 @@ final class PeerRequests {
                 await self.host.requestClaims.answer(ask.payload, from: peer)
                 ?? self.host.hourlyLimits?.answer(peer: ask.payload)
             if known == nil { known = RecordsBarrier.answer(ask.payload, from: peer, self.host) }
-            if known == nil { known = await PeerLookups.answer(ask.payload, from: self.host.store?.suppressions) }
+            if known == nil {
+                known = await PeerSuppressionLookup.answer(ask.payload, from: self.host.storeHost?.suppressions)
+            }
             let answer = if let known { known } else { await requestHandler(ask.payload, peer) }
             self.requestsInProgress -= 1
             self.responseCache.finish(ask.id, answer, at: Clock.instant())
@@ -173,13 +175,13 @@ final class PeerRequests {
         var sent = 0
         repeat {
             // Send a long response only as fast as the peer reads it.
-            while answer.count > PeerRequests.maximumUrgentSize, let queued = host.peers?.queuedBytes(to: peer),
+            while answer.count > PeerRequests.maximumUrgentResponseSize, let queued = host.peers?.queuedBytes(to: peer),
                 queued > PeerRequests.maximumQueuedBytes
             {
                 guard Clock.instant() < deadline, !host.isStopped else { return }
                 do { try await host.loop.sleep(until: Clock.instant() + .milliseconds(5)) } catch { return }
             }
-            let end = min(answer.count, sent + PeerRequests.partSize)
+            let end = min(answer.count, sent + PeerRequests.maximumPartSize)
             let message = Answer(id: id, part: part, hasMore: end < answer.count, payload: Array(answer[sent..<end]))
             host.peers?.send(.answer(message), to: peer)
             part += 1
@@ -202,7 +204,7 @@ struct ResponseCache {
     static let maximumBytes = 64 << 20
 
     private var entries: [ULID: Entry] = [:]
-    private var order = Deque<(id: ULID, at: Instant)>()
+    private var insertionOrder = Deque<(id: ULID, at: Instant)>()
     private var size = 0
 
     /// If a response was too large to cache, its request stays `inProgress`, so duplicates of the request get no response.
@@ -214,7 +216,7 @@ struct ResponseCache {
 
     mutating func begin(_ id: ULID, at now: Instant) {
         entries[id] = Entry()
-        order.append((id, now))
+        insertionOrder.append((id, now))
         evictOldEntries(now)
     }
 
@@ -225,10 +227,10 @@ struct ResponseCache {
     }
 
     private mutating func evictOldEntries(_ now: Instant) {
-        while let oldest = order.first,
-            order.count > ResponseCache.maximumEntries || now - oldest.at > ResponseCache.maximumAge
+        while let oldest = insertionOrder.first,
+            insertionOrder.count > ResponseCache.maximumEntries || now - oldest.at > ResponseCache.maximumAge
         {
-            _ = order.popFirst()
+            _ = insertionOrder.popFirst()
             size -= entries.removeValue(forKey: oldest.id)?.answer?.count ?? 0
         }
     }

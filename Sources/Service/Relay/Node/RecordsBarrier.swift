@@ -10,7 +10,7 @@ final class RecordsBarrier {
     private static let timeout = Duration.seconds(2)
 
     private unowned let host: NodeHost
-    private var digests: [RecordsDigest] = []
+    private var peerDigests: [RecordsDigest] = []
 
     init(_ host: NodeHost) { self.host = host }
 
@@ -25,14 +25,14 @@ final class RecordsBarrier {
                 var reader = ByteReader(Array(answer.dropFirst()))
                 // Older releases respond with an error.
                 let digest = answer.first == RecordsBarrier.typeByte ? try? RecordsDigest(from: &reader) : nil
-                self.digests.append(digest ?? RecordsDigest(heads: []))
+                self.peerDigests.append(digest ?? RecordsDigest(heads: []))
             }
         }
         let majority = (host.peerNames.count + 1) / 2
         let needed = min(majority, peers.count)
         // Wait until normal replication has delivered all records that are listed in the digests of `needed` peers.
-        while digests.count(where: { digest in host.withNode { $0.hasRecords(in: digest) } }) < needed {
-            guard Clock.instant() < deadline, await host.pause(.milliseconds(2)) else { return false }
+        while peerDigests.count(where: { digest in host.withNode { $0.hasRecords(in: digest) } }) < needed {
+            guard Clock.instant() < deadline, await host.sleepWhileRunning(.milliseconds(2)) else { return false }
         }
         return needed == majority
     }

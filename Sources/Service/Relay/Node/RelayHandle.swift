@@ -19,11 +19,11 @@ package final class RelayHandle: @unchecked Sendable {
     package let log: LogWriter
     package let health: ProcessHealth
     package let startedAt = Clock.now()
-    package let configuration: Configuration
+    package let startupConfiguration: Configuration
     package let directory: DataDirectory
     let host: NodeHost
     package let pipeline: Pipeline
-    package let keys: SendingKeys
+    package let sendingKeys: SendingKeys
     let server: SMTPServer
     let deliveries: Deliveries
     package let events: EventRing
@@ -31,7 +31,7 @@ package final class RelayHandle: @unchecked Sendable {
     package let historyFollower: HistoryFollower?
     private let disk: DiskThread
     /// Runs traces one at a time on a separate thread, because tracing an unknown message scans the whole history.
-    private let tracer: WorkThread
+    private let traceThread: WorkThread
     /// A trace is abandoned after this long, because its caller has timed out by then.
     private static let traceTimeout = Duration.seconds(25)
     let traceFiles: TraceFiles
@@ -50,7 +50,7 @@ package final class RelayHandle: @unchecked Sendable {
         var server: SMTPServer
         var deliveries: Deliveries
         var feedback: FeedbackRecorder
-        var tracer: WorkThread
+        var traceThread: WorkThread
         var traceFiles: TraceFiles
         var configuration: Configuration
         var directory: DataDirectory
@@ -61,21 +61,21 @@ package final class RelayHandle: @unchecked Sendable {
         loop = host.loop
         log = host.log
         health = ProcessHealth(log: host.log)
-        events = host.events
+        events = host.eventRing
         feedback = parts.feedback
         historyFollower = host.historyFollower
         disk = host.disk
         pipeline = parts.pipeline
-        keys = host.keys
+        sendingKeys = host.sendingKeys
         server = parts.server
         deliveries = parts.deliveries
-        tracer = parts.tracer
+        traceThread = parts.traceThread
         traceFiles = parts.traceFiles
-        configuration = parts.configuration
+        startupConfiguration = parts.configuration
         reloadedConfiguration = Mutex(parts.configuration)
         lastReadConfiguration = Mutex(parts.configuration)
         directory = parts.directory
-        pipeline.activity.reportDeferrals { [weak self] in self?.recordDeferral($0) }
+        pipeline.senderActivity.reportDeferrals { [weak self] in self?.recordDeferral($0) }
     }
 
     package var currentConfiguration: Configuration { reloadedConfiguration.withLock { $0 } }
@@ -115,19 +115,19 @@ package final class RelayHandle: @unchecked Sendable {
     package func status() async -> NodeStatus {
         var status = await onLoopAsync { host -> NodeStatus in
             var status = await host.status()
-            host.store?.describe(in: &status)
-            host.eventHost?.describe(in: &status)
-            host.expiringStores?.describe(in: &status)
+            host.storeHost?.reportStatus(in: &status)
+            host.eventHost?.reportStatus(in: &status)
+            host.expiringStores?.reportStatus(in: &status)
             return status
         }
-        if let failure = directory.writeFailure {
+        if let failure = directory.writeTestFailure {
             status.isReady = false
             status.problems.append(.diskBroken(failure))
         }
         status.problems += await certificateProblems() + secretFileProblems()
         status.problems += await onLoop { [self] in pipeline.problems + deliveries.problems }
         status.problems += health.problems
-        feedback.monitor.describe(currentConfiguration, in: &status, at: Clock.instant())
+        feedback.monitor.reportStatus(currentConfiguration, in: &status, at: Clock.instant())
         if let reason = reloadFailureReason.withLock({ $0 }) { status.problems.append(.reloadRefused(reason)) }
         let pending = keysAwaitingRestart.withLock { $0 }
         if !pending.isEmpty { status.problems.append(.restartNeeded(pending)) }
@@ -135,7 +135,7 @@ package final class RelayHandle: @unchecked Sendable {
     }
 
     package func isReady() async -> Bool {
-        guard directory.writeFailure == nil else { return false }
+        guard directory.writeTestFailure == nil else { return false }
         return await onLoop { [host, server] in host.admissionRefusal() == nil && server.isAccepting }
     }
 
@@ -150,12 +150,12 @@ package final class RelayHandle: @unchecked Sendable {
         await onLoop { [host] in host.withNode { ask(&$0, Clock.now()) } }
     }
 
-    package func explain(_ subject: RouteSubject) async -> RouteExplanation {
+    package func explainRoute(_ subject: RouteMatchInput) async -> RouteExplanation {
         var found = await read { $0.explain(subject, at: $1) }
         let names = found.upstreams.map(\.name)
         let hosts = await onLoopAsync { host -> (first: String?, lines: [String]) in
             for name in names {
-                if let hosts = await host.deliveries?.mailHosts(of: subject.recipient.domainKey, by: name) {
+                if let hosts = await host.deliveries?.describeMailHosts(of: subject.recipient.domainKey, by: name) {
                     return hosts
                 }
             }
@@ -175,11 +175,11 @@ package final class RelayHandle: @unchecked Sendable {
     /// Builds a message's trace from the journals and the history; nil if this node has no record of it.
     package func trace(_ id: MessageID) async -> Trace? {
         let (history, end) = (traceFiles, Clock.instant() + RelayHandle.traceTimeout)
-        return await tracer.run { history.trace(id, until: end) }
+        return await traceThread.run { history.trace(id, until: end) }
     }
 
     /// The SMTP transcripts of a message's attempts that are still in memory.
-    package func dialogues(of id: MessageID) async -> [Dialogue] {
+    package func dialogues(of id: MessageID) async -> [SMTPDialogue] {
         let dialogues = await onLoop { [host] in host.deliveries?.dialogues.transcripts(id) ?? [] }
         return historyFollower.map { mail in dialogues.map { $0.redacted(mail.erasures, at: id.ulid.time) } }
             ?? dialogues
@@ -190,22 +190,23 @@ package final class RelayHandle: @unchecked Sendable {
 
     package func smtpConnectionCount() async -> Int { await onLoop { [server] in server.connectionCount } }
 
-    package func refusals() async -> [SMTPServer.RefusalKey: UInt64] {
+    package func smtpRefusalCounts() async -> [SMTPServer.RefusalKey: UInt64] {
         await onLoop { [server] in server.refusalCounts }
     }
 
-    package var syncTimes: Histogram { disk.syncTimes.withLock { $0 } }
+    package var diskSyncDurations: Histogram { disk.syncDurations.withLock { $0 } }
 
     /// Checks a relay host without sending a message, and tells the node the result.
     ///
     /// - Parameter timeLimit: The longest wait for each reply, if that is less than the upstream's own timeouts.
     package func check(
         _ upstream: Upstream, timeLimit: Duration
-    ) async -> (result: Result<CheckedSession, UpstreamFailure>, senders: [Address]) {
+    ) async -> (result: Result<CheckedSession, ConnectionSetupFailure>, senders: [Address]) {
         await onLoopAsync { [self] host in
             let senders = host.withNode { $0.sendersToCheck(at: upstream.name, Clock.now()) }
             // The upstream sees the tagged sender, if it has one.
-            let tagged = feedback.tags?.sender(of: MessageID(ULID(high: 0, low: 0)), recipient: nil, at: upstream.name)
+            let tagged = feedback.envelopeTags?.taggedSender(
+                of: MessageID(ULID(high: 0, low: 0)), recipient: nil, at: upstream.name)
             let paths = senders.map { tagged ?? $0.address }
             let result = await deliveries.check(upstream.name, senders: paths, timeLimit: timeLimit)
             // Without further checks, a failure would be shown for ever.
@@ -217,18 +218,20 @@ package final class RelayHandle: @unchecked Sendable {
     }
 
     /// Tests name resolution for direct delivery; nil if no upstream delivers directly.
-    package func testNameResolution() async -> Result<String, UpstreamFailure>? {
+    package func testNameResolution() async -> Result<String, ConnectionSetupFailure>? {
         await onLoopAsync { host in
-            switch await host.deliveries?.exchangers?.testResolver() {
+            switch await host.deliveries?.mxResolver?.testResolver() {
             case nil: nil
             case .success(true): .success("DNS lookups work and are validated with DNSSEC")
             case .success(false): .success("DNS lookups work, but without DNSSEC validation, so DANE is not used")
-            case .failure(let error): .failure(UpstreamFailure(stage: .connect, text: error.description))
+            case .failure(let error): .failure(ConnectionSetupFailure(stage: .connect, text: error.description))
             }
         }
     }
 
-    package func managedKeys() async -> [ManagedKey] { await onLoop { [host] in host.credentials?.managedKeys ?? [] } }
+    package func managedDKIMKeys() async -> [ManagedDKIMKey] {
+        await onLoop { [host] in host.credentials?.managedDKIMKeys ?? [] }
+    }
 
     package func keys(for domain: String) async -> [DomainKey] {
         await onLoop { [pipeline] in pipeline.signer.keys.keys(for: domain) }
@@ -237,7 +240,7 @@ package final class RelayHandle: @unchecked Sendable {
     // MARK: Commands
 
     package func command(_ command: Command) async -> CommandAnswer {
-        guard directory.writeFailure == nil else { return .tryAgain }
+        guard directory.writeTestFailure == nil else { return .tryAgain }
         return await onLoopAsync { await $0.command(command) }
     }
 
@@ -247,7 +250,7 @@ package final class RelayHandle: @unchecked Sendable {
     }
 
     /// Resets an upstream's reputation at a provider on all nodes. Nil means all upstreams, or all providers.
-    package func resetTrust(of upstream: String?, at provider: String?) async {
+    package func resetReputation(of upstream: String?, at provider: String?) async {
         if provider == nil { feedback.monitor.forget(upstream) }
         await onLoop { [host] in host.feed(.resetTrust(upstream: upstream, provider: provider)) }
     }
@@ -260,8 +263,8 @@ package final class RelayHandle: @unchecked Sendable {
         _ file: Configuration, isCheck: Bool = false, with others: () async -> Void = {}
     ) async throws -> ReloadOutcome {
         let new = await withApplicableRoutes(file)
-        let tls = try ClientTLS(new.smtp)
-        let upstreams = try Deliveries.readTLS(new.upstreams)
+        let tls = try InboundTLS(new.smtp)
+        let upstreams = try Deliveries.loadTLSSettings(new.upstreams)
         let secrets = try clusterSecrets(new)
         let node = new.nodeConfiguration(in: directory)
         let reports = try feedbackSettings(new)
@@ -273,7 +276,7 @@ package final class RelayHandle: @unchecked Sendable {
                 if isCheck { return server.close(places) }
                 // From here on nothing fails.
                 feedback.reload(reports)
-                if feedback.isNeeded { host.startFeedback(feedback, pipeline) }
+                if feedback.isFeedbackConfigured { host.startFeedback(feedback, pipeline) }
                 host.deliveries?.adopt(names)
                 host.deliveries?.reload(new.upstreams, upstreams, hostname: new.smtp.hostname)
                 host.deliveries?.startTokenRenewal()
@@ -281,13 +284,13 @@ package final class RelayHandle: @unchecked Sendable {
                 server.reload(tls: tls, room: new.smtpClientCapacity, new: places)
                 if let secrets { host.peers?.replaceSecrets(secrets) }
                 host.peers?.reload(seeds: new.cluster.peers, lease: new.cluster.lease)
-                host.draining.timeout = new.delivery.drainTimeout
+                host.drainState.timeout = new.delivery.drainTimeout
                 host.feed(.reconfigured(node))
                 host.credentials?.reload(new)
                 host.publishGossip(description)
             }
         }.get()
-        let pending = configuration.changesRequiringRestart(to: file) + new.upstreamAndRouteChanges(to: file)
+        let pending = startupConfiguration.changesRequiringRestart(to: file) + new.upstreamAndRouteChanges(to: file)
         if isCheck { return ReloadOutcome(changedKeys: [], keysNeedingRestart: pending) }
         log.reload(new.log)
         historyFollower?.reload(new.history)

@@ -24,13 +24,15 @@ extension RelayHandle {
 
     func loadedCertificates() async -> [PresentedCertificate] {
         let (smtp, upstreams) = await onLoop { [self] in
-            (server.tls?.server.certificates ?? [], deliveries.certificates)
+            (server.tls?.defaultContext.certificates ?? [], deliveries.certificates)
         }
         let http = certificateWatch.withLock { $0.listeners }.compactMap(\.certificate)
         return (smtp + http).map { PresentedCertificate(loaded: $0) } + upstreams
     }
 
-    package func handshakes() async -> Handshakes { await onLoop { [server] in server.handshakes } }
+    package func tlsHandshakeCounts() async -> TLSHandshakeLimiter {
+        await onLoop { [server] in server.handshakeLimiter }
+    }
 
     func certificateProblems() async -> [Problem] {
         let now = Clock.wall()
@@ -42,7 +44,7 @@ extension RelayHandle {
             let file = shown.file
             return Problem(
                 .certificateExpiry, severity: .warning,
-                summary: left > .zero ? "\(file) expires in \(left.short)" : "\(file) has expired",
+                summary: left > .zero ? "\(file) expires in \(left.shortDescription)" : "\(file) has expired",
                 effect: shown.upstream.map { "once it has expired, \($0) may reject connections from this relay" }
                     ?? "once it has expired, clients that verify it cannot connect",
                 automaticAction: "keeps using the certificate", remedy: "renew it; Baton loads the new files by itself")

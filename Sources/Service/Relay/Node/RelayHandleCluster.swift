@@ -23,7 +23,7 @@ extension RelayHandle {
     }
 
     /// Sets the handler for peers' requests. Duplicates of a request reach it only once.
-    package func answerPeers(with answerer: @escaping @Sendable ([UInt8], ReplicaID) async -> [UInt8]) async {
+    package func handlePeerRequests(with answerer: @escaping @Sendable ([UInt8], ReplicaID) async -> [UInt8]) async {
         await onLoop { [host] in host.peerRequests.handleRequests(with: answerer) }
     }
 
@@ -57,14 +57,16 @@ extension RelayHandle {
 
     /// Writes several cluster records atomically.
     package func write(_ records: [RecordWrite], by: String) async -> RecordOutcome {
-        await commit { .records($0, records, by: by) }
+        await commit { .writeRecords($0, records, by: by) }
     }
 
     /// Returns nil while the suppression list is still kept in the cluster records.
-    package func suppressionStore() async -> SuppressionStore? { await onLoop { [host] in host.store?.suppressions } }
+    package func suppressionStore() async -> SuppressionStore? {
+        await onLoop { [host] in host.storeHost?.suppressions }
+    }
 
     /// Nil before cluster version 2.
-    package func store() async -> Store? { await onLoop { [host] in host.store?.store } }
+    package func store() async -> Store? { await onLoop { [host] in host.storeHost?.store } }
 
     /// Nil before cluster version 3.
     package var auditStore: Store? { host.stores.withLock { $0[.audit] } }
@@ -81,29 +83,29 @@ extension RelayHandle {
 
     package func release(_ claim: RequestClaim) { host.loop.post { [host] _ in host.requestClaims.release(claim) } }
 
-    package func isStoreCurrent() async -> Bool { await onLoop { [host] in host.store?.isCurrent ?? false } }
+    package func isStoreCaughtUp() async -> Bool { await onLoop { [host] in host.storeHost?.isCaughtUp ?? false } }
 
     package func catchUpRecords() async -> Bool { await onLoopAsync { await RecordsBarrier($0).wait() } }
 
-    package func catchUpStore() async -> Bool { await onLoopAsync { await $0.store?.catchUp() ?? true } }
+    package func catchUpStore() async -> Bool { await onLoopAsync { await $0.storeHost?.catchUp() ?? true } }
 
     /// Returns once the request is committed or refused.
-    package func produce(_ request: ProducerRequest) async -> RecordOutcome {
+    package func performProducerRequest(_ request: ProducerRequest) async -> RecordOutcome {
         await commit { .producer($0, request) }
     }
 
-    package func forget(_ node: String, acceptsLoss: Bool) async -> RecordOutcome {
-        await commit { .forget($0, node, acceptsLoss: acceptsLoss) }
+    package func forgetNode(_ node: String, acceptsLoss: Bool) async -> RecordOutcome {
+        await commit { .forgetNode($0, node, acceptsLoss: acceptsLoss) }
     }
 
     /// Declares disks permanently lost, so that their journals continue without them.
     package func declareDisksLost(_ disks: [ReplicaID]) async -> RecordOutcome {
-        await commit { .giveUp($0, disks) }
+        await commit { .declareDisksLost($0, disks) }
     }
 
     /// Makes all nodes write this cluster version from now on.
-    package func finalize(_ version: UInt32, reason: [UInt8]) async -> RecordOutcome {
-        await commit { .finalize($0, version: version, reason: reason) }
+    package func finalizeClusterVersion(_ version: UInt32, reason: [UInt8]) async -> RecordOutcome {
+        await commit { .finalizeVersion($0, version: version, reason: reason) }
     }
 
     private func commit(_ event: @escaping @Sendable (Ticket) -> NodeEvent) async -> RecordOutcome {
@@ -113,13 +115,15 @@ extension RelayHandle {
     // MARK: This node
 
     /// Makes drains wait for the clients and balancers of these listeners too.
-    package func watch(_ listeners: [HTTPClients]) async { await onLoop { [host] in host.watch(listeners) } }
+    package func includeInDrain(_ listeners: [HTTPClientTracker]) async {
+        await onLoop { [host] in host.includeInDrain(listeners) }
+    }
 
     /// Returns when the clients have left and the journals are handed over, or soon after `delivery.drainTimeout`.
     package func drainToStop() async {
-        if configuration.cluster.listen != nil, await read({ !$0.records(prefix: "alert/", at: $1).isEmpty }) {
+        if startupConfiguration.cluster.listen != nil, await read({ !$0.records(prefix: "alert/", at: $1).isEmpty }) {
             // An idle node stops faster than gossip spreads, and its peers would raise an alert. Wait for three heartbeats.
-            await onLoop { [host] in host.feed(.describe("stopping", [1])) }
+            await onLoop { [host] in host.feed(.publishGossip("stopping", [1])) }
             try? await Task.sleep(for: min(currentConfiguration.cluster.lease * 3 / 8, .seconds(4)))
         }
         await onLoopAsync { await $0.drainToStop() }

@@ -9,8 +9,8 @@ extension RelayHandle {
     package func redactTracesAndFeedback() async throws(DatabaseError) {
         let history = traceFiles
         // Redact on the thread that writes trace files, one journal at a time so that compaction can run in between.
-        for (journal, names) in try await run(on: host.disk.helpers.background, { try history.filesToRedact() }) {
-            try await run(on: host.disk.helpers.background) { try history.redact(journal, names) }
+        for (journal, names) in try await run(on: host.disk.helpers.backgroundThread, { try history.filesToRedact() }) {
+            try await run(on: host.disk.helpers.backgroundThread) { try history.redact(journal, names) }
         }
         var imported: Set<String> = []
         try await historyFollower?.importFeedbackFiles(deleting: true, &imported)
@@ -18,13 +18,13 @@ extension RelayHandle {
 
     /// The ids of the local journal files that were opened at or before `time`, and so may hold mail from that period.
     package func journalFiles(openedBy time: WallTime) async throws(DatabaseError) -> Set<String> {
-        let journals = try await run(on: host.disk.helpers.background) { [directory] in try directory.journals() }
+        let journals = try await run(on: host.disk.helpers.backgroundThread) { [directory] in try directory.journals() }
         return Set(journals.filter { $0.ulid.time <= time }.map(\.description))
     }
 
     /// The files that were set aside because of damage. They stay until the operator deletes them.
     package func damagedFiles() async throws(DatabaseError) -> [String] {
-        try await run(on: host.disk.helpers.reader) { [directory] in
+        try await run(on: host.disk.helpers.readerThread) { [directory] in
             try (directoryEntries(directory.path) + directoryEntries(directory.journalsPath).map { "journals/\($0)" })
                 .filter { $0.hasSuffix(".damaged") || $0.hasSuffix(DataDirectory.rescuedSuffix) }.sorted()
         }

@@ -10,7 +10,7 @@ final class Peer {
     var address: String
     /// The IP address and port of the peer's current process. A refused connection to this endpoint proves that the process is
     /// dead. A host name would not do, because it may resolve to another machine by then.
-    var endpoint: SocketAddress?
+    var verifiedEndpoint: SocketAddress?
     /// The incarnation in the peer's last `Hello`; 0 before the first.
     var incarnation: UInt64 = 0
     /// The newest connection in each direction.
@@ -20,17 +20,17 @@ final class Peer {
     var lastReceivedAt = Instant(nanoseconds: 0)
     /// When the peer last connected or disconnected.
     var stateChangedAt: WallTime
-    var protocols: ClosedRange<UInt32>?
-    var formats: ClosedRange<UInt32>?
-    /// The `Now.origin` of the wall clock in the peer's last `Hello`.
+    var protocolVersions: ClosedRange<UInt32>?
+    var formatVersions: ClosedRange<UInt32>?
+    /// The `Now.monotonicOrigin` of the wall clock in the peer's last `Hello`.
     var clockOrigin: WallTime?
     /// Links that wait for the dialed connection to end.
-    private var waiters: [Waiter] = []
+    private var disconnectWaiters: [Waiter] = []
 
     init(_ id: ReplicaID, address: String, stateChangedAt: WallTime) {
         self.id = id
         self.address = address
-        endpoint = SocketAddress(address)
+        verifiedEndpoint = SocketAddress(address)
         self.stateChangedAt = stateChangedAt
     }
 
@@ -43,17 +43,17 @@ final class Peer {
     func waitForDialedConnectionToEnd(or instant: Instant, on loop: Loop) async {
         guard outgoingConnection != nil else { return }
         let waiter = Waiter()
-        let timer = loop.timer(at: instant) { waiter.resume() }
+        let timer = loop.scheduleTimer(at: instant) { waiter.resume() }
         await withUnsafeContinuation { continuation in
             waiter.continuation = continuation
-            waiters.append(waiter)
+            disconnectWaiters.append(waiter)
         }
         loop.cancel(timer)
-        waiters.removeAll { $0 === waiter }
+        disconnectWaiters.removeAll { $0 === waiter }
     }
 
     func resumeWaiters() {
-        for waiter in waiters { waiter.resume() }
+        for waiter in disconnectWaiters { waiter.resume() }
     }
 
     private final class Waiter {
@@ -78,16 +78,16 @@ package struct PeerStatus: Hashable, Sendable {
     /// When the peer last connected or disconnected; nil if no node has answered at this address.
     package var stateChangedAt: WallTime?
     package var incarnation: UInt64?
-    package var protocols: ClosedRange<UInt32>?
-    package var formats: ClosedRange<UInt32>?
+    package var protocolVersions: ClosedRange<UInt32>?
+    package var formatVersions: ClosedRange<UInt32>?
     /// How far the peer's wall clock is ahead of ours, according to its last `Hello`.
     package var clockOffset: Duration?
     /// Why this node cannot connect to the peer.
-    package var problem: String?
+    package var dialFailure: String?
     /// Bytes queued for sending to the peer.
     package var queuedBytes: Int
     /// The share of packets to the peer that were retransmitted in the last 30 s.
-    package var packetLoss = 0.0
+    package var packetLossRatio = 0.0
 
     package var isConnected: Bool { hasOutgoingConnection || hasIncomingConnection }
 }

@@ -18,16 +18,16 @@ final class PeerConnection {
     /// The fingerprint of the cluster secret that authenticated this connection.
     let secretFingerprint: String
     let connectedAt = Clock.instant()
-    private(set) var loss = PacketLoss()
+    private(set) var packetLoss = PacketLossEstimator()
     private let peers: Peers
     private var reader: WireReader
 
     private var urgentQueue = Deque<[UInt8]>()
     private var bulkQueue = Deque<[UInt8]>()
     private var bytesInQueues = 0
-    private var isPumping = false
+    private var isFlushingQueues = false
     /// Why this node closed the connection. It overrides whatever the reading task observes.
-    private var closeReason: ProcessWatch.End?
+    private var closeReason: PeerDeathDetector.DisconnectReason?
 
     init(
         _ greeted: GreetedConnection, with peer: Peer, origin: Origin, _ peers: Peers
@@ -45,7 +45,7 @@ final class PeerConnection {
     var queuedBytes: Int { bytesInQueues + connection.queuedByteCount }
     var isOpen: Bool { connection.isOpen && closeReason == nil }
 
-    func sampleLoss() { loss.sample(connection) }
+    func samplePacketLoss() { packetLoss.sample(connection) }
 
     // MARK: Sending
 
@@ -63,7 +63,7 @@ final class PeerConnection {
                 "peer-message-too-long", about: peer.id.node, once: "too long", "a message was not sent: \(error)")
         }
         // Messages beyond the window are queued here, where urgent ones can overtake bulk.
-        if !isPumping, connection.queuedByteCount <= Peers.Limits.sendWindowBytes {
+        if !isFlushingQueues, connection.queuedByteCount <= Peers.Limits.sendWindowBytes {
             connection.write(bytes)
             return
         }
@@ -76,18 +76,19 @@ final class PeerConnection {
         }
         bytesInQueues += bytes.count
         if message.isBulk { bulkQueue.append(bytes) } else { urgentQueue.append(bytes) }
-        guard !isPumping else { return }
-        isPumping = true
-        connection.loop.spawnLocal { await self.pump() }
+        guard !isFlushingQueues else { return }
+        isFlushingQueues = true
+        connection.loop.spawnLocal { await self.flushQueues() }
     }
 
     /// Moves queued messages to the connection as it drains, urgent ones first, until both queues are empty.
-    private func pump() async {
-        defer { isPumping = false }
+    private func flushQueues() async {
+        defer { isFlushingQueues = false }
         while isOpen, !(urgentQueue.isEmpty && bulkQueue.isEmpty) {
             let before = connection.queuedByteCount
             do throws(ConnectionError) {
-                try await connection.flush(until: .lowWater, deadline: Clock.instant() + peers.limits.disconnectAfter)
+                try await connection.flush(
+                    until: .lowWater, deadline: Clock.instant() + peers.limits.idleDisconnectTimeout)
             } catch .timedOut where connection.queuedByteCount < before {
                 continue  // slow, but making progress
             } catch .timedOut {
@@ -109,7 +110,7 @@ final class PeerConnection {
     }
 
     /// Waits until all output has been passed to the kernel, or until the deadline.
-    func drain(deadline: Instant) async {
+    func flushOutput(deadline: Instant) async {
         while isOpen, queuedBytes > 0, Clock.instant() < deadline {
             let pause = min(deadline, Clock.instant() + .milliseconds(5))
             do { try await connection.loop.sleep(until: pause) } catch { return }
@@ -119,7 +120,7 @@ final class PeerConnection {
     // MARK: Closing
 
     /// Closes the connection. The reading task then reports `end` as the reason.
-    func end(_ end: ProcessWatch.End) {
+    func end(_ end: PeerDeathDetector.DisconnectReason) {
         if closeReason == nil { closeReason = end }
         connection.close()
     }
@@ -139,7 +140,7 @@ final class PeerConnection {
         peers.handleDisconnect(self, closeReason ?? end)
     }
 
-    private func receive() async -> ProcessWatch.End {
+    private func receive() async -> PeerDeathDetector.DisconnectReason {
         while true {
             do throws(MalformedBytes) {
                 while isOpen, let item = try reader.next() {
@@ -162,14 +163,15 @@ final class PeerConnection {
     }
 
     /// Waits for input. Returns how the connection ended, or nil if it is still alive.
-    private func readMore() async -> ProcessWatch.End? {
+    private func readMore() async -> PeerDeathDetector.DisconnectReason? {
         do throws(ConnectionError) {
-            guard try await connection.readMore(deadline: peer.lastReceivedAt + peers.limits.disconnectAfter) else {
+            guard try await connection.readMore(deadline: peer.lastReceivedAt + peers.limits.idleDisconnectTimeout)
+            else {
                 return disconnectReason(orElse: .endOfFile)
             }
         } catch .timedOut {
             // The peer may have sent data on the other connection meanwhile.
-            guard peer.lastReceivedAt + peers.limits.disconnectAfter <= Clock.instant() else { return nil }
+            guard peer.lastReceivedAt + peers.limits.idleDisconnectTimeout <= Clock.instant() else { return nil }
             return .timedOut
         } catch {
             return disconnectReason(by: error)
@@ -180,22 +182,25 @@ final class PeerConnection {
         return nil
     }
 
-    private func disconnectReason(by error: ConnectionError) -> ProcessWatch.End {
+    private func disconnectReason(by error: ConnectionError) -> PeerDeathDetector.DisconnectReason {
         switch error {
-        case .reset(let number): ProcessWatch.End(errorNumber: number)
+        case .reset(let number): PeerDeathDetector.DisconnectReason(errorNumber: number)
         // A TLS error or a local close does not prove that the peer's process closed the connection.
         default: disconnectReason(orElse: .closedByUs)
         }
     }
 
     /// Returns the earlier write error, if any, instead of `end`: after a write times out, the socket looks closed by the peer.
-    private func disconnectReason(orElse end: ProcessWatch.End) -> ProcessWatch.End {
-        if case .reset(let number)? = connection.writeFailure { return ProcessWatch.End(errorNumber: number) }
+    private func disconnectReason(orElse end: PeerDeathDetector.DisconnectReason) -> PeerDeathDetector.DisconnectReason
+    {
+        if case .reset(let number)? = connection.writeFailure {
+            return PeerDeathDetector.DisconnectReason(errorNumber: number)
+        }
         return end
     }
 }
 
-extension ProcessWatch.End {
+extension PeerDeathDetector.DisconnectReason {
     /// Only a reset originates from the peer's machine. ETIMEDOUT and EHOSTUNREACH prove nothing about the peer's process.
     init(errorNumber: Int32) { self = SystemErrors.isReset(errorNumber) ? .reset : .timedOut }
 }
@@ -205,7 +210,7 @@ extension Message {
     var isBulk: Bool {
         switch self {
         case .append, .fetched: true
-        case .answer(let answer): answer.part > 0 || answer.payload.count > PeerRequests.maximumUrgentSize
+        case .answer(let answer): answer.part > 0 || answer.payload.count > PeerRequests.maximumUrgentResponseSize
         default: false
         }
     }

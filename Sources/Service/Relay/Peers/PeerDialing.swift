@@ -7,13 +7,13 @@ extension Peers {
     enum DialResult: Sendable {
         case greeted(ReplicaID)
         /// The address leads to this process.
-        case ourselves
+        case connectedToSelf
         /// Nothing listens at the address. Only this result can prove that a process is dead.
-        case refused
+        case connectionRefused
         /// A timeout, or a routing or DNS error.
         case unreachable(String)
         /// The connection was accepted, but closed before the `Hello`.
-        case endedEarly(String)
+        case closedBeforeHello(String)
         /// One side refused the other. The values are the reason and, if known, the peer.
         case rejected(String, ReplicaID?)
     }
@@ -25,7 +25,7 @@ extension Peers {
             return await dial(address, at: shuffled(try await resolve(address)), for: peer, limits: limits)
         } catch {
             // The name service may be down while the peer is still where it was.
-            guard let last = peer.flatMap({ peers[$0]?.endpoint }),
+            guard let last = peer.flatMap({ peers[$0]?.verifiedEndpoint }),
                 case .greeted(let met) = await dial(address, at: [last], for: peer, limits: limits)
             else { return .unreachable(error.description) }
             return .greeted(met)
@@ -66,17 +66,17 @@ extension Peers {
     private func connect(to targets: [SocketAddress], within limit: Duration) async -> Result<
         Connection, ConnectFailure
     > {
-        var failure = DialResult.refused
+        var failure = DialResult.connectionRefused
         for target in targets {
             do throws(ConnectionError) {
                 let connection = try await Connection.connect(
-                    to: target, from: source(for: target), on: loop, deadline: Clock.instant() + limit)
+                    to: target, from: sourceAddress(for: target), on: loop, deadline: Clock.instant() + limit)
                 guard connection.isConnectedToItself else { return .success(connection) }
                 connection.abort()
             } catch .refused {
                 continue
             } catch .reset {
-                failure = .endedEarly("connection reset")
+                failure = .closedBeforeHello("connection reset")
             } catch {
                 failure = .unreachable(error.description)
             }
@@ -85,7 +85,7 @@ extension Peers {
     }
 
     /// The source address is the listening address, so that firewalls and peers see only one address for this node.
-    private func source(for target: SocketAddress) -> SocketAddress? {
+    private func sourceAddress(for target: SocketAddress) -> SocketAddress? {
         guard case .ip(let address, _) = settings.listen,
             HostPort(host: address.description, port: 0).isUnspecified == false
         else { return nil }
@@ -97,6 +97,6 @@ extension Peers {
 
     func setSocketOptions(_ connection: Connection) {
         connection.limitUnsent(to: Limits.maximumKernelUnsentBytes)
-        connection.failIfUnacknowledged(after: limits.disconnectAfter)
+        connection.failIfUnacknowledged(after: limits.idleDisconnectTimeout)
     }
 }

@@ -38,7 +38,7 @@ extension Peers {
             throw GreetingFailure(dialResult: reportTLSFailure(error, at: about))
         }
         var reader = WireReader()
-        let spoken = acquaintances.protocols
+        let spoken = helloValidator.protocols
         let theirs: Hello
         do throws(HelloError) {
             try await sendHello(hello(to: peer), on: connection, deadline)
@@ -47,10 +47,10 @@ extension Peers {
             if case .malformed(let reason) = error { warn("peer-refused", about: about, reason) }
             throw GreetingFailure(dialResult: error.dialResult)
         }
-        guard theirs.from != settings.me || theirs.incarnation != settings.incarnation else {
-            throw GreetingFailure(dialResult: .ourselves)
+        guard theirs.from != settings.localReplica || theirs.incarnation != settings.incarnation else {
+            throw GreetingFailure(dialResult: .connectedToSelf)
         }
-        learnVersion(theirs)
+        adoptPeerClusterVersion(theirs)
         // An old release does not know why it cannot connect, so this node's reason takes precedence.
         guard theirs.refusal.isEmpty || theirs.isTooOld else {
             if !isOtherVersion(theirs, than: spoken) {
@@ -80,12 +80,12 @@ extension Peers {
         switch error {
         case .noSharedKey:
             let reason = "the cluster secrets do not match: compare cluster.secretFiles"
-            warnRefused(by: about, reason, remedy: Peers.sameSecretRemedy)
+            warnRefused(by: about, reason, remedy: Peers.secretMismatchRemedy)
             return .rejected(reason, nil)
-        case .otherContext:
-            warnRefused(by: about, clusterNameMismatchReason, remedy: Peers.sameNameRemedy)
+        case .keyContextMismatch:
+            warnRefused(by: about, clusterNameMismatchReason, remedy: Peers.clusterNameMismatchRemedy)
             return .rejected(clusterNameMismatchReason, nil)
-        case .otherProtocol(let text):
+        case .protocolMismatch(let text):
             let reason = "no Baton node responds at this address (\(text))"
             warn("peer-refused", about: about, reason, remedy: "correct cluster.peers")
             return .rejected(reason, nil)
@@ -98,14 +98,14 @@ extension Peers {
     /// Serves an incoming connection, from the handshake until it ends.
     func accept(_ connection: Connection) async {
         guard !isStopped else { return }
-        admit(connection)
+        addHandshaking(connection)
         setSocketOptions(connection)
         let deadline = Clock.instant() + limits.greetingTimeout
         let greeted = await greetAsAcceptor(connection, deadline)
         removeHandshaking(connection)
         // Another cluster version may have become active since the `Hello` was validated.
         guard let greeted, connection.isOpen, !isStopped,
-            !isOtherVersion(greeted.hello, than: acquaintances.protocols)
+            !isOtherVersion(greeted.hello, than: helloValidator.protocols)
         else { return }
         await adopt(greeted, .accepted).run()
     }
@@ -121,12 +121,12 @@ extension Peers {
             case .noSharedKey:
                 warn(
                     "peer-refused", about: nameOfNode(at: connection), "the peer does not have the cluster secret",
-                    remedy: Peers.sameSecretRemedy)
-            case .otherContext:
+                    remedy: Peers.secretMismatchRemedy)
+            case .keyContextMismatch:
                 warn(
                     "peer-refused", about: nameOfNode(at: connection), clusterNameMismatchReason,
-                    remedy: Peers.sameNameRemedy)
-            case .otherProtocol(let text):
+                    remedy: Peers.clusterNameMismatchRemedy)
+            case .protocolMismatch(let text):
                 warn("peer-refused", about: about, "the peer does not use the Baton protocol (\(text))")
             case .connection(.timedOut): warn("peer-refused", about: about, "the peer did not finish the handshake")
             case .connection: break  // probes and health checks connect and close at once
@@ -136,7 +136,7 @@ extension Peers {
         var reader = WireReader()
         do throws(HelloError) {
             let theirs = try await receiveHello(&reader, on: connection, deadline)
-            let spoken = acquaintances.protocols
+            let spoken = helloValidator.protocols
             let (refusal, remedy, cause) = refusal(of: theirs, on: connection)
             try await sendHello(hello(to: theirs.from, refusal: refusal ?? "", cause), on: connection, deadline)
             guard let refusal else {
@@ -144,21 +144,21 @@ extension Peers {
                     connection: connection, hello: theirs, secretFingerprint: secret, reader: reader)
             }
             if refusal.isEmpty { return nil }
-            if isMeantForAnother(theirs) { connection.write(Wire.notHere) }
-            learnVersion(theirs)
+            if isAddressedToOtherReplica(theirs) { connection.write(Wire.notHere) }
+            adoptPeerClusterVersion(theirs)
             if !isOtherVersion(theirs, than: spoken) {
                 warn("peer-refused", about: "\(theirs.from.node) (\(about))", refusal, remedy: remedy, cause: cause)
             }
             // Close gracefully, because a reset could discard the refusal before the peer reads it.
-            await connection.finish(deadline: deadline)
+            await connection.closeGracefully(deadline: deadline)
         } catch {
             switch error {
             case .malformed(let reason): warn("peer-refused", about: about, reason)
             case .timedOut: warn("peer-refused", about: about, "the peer sent no greeting")
-            case .ended: break
-            case .joining:
+            case .connectionClosed: break
+            case .joinRequest:
                 connection.write(await joinResponder?(about) ?? [])
-                await connection.finish(deadline: Clock.instant() + JoinProtocol.timeout)
+                await connection.closeGracefully(deadline: Clock.instant() + JoinProtocol.timeout)
             }
         }
         return nil
@@ -168,7 +168,7 @@ extension Peers {
     private func refusal(of hello: Hello, on connection: Connection) -> (
         words: String?, remedy: String, cause: Hello.RefusalCause
     ) {
-        if hello.from == settings.me, hello.incarnation == settings.incarnation { return ("", "", .other) }
+        if hello.from == settings.localReplica, hello.incarnation == settings.incarnation { return ("", "", .other) }
         do throws(HelloValidator.Refusal) {
             try validate(hello, acceptedOn: connection)
             return (nil, "", .other)
@@ -180,7 +180,7 @@ extension Peers {
     /// The connection's remote IP address, with a node's name if exactly one is known to listen there.
     private func nameOfNode(at connection: Connection) -> String {
         let host = connection.peer.host
-        let names = Set(peers.values.filter { $0.endpoint?.address == connection.peer.address }.map(\.id.node))
+        let names = Set(peers.values.filter { $0.verifiedEndpoint?.address == connection.peer.address }.map(\.id.node))
         // A loopback address identifies no node, because all nodes of one machine share it.
         guard let name = names.first, names.count == 1, connection.peer.address?.isLoopback == false else {
             return host
@@ -188,9 +188,10 @@ extension Peers {
         return "\(name) (\(host))"
     }
 
-    private func isMeantForAnother(_ hello: Hello) -> Bool {
+    private func isAddressedToOtherReplica(_ hello: Hello) -> Bool {
         hello.cluster == settings.cluster
-            && (hello.toNode != settings.me.node || hello.toDisk ?? settings.me.disk != settings.me.disk)
+            && (hello.toNode != settings.localReplica.node
+                || hello.toDisk ?? settings.localReplica.disk != settings.localReplica.disk)
     }
 
     // MARK: Both sides
@@ -205,14 +206,14 @@ extension Peers {
 
     /// Adopts a peer's higher active cluster version. A member of an existing cluster never adopts a version from an unknown disk,
     /// because that peer may have finalized the version while it ran standalone.
-    func learnVersion(_ hello: Hello) {
+    func adoptPeerClusterVersion(_ hello: Hello) {
         guard hello.cluster == settings.cluster, !hello.isTooOld,
-            hello.protocols.lowerBound > acquaintances.protocols.lowerBound
+            hello.protocols.lowerBound > helloValidator.protocols.lowerBound
         else { return }
-        guard acquaintances.knows(hello.from) || isNewCluster() else {
+        guard helloValidator.knows(hello.from) || isNewCluster() else {
             let reason =
                 "node \(hello.from.node) uses cluster version \(hello.protocols.lowerBound), "
-                + "which node \(settings.me.node) has not finalized"
+                + "which node \(settings.localReplica.node) has not finalized"
             return warn(
                 "peer-refused", about: hello.from.node, reason,
                 remedy: "start \(hello.from.node) with an empty data directory, or run baton cluster finalize")
@@ -228,10 +229,10 @@ extension Peers {
         to peer: ReplicaID?, refusal: String = "", _ cause: Hello.RefusalCause = .other
     ) -> Hello {
         Hello(
-            cluster: settings.cluster, from: settings.me, toNode: peer?.node ?? "", toDisk: peer?.disk,
+            cluster: settings.cluster, from: settings.localReplica, toNode: peer?.node ?? "", toDisk: peer?.disk,
             incarnation: settings.incarnation, previousIncarnation: settings.previousIncarnation,
             address: advertisedAddress,
-            protocols: acquaintances.protocols, formats: settings.formats, wall: Clock.systemNow().wall,
+            protocols: helloValidator.protocols, formats: settings.formatVersions, systemTime: Clock.systemNow().wall,
             refusal: refusal, refusalCause: cause)
     }
 
@@ -264,7 +265,7 @@ extension Peers {
             } catch {
                 throw HelloError(error)
             }
-            if connection.input.withUnreadBytes({ $0.elementsEqual(JoinProtocol.request) }) { throw .joining }
+            if connection.input.withUnreadBytes({ $0.elementsEqual(JoinProtocol.request) }) { throw .joinRequest }
             connection.input.withUnreadBytes { reader.push($0) }
             connection.input.consumeAll()
         }
@@ -273,7 +274,7 @@ extension Peers {
     /// Sends a `Hello` with a refusal, and gives the peer a second to read it before closing.
     private func sendRefusal(_ connection: Connection, _ hello: Hello) async {
         connection.write(Wire.encode(hello))
-        await connection.finish(deadline: Clock.instant() + .seconds(1))
+        await connection.closeGracefully(deadline: Clock.instant() + .seconds(1))
     }
 }
 
@@ -281,19 +282,19 @@ extension Peers {
 enum HelloError: Error {
     case malformed(String)
     case timedOut
-    case ended
+    case connectionClosed
     /// The other side is `baton setup`, not a node.
-    case joining
+    case joinRequest
 
     init(_ error: ConnectionError) {
-        if case .timedOut = error { self = .timedOut } else { self = .ended }
+        if case .timedOut = error { self = .timedOut } else { self = .connectionClosed }
     }
 
     var dialResult: Peers.DialResult {
         switch self {
         case .malformed(let reason): .rejected(reason, nil)
         case .timedOut: .unreachable("the peer accepted the connection but sent nothing (paused or overloaded?)")
-        case .ended, .joining: .endedEarly("the peer accepted the connection and closed it")
+        case .connectionClosed, .joinRequest: .closedBeforeHello("the peer accepted the connection and closed it")
         }
     }
 }

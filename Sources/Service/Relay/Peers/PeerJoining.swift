@@ -6,7 +6,7 @@ package enum JoinProtocol {
     /// Sent instead of a `Hello`, in one TLS record. Older nodes parse it as an oversized message length, and refuse it.
     static let request = Array("JOIN VERSION 1\n".utf8)
     static let timeout = Duration.seconds(30)
-    package static let maximumSize = 64 << 20
+    package static let maximumResponseSize = 64 << 20
 
     /// Returns the response for the host with this address.
     package typealias Responder = @Sendable (_ client: String) async -> [UInt8]
@@ -40,9 +40,9 @@ package enum JoinProtocol {
             if case .connection(let cause) = error { throw cause }
             throw StartError("it does not accept the invitation's secret")
         }
-        var response: Response = ([], connection.local.host)
+        var response: Response = ([], connection.localAddress.host)
         connection.write(request)
-        while response.bytes.count <= maximumSize, try await connection.readMore(deadline: deadline) {
+        while response.bytes.count <= maximumResponseSize, try await connection.readMore(deadline: deadline) {
             connection.input.withUnreadBytes { response.bytes += $0 }
             connection.input.consumeAll()
         }

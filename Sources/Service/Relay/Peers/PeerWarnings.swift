@@ -3,7 +3,7 @@ internal import Primitives
 
 /// Remembers recent warnings about peers, so that each is logged at most once a minute.
 struct PeerWarnings {
-    static let interval = Duration.seconds(60)
+    static let minimumLogInterval = Duration.seconds(60)
     /// How many distinct warnings are remembered. Further ones are not logged.
     static let maximumEntries = 256
 
@@ -20,29 +20,30 @@ struct PeerWarnings {
         var lastOccurredAt: WallTime
     }
 
-    private var seen: [Key: Entry] = [:]
+    private var entries: [Key: Entry] = [:]
 
     /// Records an occurrence, and returns whether to log it: true unless it was logged in the last minute.
     mutating func recordOccurrence(
         about: String, _ what: String, _ reason: String, remedy: String, _ cause: Hello.RefusalCause, _ now: Now
     ) -> Bool {
         let key = Key(peerName: about, topic: what)
-        if let known = seen[key], now.instant - known.loggedAt < PeerWarnings.interval {
-            seen[key] = Entry(
+        if let known = entries[key], now.instant - known.loggedAt < PeerWarnings.minimumLogInterval {
+            entries[key] = Entry(
                 reason: reason, remedy: remedy, cause: cause, loggedAt: known.loggedAt, lastOccurredAt: now.wall)
             return false
         }
-        if seen.count >= PeerWarnings.maximumEntries {
-            seen = seen.filter { now.instant - $0.value.loggedAt < PeerWarnings.interval }
-            guard seen.count < PeerWarnings.maximumEntries else { return false }
+        if entries.count >= PeerWarnings.maximumEntries {
+            entries = entries.filter { now.instant - $0.value.loggedAt < PeerWarnings.minimumLogInterval }
+            guard entries.count < PeerWarnings.maximumEntries else { return false }
         }
-        seen[key] = Entry(reason: reason, remedy: remedy, cause: cause, loggedAt: now.instant, lastOccurredAt: now.wall)
+        entries[key] = Entry(
+            reason: reason, remedy: remedy, cause: cause, loggedAt: now.instant, lastOccurredAt: now.wall)
         return true
     }
 
     /// The remembered warnings, newest first.
-    var recent: [PeerRefusal] {
-        seen.map {
+    var recentRefusals: [PeerRefusal] {
+        entries.map {
             PeerRefusal(
                 peerName: $0.peerName, reason: $1.reason, remedy: $1.remedy, cause: $1.cause,
                 lastOccurredAt: $1.lastOccurredAt)
@@ -52,23 +53,23 @@ struct PeerWarnings {
 }
 
 extension Peers {
-    static let sameSecretRemedy =
+    static let secretMismatchRemedy =
         "put the same secret first in cluster.secretFiles on all nodes, then: systemctl reload baton"
-    static let sameNameRemedy = "give all nodes the same cluster.name"
+    static let clusterNameMismatchRemedy = "give all nodes the same cluster.name"
     private static let newDiskRemedy =
         "stop it; it can rejoin only with an empty data directory. The others have its mail, unless you accepted "
         + "a loss: only then rescue it with baton journal export OUT"
 
     static func remedy(for refusal: HelloValidator.Refusal) -> String {
         switch refusal {
-        case .otherCluster: sameNameRemedy
+        case .otherCluster: clusterNameMismatchRemedy
         case .forgotten: newDiskRemedy
         // The original and its copy refuse each other, so neither can be named as the one to stop.
         case .ourselves, .olderProcess: "stop the process that uses the copied data directory"
         case .clone: "stop the refused process, and give it an empty data directory"
         // If the old nodes are the majority, stopping one of them first would stop the cluster.
         case .tooOld:
-            "upgrade that node; if most nodes are that old, install \(VersionGate.oldestPeer.release) on the newer "
+            "upgrade that node; if most nodes are that old, install \(VersionGate.oldestSupportedPeer.release) on the newer "
                 + "nodes first, and then on the old ones"
         case .noSharedProtocol: "install the same version on both nodes"
         case .nameTaken: "give one of them a unique node.name"
@@ -80,14 +81,14 @@ extension Peers {
         switch refusal {
         case .nameTaken: .nameTaken
         // Only the disk id differs. If the node name differed, the address would be wrong, which the operator must be told.
-        case .notHere where hello.toNode == settings.me.node: .otherDisk
+        case .notHere where hello.toNode == settings.localReplica.node: .otherDisk
         default: .other
         }
     }
 
     /// Describes a refusal. Both nodes log the text, so it names them instead of saying 'we' or 'you'.
     func describe(for refusal: HelloValidator.Refusal, _ hello: Hello) -> String {
-        let (me, them) = (settings.me.node, hello.from.node)
+        let (me, them) = (settings.localReplica.node, hello.from.node)
         return switch refusal {
         case .otherCluster(let theirs):
             "node \(them) belongs to cluster '\(theirs)', node \(me) to cluster '\(settings.cluster)'"
@@ -106,19 +107,19 @@ extension Peers {
             "two nodes with different data directories are named \(them): rename the newer one"
         case .tooOld:
             "node \(me) refuses node \(them), whose release is too old: "
-                + "upgrade it to \(VersionGate.oldestPeer.release) or later"
+                + "upgrade it to \(VersionGate.oldestSupportedPeer.release) or later"
         case .noSharedProtocol(let theirs):
             "node \(them) supports protocol versions \(theirs.lowerBound) to "
-                + "\(theirs.upperBound), node \(me) \(acquaintances.protocols.lowerBound) to "
-                + "\(acquaintances.protocols.upperBound): upgrade the older one"
+                + "\(theirs.upperBound), node \(me) \(helloValidator.protocols.lowerBound) to "
+                + "\(helloValidator.protocols.upperBound): upgrade the older one"
         case .otherVersion(let theirs):
             "node \(them) writes version \(theirs.lowerBound), node \(me) version "
-                + "\(acquaintances.protocols.lowerBound): the node with the lower version switches and reconnects"
+                + "\(helloValidator.protocols.lowerBound): the node with the lower version switches and reconnects"
         }
     }
 }
 
-extension ProcessWatch.End {
+extension PeerDeathDetector.DisconnectReason {
     var displayText: String {
         switch self {
         case .endOfFile: "the peer closed the connection"

@@ -11,28 +11,28 @@ package import Primitives
 ///
 /// Messages to a disconnected peer are dropped. A slow or silent peer is disconnected and redialed.
 package final class Peers {
-    package typealias Report = (StaticString, LogWriter.Level, [LogWriter.Field]) -> Void
+    package typealias LogHandler = (StaticString, LogWriter.Level, [LogWriter.Field]) -> Void
 
     let loop: Loop
     private(set) var settings: Settings
     var limits: Limits { settings.limits }
     private let resolver: Resolver
     private(set) var secrets: ClusterSecrets
-    private let report: Report
-    private let sink: (ClusterEvent) -> Void
+    private let logHandler: LogHandler
+    private let eventHandler: (ClusterEvent) -> Void
     private let liveReplicas: () -> [ReplicaID]
     private let isForgotten: (ReplicaID) -> Bool
     /// Called if the listener fails. The process must then exit, because peers that probe it would conclude that it is dead.
-    package var listenerFailed: ((String) -> Void)?
+    package var onListenerFailure: ((String) -> Void)?
     /// Called when a peer has reported its wall clock.
     var onPeerClock: () -> Void = {}
     /// See `VersionGate.isNewCluster`.
     package var isNewCluster: () -> Bool = { true }
     var joinResponder: JoinProtocol.Responder?
 
-    private(set) var acquaintances: HelloValidator
+    private(set) var helloValidator: HelloValidator
     private(set) var peers: [ReplicaID: Peer] = [:]
-    private(set) var links: [HostPort: PeerLink] = [:]
+    private(set) var dialers: [HostPort: PeerDialer] = [:]
     private var listener: Listener?
     /// Incoming connections that are still in the handshake, oldest first.
     private var handshakingConnections: [Connection] = []
@@ -46,7 +46,7 @@ package final class Peers {
     /// `liveReplicas` returns the peers that gossip considers alive. `isForgotten` tests for `baton node forget`.
     package init(
         loop: Loop, settings: Settings, secrets: ClusterSecrets, resolver: Resolver, seed: UInt64,
-        report: @escaping Report,
+        logHandler: @escaping LogHandler,
         feed: @escaping (ClusterEvent) -> Void, live: @escaping () -> [ReplicaID],
         isForgotten: @escaping (ReplicaID) -> Bool
     ) {
@@ -54,13 +54,13 @@ package final class Peers {
         self.settings = settings
         self.secrets = secrets
         self.resolver = resolver
-        self.report = report
-        sink = feed
+        self.logHandler = logHandler
+        eventHandler = feed
         self.liveReplicas = live
         self.isForgotten = isForgotten
         random = SeededRandom(seed: seed)
-        acquaintances = HelloValidator(
-            me: settings.me, cluster: settings.cluster, protocols: settings.protocols)
+        helloValidator = HelloValidator(
+            me: settings.localReplica, cluster: settings.cluster, protocols: settings.protocolVersions)
     }
 
     // MARK: Lifecycle
@@ -71,11 +71,11 @@ package final class Peers {
         self.listener = listener
         loop.spawnLocal {
             await listener.serve { connection in await self.accept(connection) }
-            if !self.isStopped { self.listenerFailed?("\(listener.boundAddress): the cluster listener failed") }
+            if !self.isStopped { self.onListenerFailure?("\(listener.boundAddress): the cluster listener failed") }
         }
         for seed in settings.seeds { dial(seed, of: nil) }
         scheduleHelloRefresh()
-        scheduleLossSampling()
+        schedulePacketLossSampling()
     }
 
     /// The listening address, with the actual port if port 0 was configured.
@@ -88,27 +88,27 @@ package final class Peers {
     func reload(seeds: [HostPort], lease: Duration) {
         settings.seeds = seeds
         settings.limits.adaptToLease(lease)
-        for (address, link) in links where link.isSeed && !seeds.contains(address) {
+        for (address, link) in dialers where link.isSeed && !seeds.contains(address) {
             link.isSeed = false
             guard link.lastPeer == nil else { continue }
             link.stop()
-            links[address] = nil
+            dialers[address] = nil
         }
         for seed in seeds { dial(seed, of: nil) }
     }
 
     /// Waits at most `limit` until all queued messages have been passed to the kernel.
-    package func drain(within limit: Duration) async {
+    package func flushOutput(within limit: Duration) async {
         let deadline = Clock.instant() + limit
-        for peer in peers.values { await peer.sendingConnection?.drain(deadline: deadline) }
+        for peer in peers.values { await peer.sendingConnection?.flushOutput(deadline: deadline) }
     }
 
     /// Closes all connections, then the listener. Release leases first: without a listener this process counts as dead.
     package func stop() {
         guard !isStopped else { return }
         isStopped = true
-        for link in links.values { link.stop() }
-        links = [:]
+        for link in dialers.values { link.stop() }
+        dialers = [:]
         for peer in peers.values {
             peer.outgoingConnection?.discard()
             peer.incomingConnection?.discard()
@@ -127,8 +127,9 @@ package final class Peers {
 
     /// Adds and dials a peer that is known from gossip or from disk. `incarnation` is its last known one, or 0.
     package func addKnownPeer(_ peer: ReplicaID, address: String, incarnation: UInt64 = 0) {
-        acquaintances.restorePeer(peer, incarnation: incarnation)
-        guard peer != settings.me, peers.count < Limits.maximumLinks, let target = HostPort(text: address) else {
+        helloValidator.restorePeer(peer, incarnation: incarnation)
+        guard peer != settings.localReplica, peers.count < Limits.maximumDialers, let target = HostPort(text: address)
+        else {
             return
         }
         if peers[peer] == nil { peers[peer] = Peer(peer, address: address, stateChangedAt: Clock.wall()) }
@@ -137,9 +138,9 @@ package final class Peers {
 
     /// Disconnects from a peer that was removed permanently (`baton node forget`), and stops dialing it.
     package func forget(_ id: ReplicaID) {
-        for (address, link) in links where link.lastPeer == id && !link.isSeed {
+        for (address, link) in dialers where link.lastPeer == id && !link.isSeed {
             link.stop()
-            links[address] = nil
+            dialers[address] = nil
         }
         guard let peer = peers.removeValue(forKey: id) else { return }
         peer.outgoingConnection?.discard()
@@ -149,7 +150,7 @@ package final class Peers {
 
     /// Switches to new cluster versions. Peers in `ready` get a new `Hello` at once; the others must reconnect.
     package func switchVersions(_ versions: ClosedRange<UInt32>, with ready: Set<ReplicaID>) {
-        acquaintances.protocols = versions
+        helloValidator.protocols = versions
         for peer in peers.values {
             for connection in [peer.outgoingConnection, peer.incomingConnection].compactMap(\.self) {
                 if ready.contains(peer.id) { connection.send(hello(to: peer.id)) } else { connection.end(.closedByUs) }
@@ -161,10 +162,12 @@ package final class Peers {
     package func replaceSecrets(_ new: ClusterSecrets) {
         secrets = new
         for peer in peers.values where peer.outgoingConnection.map(usesRemovedSecret) == true {
-            guard let endpoint = peer.endpoint, let address = HostPort(text: endpoint.description) else { continue }
+            guard let endpoint = peer.verifiedEndpoint, let address = HostPort(text: endpoint.description) else {
+                continue
+            }
             loop.spawnLocal { _ = await self.dial(address, for: peer.id, limits: self.limits.dialTimeouts) }
         }
-        loop.timer(at: Clock.instant() + limits.removedSecretGracePeriod) { [weak self] in
+        loop.scheduleTimer(at: Clock.instant() + limits.removedSecretGracePeriod) { [weak self] in
             self?.closeConnectionsWithRemovedSecret()
         }
     }
@@ -180,7 +183,7 @@ package final class Peers {
                 warn(
                     "peer-refused", about: "\(peer.id.node) (\(connection.connection.peer.host))",
                     "the peer still uses a secret that is no longer in cluster.secretFiles",
-                    remedy: Peers.sameSecretRemedy)
+                    remedy: Peers.secretMismatchRemedy)
                 connection.end(.closedByUs)
             }
         }
@@ -196,13 +199,15 @@ package final class Peers {
         }
     }
 
-    private func probe(_ id: ReplicaID) async -> ProcessWatch.PortProbeResult {
-        guard let known = peers[id]?.endpoint, let address = HostPort(text: known.description) else { return .hung }
+    private func probe(_ id: ReplicaID) async -> PeerDeathDetector.PortProbeResult {
+        guard let known = peers[id]?.verifiedEndpoint, let address = HostPort(text: known.description) else {
+            return .inconclusive
+        }
         switch await dial(address, for: id, limits: .livenessProbe) {
-        case .greeted(let peer): return peer == id ? .greeted : .hung
-        case .refused: return .refused
-        case .endedEarly: return .endedEarly
-        case .unreachable, .rejected, .ourselves: return .hung
+        case .greeted(let peer): return peer == id ? .helloReceived : .inconclusive
+        case .connectionRefused: return .refused
+        case .closedBeforeHello: return .closedBeforeHello
+        case .unreachable, .rejected, .connectedToSelf: return .inconclusive
         }
     }
 
@@ -210,12 +215,12 @@ package final class Peers {
 
     /// Creates a link that keeps redialing the address. `peer` is nil for a seed.
     func dial(_ address: HostPort, of peer: ReplicaID?) {
-        guard !isStopped, links[address] == nil, address.description != advertisedAddress else { return }
-        guard links.count < Limits.maximumLinks else {
+        guard !isStopped, dialers[address] == nil, address.description != advertisedAddress else { return }
+        guard dialers.count < Limits.maximumDialers else {
             return warn("peer-refused", about: address.description, "too many peer addresses are already in use")
         }
-        let link = PeerLink(address, of: peer, self)
-        links[address] = link
+        let link = PeerDialer(address, of: peer, self)
+        dialers[address] = link
         link.start()
     }
 
@@ -234,12 +239,13 @@ package final class Peers {
     func validate(_ hello: Hello, acceptedOn connection: Connection? = nil) throws(HelloValidator.Refusal) {
         if isClone(hello, connection) { throw .clone }
         if hello.cluster == settings.cluster, isForgotten(hello.from) { throw .forgotten }
-        try acquaintances.accept(hello, live: liveReplicas().filter { $0 != settings.me })
+        try helloValidator.accept(hello, live: liveReplicas().filter { $0 != settings.localReplica })
     }
 
     /// Detects a copied data directory: a newer incarnation connects from another address while the older one is still active.
     private func isClone(_ hello: Hello, _ connection: Connection?) -> Bool {
-        guard let peer = peers[hello.from], hello.incarnation > peer.incarnation, peer.isConnected, !isQuiet(peer)
+        guard let peer = peers[hello.from], hello.incarnation > peer.incarnation, peer.isConnected,
+            !isSilentPastRedialTimeout(peer)
         else {
             return false
         }
@@ -256,14 +262,14 @@ package final class Peers {
         if isNew || hello.incarnation > peer.incarnation { peer.stateChangedAt = now.wall }
         closeSuperseded(peer, hello.incarnation, origin, now.instant)
         if let endpoint = endpoint(greeted, origin) {
-            peer.endpoint = endpoint
+            peer.verifiedEndpoint = endpoint
         } else if hello.incarnation > peer.incarnation {
-            peer.endpoint = nil
+            peer.verifiedEndpoint = nil
         }
         peer.incarnation = hello.incarnation
         peer.address = hello.address
-        peer.protocols = hello.protocols
-        peer.formats = hello.formats
+        peer.protocolVersions = hello.protocols
+        peer.formatVersions = hello.formats
         peer.lastReceivedAt = now.instant
         let adopted = PeerConnection(greeted, with: peer, origin: origin, self)
         switch origin {
@@ -271,10 +277,10 @@ package final class Peers {
         case .accepted: peer.incomingConnection = adopted
         }
         if isNew {
-            report("peer-connected", .info, [.init("peer", peer.id.node), .init("address", peer.address)])
+            logHandler("peer-connected", .info, [.init("peer", peer.id.node), .init("address", peer.address)])
         }
         compareClocks(peer, hello)
-        feed(.greeted(peer.id, incarnation: hello.incarnation))
+        feed(.peerConnected(peer.id, incarnation: hello.incarnation))
         if let address = HostPort(text: hello.address) { dial(address, of: peer.id) }
         return adopted
     }
@@ -294,9 +300,9 @@ package final class Peers {
         _ peer: Peer, _ incarnation: UInt64, _ origin: PeerConnection.Origin, _ now: Instant
     ) {
         let isLater = incarnation > peer.incarnation
-        let wasCut = isQuiet(peer) || origin == .accepted && peer.incomingConnection != nil
+        let wasCut = isSilentPastRedialTimeout(peer) || origin == .accepted && peer.incomingConnection != nil
         func endsToo(_ other: PeerConnection) -> Bool {
-            isLater || wasCut && now - other.connectedAt >= limits.redialAfter
+            isLater || wasCut && now - other.connectedAt >= limits.idleRedialTimeout
         }
         if let dialed = peer.outgoingConnection, origin == .dialed || endsToo(dialed) {
             dialed.discard()
@@ -309,22 +315,24 @@ package final class Peers {
         }
     }
 
-    func isQuiet(_ peer: Peer) -> Bool { Clock.instant() >= peer.lastReceivedAt + limits.redialAfter }
+    func isSilentPastRedialTimeout(_ peer: Peer) -> Bool {
+        Clock.instant() >= peer.lastReceivedAt + limits.idleRedialTimeout
+    }
 
     /// Repeats the `Hello` periodically to keep the clock offsets current, because clocks can be set at any time.
     private func scheduleHelloRefresh() {
-        loop.timer(at: Clock.instant() + Limits.helloInterval) { [weak self] in
+        loop.scheduleTimer(at: Clock.instant() + Limits.helloInterval) { [weak self] in
             guard let self, !isStopped else { return }
             sendHelloToAllPeers()
             scheduleHelloRefresh()
         }
     }
 
-    private func scheduleLossSampling() {
-        loop.timer(at: Clock.instant() + .seconds(5)) { [weak self] in
+    private func schedulePacketLossSampling() {
+        loop.scheduleTimer(at: Clock.instant() + .seconds(5)) { [weak self] in
             guard let self, !isStopped else { return }
-            for peer in peers.values { peer.sendingConnection?.sampleLoss() }
-            scheduleLossSampling()
+            for peer in peers.values { peer.sendingConnection?.samplePacketLoss() }
+            schedulePacketLossSampling()
         }
     }
 
@@ -334,32 +342,32 @@ package final class Peers {
 
     func handleRepeatedHello(_ peer: Peer, _ hello: Hello) {
         guard hello.from == peer.id, hello.incarnation == peer.incarnation else { return }
-        peer.protocols = hello.protocols
-        learnVersion(hello)
+        peer.protocolVersions = hello.protocols
+        adoptPeerClusterVersion(hello)
         compareClocks(peer, hello)
     }
 
-    /// The `Now.origin` of each connected peer's wall clock, relative to this node's monotonic clock.
+    /// The `Now.monotonicOrigin` of each connected peer's wall clock, relative to this node's monotonic clock.
     var clockOrigins: [WallTime] { peers.values.filter(\.isConnected).compactMap(\.clockOrigin) }
 
     private func compareClocks(_ peer: Peer, _ hello: Hello) {
         let now = Clock.systemNow()
-        peer.clockOrigin = Now(instant: now.instant, wall: hello.wall).origin
+        peer.clockOrigin = Now(instant: now.instant, wall: hello.systemTime).monotonicOrigin
         onPeerClock()
-        let offset = hello.wall - now.wall
+        let offset = hello.systemTime - now.wall
         let ahead = offset.milliseconds
         guard abs(ahead) > Limits.clockTolerance.milliseconds,
             clockWarnings.recordOccurrence(about: peer.id.node, "clock", "", remedy: "", .other, now)
         else { return }
         let reason =
-            "the peer's wall clock is \((ahead < 0 ? Duration.zero - offset : offset).short) "
+            "the peer's wall clock is \((ahead < 0 ? Duration.zero - offset : offset).shortDescription) "
             + "\(ahead < 0 ? "behind" : "ahead of") this node's: synchronize both with NTP"
-        report("clock-apart", .warning, [.init("peer", peer.id.node), .init("reason", reason)])
+        logHandler("clock-apart", .warning, [.init("peer", peer.id.node), .init("reason", reason)])
     }
 
     // MARK: Closed connections
 
-    func handleDisconnect(_ ended: PeerConnection, _ end: ProcessWatch.End) {
+    func handleDisconnect(_ ended: PeerConnection, _ end: PeerDeathDetector.DisconnectReason) {
         let peer = ended.peer
         if peer.outgoingConnection === ended {
             peer.outgoingConnection = nil
@@ -371,17 +379,17 @@ package final class Peers {
         }
         guard !peer.isConnected, !isStopped else { return }
         peer.stateChangedAt = Clock.wall()
-        report("peer-lost", .warning, [.init("peer", peer.id.node), .init("reason", end.displayText)])
+        logHandler("peer-lost", .warning, [.init("peer", peer.id.node), .init("reason", end.displayText)])
         feed(.disconnected(peer.id, end))
     }
 
-    func feed(_ event: ClusterEvent) { if !isStopped { sink(event) } }
+    func feed(_ event: ClusterEvent) { if !isStopped { eventHandler(event) } }
 
     // MARK: Connections in the handshake
 
     /// Tracks a new connection. At the limit it aborts the oldest, since a real peer's handshake takes milliseconds.
-    func admit(_ connection: Connection) {
-        if handshakingConnections.count >= limits.maximumHandshaking {
+    func addHandshaking(_ connection: Connection) {
+        if handshakingConnections.count >= limits.maximumConcurrentHandshakes {
             handshakingConnections.removeFirst().abort()
             warn(
                 "peer-refused", about: connection.peer.host, "too many connections that have not identified themselves")
@@ -403,7 +411,7 @@ package final class Peers {
         guard warnings.recordOccurrence(about: about, once ?? reason, reason, remedy: remedy, cause, Clock.now()) else {
             return
         }
-        report(event, .warning, [.init("peer", about), .init("reason", reason)])
+        logHandler(event, .warning, [.init("peer", about), .init("reason", reason)])
     }
 
     /// Logs that a peer refused this node.
@@ -416,7 +424,7 @@ package final class Peers {
     }
 
     /// Recent refusals by either side, newest first.
-    package var refusals: [PeerRefusal] { warnings.recent }
+    package var refusals: [PeerRefusal] { warnings.recentRefusals }
 
     package var status: [PeerStatus] {
         var shown = peers.values.map { peer in
@@ -424,19 +432,20 @@ package final class Peers {
                 id: peer.id, address: peer.address, hasOutgoingConnection: peer.outgoingConnection != nil,
                 hasIncomingConnection: peer.incomingConnection != nil,
                 stateChangedAt: peer.stateChangedAt, incarnation: peer.incarnation == 0 ? nil : peer.incarnation,
-                protocols: peer.protocols, formats: peer.formats,
-                clockOffset: peer.clockOrigin.map { $0 - Clock.systemNow().origin },
-                problem: peer.outgoingConnection != nil
-                    ? nil : HostPort(text: peer.address).flatMap { links[$0]?.failure },
+                protocolVersions: peer.protocolVersions, formatVersions: peer.formatVersions,
+                clockOffset: peer.clockOrigin.map { $0 - Clock.systemNow().monotonicOrigin },
+                dialFailure: peer.outgoingConnection != nil
+                    ? nil : HostPort(text: peer.address).flatMap { dialers[$0]?.lastDialFailure },
                 queuedBytes: (peer.outgoingConnection?.queuedBytes ?? 0) + (peer.incomingConnection?.queuedBytes ?? 0),
-                packetLoss: peer.sendingConnection?.loss.lossRatio ?? 0)
+                packetLossRatio: peer.sendingConnection?.packetLoss.lossRatio ?? 0)
         }
-        for link in links.values where link.lastPeer == nil && !link.isOurselves {
+        for link in dialers.values where link.lastPeer == nil && !link.isOwnAddress {
             let address = link.address.description
             guard !shown.contains(where: { $0.address == address }) else { continue }
             shown.append(
                 PeerStatus(
-                    address: address, hasOutgoingConnection: false, hasIncomingConnection: false, problem: link.failure,
+                    address: address, hasOutgoingConnection: false, hasIncomingConnection: false,
+                    dialFailure: link.lastDialFailure,
                     queuedBytes: 0))
         }
         return shown.sorted { ($0.id?.node ?? "~", $0.address) < ($1.id?.node ?? "~", $1.address) }

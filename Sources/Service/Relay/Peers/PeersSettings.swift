@@ -6,7 +6,7 @@ extension Peers {
     /// This node's identity and addresses in the cluster, and the transport's limits.
     package struct Settings: Sendable {
         package var cluster: String
-        package var me: ReplicaID
+        package var localReplica: ReplicaID
         package var incarnation: UInt64
         /// The incarnation of the previous process on this disk; 0 if there was none.
         package var previousIncarnation: UInt64
@@ -16,16 +16,17 @@ extension Peers {
         /// The addresses to dial at start-up, which may include this node's own.
         package var seeds: [HostPort]
         /// The cluster versions at start-up (`VersionGate.helloVersionRange`).
-        package var protocols: ClosedRange<UInt32> = VersionGate.readable
-        package var formats: ClosedRange<UInt32> = 1...1
+        package var protocolVersions: ClosedRange<UInt32> = VersionGate.readableVersions
+        package var formatVersions: ClosedRange<UInt32> = 1...1
         package var limits: Limits
 
         package init(
-            cluster: String, me: ReplicaID, incarnation: UInt64, previousIncarnation: UInt64, listen: SocketAddress,
+            cluster: String, localReplica: ReplicaID, incarnation: UInt64, previousIncarnation: UInt64,
+            listen: SocketAddress,
             advertise: String? = nil, seeds: [HostPort] = [], lease: Duration = .seconds(2)
         ) {
             self.cluster = cluster
-            self.me = me
+            self.localReplica = localReplica
             self.incarnation = incarnation
             self.previousIncarnation = previousIncarnation
             self.listen = listen
@@ -40,33 +41,33 @@ extension Peers {
         package var greetingTimeout = Duration.seconds(5)
         package var connectTimeout = Duration.seconds(2)
         /// How many incoming connections may be in the handshake at once.
-        package var maximumHandshaking = 128
+        package var maximumConcurrentHandshakes = 128
         /// A peer is disconnected if more bytes than this are queued for it.
         package var maximumQueuedBytes = 32 << 20
         /// A peer that sends nothing for this long is disconnected. Heartbeats are sent eight times per lease.
-        package var disconnectAfter: Duration
+        package var idleDisconnectTimeout: Duration
         /// A peer that sends nothing for this long is redialed.
-        package var redialAfter: Duration
+        package var idleRedialTimeout: Duration
         /// The grace period for replacing connections whose secret was removed. After it they are closed.
         package var removedSecretGracePeriod = Duration.seconds(5)
         package var initialRedialDelay = Duration.milliseconds(50)
         package var maximumRedialDelay = Duration.seconds(1)
 
         package init(lease: Duration) {
-            disconnectAfter = lease * 5
-            redialAfter = lease * 3 / 2
+            idleDisconnectTimeout = lease * 5
+            idleRedialTimeout = lease * 3 / 2
         }
 
         mutating func adaptToLease(_ lease: Duration) {
             let new = Limits(lease: lease)
-            (disconnectAfter, redialAfter) = (new.disconnectAfter, new.redialAfter)
+            (idleDisconnectTimeout, idleRedialTimeout) = (new.idleDisconnectTimeout, new.idleRedialTimeout)
         }
 
         /// While a connection buffers more bytes than this, further messages wait in `PeerConnection`'s queues.
-        static let sendWindowBytes = Connection.lowWater
+        static let sendWindowBytes = Connection.outputLowWaterMark
         /// The limit on unsent bytes in the kernel's socket buffer.
         static let maximumKernelUnsentBytes = 128 << 10
-        static let maximumLinks = 1024
+        static let maximumDialers = 1024
         /// The interval at which the `Hello` is repeated on a connection.
         static let helloInterval = Duration.seconds(60)
         /// A larger clock offset between nodes is logged, because wall time is used for timestamps and retries.
@@ -78,7 +79,7 @@ extension Peers {
             var greetingTimeout: Duration
             /// For liveness probes. A running peer sends its `Hello` in milliseconds, and a paused one never does.
             static let livenessProbe = DialTimeouts(
-                connectTimeout: ProcessWatch.connectTimeout, greetingTimeout: .seconds(1))
+                connectTimeout: PeerDeathDetector.connectTimeout, greetingTimeout: .seconds(1))
         }
 
         var dialTimeouts: DialTimeouts {

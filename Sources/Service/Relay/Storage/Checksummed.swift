@@ -13,7 +13,7 @@ enum Checksummed {
     }
 
     /// A reader for the body; nil if the magic number or the checksum is wrong.
-    static func open(_ bytes: [UInt8], magic: UInt32) -> ByteReader? {
+    static func unwrap(_ bytes: [UInt8], magic: UInt32) -> ByteReader? {
         guard bytes.count >= 8 else { return nil }
         var checksum = CRC32C()
         checksum.update(bytes[..<(bytes.count - 4)])

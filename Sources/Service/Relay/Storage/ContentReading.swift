@@ -7,10 +7,10 @@ internal import Primitives
 extension ContentReference {
     /// The run's bytes, if the cached frame contains all of them.
     func cachedBytes(_ run: ContentPiece) -> ArraySlice<UInt8>? {
-        guard let frame, run.offset >= frameOffset else { return nil }
-        let start = run.offset - frameOffset
-        guard start + UInt64(run.count) <= UInt64(frame.count) else { return nil }
-        return frame[Int(start)..<Int(start) + Int(run.count)]
+        guard let cachedSegment, run.offset >= cachedSegmentOffset else { return nil }
+        let start = run.offset - cachedSegmentOffset
+        guard start + UInt64(run.byteCount) <= UInt64(cachedSegment.count) else { return nil }
+        return cachedSegment[Int(start)..<Int(start) + Int(run.byteCount)]
     }
 
     var isInMemory: Bool { byteRanges.allSatisfy { cachedBytes($0) != nil } }
@@ -21,7 +21,7 @@ extension JournalFiles {
     func read(_ content: ContentReference, limit: Int) -> [UInt8]? {
         var bytes: [UInt8] = []
         for run in content.byteRanges where bytes.count < limit {
-            let count = min(Int(run.count), limit - bytes.count)
+            let count = min(Int(run.byteCount), limit - bytes.count)
             if let slice = content.cachedBytes(run) {
                 bytes.append(contentsOf: slice.prefix(count))
                 continue

@@ -23,13 +23,13 @@ package struct DataDirectoryError: Error, Hashable, Sendable, CustomStringConver
 ///     incarnation             the highest start time used so far (`LastStart`)
 ///     lock                    flock: one process at a time
 ///     reserve                 preallocated space that is released when the disk is full (`DiskReserve`)
-///     ledger                  each journal's promise, and tombstones (`Ledger`)
+///     ledger                  each journal's promise, and tombstones (`JournalLedger`)
 ///     made                    the journals whose files were created here
 ///     acquainted              the peers that this node has been in contact with
 ///     progress                how far this disk and its peers' disks have got (`DiskProgress`)
 ///     records                 the cluster's records (queue.md, 'What is not in a journal')
 ///     crashes                 crash records that no majority has stored yet (`CrashFile`)
-///     login.secret            a standalone node's key for hiding which users exist (`Logins`)
+///     login.secret            a standalone node's key for hiding which users exist (`LoginAuthenticator`)
 ///     journals/ID.journal     frames; `ID.journal.new` while it is being compacted
 ///     journals/*.rescued      copies whose messages wait to be queued again (`MailRescue`)
 ///     journals/spare          a zero-filled file that becomes the next journal
@@ -51,9 +51,9 @@ package final class DataDirectory: Sendable {
     /// The incarnation of the previous process on this disk; 0 if there was none.
     package let previousIncarnation: UInt64
     /// The cluster versions that this build reads, and the one that the disk was marked with at start-up.
-    package let versions: VersionGate
+    package let versionGate: VersionGate
     /// The error of the test write at start-up; nil if it succeeded.
-    package let writeFailure: FileError?
+    package let writeTestFailure: FileError?
     private let lock: OpenFile
 
     package var journalsPath: String { path + "/journals" }
@@ -63,7 +63,7 @@ package final class DataDirectory: Sendable {
 
     /// Creates the directory if necessary, and locks it.
     package convenience init(
-        path: String, cluster: String, node: String, readable: ClosedRange<UInt32> = VersionGate.readable
+        path: String, cluster: String, node: String, readable: ClosedRange<UInt32> = VersionGate.readableVersions
     ) throws(DataDirectoryError) {
         do {
             try makeDirectory(path)
@@ -97,9 +97,9 @@ package final class DataDirectory: Sendable {
                     + "supports only up to \(newest); start the newer version again")
         }
         let lastStart = try LastStart(in: path)
-        versions = VersionGate(
-            readable: readable, diskVersion: UInt32(max(identity.format, DataDirectory.format) - 1),
-            isNewCluster: identity.newCluster == true, mayFinalizeItself: lastStart.mayFinalizeItself)
+        versionGate = VersionGate(
+            readableVersions: readable, diskVersion: UInt32(max(identity.format, DataDirectory.format) - 1),
+            isNewCluster: identity.newCluster == true, mayFinalizeItself: lastStart.mayAutoFinalizeVersion)
         for (what, has, wants) in [("cluster", identity.cluster, cluster), ("node", identity.node, node)]
         where has != wants {
             throw DataDirectoryError(
@@ -110,8 +110,8 @@ package final class DataDirectory: Sendable {
         self.cluster = cluster
         self.lock = lock
         replica = ReplicaID(node: node, disk: DiskID(disk))
-        writeFailure = DataDirectory.tryWriting(in: path)
-        guard writeFailure == nil else {
+        writeTestFailure = DataDirectory.tryWriting(in: path)
+        guard writeTestFailure == nil else {
             (incarnation, previousIncarnation) = (0, 0)
             return
         }
@@ -142,15 +142,15 @@ package final class DataDirectory: Sendable {
             }
             return
         }
-        try writeFile(ledgerName, in: path, Ledger().encoded)
+        try writeFileAtomically(ledgerFileName, in: path, JournalLedger().encoded)
         identity.format = format
-        try writeFile("node.json", in: path, identity.encoded)
+        try writeFileAtomically("node.json", in: path, identity.encoded)
     }
 
     /// Tests a synced write, because a disk error may have ended the last process (architecture.md, 'Storage rules').
     private static func tryWriting(in path: String) -> FileError? {
         do throws(FileError) {
-            try writeFile("write-test", in: path, Array("ok\n".utf8))
+            try writeFileAtomically("write-test", in: path, Array("ok\n".utf8))
             unlink(path + "/write-test")
             return nil
         } catch {
@@ -161,12 +161,12 @@ package final class DataDirectory: Sendable {
 
     private static func format(of version: UInt32) -> Int { Int(version) + 1 }
 
-    /// Stores the cluster version in `node.json` (`DiskRequest.markDisk`).
-    func mark(version: UInt32) throws(FileError) {
+    /// Stores the cluster version in `node.json` (`DiskRequest.storeDiskVersion`).
+    func storeClusterVersion(version: UInt32) throws(FileError) {
         let identity = Identity(
             format: DataDirectory.format(of: version), cluster: cluster, node: replica.node,
             disk: replica.disk.description)
-        try writeFile("node.json", in: path, identity.encoded)
+        try writeFileAtomically("node.json", in: path, identity.encoded)
     }
 
     func unlock() { flock(lock.descriptor, LOCK_UN) }
@@ -179,7 +179,7 @@ package final class DataDirectory: Sendable {
     }
 
     /// The journal copies that were set aside because a replica with a rolled-back disk had voted in those journals.
-    package func rescuedFiles() throws(FileError) -> [(journal: JournalID, path: String)] {
+    package func filesAwaitingRescue() throws(FileError) -> [(journal: JournalID, path: String)] {
         try directoryEntries(journalsPath).filter { $0.hasSuffix(DataDirectory.rescuedSuffix) }.sorted().compactMap {
             name in
             ULID(text: name.prefix(ULID.textSize)).map { (JournalID($0), "\(journalsPath)/\(name)") }
@@ -191,18 +191,19 @@ package final class DataDirectory: Sendable {
 
     // MARK: Metadata files
 
-    static let ledgerName = "ledger"
-    static let knownPeersName = "acquainted"
-    static let recordsName = "records"
-    static let createdJournalsName = "made"
-    static let progressName = "progress"
+    static let ledgerFileName = "ledger"
+    static let knownPeersFileName = "acquainted"
+    static let recordsFileName = "records"
+    static let createdJournalsFileName = "made"
+    static let progressFileName = "progress"
     static let rescuedSuffix = ".rescued"
     private static let progressMagic: UInt32 = 0x5052_4731
 
-    func loadLedger() throws -> Ledger {
-        guard let bytes = try readFile(path + "/" + DataDirectory.ledgerName), let ledger = Ledger(bytes) else {
+    func loadLedger() throws -> JournalLedger {
+        guard let bytes = try readFile(path + "/" + DataDirectory.ledgerFileName), let ledger = JournalLedger(bytes)
+        else {
             throw DataDirectoryError(
-                "\(path)/\(DataDirectory.ledgerName) is missing or damaged: this disk's commitments to "
+                "\(path)/\(DataDirectory.ledgerFileName) is missing or damaged: this disk's commitments to "
                     + "its peers are unknown, so it counts as lost; move \(path) away and start again, and "
                     + "the node rejoins with a new disk (on a standalone node, recover the queue from the "
                     + "moved directory with baton journal export)", isConfigurationError: true)
@@ -210,55 +211,56 @@ package final class DataDirectory: Sendable {
         return ledger
     }
 
-    func store(_ ledger: Ledger) throws(FileError) {
-        try writeFile(DataDirectory.ledgerName, in: path, ledger.encoded)
+    func store(_ ledger: JournalLedger) throws(FileError) {
+        try writeFileAtomically(DataDirectory.ledgerFileName, in: path, ledger.encoded)
     }
 
     /// The journals whose files should exist. The list has its own file, because the ledger's format cannot change.
     func loadCreatedJournals() throws(FileError) -> Set<JournalID> {
-        guard let bytes = try readFile(path + "/" + DataDirectory.createdJournalsName) else { return [] }
+        guard let bytes = try readFile(path + "/" + DataDirectory.createdJournalsFileName) else { return [] }
         let lines = String(decoding: bytes, as: UTF8.self).split(separator: "\n")
         return Set(lines.compactMap { ULID(text: $0).map(JournalID.init) })
     }
 
     func store(made: Set<JournalID>) throws(FileError) {
         let lines = made.sorted().map { "\($0)\n" }.joined()
-        try writeFile(DataDirectory.createdJournalsName, in: path, Array(lines.utf8))
+        try writeFileAtomically(DataDirectory.createdJournalsFileName, in: path, Array(lines.utf8))
     }
 
     /// Nil if the file is damaged. The node then rediscovers its peers.
     func loadKnownPeers() throws(FileError) -> [KnownPeer]? {
-        guard let bytes = try readFile(path + "/" + DataDirectory.knownPeersName) else { return [] }
+        guard let bytes = try readFile(path + "/" + DataDirectory.knownPeersFileName) else { return [] }
         return KnownPeer.decode(bytes)
     }
 
     func store(_ acquainted: [KnownPeer]) throws(FileError) {
-        try writeFile(DataDirectory.knownPeersName, in: path, KnownPeer.encode(acquainted))
+        try writeFileAtomically(DataDirectory.knownPeersFileName, in: path, KnownPeer.encode(acquainted))
     }
 
     /// Nil if the file is damaged.
     static func loadProgress(in path: String) throws(FileError) -> DiskProgress? {
-        guard let bytes = try readFile(path + "/" + DataDirectory.progressName) else { return DiskProgress() }
-        guard var reader = Checksummed.open(bytes, magic: DataDirectory.progressMagic) else { return nil }
+        guard let bytes = try readFile(path + "/" + DataDirectory.progressFileName) else { return DiskProgress() }
+        guard var reader = Checksummed.unwrap(bytes, magic: DataDirectory.progressMagic) else { return nil }
         return try? DiskProgress(from: &reader)
     }
 
     func store(_ progress: DiskProgress) throws(FileError) {
         var writer = ByteWriter()
         progress.write(to: &writer)
-        try writeFile(
-            DataDirectory.progressName, in: path, Checksummed.wrap(writer.bytes, magic: DataDirectory.progressMagic))
+        try writeFileAtomically(
+            DataDirectory.progressFileName, in: path, Checksummed.wrap(writer.bytes, magic: DataDirectory.progressMagic)
+        )
     }
 
     /// Writes cluster records, which carry their own checksums. Offset 0 replaces the whole file.
     func storeRecords(_ records: [UInt8], at offset: UInt64) throws(FileError) {
-        guard offset > 0 else { return try writeFile(DataDirectory.recordsName, in: path, records) }
-        let file = try OpenFile.openWaitingForDescriptor(path + "/" + DataDirectory.recordsName, .readWrite)
+        guard offset > 0 else { return try writeFileAtomically(DataDirectory.recordsFileName, in: path, records) }
+        let file = try OpenFile.openWaitingForDescriptor(path + "/" + DataDirectory.recordsFileName, .readWrite)
         try file.write(records[...], at: offset)
         try file.synchronize()
     }
 
-    func loadRecords() throws(FileError) -> [UInt8]? { try readFile(path + "/" + DataDirectory.recordsName) }
+    func loadRecords() throws(FileError) -> [UInt8]? { try readFile(path + "/" + DataDirectory.recordsFileName) }
 
     /// Renames an unreadable file to `NAME.damaged`, for the operator to inspect.
     func setAside(_ name: String) { rename("\(path)/\(name)", "\(path)/\(name).damaged") }

@@ -7,9 +7,9 @@ internal import Primitives
 /// A compaction for which the background thread is writing a new file.
 struct RunningCompaction: Sendable {
     let journal: JournalID
-    let checkpoint: Range<UInt64>
+    let checkpointRange: Range<UInt64>
     /// The offset up to which the old file has frames.
-    var end: UInt64
+    var sourceEndOffset: UInt64
     /// The old file was truncated or deleted during the compaction, so the new file must be discarded.
     var isObsolete = false
 }
@@ -19,7 +19,7 @@ enum CompactionResult: Sendable {
     /// The new file is synced, and has the frames up to this offset.
     case written(JournalRewrite, end: UInt64)
     /// The disk is full, and the new files need about this many bytes.
-    case needsRoom(UInt64, reason: String)
+    case needsDiskSpace(UInt64, reason: String)
     case failed(String)
 }
 
@@ -30,41 +30,41 @@ extension DiskThread {
         guard let source = openJournals[journal]?.file, compactions[journal] == nil else {
             return reportCompaction(journal, upTo: 0)
         }
-        guard source.layout.tail < checkpoint.upperBound else {
+        guard source.layout.compactedEndOffset < checkpoint.upperBound else {
             return reportCompaction(journal, upTo: checkpoint.upperBound)
         }
-        let compaction = RunningCompaction(journal: journal, checkpoint: checkpoint, end: end)
+        let compaction = RunningCompaction(journal: journal, checkpointRange: checkpoint, sourceEndOffset: end)
         compactions[journal] = compaction
-        helpers.background.enqueue { [self] in enqueue(.compacted(journal, rewrite(source, for: compaction))) }
+        helpers.backgroundThread.enqueue { [self] in enqueue(.compacted(journal, rewrite(source, for: compaction))) }
     }
 
     /// Runs on the background thread.
     private func rewrite(_ source: OpenJournal, for compaction: RunningCompaction) -> CompactionResult {
-        let (journal, tail) = (compaction.journal, compaction.checkpoint.upperBound)
+        let (journal, tail) = (compaction.journal, compaction.checkpointRange.upperBound)
         var needed: UInt64 = 0
         do {
-            var part = TracePart.Writer(journal, after: source.layout.tail)
+            var part = TracePart.Writer(journal, after: source.layout.compactedEndOffset)
             var filter = helpers.traceFilter(source)
             let plan = try CompactionPlan(
-                journal, checkpoint: compaction.checkpoint, read: { try source.read(at: $0, count: $1) },
+                journal, checkpoint: compaction.checkpointRange, read: { try source.read(at: $0, count: $1) },
                 visit: { frame, isRetained in
                     if let record = try filter.record(of: frame) {
                         try part.add(record, of: frame, isRetained: isRetained)
                     }
                 })
             let layout = JournalLayout(omitting: plan.gaps, tail: tail)
-            needed = layout.position(of: compaction.end) + UInt64(part.size)
+            needed = layout.position(of: compaction.sourceEndOffset) + UInt64(part.size)
             try part.write(end: tail, in: directory)
             let rewrite = try JournalRewrite(journal, from: source, at: source.path, layout: layout, gaps: plan.gaps)
             do throws(FileError) {
-                try rewrite.append(tail..<compaction.end)
+                try rewrite.append(tail..<compaction.sourceEndOffset)
             } catch {
                 rewrite.discard()
                 throw error
             }
-            return .written(rewrite, end: compaction.end)
+            return .written(rewrite, end: compaction.sourceEndOffset)
         } catch let error as FileError where error.isDiskFull {
-            return .needsRoom(needed, reason: error.description)
+            return .needsDiskSpace(needed, reason: error.description)
         } catch {
             return .failed("\(error)")
         }
@@ -77,13 +77,13 @@ extension DiskThread {
         }
         switch result {
         case .written(let rewrite, let end): try install(rewrite, writtenTo: end, compaction)
-        case .needsRoom(let needed, let reason):
-            markFull()
+        case .needsDiskSpace(let needed, let reason):
+            reportDiskFull()
             // Compaction frees more space than it needs, so it may use the disk reserve if that is enough to complete it.
             guard let space = reportFreeSpace(), needed <= space.free.bytes + reserve.reservedBytes,
                 reserve.release(bytes: needed)
             else { return reportCompaction(journal, upTo: 0, failure: reason) }
-            compact(journal, checkpoint: compaction.checkpoint, end: compaction.end)
+            compact(journal, checkpoint: compaction.checkpointRange, end: compaction.sourceEndOffset)
         case .failed(let reason): reportCompaction(journal, upTo: 0, failure: reason)
         }
     }
@@ -93,17 +93,17 @@ extension DiskThread {
     ) throws(FileError) {
         let journal = compaction.journal
         do throws(FileError) {
-            if end < compaction.end {
-                try withReserve { () throws(FileError) in try rewrite.append(end..<compaction.end) }
+            if end < compaction.sourceEndOffset {
+                try withDiskReserve { () throws(FileError) in try rewrite.append(end..<compaction.sourceEndOffset) }
             }
         } catch {
             rewrite.discard()
             return reportCompaction(journal, upTo: 0, failure: error.description)
         }
-        adopt(journal, try rewrite.install(in: directory), length: compaction.end)
+        adopt(journal, try rewrite.install(in: directory), length: compaction.sourceEndOffset)
         // Closing the old file frees its blocks, which can take long.
-        helpers.background.enqueue { [helpers] in withExtendedLifetime(rewrite) { helpers.trimTraces() } }
-        reportCompaction(journal, upTo: compaction.checkpoint.upperBound)
+        helpers.backgroundThread.enqueue { [helpers] in withExtendedLifetime(rewrite) { helpers.trimTraces() } }
+        reportCompaction(journal, upTo: compaction.checkpointRange.upperBound)
     }
 
     private func reportCompaction(_ journal: JournalID, upTo end: UInt64, failure: String? = nil) {
@@ -112,6 +112,6 @@ extension DiskThread {
 
     /// Records that the journal has grown, so that a running compaction also copies the new frames.
     func recordGrowth(_ journal: JournalID, upTo end: UInt64) {
-        if let known = compactions[journal]?.end { compactions[journal]?.end = max(known, end) }
+        if let known = compactions[journal]?.sourceEndOffset { compactions[journal]?.sourceEndOffset = max(known, end) }
     }
 }

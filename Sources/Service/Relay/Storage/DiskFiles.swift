@@ -41,34 +41,34 @@ extension DiskThread {
             return requeueUntilSpaceIsFree(currentJobs)
         }
         reportCurrentJobsStored()
-        for journal in retired { remove(journal) }
+        for journal in retired { retireJournalFile(journal) }
     }
 
-    private func store(_ new: Ledger) throws(FileError) {
+    private func store(_ new: JournalLedger) throws(FileError) {
         guard new != ledger else { return }
-        try withReserve { () throws(FileError) in try directory.store(new) }
+        try withDiskReserve { () throws(FileError) in try directory.store(new) }
         ledger = new
     }
 
     // MARK: Retired journals
 
     /// Saves the journal's trace and then deletes its file, both on the background thread.
-    private func remove(_ journal: JournalID) {
+    private func retireJournalFile(_ journal: JournalID) {
         openJournals[journal] = nil
         compactions[journal]?.isObsolete = true
         guard let file = files[journal] else { return }
         pendingDeletions[journal] = false
         let saveTraces = helpers.saveTraces
-        helpers.background.enqueue { saveTraces(journal, file) }
+        helpers.backgroundThread.enqueue { saveTraces(journal, file) }
         removeFile(of: journal)
     }
 
     /// Deletes the file in the background, and reports the result as a job.
     func removeFile(of journal: JournalID) {
         let path = directory.journalPath(journal)
-        helpers.background.enqueue { [self] in
+        helpers.backgroundThread.enqueue { [self] in
             let isGone = unlink(path) == 0 || errno == ENOENT
-            enqueue(isGone ? .removed(journal) : .removalFailed(journal))
+            enqueue(isGone ? .journalFileRemoved(journal) : .removalFailed(journal))
         }
     }
 
@@ -86,7 +86,7 @@ extension DiskThread {
             let path = directory.journalPath(journal)
             do throws(FileError) {
                 files.set(journal, try OpenJournal(journal, try OpenFile(path, .read)))
-                remove(journal)
+                retireJournalFile(journal)
             } catch {
                 guard error.code != ENOENT else { continue }
                 pendingDeletions[journal] = false
@@ -115,10 +115,10 @@ extension DiskThread {
             }
             do throws(FileError) {
                 try perform(job)
-                reportIfSlow()
+                reportProgressIfDue()
             } catch {
                 guard error.isDiskFull else { throw error }
-                markFull()
+                reportDiskFull()
                 guard let journal = job.journal else {
                     jobsAwaitingSpace.append(job)
                     continue
@@ -135,11 +135,11 @@ extension DiskThread {
         case .request(let request): try perform(request)
         case .whenWritten(_, let go): go()
         case .storeKnownPeers(let acquainted):
-            try withReserve { () throws(FileError) in try directory.store(acquainted) }
-        case .removed(let journal): try finishRemoval(journal)
+            try withDiskReserve { () throws(FileError) in try directory.store(acquainted) }
+        case .journalFileRemoved(let journal): try finishRemoval(journal)
         case .removalFailed(let journal): failedDeletions.insert(journal)
         case .compacted(let journal, let result): try finishCompaction(of: journal, result)
-        case .spareFileFinished(let isReady): spare = isReady ? .ready : .none
+        case .spareFileFinished(let isReady): spareFileState = isReady ? .ready : .none
         }
     }
 
@@ -154,17 +154,17 @@ extension DiskThread {
         case .compact(let journal, let checkpoint, let end): compact(journal, checkpoint: checkpoint, end: end)
         case .read(let request): read(request)
         case .scan(let journal, let scan, let end): self.scan(journal, scan, upTo: end)
-        case .setAside(let journal): try setAside(journal)
-        case .rescue(let journal): try setAsideForRescue(journal)
+        case .setAsideAsDamaged(let journal): try setAsideAsDamaged(journal)
+        case .setAsideForRequeue(let journal): try setAsideForRescue(journal)
         case .storeProgress(let progress):
-            try withReserve { () throws(FileError) in try directory.store(progress) }
+            try withDiskReserve { () throws(FileError) in try directory.store(progress) }
             queueEvent(.cluster(.progressStored))
         case .storeRecords(let records, let offset, let version):
-            try withReserve { () throws(FileError) in try directory.storeRecords(records, at: offset) }
+            try withDiskReserve { () throws(FileError) in try directory.storeRecords(records, at: offset) }
             queueEvent(.recordsStored(version: version))
-        case .markDisk(let version):
-            try withReserve { () throws(FileError) in try directory.mark(version: version) }
-            queueEvent(.diskMarked(version: version))
+        case .storeDiskVersion(let version):
+            try withDiskReserve { () throws(FileError) in try directory.storeClusterVersion(version: version) }
+            queueEvent(.diskVersionStored(version: version))
         case .storePromise, .write, .writeTombstone, .forgetTombstone, .markDamaged, .clearDamagedMark: break
         }
     }
@@ -175,7 +175,7 @@ extension DiskThread {
         adopt(journal, try file.truncated(journal, to: end, in: directory), length: end)
     }
 
-    private func setAside(_ journal: JournalID) throws(FileError) {
+    private func setAsideAsDamaged(_ journal: JournalID) throws(FileError) {
         let path = directory.journalPath(journal)
         guard rename(path, path + ".damaged") == 0 || errno == ENOENT else { throw FileError("rename", path) }
         try synchronizeDirectory(directory.journalsPath)
@@ -196,7 +196,7 @@ extension DiskThread {
         openJournals[journal] = nil
         files.set(journal, nil)
         createdJournals.remove(journal)
-        try withReserve { () throws(FileError) in try directory.store(made: createdJournals) }
+        try withDiskReserve { () throws(FileError) in try directory.store(made: createdJournals) }
     }
 
     // MARK: Reading
@@ -205,7 +205,7 @@ extension DiskThread {
     private func read(_ request: ReadRequest) {
         let file = files[request.journal]
         let report = helpers.report
-        helpers.reader.enqueue {
+        helpers.readerThread.enqueue {
             do throws(FileError) {
                 let frames = try request.frames { (offset, count) throws(FileError) in
                     try file?.read(at: offset, count: count) ?? []
@@ -222,8 +222,8 @@ extension DiskThread {
     private func scan(_ journal: JournalID, _ scan: UInt64, upTo end: UInt64) {
         let file = files[journal]
         let report = helpers.report
-        helpers.reader.enqueue {
-            var reading = BatchedJournalScan(journal: journal, scan: scan, report: report)
+        helpers.readerThread.enqueue {
+            var reading = BatchedJournalScan(journal: journal, scanID: scan, report: report)
             reading.run(file, upTo: end)
         }
     }
@@ -234,13 +234,13 @@ private struct BatchedJournalScan {
     private static let framesPerBatch = 1024
 
     let journal: JournalID
-    let scan: UInt64
+    let scanID: UInt64
     let report: @Sendable ([NodeEvent]) -> Void
     private var frames: [ScannedFrame] = []
 
-    init(journal: JournalID, scan: UInt64, report: @escaping @Sendable ([NodeEvent]) -> Void) {
+    init(journal: JournalID, scanID: UInt64, report: @escaping @Sendable ([NodeEvent]) -> Void) {
         self.journal = journal
-        self.scan = scan
+        self.scanID = scanID
         self.report = report
     }
 
@@ -260,7 +260,7 @@ private struct BatchedJournalScan {
     }
 
     private mutating func reportBatch(isLast: Bool) {
-        report([.scanned(journal, scan: scan, frames, isLast: isLast)])
+        report([.scanned(journal, scan: scanID, frames, isLast: isLast)])
         frames = []
     }
 }

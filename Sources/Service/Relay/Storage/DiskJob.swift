@@ -12,7 +12,7 @@ extension DiskThread {
 
         // Results from the background thread.
         /// A retired journal's trace is saved, and its file is deleted.
-        case removed(JournalID)
+        case journalFileRemoved(JournalID)
         case removalFailed(JournalID)
         /// The spare file was created, or could not be.
         case spareFileFinished(isReady: Bool)
@@ -29,11 +29,11 @@ extension DiskThread.Job {
         switch self {
         case .request(let request): request.journal
         case .whenWritten(let journal, _): journal
-        case .storeKnownPeers, .removed, .removalFailed, .spareFileFinished, .compacted: nil
+        case .storeKnownPeers, .journalFileRemoved, .removalFailed, .spareFileFinished, .compacted: nil
         }
     }
 
-    var mark: DiskMark? {
+    var mark: DiskWriteSequence? {
         if case .request(let request) = self { request.mark } else { nil }
     }
 

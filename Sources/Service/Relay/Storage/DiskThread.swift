@@ -14,14 +14,14 @@ internal import Synchronization
 ///
 /// On a full disk no job is dropped: it is retried at once using the reserve, and then every second. Any other error
 /// ends the process, because the state of the disk is unknown after a failed sync.
-// Sendable: after `start`, only the thread itself touches mutable state, except for the mailbox and `syncTimes`.
+// Sendable: after `start`, only the thread itself touches mutable state, except for the mailbox and `syncDurations`.
 final class DiskThread: @unchecked Sendable {
     /// The threads to which the disk thread delegates work, and its callbacks.
     struct Helpers: Sendable {
         /// Serves reads, so that copying a journal never delays a sync.
-        var reader: WorkThread
+        var readerThread: WorkThread
         /// Saves traces, compacts journals, deletes files and creates the spare file.
-        var background: WorkThread
+        var backgroundThread: WorkThread
         /// Saves the traces of a retired journal's messages. Called on the background thread.
         var saveTraces: @Sendable (JournalID, OpenJournal) -> Void = { _, _ in }
         /// Selects what the history keeps of a journal that is compacted. Called on the background thread.
@@ -36,7 +36,7 @@ final class DiskThread: @unchecked Sendable {
 
     let files: JournalFiles
     let helpers: Helpers
-    let syncTimes = Mutex(Histogram())
+    let syncDurations = Mutex(Histogram())
     let directory: DataDirectory
     /// How many bytes of a journal's file are zero-filled at a time.
     let zeroFillChunkSize: UInt64
@@ -45,7 +45,7 @@ final class DiskThread: @unchecked Sendable {
 
     var openJournals: [JournalID: JournalFile] = [:]
     var compactions: [JournalID: RunningCompaction] = [:]
-    var ledger: Ledger
+    var ledger: JournalLedger
     /// Retired journals whose files still exist. The value is true if the tombstone is to be dropped after deletion.
     var pendingDeletions: [JournalID: Bool] = [:]
     /// Retired journals whose files could not be deleted. Deletion is retried at each check of free space.
@@ -53,7 +53,7 @@ final class DiskThread: @unchecked Sendable {
     /// Journals whose files were created here and not deleted since.
     var createdJournals: Set<JournalID>
     var reserve: DiskReserve
-    var spare = SpareFileState.none
+    var spareFileState = SpareFileState.none
     var buffer: [UInt8] = []
     var queue: [Job] = []
     /// The jobs being executed, all of one kind.
@@ -62,13 +62,14 @@ final class DiskThread: @unchecked Sendable {
     var journalsAwaitingSpace: Set<JournalID> = []
     /// Jobs without a journal that wait for disk space.
     var jobsAwaitingSpace: [Job] = []
-    private var events: [NodeEvent] = []
-    private var isFull = false
-    /// When the current batch began, or `reportIfSlow` last reported.
+    private var unreportedEvents: [NodeEvent] = []
+    private var hasReportedDiskFull = false
+    /// When the current batch began, or `reportProgressIfDue` last reported.
     private var lastReportedAt = Clock.instant()
 
     init(
-        directory: DataDirectory, ledger: Ledger = Ledger(), made: Set<JournalID> = [], files: JournalFiles,
+        directory: DataDirectory, ledger: JournalLedger = JournalLedger(), made: Set<JournalID> = [],
+        files: JournalFiles,
         zeroFillChunkSize: UInt64 = JournalFile.zeroFillChunkSize, helpers: Helpers
     ) {
         self.directory = directory
@@ -82,7 +83,7 @@ final class DiskThread: @unchecked Sendable {
 
     /// Registers the journal's file, replacing any earlier one. Other threads may call it only before `start`.
     func adopt(_ journal: JournalID, _ file: OpenJournal, length: UInt64) {
-        openJournals[journal] = JournalFile(file, length: length)
+        openJournals[journal] = JournalFile(file, allocatedLength: length)
         files.set(journal, file)
     }
 
@@ -126,15 +127,15 @@ final class DiskThread: @unchecked Sendable {
         failedDeletions = []
         guard let space = reportFreeSpace() else { return }
         reserve.refill(free: space.free.bytes)
-        makeSpare(free: space.free.bytes)
-        // Lets `markFull` report a full disk again.
-        isFull = false
+        createSpareFile(free: space.free.bytes)
+        // Lets `reportDiskFull` report a full disk again.
+        hasReportedDiskFull = false
     }
 
     @discardableResult
     func reportFreeSpace() -> DiskSpace? {
         guard let space = DiskSpace(at: directory.path) else { return nil }
-        events.append(.diskSpace(free: space.free, total: space.total))
+        unreportedEvents.append(.diskSpace(free: space.free, total: space.total))
         return space
     }
 
@@ -143,24 +144,24 @@ final class DiskThread: @unchecked Sendable {
     /// Reports to the node that all jobs of the current step are durable.
     func reportCurrentJobsStored() {
         if currentJobs.count == 1, let journal = currentJobs[0].journal, let mark = currentJobs[0].mark {
-            return events.append(.cluster(.stored(journal, through: mark)))
+            return unreportedEvents.append(.cluster(.stored(journal, through: mark)))
         }
-        var marks: [JournalID: DiskMark] = [:]
+        var marks: [JournalID: DiskWriteSequence] = [:]
         for job in currentJobs {
             if let journal = job.journal, let mark = job.mark { marks[journal] = max(mark, marks[journal] ?? mark) }
         }
-        for (journal, mark) in marks { events.append(.cluster(.stored(journal, through: mark))) }
+        for (journal, mark) in marks { unreportedEvents.append(.cluster(.stored(journal, through: mark))) }
     }
 
-    func queueEvent(_ event: NodeEvent) { events.append(event) }
+    func queueEvent(_ event: NodeEvent) { unreportedEvents.append(event) }
 
-    func markFull() {
-        if !isFull { events.append(.diskFull) }
-        isFull = true
+    func reportDiskFull() {
+        if !hasReportedDiskFull { unreportedEvents.append(.diskFull) }
+        hasReportedDiskFull = true
     }
 
     /// Reports progress during a long batch, so that a slow disk is not mistaken for a stalled one. Call it after each sync.
-    func reportIfSlow() {
+    func reportProgressIfDue() {
         let now = Clock.instant()
         guard now - lastReportedAt > .milliseconds(500) else { return }
         lastReportedAt = now
@@ -169,9 +170,9 @@ final class DiskThread: @unchecked Sendable {
     }
 
     private func reportEvents() {
-        guard !events.isEmpty else { return }
-        helpers.report(events)
-        events.removeAll(keepingCapacity: true)
+        guard !unreportedEvents.isEmpty else { return }
+        helpers.report(unreportedEvents)
+        unreportedEvents.removeAll(keepingCapacity: true)
     }
 
     // MARK: Steps
@@ -185,13 +186,13 @@ final class DiskThread: @unchecked Sendable {
             do throws(FileError) {
                 switch kind {
                 case .ledger: try updateLedger()
-                case .write: try write()
+                case .write: try writeCurrentJobs()
                 case .unbatched: try performUnbatchedJobs()
                 }
             } catch {
                 return helpers.onDiskFailure(error)
             }
-            reportIfSlow()
+            reportProgressIfDue()
             reportEvents()
         }
     }
@@ -222,7 +223,7 @@ final class DiskThread: @unchecked Sendable {
     /// Returns jobs that hit a full disk to the front of the queue, and blocks their journals.
     func requeueUntilSpaceIsFree(_ jobs: [Job]) {
         guard !jobs.isEmpty else { return }
-        markFull()
+        reportDiskFull()
         for job in jobs { if let journal = job.journal { journalsAwaitingSpace.insert(journal) } }
         queue.insert(contentsOf: jobs, at: 0)
     }
@@ -244,12 +245,12 @@ final class DiskThread: @unchecked Sendable {
     }
 
     /// Runs `write`. If the disk is full, deletes the spare file and releases the reserve piece by piece to retry.
-    func withReserve<Result>(_ write: () throws(FileError) -> Result) throws(FileError) -> Result {
+    func withDiskReserve<Result>(_ write: () throws(FileError) -> Result) throws(FileError) -> Result {
         do throws(FileError) {
             return try write()
         } catch {
             guard error.isDiskFull else { throw error }
-            _ = dropSpare()
+            _ = deleteSpareFile()
             return try reserve.spend(on: write)
         }
     }

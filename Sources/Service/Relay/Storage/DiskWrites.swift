@@ -21,7 +21,7 @@ extension DiskThread {
     }
 
     /// Writes and syncs all frames of the current step.
-    func write() throws(FileError) {
+    func writeCurrentJobs() throws(FileError) {
         try createFiles()
         let began = Clock.instant()
         var runs = self.contiguousWrites()
@@ -37,7 +37,7 @@ extension DiskThread {
         guard !runs.isEmpty else { return }
         // A file that grew needs a full sync, so that later writes find their blocks allocated.
         do throws(FileError) {
-            try withReserve { () throws(FileError) in
+            try withDiskReserve { () throws(FileError) in
                 if isGrown || runs.count > DiskThread.batchedSyncThreshold
                     || runs.contains(where: { $0.end - $0.start > UInt64(DiskThread.bufferSize) })
                 {
@@ -53,14 +53,14 @@ extension DiskThread {
         }
         if !compactions.isEmpty { for run in runs { recordGrowth(run.journal, upTo: run.end) } }
         let took = Clock.instant() - began
-        syncTimes.withLock { $0.record(took) }
+        syncDurations.withLock { $0.record(took) }
         reportCurrentJobsStored()
     }
 
     /// Writes and syncs a short run with one system call.
     private func writeSynced(_ run: ContiguousWrite) throws(FileError) {
         let file = try file(of: run)
-        defer { reportIfSlow() }
+        defer { reportProgressIfDue() }
         try file.writeSynced(bytes(of: run.jobIndices[...]), at: run.start)
     }
 
@@ -77,11 +77,11 @@ extension DiskThread {
     /// Extends the run's file. If there is space for the write but not for a whole chunk, already reports the disk as full.
     private func grow(_ run: ContiguousWrite) throws(FileError) {
         do throws(FileError) {
-            let room = try withReserve { () throws(FileError) in
+            let room = try withDiskReserve { () throws(FileError) in
                 try openJournals[run.journal]?.grow(
                     upTo: run.end, chunk: zeroFillChunkSize, forWriteOf: run.end - run.start)
             }
-            if room == .enough { checkSpace() } else { markFull() }
+            if room == .enough { checkSpace() } else { reportDiskFull() }
         } catch {
             guard error.isDiskFull else { throw error }
             journalsAwaitingSpace.insert(run.journal)
@@ -112,7 +112,7 @@ extension DiskThread {
         var synced: Set<JournalID> = []
         for run in runs where synced.insert(run.journal).inserted {
             try openJournals[run.journal]?.synchronize()
-            reportIfSlow()
+            reportProgressIfDue()
         }
     }
 
@@ -165,7 +165,7 @@ extension DiskThread {
             throw FileError("write", directory.journalPath(journal), code: ENOENT)
         }
         let (extents, end) = extents(of: bytes, in: journal, at: offset)
-        try withReserve { () throws(FileError) in try openJournals[journal]?.write(extents, end: end) }
+        try withDiskReserve { () throws(FileError) in try openJournals[journal]?.write(extents, end: end) }
         recordGrowth(journal, upTo: end)
     }
 
@@ -181,7 +181,7 @@ extension DiskThread {
             else {
                 continue
             }
-            compacted = compacted ?? journalsAwaitingGaps
+            compacted = compacted ?? journalsWithQueuedGapWrites
             do throws(FileError) {
                 try create(journal, isSmall: compacted?.contains(journal) == true)
                 new.insert(journal)
@@ -192,14 +192,14 @@ extension DiskThread {
         }
         if new != createdJournals {
             try synchronizeDirectory(directory.journalsPath)
-            try withReserve { () throws(FileError) in try directory.store(made: new) }
+            try withDiskReserve { () throws(FileError) in try directory.store(made: new) }
             createdJournals = new
-            reportIfSlow()
+            reportProgressIfDue()
         }
         if !journalsAwaitingSpace.isEmpty { postponeBlockedJobs() }
     }
 
-    private var journalsAwaitingGaps: Set<JournalID> {
+    private var journalsWithQueuedGapWrites: Set<JournalID> {
         Set(queue.compactMap { if case .request(.writeWithGaps(let journal, _, _, _)) = $0 { journal } else { nil } })
     }
 
@@ -207,18 +207,19 @@ extension DiskThread {
     private func create(_ journal: JournalID, isSmall: Bool) throws(FileError) {
         let path = directory.journalPath(journal)
         var made: JournalFile
-        if case .ready = spare, !isSmall {
+        if case .ready = spareFileState, !isSmall {
             // Unlike `rename`, `link` never replaces an existing file.
             guard link(directory.sparePath, path) == 0 else { throw FileError("link", path) }
             guard unlink(directory.sparePath) == 0 else { throw FileError("remove", directory.sparePath) }
             // Open it under its new name, so that errors name the journal.
             made = JournalFile(
-                OpenJournal(try OpenFile.openWaitingForDescriptor(path, .readWrite)), length: zeroFillChunkSize)
-            spare = .none
+                OpenJournal(try OpenFile.openWaitingForDescriptor(path, .readWrite)), allocatedLength: zeroFillChunkSize
+            )
+            spareFileState = .none
         } else {
-            made = JournalFile(OpenJournal(try OpenFile.openWaitingForDescriptor(path, .createNew)), length: 0)
+            made = JournalFile(OpenJournal(try OpenFile.openWaitingForDescriptor(path, .createNew)), allocatedLength: 0)
             do throws(FileError) {
-                try withReserve { () throws(FileError) in
+                try withDiskReserve { () throws(FileError) in
                     _ = try made.grow(upTo: 1, chunk: isSmall ? 0 : zeroFillChunkSize)
                 }
             } catch {
@@ -228,7 +229,7 @@ extension DiskThread {
         }
         openJournals[journal] = made
         files.set(journal, made.file)
-        if let space = reportFreeSpace() { makeSpare(free: space.free.bytes) }
+        if let space = reportFreeSpace() { createSpareFile(free: space.free.bytes) }
     }
 }
 
@@ -241,16 +242,16 @@ enum SpareFileState {
 
 extension DiskThread {
     /// Creates the spare file in the background, if there is none and there is plenty of free space.
-    func makeSpare(free: UInt64) {
-        guard case .none = spare, free > DiskReserve.maximumSize + 8 * zeroFillChunkSize else { return }
-        spare = .creating
+    func createSpareFile(free: UInt64) {
+        guard case .none = spareFileState, free > DiskReserve.maximumSize + 8 * zeroFillChunkSize else { return }
+        spareFileState = .creating
         let path = directory.sparePath
         let chunk = zeroFillChunkSize
-        helpers.background.enqueue { [self] in
+        helpers.backgroundThread.enqueue { [self] in
             do throws(FileError) {
                 let spare = try OpenFile(path, .create)
                 try spare.truncate(to: 0)
-                var file = JournalFile(OpenJournal(spare), length: 0)
+                var file = JournalFile(OpenJournal(spare), allocatedLength: 0)
                 _ = try file.grow(upTo: chunk, chunk: chunk)
                 try file.synchronize()
                 enqueue(.spareFileFinished(isReady: true))
@@ -263,9 +264,9 @@ extension DiskThread {
     }
 
     /// Deletes the spare file to free its space. Returns false if none was deleted.
-    func dropSpare() -> Bool {
-        guard case .ready = spare else { return false }
-        spare = .none
+    func deleteSpareFile() -> Bool {
+        guard case .ready = spareFileState else { return false }
+        spareFileState = .none
         return unlink(directory.sparePath) == 0
     }
 }

@@ -13,14 +13,14 @@ struct JournalFile {
 
     let file: OpenJournal
     /// The offset up to which the file is zero-filled or written.
-    private(set) var length: UInt64
+    private(set) var allocatedLength: UInt64
     /// The offset where compacted data ends; 0 if there is none.
     private var compactedEnd: UInt64
 
-    init(_ file: OpenJournal, length: UInt64) {
+    init(_ file: OpenJournal, allocatedLength: UInt64) {
         self.file = file
-        self.length = length
-        compactedEnd = file.layout.tail
+        self.allocatedLength = allocatedLength
+        compactedEnd = file.layout.compactedEndOffset
     }
 
     func write(_ bytes: ArraySlice<UInt8>, at offset: UInt64) throws(FileError) {
@@ -35,9 +35,9 @@ struct JournalFile {
 
     /// Writes and syncs frames with gaps between them. The gaps are holes in the file until the next compaction.
     mutating func write(_ extents: [(offset: UInt64, bytes: ArraySlice<UInt8>)], end: UInt64) throws(FileError) {
-        if end > length {
+        if end > allocatedLength {
             try file.file.truncate(to: file.layout.position(of: end))
-            length = end
+            allocatedLength = end
         }
         compactedEnd = end
         for extent in extents { try write(extent.bytes, at: extent.offset) }
@@ -46,7 +46,7 @@ struct JournalFile {
 
     enum SpaceAvailability: Hashable { case enough, scarce }
 
-    func needsGrowth(upTo end: UInt64) -> Bool { end > length }
+    func needsGrowth(upTo end: UInt64) -> Bool { end > allocatedLength }
 
     /// Extends the file to at least `end`: by a whole chunk, or only as needed (`.scarce`) if the disk is nearly full.
     /// It does not sync, because zeros that are lost in a crash still read as zeros.
@@ -55,14 +55,14 @@ struct JournalFile {
     mutating func grow(upTo end: UInt64, chunk: UInt64, forWriteOf size: UInt64 = 0) throws(FileError)
         -> SpaceAvailability
     {
-        guard end > length else { return .enough }
+        guard end > allocatedLength else { return .enough }
         // Grow a compacted journal in smaller steps: there may be thousands, and most get few further frames.
-        let chunk = compactedEnd == 0 ? chunk : min(chunk, length - compactedEnd)
-        let wanted = max(length + chunk, JournalFile.roundedUpToBlock(end))
+        let chunk = compactedEnd == 0 ? chunk : min(chunk, allocatedLength - compactedEnd)
+        let wanted = max(allocatedLength + chunk, JournalFile.roundedUpToBlock(end))
         if size >= JournalFile.largeWriteThreshold,
-            file.file.allocate(wanted - length, at: file.layout.position(of: length))
+            file.file.allocate(wanted - allocatedLength, at: file.layout.position(of: allocatedLength))
         {
-            length = wanted
+            allocatedLength = wanted
             return .enough
         }
         do throws(FileError) {
@@ -79,7 +79,7 @@ struct JournalFile {
 
     /// Zero-fills the file up to `end`. Zeros mark the end of the log, so stale data is never read as a frame.
     private mutating func zeroFill(upTo end: UInt64) throws(FileError) {
-        let from = length
+        let from = allocatedLength
         do throws(FileError) {
             var position = from
             while position < end {
@@ -87,7 +87,7 @@ struct JournalFile {
                 try write(zeros[..<count], at: position)
                 position += UInt64(count)
             }
-            length = end
+            allocatedLength = end
         } catch {
             // Free the space that the incomplete chunk has taken.
             if error.isDiskFull { try file.file.truncate(to: file.layout.position(of: from)) }

@@ -14,7 +14,7 @@ struct JournalRecovery {
     let warn: (String) -> Void
 
     struct RecoveredState {
-        var ledger: Ledger
+        var ledger: JournalLedger
         /// Journals whose files were created here and not deleted since.
         var createdJournals: Set<JournalID> = []
         var knownPeers: [KnownPeer] = []
@@ -28,14 +28,15 @@ struct JournalRecovery {
         if let acquainted = try directory.loadKnownPeers() {
             found.knownPeers = acquainted
         } else {
-            warn("the file \(DataDirectory.knownPeersName) is damaged; this node will rediscover its peers")
+            warn("the file \(DataDirectory.knownPeersFileName) is damaged; this node will rediscover its peers")
         }
         node.recover(acquainted: found.knownPeers.map(\.replica))
         for (journal, disks) in found.ledger.tombstones {
             node.recover(tombstone: Tombstone(journal: journal, disks: disks, me: directory.replica))
         }
         // Delete the temporary files of interrupted compactions.
-        for name in try directoryEntries(directory.journalsPath) where name.hasSuffix(JournalRewrite.suffix) {
+        for name in try directoryEntries(directory.journalsPath)
+        where name.hasSuffix(JournalRewrite.temporaryFileSuffix) {
             unlink("\(directory.journalsPath)/\(name)")
         }
         // The process may have ended between renaming a compacted file and syncing the directory.
@@ -50,7 +51,7 @@ struct JournalRecovery {
 
     private func recoverProgress(into node: inout Node) throws {
         let stored = try DataDirectory.loadProgress(in: directory.path)
-        if stored == nil { warn("the file \(DataDirectory.progressName) is damaged, and is written again") }
+        if stored == nil { warn("the file \(DataDirectory.progressFileName) is damaged, and is written again") }
         node.recover(
             progress: stored ?? DiskProgress(), previousIncarnation: directory.previousIncarnation, at: Clock.now())
     }
@@ -59,9 +60,9 @@ struct JournalRecovery {
         do {
             try node.recover(records: try directory.loadRecords())
         } catch let error as RecordsError {
-            directory.setAside(DataDirectory.recordsName)
+            directory.setAside(DataDirectory.recordsFileName)
             warn(
-                "\(DataDirectory.recordsName): \(error); the file was set aside, and "
+                "\(DataDirectory.recordsFileName): \(error); the file was set aside, and "
                     + "this node will fetch the records from its peers")
         }
     }
@@ -92,7 +93,7 @@ struct JournalRecovery {
                 read: { offset, count in try file.readToleratingBadBlocks(at: offset, count: count) }, frame: frame)
         }
         var scan = try read { node.recover(frame: $0, of: journal) }
-        scan.require(end: file.layout.tail)
+        scan.checkForTruncation(end: file.layout.compactedEndOffset)
         if case .newerFormat? = scan.damage?.reason {
             throw DataDirectoryError(
                 "\(directory.journalPath(journal)) contains "
@@ -100,13 +101,13 @@ struct JournalRecovery {
                 isConfigurationError: true)
         }
         let repair = try node.finishRecovery(journal: journal, scan: scan) { _ = try read($0) }
-        if case .cut(let end, let isMarked) = repair {
+        if case .truncate(let end, let isMarked) = repair {
             if isMarked, found.ledger.damagedJournals.insert(journal).inserted {
                 // A full disk must not keep a node from draining.
                 var reserve = DiskReserve(path: directory.reservePath, total: 0)
                 try reserve.spend { () throws(FileError) in try directory.store(found.ledger) }
             }
-            if scan.hasFramesAfterDamage { try saveTruncated(journal, file, end..<scan.lastIntactFrameEnd) }
+            if scan.hasFramesAfterDamage { try backUpTruncatedRange(journal, file, end..<scan.lastIntactFrameEnd) }
             var reserve = DiskReserve(path: directory.reservePath, total: 0)
             file = try reserve.spend { () throws(FileError) in try file.truncated(journal, to: end, in: directory) }
             length = end
@@ -129,7 +130,7 @@ struct JournalRecovery {
 
     /// Saves the range that will be truncated in `ID.journal.damaged`, at its original offsets. The copy is only for
     /// the operator, so it is skipped on a full disk.
-    private func saveTruncated(_ journal: JournalID, _ file: OpenJournal, _ range: Range<UInt64>) throws {
+    private func backUpTruncatedRange(_ journal: JournalID, _ file: OpenJournal, _ range: Range<UInt64>) throws {
         let path = directory.journalPath(journal) + ".damaged"
         do throws(FileError) {
             let copy = try OpenFile(path, .create)

@@ -6,7 +6,7 @@ internal import Primitives
 /// Rewrites a journal's file in another layout. An atomic rename replaces the old file, so a crash leaves one complete file.
 struct JournalRewrite: Sendable {
     /// The suffix of the temporary file. Leftover files with this suffix are deleted at start-up.
-    static let suffix = ".new"
+    static let temporaryFileSuffix = ".new"
     private static let chunkSize: UInt64 = 1 << 20
 
     let source: OpenJournal
@@ -14,15 +14,15 @@ struct JournalRewrite: Sendable {
 
     /// Writes everything below the layout's tail. The caller has to `install` or `discard` the result.
     init(
-        _ journal: JournalID, from source: OpenJournal, at path: String, layout: JournalLayout, gaps: [Gap]
+        _ journal: JournalID, from source: OpenJournal, at path: String, layout: JournalLayout, gaps: [CompactionGap]
     ) throws(FileError) {
         self.source = source
         target = OpenJournal(
-            try OpenFile.openWaitingForDescriptor(path + JournalRewrite.suffix, .create), layout: layout)
+            try OpenFile.openWaitingForDescriptor(path + JournalRewrite.temporaryFileSuffix, .create), layout: layout)
         do throws(FileError) {
             try target.file.truncate(to: 0)
-            for position in layout.tablePositions {
-                try target.file.write(layout.table(of: journal, at: position)[...], at: position)
+            for position in layout.extentTablePositions {
+                try target.file.write(layout.encodedExtentTable(of: journal, at: position)[...], at: position)
             }
             for (index, extent) in layout.extents.enumerated() {
                 // Each extent ends with a gap frame, which overwrites the header of the first dropped frame.
@@ -70,10 +70,10 @@ struct JournalRewrite: Sendable {
 extension OpenJournal {
     /// Durably removes everything from this offset on, and returns the file to use afterwards.
     func truncated(_ journal: JournalID, to end: UInt64, in directory: DataDirectory) throws(FileError) -> OpenJournal {
-        guard end > 0, end < layout.tail else {
+        guard end > 0, end < layout.compactedEndOffset else {
             try file.truncate(to: end == 0 ? 0 : layout.position(of: end))
             try file.synchronize()
-            return end < layout.tail ? OpenJournal(file) : self
+            return end < layout.compactedEndOffset ? OpenJournal(file) : self
         }
         // Rewrite the file: its extent table lists extents beyond the new end, and cannot be changed in place safely.
         let rewrite = try JournalRewrite(

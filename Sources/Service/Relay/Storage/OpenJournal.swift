@@ -23,7 +23,7 @@ package final class OpenJournal: Sendable {
 
     /// The offset at which the file ends.
     package var size: UInt64 {
-        get throws(FileError) { layout.end(ofFile: try file.size) }
+        get throws(FileError) { layout.endOffset(ofFile: try file.size) }
     }
 
     /// Reads up to `count` bytes; fewer at the end of the file. Ranges that compaction has dropped read as zeros.
@@ -42,14 +42,14 @@ package final class OpenJournal: Sendable {
 
     /// Whether the file still has all of these bytes, which compaction might have dropped.
     func containsBytes(_ offset: UInt64, count: Int) -> Bool {
-        offset >= layout.tail
+        offset >= layout.compactedEndOffset
             || layout.storedExtents(offset..<offset + UInt64(count)).reduce(0) { $0 + $1.range.count } == count
     }
 
     private func readAcrossExtents(
         _ offset: UInt64, _ count: Int, _ read: (UInt64, Int) throws(FileError) -> [UInt8]
     ) throws(FileError) -> [UInt8] {
-        guard offset < layout.tail else { return try read(layout.position(of: offset), count) }
+        guard offset < layout.compactedEndOffset else { return try read(layout.position(of: offset), count) }
         var bytes: [UInt8] = []
         bytes.reserveCapacity(count)
         for extent in layout.storedExtents(offset..<offset + UInt64(count)) {

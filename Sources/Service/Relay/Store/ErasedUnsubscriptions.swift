@@ -33,7 +33,7 @@ extension Unsubscriptions {
 
     /// Replaces the entries of erased addresses by hashed ones. Every node does this for its own file.
     package func apply(_ erasures: Erasures) async throws(DatabaseError) {
-        var next: String? = erasures.mayCover(WallTime(milliseconds: 0)) ? "" : nil
+        var next: String? = erasures.mayAffectMailAcceptedAt(WallTime(milliseconds: 0)) ? "" : nil
         while let after = next {
             let page = try await store.read { file throws(DatabaseError) in
                 try file.entries(
@@ -43,7 +43,8 @@ extension Unsubscriptions {
             next = page.last?.key
             var (erased, hashed) = ([StoreEntry](), [StoreEntry]())
             for var entry in page {
-                guard let subject = Unsubscription(key: entry.key), erasures.covers(subject.address, at: entry.time)
+                guard let subject = Unsubscription(key: entry.key),
+                    erasures.appliesToAddress(subject.address, at: entry.writtenAt)
                 else { continue }
                 erased.append(entry)
                 entry.collection = ErasedUnsubscriptions.collection

@@ -11,18 +11,18 @@ final class ExpiringStores {
     private static let deletionsPerTransaction = 1000
 
     private unowned let host: NodeHost
-    private let audit: StoreLink
-    private let requests: StoreLink
+    private let auditLink: StoreLink
+    private let requestsLink: StoreLink
 
     init(_ host: NodeHost) {
         self.host = host
-        audit = StoreLink(.audit, host, failureEvent: "audit-failed")
-        requests = StoreLink(.requests, host, failureEvent: "requests-failed")
+        auditLink = StoreLink(.audit, host, failureEvent: "audit-failed")
+        requestsLink = StoreLink(.requests, host, failureEvent: "requests-failed")
     }
 
     func start() {
         let host = host
-        for link in [audit, requests] {
+        for link in [auditLink, requestsLink] {
             host.loop.spawnLocal {
                 var nextDeletion = Clock.instant()
                 repeat {
@@ -30,7 +30,7 @@ final class ExpiringStores {
                     guard Clock.instant() >= nextDeletion else { continue }
                     while await ExpiringStores.deleteExpired(from: link.store), !host.isStopped { await link.tick() }
                     nextDeletion = Clock.instant() + ExpiringStores.deletionInterval
-                } while await host.pause(StoreHost.tickInterval)
+                } while await host.sleepWhileRunning(StoreHost.tickInterval)
             }
         }
     }
@@ -38,7 +38,7 @@ final class ExpiringStores {
     /// Deletes a batch of expired entries on this node only. Returns whether more may remain.
     private static func deleteExpired(from store: Store) async -> Bool {
         guard let now = Clock.agreedWall(grace: WallTime.expiryGracePeriod) else { return false }
-        let collections = Array(store.status.counts.keys)
+        let collections = Array(store.status.entryCounts.keys)
         let result = await store.read { file throws(DatabaseError) in
             for name in collections
             where try file.discard(in: name, expiringBefore: now, limit: deletionsPerTransaction)
@@ -52,8 +52,9 @@ final class ExpiringStores {
         return (try? result.get()) == true
     }
 
-    func describe(in status: inout NodeStatus) {
-        audit.describe(in: &status, effect: "operator actions are not recorded in this node's audit log")
-        requests.describe(in: &status, effect: "this node may recognise repeated API requests for only 15 minutes")
+    func reportStatus(in status: inout NodeStatus) {
+        auditLink.reportStatus(in: &status, effect: "operator actions are not recorded in this node's audit log")
+        requestsLink.reportStatus(
+            in: &status, effect: "this node may recognise repeated API requests for only 15 minutes")
     }
 }

@@ -17,7 +17,7 @@ package struct OptOut: Hashable, Sendable {
 
         package static let expectedValuesMessage = "expected one of " + allCases.map(\.rawValue).joined(separator: ", ")
 
-        fileprivate var rank: Int { self == .neverSubscribed ? 0 : self == .complaint ? 2 : 1 }
+        fileprivate var mergePrecedence: Int { self == .neverSubscribed ? 0 : self == .complaint ? 2 : 1 }
     }
 
     package var origin: Origin
@@ -27,7 +27,7 @@ package struct OptOut: Hashable, Sendable {
 
     /// Chooses between this new opt-out and the stored one. The stored one wins unless the new one is harder to undo.
     package func merged(_ stored: OptOut?) -> OptOut {
-        guard let stored, stored.origin.rank >= origin.rank else { return self }
+        guard let stored, stored.origin.mergePrecedence >= origin.mergePrecedence else { return self }
         return stored
     }
 

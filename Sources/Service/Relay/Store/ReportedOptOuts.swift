@@ -10,7 +10,7 @@ package import Submission
 extension MatchedReport {
     /// Why the report unsubscribes the recipient from all lists of the sender; nil if it does not. Unlike a suppression, the
     /// unsubscribe never expires, and does not affect mail that belongs to no list.
-    var optOut: OptOut.Origin? {
+    var optOutOrigin: OptOut.Origin? {
         guard isRecipientVerified else { return nil }
         if record.kind == .unsubscribed || record.cause == .earlierUnsubscribe { return .recipient }
         return (record.kind == .complained || record.cause == .earlierComplaint) && isListMail ? .complaint : nil
@@ -36,9 +36,9 @@ extension NodeHost {
     func unsubscribe(after reports: [MatchedReport]) async -> String? {
         var subjects: [Unsubscription: OptOut] = [:]
         for report in reports {
-            guard let origin = report.optOut else { continue }
+            guard let origin = report.optOutOrigin else { continue }
             let subject = Unsubscription(
-                user: report.user, list: MailingList.wildcardName, address: report.subject.address)
+                user: report.user, list: MailingList.wildcardName, address: report.noteSubject.address)
             subjects[subject] = OptOut(origin, at: Clock.wall()).merged(subjects[subject])
         }
         guard !subjects.isEmpty else { return nil }

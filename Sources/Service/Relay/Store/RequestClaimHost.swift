@@ -62,7 +62,7 @@ final class RequestClaimHost: PeerLiveness {
                 host.loop.spawnLocal { _ = await host.peerRequests.ask(voter, message.encoded, timeout: timeout) }
             case .retry(let request, let delay):
                 host.loop.spawnLocal {
-                    guard await host.pause(delay) else { return self.perform([.finish(request, nil)]) }
+                    guard await host.sleepWhileRunning(delay) else { return self.perform([.finish(request, nil)]) }
                     self.perform(self.requestClaims.acquire(request, self, at: Clock.instant()))
                 }
             case .finish(let request, let claim): waiters.removeValue(forKey: request.id)?.resume(returning: claim)

@@ -25,9 +25,9 @@ final class StoreHost {
                 let hashes = entries.compactMap { SuppressionStore.filterHash(of: $0.key, in: $0.collection) }
                 let collections = Set(entries.lazy.map(\.collection))
                 loop.post { [weak host] _ in
-                    host?.feed(.suppressions(.keys(hashes)))
+                    host?.feed(.suppressions(.keysStored(hashes)))
                     if collections.contains(Unsubscriptions.collection) { host?.feed(.suppressions(.unsubscribed)) }
-                    if collections.contains(TrackingKeyStore.collection) { host?.store?.trackingKeys.load() }
+                    if collections.contains(TrackingKeyStore.collection) { host?.storeHost?.trackingKeys.load() }
                 }
             }.store
         suppressions = SuppressionStore(store, host)
@@ -43,16 +43,16 @@ final class StoreHost {
                 keys.loadOrCreateKeys(
                     needsKey: host.eventSettings.withLock { $0.isTrackingOn }, isStoreBehind: self.suppressions.isBehind
                 )
-            } while await host.pause(StoreHost.tickInterval)
+            } while await host.sleepWhileRunning(StoreHost.tickInterval)
         }
         suppressions.isBehind = !host.hasLiveMajority
         host.loop.spawnLocal {
-            while await host.pause(StoreHost.tickInterval) { await self.updateIsBehind() }
+            while await host.sleepWhileRunning(StoreHost.tickInterval) { await self.updateIsBehind() }
         }
     }
 
     /// Whether this node has every change from its live peers, and these peers form a majority together with this node.
-    var isCurrent: Bool {
+    var isCaughtUp: Bool {
         store.status.caughtUpPeers.isSuperset(of: host.livePeers.map(\.node)) && host.hasLiveMajority
     }
 
@@ -68,24 +68,24 @@ final class StoreHost {
     /// Updates `suppressions.isBehind`: true after start-up, a lost majority or a replication backlog, until the store catches up.
     private func updateIsBehind() async {
         let status = store.status
-        let hasBacklog = host.livePeers.contains { status.backlog[$0.node] != nil }
+        let hasBacklog = host.livePeers.contains { status.backlogByPeer[$0.node] != nil }
         if hasBacklog || !host.hasLiveMajority { return suppressions.isBehind = true }
         // Also require that every live peer's log was read once, because new, empty nodes can form a majority by themselves.
         guard suppressions.isBehind, await catchUp(),
             store.status.peersInInitialSync.isDisjoint(with: host.livePeers.map(\.node))
         else { return }
         // Post this to the loop, so that the keys of the fetched entries reach the node's Bloom filter first.
-        host.loop.post { [weak host] _ in host?.store?.suppressions.isBehind = false }
+        host.loop.post { [weak host] _ in host?.storeHost?.suppressions.isBehind = false }
     }
 
-    func describe(in status: inout NodeStatus) {
+    func reportStatus(in status: inout NodeStatus) {
         let stored = store.status
         // Suppressions in cluster records still count until their migration to the store is complete.
-        status.suppressions = max(status.suppressions, stored.counts[SuppressionStore.collection] ?? 0)
+        status.suppressions = max(status.suppressions, stored.entryCounts[SuppressionStore.collection] ?? 0)
         let live = Set(status.peers.filter { $0.isAlive || $0.isConnected }.map(\.replica.node))
             .intersection(host.peerNames)
         status.isStoreCurrent = live.isSubset(of: stored.caughtUpPeers) && stored.readFailure == nil
-        if let backlog = stored.backlog.filter({ live.contains($0.key) }).values.max() {
+        if let backlog = stored.backlogByPeer.filter({ live.contains($0.key) }).values.max() {
             status.problems.append(
                 Problem(
                     .storeBehind, severity: .warning,
@@ -109,13 +109,13 @@ final class StoreHost {
 extension NodeHost {
     /// - Parameter isNew: The store's cluster version became active after the process started, so the store has no file yet.
     func openStoreIfActive(isNew: Bool) {
-        if store == nil, withNode({ $0.mayWrite(StoreChannel.store.version) }) {
-            store = StoreHost(self)
-            store?.start(isNew: isNew)
+        if storeHost == nil, withNode({ $0.mayWrite(StoreChannel.store.minimumClusterVersion) }) {
+            storeHost = StoreHost(self)
+            storeHost?.start(isNew: isNew)
             eventHost = historyFollower.map { EventHost(self, erasures: $0.erasures) }
             eventHost?.start()
         }
-        if expiringStores == nil, withNode({ $0.mayWrite(StoreChannel.audit.version) }) {
+        if expiringStores == nil, withNode({ $0.mayWrite(StoreChannel.audit.minimumClusterVersion) }) {
             expiringStores = ExpiringStores(self)
             expiringStores?.start()
         }
@@ -136,7 +136,7 @@ extension NodeHost {
     var hasLiveMajority: Bool { 2 * (Set(livePeers.map(\.node)).count + 1) > clusterSize }
 
     /// Sleeps for `time`. Returns false if the node has stopped or the sleep was cancelled, so that the caller can end its loop.
-    func pause(_ time: Duration) async -> Bool {
+    func sleepWhileRunning(_ time: Duration) async -> Bool {
         do { try await loop.sleep(until: Clock.instant() + time) } catch { return false }
         return !isStopped
     }

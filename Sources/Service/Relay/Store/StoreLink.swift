@@ -12,7 +12,7 @@ enum StoreChannel: UInt8 {
     case store, events, audit, requests
 
     /// The first cluster version with this store. Older releases would mistake its messages for those of the main store.
-    var version: UInt32 { self == .store || self == .events ? 2 : 3 }
+    var minimumClusterVersion: UInt32 { self == .store || self == .events ? 2 : 3 }
 }
 
 /// Connects one store to the node's peers, log and status. Confined to the loop.
@@ -45,14 +45,14 @@ final class StoreLink {
     }
 
     /// Whether this process has read the log of each live peer to its end at least once.
-    var hasFetchedAll: Bool { fullyFetchedPeers.isSuperset(of: host.livePeers.map(\.node)) }
+    var hasFetchedAllPeerLogs: Bool { fullyFetchedPeers.isSuperset(of: host.livePeers.map(\.node)) }
 
     /// Adds the store's state to `status`. A busy store counts as current if it has caught up once and has no backlog.
     ///
     /// - Parameter effect: What a failure of the store means for the operator.
-    func describe(in status: inout NodeStatus, otherFailure: DatabaseError? = nil, effect: String) {
+    func reportStatus(in status: inout NodeStatus, otherFailure: DatabaseError? = nil, effect: String) {
         let stored = store.status
-        if !hasFetchedAll || host.livePeers.contains(where: { stored.backlog[$0.node] != nil }) {
+        if !hasFetchedAllPeerLogs || host.livePeers.contains(where: { stored.backlogByPeer[$0.node] != nil }) {
             status.isStoreCurrent = false
         }
         status.problems += stored.damagedFiles.map(Problem.storeDamaged)

@@ -11,31 +11,33 @@ internal import Store
 package final class SuppressionStore: @unchecked Sendable {
     static let collection = "suppressions"
     /// The collections that the node checks recipients against, each with the prefix of its record keys.
-    private static let prefixes = [collection: Suppression.prefix, Unsubscriptions.collection: Unsubscription.prefix]
+    private static let keyPrefixesByCollection = [
+        collection: Suppression.prefix, Unsubscriptions.collection: Unsubscription.prefix,
+    ]
     /// The maximum number of keys or records that one turn of the loop handles.
     private static let batchSize = 2000
     /// The maximum number of automatic changes that wait in memory while the store cannot be written.
-    private static let maximumPending = 10_000
+    private static let maximumPendingChanges = 10_000
     private static let retryInterval = Duration.seconds(2)
 
     private let store: Store
     private unowned let host: NodeHost
     private let loop: Loop
     private let replica: ReplicaID
-    private var pending: [SuppressionChange] = []
+    private var pendingChanges: [SuppressionChange] = []
     private var isWriting = false
     private var migrationFailure: DatabaseError?
-    private let peers: PeerLookups
+    private let peerLookup: PeerSuppressionLookup
     /// Whether the store may lack confirmed changes, so that lookups must ask other nodes too.
     var isBehind = false {
-        didSet { if isBehind != oldValue, !host.isStopped { host.feed(.suppressions(.behind(isBehind))) } }
+        didSet { if isBehind != oldValue, !host.isStopped { host.feed(.suppressions(.storeBehind(isBehind))) } }
     }
 
     init(_ store: Store, _ host: NodeHost) {
         self.store = store
         self.host = host
         loop = host.loop
-        peers = PeerLookups(host)
+        peerLookup = PeerSuppressionLookup(host)
         replica = host.withNode { $0.replica }
     }
 
@@ -46,7 +48,7 @@ package final class SuppressionStore: @unchecked Sendable {
         guard !isNew else { return host.feed(.suppressions(.keysLoaded)) }
         let host = host
         loop.spawnLocal {
-            for collection in SuppressionStore.prefixes.keys + [ErasedUnsubscriptions.collection] {
+            for collection in SuppressionStore.keyPrefixesByCollection.keys + [ErasedUnsubscriptions.collection] {
                 await self.loadKeys(in: collection, for: host)
             }
             host.feed(.suppressions(.keysLoaded))
@@ -56,7 +58,7 @@ package final class SuppressionStore: @unchecked Sendable {
     /// The hash of an entry for the node's Bloom filter; nil if its collection is not filtered.
     static func filterHash(of key: String, in collection: String) -> KeyFilter.Hash? {
         guard collection == ErasedUnsubscriptions.collection else {
-            return prefixes[collection].map { KeyFilter.Hash($0 + key) }
+            return keyPrefixesByCollection[collection].map { KeyFilter.Hash($0 + key) }
         }
         return Unsubscription(key: key).map { KeyFilter.Hash(Unsubscription.prefix + $0.listKey) }
     }
@@ -69,9 +71,9 @@ package final class SuppressionStore: @unchecked Sendable {
                 return (keys.compactMap { SuppressionStore.filterHash(of: $0, in: collection) }, keys.last)
             }
             if case .success(let (hashes, last)) = result {
-                host.feed(.suppressions(.keys(hashes)))
+                host.feed(.suppressions(.keysStored(hashes)))
                 next = last
-            } else if await !host.pause(SuppressionStore.retryInterval) {
+            } else if await !host.sleepWhileRunning(SuppressionStore.retryInterval) {
                 return
             }
         }
@@ -87,12 +89,12 @@ package final class SuppressionStore: @unchecked Sendable {
         guard !records.isEmpty else { return migrateRecords(after: StoreHost.tickInterval) }
         merge(records) { [self] in
             guard migrationFailure == nil else { return migrateRecords(after: SuppressionStore.retryInterval) }
-            loop.spawnLocal { await self.drop(records, in: host) }
+            loop.spawnLocal { await self.dropMigratedRecords(records, in: host) }
         }
     }
 
     /// Migrates the suppression records that have arrived since the last pass, so that subsequent store reads include them.
-    package func includeLateRecords() async {
+    package func migrateLateRecords() async {
         await loop.perform { [self] in
             let records = host.withNode { $0.suppressionRecords() }
             if !records.isEmpty { merge(records) {} }
@@ -111,15 +113,15 @@ package final class SuppressionStore: @unchecked Sendable {
     }
 
     private func migrateRecords(after delay: Duration) {
-        loop.timer(at: Clock.instant() + delay) { [weak self, weak host] in
+        loop.scheduleTimer(at: Clock.instant() + delay) { [weak self, weak host] in
             if host?.isStopped == false { self?.migrateRecords() }
         }
     }
 
-    private func drop(_ records: [ClusterRecord], in host: NodeHost) async {
+    private func dropMigratedRecords(_ records: [ClusterRecord], in host: NodeHost) async {
         for start in stride(from: 0, to: records.count, by: SuppressionStore.batchSize) {
-            host.feed(.suppressions(.moved(Array(records[start...].prefix(SuppressionStore.batchSize)))))
-            guard await host.pause(.zero) else { return }
+            host.feed(.suppressions(.recordsMigrated(Array(records[start...].prefix(SuppressionStore.batchSize)))))
+            guard await host.sleepWhileRunning(.zero) else { return }
         }
         host.log("suppressions-moved", .info, [.init("records", String(records.count))])
         migrateRecords(after: StoreHost.tickInterval)
@@ -128,11 +130,11 @@ package final class SuppressionStore: @unchecked Sendable {
     // MARK: For the node
 
     /// Returns no entries if the store is unreadable, so that mail still flows. The store logs the failure, and `status` shows it.
-    func lookUp(_ keys: [String]) async -> StoredSuppressions {
-        let remote = isBehind ? await peers.find(keys, while: { isBehind }) : []
+    func lookUp(_ keys: [String]) async -> SuppressionLookupResult {
+        let remote = isBehind ? await peerLookup.find(keys, while: { isBehind }) : []
         let all = remote + (await localEntries(keys) ?? [])
         // Sort oldest first, because the last entry for a key wins.
-        return StoredSuppressions(all.sorted { $1.supersedes($0) }.map(record))
+        return SuppressionLookupResult(all.sorted { $1.supersedes($0) }.map(clusterRecord))
     }
 
     /// Nil if the store cannot be read.
@@ -146,7 +148,7 @@ package final class SuppressionStore: @unchecked Sendable {
     }
 
     private func records(_ keys: [String], in file: StoreFile) throws(DatabaseError) -> [ClusterRecord] {
-        try entries(keys, in: file).map(record)
+        try entries(keys, in: file).map(clusterRecord)
     }
 
     private func entries(_ keys: [String], in file: StoreFile) throws(DatabaseError) -> [StoreEntry] {
@@ -161,20 +163,20 @@ package final class SuppressionStore: @unchecked Sendable {
         switch request {
         case .find(let ticket, let keys):
             let host = host
-            loop.spawnLocal { host.feed(.suppressions(.found(ticket, await self.lookUp(keys)))) }
+            loop.spawnLocal { host.feed(.suppressions(.lookupCompleted(ticket, await self.lookUp(keys)))) }
         case .change(let change):
-            guard pending.count < SuppressionStore.maximumPending else {
+            guard pendingChanges.count < SuppressionStore.maximumPendingChanges else {
                 let reason = "too many changes wait for the store; dropped that of \(change.keys.first ?? "")"
                 return host.log("store-failed", .error, [.init("reason", reason)])
             }
-            pending.append(change)
+            pendingChanges.append(change)
             if !isWriting { writePending() }
         }
     }
 
     /// Writes the pending changes in one transaction. Changes that arrive meanwhile go into the next transaction.
     private func writePending() {
-        let (changes, host) = (pending, host)
+        let (changes, host) = (pendingChanges, host)
         isWriting = !changes.isEmpty
         guard isWriting else { return }
         store.update { [self] file throws(DatabaseError) in
@@ -183,11 +185,13 @@ package final class SuppressionStore: @unchecked Sendable {
             loop.post { [self] _ in
                 guard !host.isStopped else { return }
                 guard case .success(let logEvents) = result else {
-                    loop.spawnLocal { if await host.pause(SuppressionStore.retryInterval) { self.writePending() } }
+                    loop.spawnLocal {
+                        if await host.sleepWhileRunning(SuppressionStore.retryInterval) { self.writePending() }
+                    }
                     return
                 }
                 for logEvent in logEvents { host.publish(logEvent) }
-                pending.removeFirst(changes.count)
+                pendingChanges.removeFirst(changes.count)
                 writePending()
             }
         }
@@ -208,16 +212,16 @@ package final class SuppressionStore: @unchecked Sendable {
             for write in writes {
                 let entry = StoreEntry(write.key, write.value, write.expiry)
                 entries.append(entry)
-                inForce[write.key] = Suppression(record(entry))
+                inForce[write.key] = Suppression(clusterRecord(entry))
             }
         }
         return (entries, logEvents)
     }
 
-    private func record(_ entry: StoreEntry) -> ClusterRecord {
+    private func clusterRecord(_ entry: StoreEntry) -> ClusterRecord {
         ClusterRecord(
-            key: (SuppressionStore.prefixes[entry.collection] ?? "") + entry.key, value: entry.value,
-            version: RecordVersion(wall: entry.time, node: replica), expiry: entry.expiry)
+            key: (SuppressionStore.keyPrefixesByCollection[entry.collection] ?? "") + entry.key, value: entry.value,
+            version: RecordVersion(wall: entry.writtenAt, node: replica), expiry: entry.expiry)
     }
 
     // MARK: For the admin API
@@ -235,7 +239,7 @@ package final class SuppressionStore: @unchecked Sendable {
                 let found = try file.scan(
                     SuppressionStore.collection, after: after, containing: part, limit: SuppressionStore.batchSize,
                     at: now)
-                return (found.entries.map(record), found.next)
+                return (found.entries.map(clusterRecord), found.next)
             })
     }
 
@@ -255,7 +259,7 @@ package final class SuppressionStore: @unchecked Sendable {
             switch step {
             case .failure(let error): return .failure(error)
             case .success(let found):
-                records += found.entries.map(record)
+                records += found.entries.map(clusterRecord)
                 next = found.next
             }
         }
@@ -294,6 +298,6 @@ extension StoreEntry {
     ) {
         self.init(
             collection: SuppressionStore.collection, key: StoreEntry.key(recordKey), value: value, expiry: expiry,
-            time: time)
+            writtenAt: time)
     }
 }

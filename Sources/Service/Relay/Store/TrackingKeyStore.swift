@@ -11,7 +11,7 @@ package final class TrackingKeyStore: Sendable {
     private struct State {
         var keys: TrackingKeys?
         var isCreating = false
-        var isComplete = false
+        var hasAllKeys = false
         /// The disk had no key at the start, and has not caught up since.
         var isFetching = false
     }
@@ -26,19 +26,19 @@ package final class TrackingKeyStore: Sendable {
     /// Nil until the keys are loaded.
     package var keys: TrackingKeys? { state.withLock { $0.keys } }
     /// Whether `keys` has all the cluster's keys, so that a link which matches none is invalid.
-    package var isComplete: Bool { state.withLock { $0.isComplete } }
+    package var hasAllKeys: Bool { state.withLock { $0.hasAllKeys } }
     /// Whether a new disk is still fetching the keys.
     package var isFetching: Bool { state.withLock { $0.isFetching } }
 
     /// Loads the keys or creates the first one, retrying after failures. Several nodes may each create one, which is harmless.
     func loadOrCreateKeys(needsKey: Bool, isStoreBehind: Bool) {
-        if isStoreBehind { state.withLock { $0.isComplete = false } }
+        if isStoreBehind { state.withLock { $0.hasAllKeys = false } }
         guard let keys else { return load(isComplete: !isStoreBehind) }
-        if !isStoreBehind, !isComplete { load(isComplete: true) }
+        if !isStoreBehind, !hasAllKeys { load(isComplete: true) }
         guard needsKey, keys.isEmpty, !state.withLock({ exchange(&$0.isCreating, with: true) }) else { return }
         Task(executorPreference: TaskPool.shared) { [self] in
             // The store logs a failure, and `status` shows it.
-            _ = await add()
+            _ = await addNewKey()
             state.withLock { $0.isCreating = false }
         }
     }
@@ -51,14 +51,14 @@ package final class TrackingKeyStore: Sendable {
                 state.withLock { state in
                     if state.keys == nil { state.isFetching = entries.isEmpty }
                     state.keys = TrackingKeys(entries.map(\.value))
-                    if isComplete { (state.isComplete, state.isFetching) = (true, false) }
+                    if isComplete { (state.hasAllKeys, state.isFetching) = (true, false) }
                 }
             }
         }
     }
 
     /// Adds a new key, which all later links use.
-    package func add() async -> Result<RecordOutcome, DatabaseError> {
+    package func addNewKey() async -> Result<RecordOutcome, DatabaseError> {
         let key = randomBytes(TrackingKeys.keySize)
         let name = Clock.wall().rfc3339 + " " + hexadecimal(Array(key.prefix(4)))
         let entry = StoreEntry(collection: TrackingKeyStore.collection, key: name, value: key)

@@ -12,11 +12,11 @@ package struct Unsubscriptions: Sendable {
 
     let store: Store
     /// Whether entries include the opt-out's origin. False before cluster version 3, because older nodes expect only a time.
-    private let writesOrigins: Bool
+    private let storesOptOutOrigins: Bool
 
     /// Use this initializer only for reading. To write, use `NodeHost.unsubscriptions`, which knows the cluster version.
-    package init(store: Store, writesOrigins: Bool = false) {
-        (self.store, self.writesOrigins) = (store, writesOrigins)
+    package init(store: Store, storesOptOutOrigins: Bool = false) {
+        (self.store, self.storesOptOutOrigins) = (store, storesOptOutOrigins)
     }
 
     /// Returns those of the given unsubscriptions that are in force.
@@ -24,7 +24,7 @@ package struct Unsubscriptions: Sendable {
         let entries = try await store.read { file throws(DatabaseError) in
             try Unsubscriptions.entries(of: all, in: file)
         }.get()
-        return Dictionary(entries.compactMap(Unsubscriptions.entry).map { ($0, $1) }) { $1 }
+        return Dictionary(entries.compactMap(Unsubscriptions.decodeEntry).map { ($0, $1) }) { $1 }
     }
 
     /// The page of entries after the key `after`, ordered by user, list and address. It may be empty even if `next` is not nil.
@@ -34,7 +34,7 @@ package struct Unsubscriptions: Sendable {
         let found = try await store.read { file throws(DatabaseError) in
             try file.scan(Unsubscriptions.collection, after: after, containing: part, limit: limit, at: Clock.wall())
         }.get()
-        return (found.entries.compactMap(Unsubscriptions.entry), found.next)
+        return (found.entries.compactMap(Unsubscriptions.decodeEntry), found.next)
     }
 
     /// Returns the latest entry of each subject, if any. An erased address's hashed entry is returned under its plain key.
@@ -48,9 +48,10 @@ package struct Unsubscriptions: Sendable {
             for hashKey in hashKeys[list] ?? [] {
                 let key = ErasedUnsubscriptions.key(of: subject, hashKey: hashKey)
                 guard let erased = try file.entry(key, in: ErasedUnsubscriptions.collection),
-                    erased.time >= latest?.time ?? erased.time
+                    erased.writtenAt >= latest?.writtenAt ?? erased.writtenAt
                 else { continue }
-                latest = StoreEntry(collection: collection, key: subject.key, value: erased.value, time: erased.time)
+                latest = StoreEntry(
+                    collection: collection, key: subject.key, value: erased.value, writtenAt: erased.writtenAt)
             }
             if let latest { entries.append(latest) }
         }
@@ -61,7 +62,7 @@ package struct Unsubscriptions: Sendable {
     package func change(adding added: [Entry] = [], removing removed: [Unsubscription] = []) async throws(DatabaseError)
         -> RecordOutcome
     {
-        let isRevocable = { (entry: Entry) in writesOrigins && entry.optOut.origin == .neverSubscribed }
+        let isRevocable = { (entry: Entry) in storesOptOutOrigins && entry.optOut.origin == .neverSubscribed }
         try await writeBackdated(added.filter(isRevocable).map { ($0, $1) })
         let entries = added.filter { !isRevocable($0) }.map(storeEntry) + removed.map { storeEntry($0, nil) }
         return try await store.write(entries, within: RelayHandle.majorityWriteTimeout).get() ? .done : .unanswered
@@ -84,7 +85,7 @@ package struct Unsubscriptions: Sendable {
             changes.map(storeEntry).compactMap { entry in
                 var (entry, old) = (entry, previous[entry.key])
                 if let optOut = OptOut(stored: old?.value ?? []), optOut.origin != .neverSubscribed { return nil }
-                entry.time = (old?.time ?? .epoch) + .milliseconds(1)
+                entry.writtenAt = (old?.writtenAt ?? .epoch) + .milliseconds(1)
                 return entry
             })
     }
@@ -92,10 +93,10 @@ package struct Unsubscriptions: Sendable {
     private func storeEntry(_ subject: Unsubscription, _ optOut: OptOut?) -> StoreEntry {
         StoreEntry(
             collection: Unsubscriptions.collection, key: subject.key,
-            value: optOut?.encoded(withOrigin: writesOrigins) ?? [])
+            value: optOut?.encoded(withOrigin: storesOptOutOrigins) ?? [])
     }
 
-    private static func entry(_ stored: StoreEntry) -> Entry? {
+    private static func decodeEntry(_ stored: StoreEntry) -> Entry? {
         guard let subject = Unsubscription(key: stored.key), let optOut = OptOut(stored: stored.value) else {
             return nil
         }
@@ -106,6 +107,6 @@ package struct Unsubscriptions: Sendable {
 extension NodeHost {
     /// Nil before cluster version 2.
     var unsubscriptions: Unsubscriptions? {
-        store.map { Unsubscriptions(store: $0.store, writesOrigins: withNode { $0.mayWrite(3) }) }
+        storeHost.map { Unsubscriptions(store: $0.store, storesOptOutOrigins: withNode { $0.mayWrite(3) }) }
     }
 }

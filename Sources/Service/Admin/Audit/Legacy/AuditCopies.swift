@@ -34,22 +34,22 @@ extension AdminAPI {
     /// Returns the list of audited messages stored under the parameter `key`, or else the keys of all lists after `after`.
     func auditedMessages(_ parameters: Query<AuditedMessagesParameter>) async throws(ServiceError) -> HTTPResponse {
         guard let key = parameters[.key] else {
-            return .json(try await services.audit.listKeys(after: parameters[.after] ?? "").unwrapAuditRead())
+            return .json(try await services.audit.messageListKeys(after: parameters[.after] ?? "").unwrapAuditRead())
         }
-        return .json(try await services.audit.lists(from: key, limit: 1).unwrapAuditRead())
+        return .json(try await services.audit.messageLists(from: key, limit: 1).unwrapAuditRead())
     }
 
     /// Fetches the lists that this node lacks. It asks for the keys first, because a list can be large.
     private func catchUpAuditedMessages(since: WallTime) async {
         let first = AuditLog.firstKey(at: since)
-        guard case .success(let own) = await services.audit.listKeys(after: first) else { return }
+        guard case .success(let own) = await services.audit.messageListKeys(after: first) else { return }
         var known = Set(own)
         let peers = await services.gatherFromPeers(
             Endpoints.auditedMessages.query(.after, first).returning([String].self), timeout: PeerTimeout.listing)
         for (node, keys) in peers.responses {
             for key in keys where !known.contains(key) {
                 let endpoint = Endpoints.auditedMessages.query(.key, key).returning([AuditedMessages].self)
-                guard let lists = await services.call(endpoint, on: node, timeout: PeerTimeout.listing),
+                guard let lists = await services.callPeer(endpoint, on: node, timeout: PeerTimeout.listing),
                     await services.audit.add([], lists) == nil
                 else { break }
                 known.insert(key)

@@ -10,8 +10,8 @@ internal import Synchronization
 /// `POST /feedback/UPSTREAM`: receives upstreams' delivery events. Unauthenticated clients learn nothing about mail.
 package final class FeedbackAPI: HTTPService {
     /// The secret or key that authenticates an upstream's requests.
-    struct SenderCredential: Sendable {
-        var form: UpstreamFeedback.Form
+    struct UpstreamCredential: Sendable {
+        var form: UpstreamFeedback.EventFormat
         var secret: [UInt8] = []
         var key: PublicKey?
         var topics: Set<String> = []
@@ -19,16 +19,16 @@ package final class FeedbackAPI: HTTPService {
 
     /// The maximum size of a request body, in bytes.
     static let maximumBodyBytes = 1 << 20
-    static let path = "/feedback/"
+    static let pathPrefix = "/feedback/"
 
     private let recorder: FeedbackRecorder
     private let log: LogWriter
     private let fetch: WebFetch
     private let certificates: CertificateCache
-    private let credentials: Mutex<[String: SenderCredential]>
+    private let credentials: Mutex<[String: UpstreamCredential]>
     private let refusalLimiter = Mutex(RefusalRateLimiter())
 
-    init(_ recorder: FeedbackRecorder, log: LogWriter, credentials: [String: SenderCredential], fetch: WebFetch) {
+    init(_ recorder: FeedbackRecorder, log: LogWriter, credentials: [String: UpstreamCredential], fetch: WebFetch) {
         self.recorder = recorder
         self.log = log
         self.fetch = fetch
@@ -36,7 +36,7 @@ package final class FeedbackAPI: HTTPService {
         self.credentials = Mutex(credentials)
     }
 
-    func replaceCredentials(_ new: [String: SenderCredential]) { credentials.withLock { $0 = new } }
+    func replaceCredentials(_ new: [String: UpstreamCredential]) { credentials.withLock { $0 = new } }
 
     package func refusal(of head: HTTPRequest) -> HTTPResponse? {
         guard let upstream = FeedbackAPI.upstream(of: head) else { return .text("", status: 404) }
@@ -47,7 +47,7 @@ package final class FeedbackAPI: HTTPService {
     }
 
     private static func upstream(of request: HTTPRequest) -> String? {
-        request.path.hasPrefix(path) ? String(request.path.dropFirst(path.count)) : nil
+        request.path.hasPrefix(pathPrefix) ? String(request.path.dropFirst(pathPrefix.count)) : nil
     }
 
     package func answer(_ request: HTTPRequest) async -> HTTPResponse {
@@ -69,7 +69,8 @@ package final class FeedbackAPI: HTTPService {
         case .resend:
             return await record(ResendEvents.read(given, key: proof.secret, at: Clock.wall()), request, upstream)
         case .plain:
-            let reading = PlainEvents.read(given, secret: proof.secret, tags: recorder.tags, at: Clock.wall())
+            let reading = NativeFormatEvents.read(
+                given, secret: proof.secret, tags: recorder.envelopeTags, at: Clock.wall())
             return await record(reading, request, upstream)
         }
     }
@@ -103,18 +104,18 @@ package final class FeedbackAPI: HTTPService {
     /// Counts and logs a rejection, within the limits of `RefusalRateLimiter`.
     private func refuse(_ request: HTTPRequest, _ upstream: String, _ status: Int, _ why: String) -> HTTPResponse {
         // Only invalid requests are limited, because valid ones may come from the same address, such as a balancer's.
-        guard refusalLimiter.withLock({ $0.isWithinLimit(request.client, at: Clock.instant()) }) else {
-            return .error(429, "too many rejected requests from \(request.client); wait a minute")
+        guard refusalLimiter.withLock({ $0.isWithinLimit(request.clientAddress, at: Clock.instant()) }) else {
+            return .error(429, "too many rejected requests from \(request.clientAddress); wait a minute")
         }
         if status != 404 {
             recorder.monitor.recordRejectedRequest(request.body, for: upstream, reason: why, at: Clock.instant())
         }
         recorder.countEvent(status == 403 ? "forged" : "malformed", at: status == 404 ? "" : upstream)
-        if refusalLimiter.withLock({ $0.recordRefusal(request.client, at: Clock.instant()) }) {
+        if refusalLimiter.withLock({ $0.recordRefusal(request.clientAddress, at: Clock.instant()) }) {
             log.log(
                 "feedback-refused", .warning,
                 [
-                    .init("client", request.client), .init("upstream", String(upstream.prefix(64))),
+                    .init("client", request.clientAddress), .init("upstream", String(upstream.prefix(64))),
                     .init("code", "\(status)"), .init("reason", why),
                 ])
         }
@@ -123,7 +124,8 @@ package final class FeedbackAPI: HTTPService {
 
     // MARK: SNS
 
-    private func answerSNS(_ request: HTTPRequest, _ upstream: String, _ proof: SenderCredential) async -> HTTPResponse
+    private func answerSNS(_ request: HTTPRequest, _ upstream: String, _ proof: UpstreamCredential) async
+        -> HTTPResponse
     {
         guard let message = SNSMessage(request.body) else {
             return refuse(request, upstream, 403, "not a signed SNS message")
@@ -139,7 +141,7 @@ package final class FeedbackAPI: HTTPService {
                     request, upstream, 403, "the signing certificate is not at https://sns.REGION.amazonaws.com/")
             }
             do throws(WebFetch.Failure) {
-                key = PublicKey.certificate(pem: try await certificates.certificate(at: message.certificateURL))
+                key = PublicKey.fromCertificate(pem: try await certificates.certificate(at: message.certificateURL))
             } catch {
                 log.log("feedback-certificate", .error, [.init("upstream", upstream), .init("reason", error.text)])
                 return .error(503, "try again: the signing certificate cannot be fetched now")
@@ -185,19 +187,21 @@ struct RefusalRateLimiter {
     static let maximumTrackedClients = 1000
 
     private var windowStart = Instant(nanoseconds: .min)
-    private var counts: [String: Int] = [:]
+    private var refusalCountsByClient: [String: Int] = [:]
     private var logLineCount = 0
 
     mutating func isWithinLimit(_ client: String, at now: Instant) -> Bool {
         resetWindowIfExpired(now)
-        return counts[client, default: 0] < RefusalRateLimiter.maximumRefusalsPerClient
+        return refusalCountsByClient[client, default: 0] < RefusalRateLimiter.maximumRefusalsPerClient
     }
 
     /// Counts a rejection, and returns whether to log it.
     mutating func recordRefusal(_ client: String, at now: Instant) -> Bool {
         resetWindowIfExpired(now)
-        if counts.count < RefusalRateLimiter.maximumTrackedClients || counts[client] != nil {
-            counts[client, default: 0] += 1
+        if refusalCountsByClient.count < RefusalRateLimiter.maximumTrackedClients
+            || refusalCountsByClient[client] != nil
+        {
+            refusalCountsByClient[client, default: 0] += 1
         }
         logLineCount += 1
         return logLineCount <= RefusalRateLimiter.maximumLogLines
@@ -206,7 +210,7 @@ struct RefusalRateLimiter {
     private mutating func resetWindowIfExpired(_ now: Instant) {
         guard now - windowStart >= RefusalRateLimiter.window else { return }
         windowStart = now
-        counts = [:]
+        refusalCountsByClient = [:]
         logLineCount = 0
     }
 }

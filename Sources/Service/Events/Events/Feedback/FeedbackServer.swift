@@ -32,17 +32,17 @@ package final class FeedbackServer: Sendable {
             fetch: fetch ?? WebFetch.curl(on: thread))
         server = try ReloadableServer(
             "feedback.listen", on: configuration.feedback.listen, try FeedbackServer.options(configuration),
-            QuarantineGuard(api, services.state.quarantine, stage: "feedback"))
+            QuarantineGuard(api, services.state.quarantine, serviceName: "feedback"))
     }
 
     /// The bound port; 0 without a listener.
     package var port: UInt16 { server.port }
-    package var clients: HTTPClients { server.clients }
+    package var clients: HTTPClientTracker { server.clients }
 
     /// Reads keys, secrets and the certificate again, and binds a changed address.
     package func prepareReload(_ configuration: Configuration) throws(HTTPServerError) -> PreparedChange {
         let proofs = try FeedbackServer.loadCredentials(configuration)
-        let moved = try server.prepare(configuration.feedback.listen, try FeedbackServer.options(configuration))
+        let moved = try server.prepareReload(configuration.feedback.listen, try FeedbackServer.options(configuration))
         return PreparedChange(
             commit: { [api] in
                 api.replaceCredentials(proofs)
@@ -69,13 +69,13 @@ package final class FeedbackServer: Sendable {
     package static func checkKeys(_ configuration: Configuration) throws { _ = try loadCredentials(configuration) }
 
     private static func loadCredentials(_ configuration: Configuration) throws(HTTPServerError) -> [String: FeedbackAPI
-        .SenderCredential]
+        .UpstreamCredential]
     {
-        var proofs: [String: FeedbackAPI.SenderCredential] = [:]
+        var proofs: [String: FeedbackAPI.UpstreamCredential] = [:]
         guard configuration.feedback.listen != nil else { return proofs }
         for upstream in configuration.upstreams {
             guard let feedback = upstream.feedback else { continue }
-            var proof = FeedbackAPI.SenderCredential(form: feedback.form, topics: Set(feedback.topics))
+            var proof = FeedbackAPI.UpstreamCredential(form: feedback.form, topics: Set(feedback.topics))
             let name = "upstream \(upstream.name): feedback"
             if let file = feedback.secretFile {
                 do throws(SecretFile.Refusal) {
@@ -99,7 +99,7 @@ package final class FeedbackServer: Sendable {
                 }
             }
             if let file = feedback.certificateFile {
-                proof.key = PublicKey.certificate(pem: Array(try text(of: file, "\(name).certificateFile").utf8))
+                proof.key = PublicKey.fromCertificate(pem: Array(try text(of: file, "\(name).certificateFile").utf8))
                 guard proof.key != nil else {
                     throw HTTPServerError(text: "\(name).certificateFile: \(file) contains no certificate (PEM)")
                 }
@@ -123,7 +123,7 @@ extension NodeServices {
     ) async -> (answers: [(node: String, body: [UInt8])], silent: [String]) {
         // A new node knows no peers until they connect. Count the unknown ones as not responding, so that the provider gets 503
         // and repeats a report that one of them could match.
-        let (membership, isStarting) = (await state.membership(), process.keys.isCatchingUp)
+        let (membership, isStarting) = (await state.membership(), process.sendingKeys.isCatchingUp)
         let known = 1 + membership.others.count + membership.forgotten.count
         let unmet = isStarting || known < process.currentConfiguration.cluster.replicas ? ["unknown nodes"] : []
         let all = await askPeers(Endpoints.feedback.request(bytes: body), membership.others, PeerTimeout.listing)
@@ -133,7 +133,7 @@ extension NodeServices {
     }
 
     fileprivate func sendFeedback(_ node: String, _ body: [UInt8]) async -> [UInt8]? {
-        if await node == state.facts().name { return await process.feedback.answer(peer: body) }
+        if await node == state.processFacts().name { return await process.feedback.answer(peer: body) }
         let response = await askPeer(node, Endpoints.feedback.request(bytes: body), timeout: PeerTimeout.command)
         return response.flatMap { $0.status == 200 ? $0.body : nil }
     }

@@ -32,7 +32,7 @@ final class CertificateCache: Sendable {
 
     static let maximumEntries = 16
     private static let timeToLive = Duration.hours(24)
-    private static let retryAfter = Duration.minutes(1)
+    private static let failureTimeToLive = Duration.minutes(1)
 
     private let fetch: WebFetch
     private let entries = Mutex<[String: Entry]>([:])
@@ -44,7 +44,7 @@ final class CertificateCache: Sendable {
         let known = entries.withLock { entries -> Entry? in
             guard let entry = entries[url] else { return nil }
             return now - entry.fetchedAt
-                < (entry.pem == nil ? CertificateCache.retryAfter : CertificateCache.timeToLive)
+                < (entry.pem == nil ? CertificateCache.failureTimeToLive : CertificateCache.timeToLive)
                 ? entry : nil
         }
         if let known {

@@ -12,7 +12,7 @@ extension NodeServices {
                 member, Endpoints.historyErasures.query(query)),
                 let last = entries.last?.hash, last > query[.after] ?? ""
             {
-                try await storage.historyFiles?.add(entries).unwrapHistoryWrite()
+                try await storage.historyEvenIfDisabled?.add(entries).unwrapHistoryWrite()
                 query[.after] = last
             }
         }

@@ -23,7 +23,7 @@ package struct AuditFile: LegacyDatabase {
 
     /// Stores entries and message lists, skipping those that exist, and deletes expired ones.
     package func add(_ entries: [AuditEntry], _ lists: [AuditedMessages] = [], now: WallTime) throws(DatabaseError) {
-        let oldest = AuditLog.firstKey(at: now + (Duration.zero - AuditLog.lifetime))
+        let oldest = AuditLog.firstKey(at: now + (Duration.zero - AuditLog.retentionPeriod))
         let database = try open()
         try database.transaction { () throws(DatabaseError) in
             for entry in entries {
@@ -44,14 +44,14 @@ package struct AuditFile: LegacyDatabase {
         }
     }
 
-    package func listKeys(after key: String) throws(DatabaseError) -> [String] {
+    package func messageListKeys(after key: String) throws(DatabaseError) -> [String] {
         var keys: [String] = []
         try open().run("SELECT key FROM messages WHERE key > ? ORDER BY key", [.text(key)]) { keys.append($0.text(0)) }
         return keys
     }
 
     /// Returns message lists in key order, starting at `key` or the next higher key.
-    package func lists(from key: String, limit: Int) throws(DatabaseError) -> [AuditedMessages] {
+    package func messageLists(from key: String, limit: Int) throws(DatabaseError) -> [AuditedMessages] {
         var lists: [AuditedMessages] = []
         try open().run("SELECT key, ids FROM messages WHERE key >= ? ORDER BY key LIMIT \(limit)", [.text(key)]) {
             row in
@@ -103,9 +103,11 @@ package struct AuditFile: LegacyDatabase {
     }
 
     /// Exports one page: first the audit entries, newest first, and then the message lists.
-    package func storeEntries(after cursor: String) throws(DatabaseError) -> (entries: [StoreEntry], next: String?) {
+    package func exportStoreEntries(after cursor: String) throws(DatabaseError) -> (
+        entries: [StoreEntry], next: String?
+    ) {
         if let key = cursor.removing(prefix: "lists ") {
-            let page = try lists(from: key + "0", limit: 20)
+            let page = try messageLists(from: key + "0", limit: 20)
             return (page.compactMap(\.storeEntry), page.last.map { "lists \($0.key)" })
         }
         var query = AuditLog.Query()

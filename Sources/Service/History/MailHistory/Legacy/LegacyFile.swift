@@ -7,7 +7,7 @@ internal import Synchronization
 package protocol LegacyDatabase: Sendable {
     var path: String { get }
     /// Exports one page of rows as store entries. Pass an empty cursor for the first page; `next` is nil after the last.
-    func storeEntries(after cursor: String) throws(DatabaseError) -> (entries: [StoreEntry], next: String?)
+    func exportStoreEntries(after cursor: String) throws(DatabaseError) -> (entries: [StoreEntry], next: String?)
     func close()
 }
 
@@ -25,7 +25,7 @@ package final class LegacyFile<Database: LegacyDatabase>: Sendable {
         // Read the first page now, to detect a damaged file at start-up instead of during a request.
         thread.enqueue { [health] in
             guard access(database.path, F_OK) == 0 else { return }
-            _ = health.observe { () throws(DatabaseError) in try database.storeEntries(after: "") }
+            _ = health.runRecordingFailure { () throws(DatabaseError) in try database.exportStoreEntries(after: "") }
         }
     }
 
@@ -43,7 +43,7 @@ package final class LegacyFile<Database: LegacyDatabase>: Sendable {
         guard !isMigrated else { return nil }
         return try await thread.run { [database, health] () -> Result<Value?, DatabaseError> in
             guard access(database.path, F_OK) == 0 else { return .success(nil) }
-            return health.observe { () throws(DatabaseError) in try work(database) }
+            return health.runRecordingFailure { () throws(DatabaseError) in try work(database) }
         }.get()
     }
 
@@ -55,7 +55,7 @@ package final class LegacyFile<Database: LegacyDatabase>: Sendable {
         return try await thread.run { [database, health, replacementStore] () -> Result<Store?, DatabaseError> in
             // Checked again on this thread, so that no row is written after `migrateToStore` has begun.
             if let store = replacementStore() { return .success(store) }
-            return health.observe { () throws(DatabaseError) in try work(database) }.map { nil }
+            return health.runRecordingFailure { () throws(DatabaseError) in try work(database) }.map { nil }
         }.get()
     }
 
@@ -64,14 +64,15 @@ package final class LegacyFile<Database: LegacyDatabase>: Sendable {
         guard !isMigrated, let store else { return }
         var next: String? = ""
         while let cursor = next {
-            let page = try await read { database throws(DatabaseError) in try database.storeEntries(after: cursor) }
+            let page = try await read { database throws(DatabaseError) in try database.exportStoreEntries(after: cursor)
+            }
             try await store.merge(page?.entries ?? [])
             next = page?.next
         }
         try await thread.run { [database, health] in
             database.close()
             health.reset()
-            return health.observe { () throws(DatabaseError) in
+            return health.runRecordingFailure { () throws(DatabaseError) in
                 for path in ["", "-wal", "-shm"].map({ database.path + $0 }) where unlink(path) != 0 && errno != ENOENT
                 {
                     throw .invalid(FileError("remove", path).description)

@@ -49,7 +49,7 @@ extension HistoryFollower {
 
     /// A record consists of its length, its CRC-32C and its bytes. The last one may be torn.
     private func store(reportsIn bytes: [UInt8]) async throws(DatabaseError) {
-        var (reader, notes) = (ByteReader(bytes), [MailNote.WithSubject]())
+        var (reader, notes) = (ByteReader(bytes), [MailNote.WithRecipientKey]())
         while let count: UInt32 = try? reader.read(), let sum: UInt32 = try? reader.read(), count <= reader.remaining {
             let encoded = Array(bytes[reader.position...].prefix(Int(count)))
             var checksum = CRC32C()

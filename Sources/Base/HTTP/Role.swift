@@ -1,8 +1,0 @@
-/// What a user of the admin API may do. Each role includes those before it.
-package enum Role: String, Hashable, Sendable, CaseIterable, Comparable {
-    case read, operate, administer
-
-    package static func < (a: Role, b: Role) -> Bool {
-        (allCases.firstIndex(of: a) ?? 0) < (allCases.firstIndex(of: b) ?? 0)
-    }
-}

@@ -1,0 +1,38 @@
+internal import Primitives
+
+/// Follows the outermost hidden element while a document is scanned.
+struct HiddenElementTracker {
+    private var (name, depth) = ("", 0)
+
+    var isOpen: Bool { depth > 0 }
+    /// The end tags that close the hidden element; empty if the document has closed it.
+    var endTags: String { String(repeating: "</\(name)>", count: depth) }
+
+    /// Returns whether the tag is hidden.
+    @discardableResult
+    mutating func update(with tag: HTMLScanner.Tag, in html: [UInt8]) -> Bool {
+        if isOpen {
+            if tag.name == name { depth += 1 } else if tag.name == "/" + name { depth -= 1 }
+            return true
+        }
+        guard tag.isHidden(in: html) else { return false }
+        if !["img", "br", "hr", "input"].contains(tag.name) { (name, depth) = (tag.name, 1) }
+        return true
+    }
+}
+
+extension HTMLScanner.Tag {
+    private static let hidingStyles = ["display:none", "visibility:hidden"].map(BytePattern.init)
+    private static let zeroHeightStyles = ["max-height:0;", "max-height:0px"].map(BytePattern.init)
+    private static let overflowHiddenStyle = BytePattern("overflow:hidden")
+
+    /// Whether the tag's name, `hidden` attribute or inline style hides the element. Style sheets are not considered.
+    fileprivate func isHidden(in html: [UInt8]) -> Bool {
+        if name == "template" || self["hidden"] != nil { return true }
+        guard let range = self["style"] else { return false }
+        let style = html[range].filter { $0 > 0x20 }.map(lowercase) + [0x3b]
+        func has(_ pattern: BytePattern) -> Bool { pattern.firstRange(in: style) != nil }
+        return Self.hidingStyles.contains(where: has)
+            || has(Self.overflowHiddenStyle) && Self.zeroHeightStyles.contains(where: has)
+    }
+}

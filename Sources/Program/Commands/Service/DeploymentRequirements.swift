@@ -1,0 +1,172 @@
+internal import Configuration
+internal import EventLoop
+internal import Primitives
+internal import Routing
+
+/// The external setup that a configuration needs: a load balancer, open ports, and URLs to enter in other services.
+struct DeploymentRequirements {
+    let configuration: Configuration
+    private let publicHostname: String
+
+    init(_ path: String) throws {
+        let reading = Configuration.load(path: path, readsNamedFiles: false)
+        guard let loaded = reading.configuration else {
+            throw CommandFailure("\(path): \(reading.errors.map(\.description).joined(separator: "; "))")
+        }
+        configuration = loaded
+        publicHostname = try ConfigurationEditor(FileContent.readOrThrow(path)).publicHostname ?? "HOST"
+    }
+
+    func text(of topic: String) throws -> String {
+        switch topic {
+        case "haproxy": return try haproxyConfiguration()
+        case "ports": return section("TCP ports to open", portLines)
+        case "urls": return section("URLs", serviceURLLines)
+        case "invitation":
+            guard let invitation = try invitation() else {
+                throw CommandFailure("an invitation needs cluster.peers and a secret that is text; see --hosts")
+            }
+            return invitation.base64Encoded + "\n"
+        default: throw UsageError("--print: expected haproxy, ports, urls or invitation, got \(topic)")
+        }
+    }
+
+    /// The ports and URLs that an earlier deployment did not have.
+    func newPortsAndURLs(since former: DeploymentRequirements?) -> String {
+        let known = former.map { $0.portLines + $0.serviceURLLines } ?? []
+        return section("TCP ports to open", portLines.filter { !known.contains($0) })
+            + section("URLs", serviceURLLines.filter { !known.contains($0) })
+    }
+
+    func invitation() throws -> Invitation? {
+        let cluster = configuration.cluster
+        guard !cluster.peers.isEmpty, let bytes = try cluster.readSecrets().first,
+            let secret = String(validating: bytes, as: UTF8.self)
+        else { return nil }
+        let hosts = cluster.peers.map { ClusterPlan.removingDefaultPort($0.description) }
+        return Invitation(hosts: hosts, secret: secret, cluster: cluster.name)
+    }
+
+    private var loadBalancedAddresses: [HostPort] {
+        configuration.smtp.listeners.filter { !$0.proxyProtocol.isEmpty }.map(\.address)
+    }
+    private var exposedHTTPListeners: [(name: String, address: HostPort)] {
+        configuration.httpListeners.filter { !$0.address.isLoopback && $0.name != "health" }
+    }
+
+    private var portLines: [String] {
+        let clients = ["feedback": "the internet", "tracking": "the internet", "admin": "operators"]
+        let smtp = configuration.smtp.listeners.filter { !$0.address.isLoopback }.map { ("smtp", $0.address) }
+        var lines = (smtp + exposedHTTPListeners.map { ($0.name, $0.address) }).map { name, address in
+            let isBalanced = name == "smtp" ? loadBalancedAddresses.contains(address) : !loadBalancedAddresses.isEmpty
+            let target = isBalanced ? "the balancer, and from there to the nodes" : "the nodes"
+            return "\(address.port) (\(name)): from \(clients[name] ?? "applications") to \(target)"
+        }
+        if let health = configuration.health.listen {
+            lines.append("\(health.port) (health): only from the balancer and monitoring to the nodes")
+        }
+        if let cluster = configuration.cluster.listen { lines.append("\(cluster.port) (cluster): between the nodes") }
+        for upstream in configuration.upstreams {
+            let targets = upstream.addresses.compactMap(HostPort.init(text:))
+            for target in targets.isEmpty ? [HostPort(host: "the internet", port: upstream.port)] : targets
+            where !target.isLoopback {
+                lines.append("\(target.port) (delivery): from the nodes to \(target.host)")
+            }
+            if case .oauth = upstream.login?.secret { lines.append("443 (OAuth): from the nodes to \(upstream.name)") }
+            if upstream.feedback?.form == .ses { lines.append("443 (feedback): from the nodes to Amazon SNS") }
+        }
+        return lines
+    }
+
+    private var serviceURLLines: [String] {
+        func url(_ listen: HostPort?, _ certificate: String?, login: String = "") -> String? {
+            guard let listen else { return nil }
+            let address = listen.isLoopback ? listen : HostPort(host: publicHostname, port: listen.port)
+            return "http\(certificate == nil ? "" : "s")://\(login)\(address)"
+        }
+        let (feedback, api, admin) = (configuration.feedback, configuration.api, configuration.admin)
+        var lines = configuration.upstreams.filter { $0.feedback != nil }.map { upstream in
+            let login = upstream.feedback?.form == .postmark ? "USER:PASSWORD@" : ""
+            return url(feedback.listen, feedback.certificateFile, login: login).map {
+                "webhook to enter at \(upstream.name): \($0)/feedback/\(upstream.name)"
+            }
+        }
+        let token = admin.tokenFile.map { " (the token is in \($0))" } ?? ""
+        lines.append(url(api.listen, api.certificateFile).map { "sending API: \($0)" })
+        lines.append(configuration.tracking.url.map { "tracking links: \($0)" })
+        lines.append(url(admin.listen, admin.certificateFile).map { "dashboard: \($0)\(token)" })
+        return lines.compactMap(\.self)
+    }
+
+    private func section(_ title: String, _ lines: [String]) -> String {
+        lines.isEmpty ? "" : "\(title):\n" + lines.map { "    \(printable($0))\n" }.joined()
+    }
+
+    /// cluster/examples/haproxy.cfg gives the reasons for these settings.
+    private func haproxyConfiguration() throws -> String {
+        let hosts = configuration.cluster.peers.map(\.host)
+        guard let health = configuration.health.listen, !loadBalancedAddresses.isEmpty, !hosts.isEmpty else {
+            throw CommandFailure(
+                "HAProxy needs cluster.peers, health.listen and a listener with proxyProtocol; see --hosts and --balancer"
+            )
+        }
+        var text = """
+            # Written by: baton setup --print haproxy
+            global
+              log stdout format raw local0 notice
+              user haproxy
+              group haproxy
+
+            defaults
+              mode tcp
+              log global
+              option dontlog-normal
+              option tcpka
+              timeout connect 2s
+              timeout client 11m  # cutting off a client that waits for its 250 would cause a duplicate
+              timeout server 11m
+              timeout queue 10s
+              timeout check 1s
+              retries 3
+              option redispatch 1
+              option allbackups
+              balance leastconn
+              default-server inter 500ms fall 2 rise 1 on-marked-down shutdown-sessions
+
+            """
+        func servers(_ port: UInt16, suffix: String = "", _ options: (String) -> String) {
+            for host in hosts {
+                text += "  server \(host)\(suffix) \(HostPort(host: host, port: port)) \(options(host))\n"
+            }
+        }
+        func checks(_ name: String, _ path: String, _ port: UInt16, _ options: String = "check") {
+            text += "\nbackend \(name)\n  option httpchk GET \(path)\n  http-check disable-on-404\n"
+            servers(port) { _ in options }
+        }
+        checks("ready", "/readyz", health.port)
+        checks("alive", "/healthz", health.port)
+        for (name, address) in loadBalancedAddresses.map({ (name: "smtp", address: $0) }) + exposedHTTPListeners {
+            // Tracking links work without a majority, so their listener has its own health check.
+            if name == "tracking" {
+                let tls = configuration.tracking.certificateFile == nil ? "" : " check-ssl verify none"
+                checks("links", "/healthz", address.port, "check" + tls)
+            }
+            text += "\nlisten \(name)-\(address.port)\n  bind :\(address.port)\n  http-check disable-on-404\n"
+            let proxy = name == "smtp" ? " send-proxy-v2" : ""
+            servers(address.port) { "track \(name == "tracking" ? "links" : "ready")/\($0)\(proxy)" }
+            // If no node is ready, fall back to live ones: clients then get a temporary error, and the dashboard works.
+            servers(address.port, suffix: "-alive") { "backup track alive/\($0)\(proxy)" }
+        }
+        return text
+    }
+}
+
+extension Configuration {
+    /// The configured HTTP listeners, by the keys of their sections.
+    var httpListeners: [(name: String, address: HostPort)] {
+        [
+            ("api", api.listen), ("tracking", tracking.listen), ("feedback", feedback.listen), ("admin", admin.listen),
+            ("health", health.listen),
+        ].compactMap { name, listen in listen.map { (name, $0) } }
+    }
+}

@@ -1,0 +1,34 @@
+internal import Cluster
+internal import Journal
+internal import Primitives
+
+/// The timing of `reviewStalls`.
+struct StallReviewTimer: Sendable {
+    private var lastReview = Instant(nanoseconds: 0)
+    /// When a job was last queued or started. Reviews become rarer while nothing happens.
+    private var lastActivity = Instant(nanoseconds: 0)
+    /// When the next pass over the waiting jobs may begin.
+    private var nextCongestionPass = Instant(nanoseconds: 0)
+
+    var nextReview: Instant {
+        lastReview + min(max(.milliseconds(500), (lastReview - lastActivity) / 32), .seconds(10))
+    }
+
+    mutating func recordActivity(at now: Instant) { lastActivity = now }
+
+    /// Returns false if no review is due.
+    mutating func beginReview(at now: Instant) -> Bool {
+        guard now >= nextReview else { return false }
+        lastReview = now
+        return true
+    }
+
+    /// Returns false if it is too soon: a large backlog that cannot move must not keep the loop busy.
+    mutating func beginCongestionPass(over slots: Int, at now: Instant) -> Bool {
+        guard now >= nextCongestionPass else { return false }
+        nextCongestionPass = now + .microseconds(10) * slots
+        return true
+    }
+}
+
+typealias StalledConnection = (id: ConnectionID, lane: Int, wait: Duration)

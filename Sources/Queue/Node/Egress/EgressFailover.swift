@@ -1,0 +1,240 @@
+internal import Cluster
+internal import Primitives
+internal import Routing
+internal import SMTP
+
+/// The upstreams that this node cannot use, the mail that they strand, and the peers that can use them
+/// (`protocol.md`, 'Egress failover').
+struct EgressFailover: Sendable {
+    /// What is known about one upstream, in addition to its health.
+    private struct UpstreamAccess: Sendable {
+        /// When the upstream first denied this node access since the last delivery through it.
+        var deniedSince: Instant?
+        /// The number of denials since then, and the last one.
+        var denials = 0
+        var lastDenial: (reply: Reply, at: Instant)?
+        /// With direct delivery: the domain of the most recent failure, which peers are asked to probe.
+        var failedDomain = ""
+        /// Since when some peer has been able to use the upstream while this node cannot.
+        var usableByPeerSince: Instant?
+        /// When this node may next probe the upstream for a peer, and how often it has done so for the current request.
+        var nextProbe = Instant(nanoseconds: .min)
+        var probeCount = 0
+    }
+
+    private var accessByUpstream: [Int: UpstreamAccess] = [:]
+    /// The upstreams that this node cannot use.
+    private(set) var faulty: Router.UpstreamMask = 0
+    /// Per journal and faulty upstream, the message deferred there most recently. It serves as a sample of all such messages.
+    private var lastDeferredMessages: [JournalID: [Int: MessageKey]] = [:]
+    /// The last report of each peer. Older versions publish none.
+    private var reports: [ReplicaID: EgressReport] = [:]
+
+    private var nextReview = Instant(nanoseconds: .min)
+
+    /// A peer's contact counts only if it came this long after the fault began: an earlier one may already have been in flight.
+    private static let minimumContactDelayAfterFault = Duration.seconds(1)
+    /// How long a fault lasts before peers are asked. It exceeds `minimumContactDelayAfterFault`, so that a peer's first probe counts.
+    private static let delayBeforeAskingPeers = Duration.milliseconds(1500)
+    /// A peer's contact with the upstream that is older than this does not justify a handover.
+    private static let maximumUpstreamContactAge = Duration.seconds(10)
+    /// How long a peer must have been able to use the upstream before a handover. When an outage ends, a peer may get through
+    /// first, but this node's own probe follows within a second.
+    private static let faultConfirmationPeriod = Duration.seconds(2)
+    /// The interval between probes on a peer's behalf. It doubles four times while the request stays open.
+    private static let probeInterval = Duration.seconds(3)
+    /// A probe cannot show whether an upstream would relay for a peer, so each peer gets the journal at most once in this interval.
+    /// The interval exceeds the hour after which an owner concludes that the upstream refuses the message itself.
+    private static let deniedHandoverInterval = Duration.hours(2)
+    /// Like `deniedHandoverInterval`, for direct delivery, where the peer's contact may have been with another domain.
+    private static let directHandoverInterval = Duration.minutes(10)
+
+    /// Returns false if no review is due.
+    mutating func beginReview(every interval: Duration, at now: Instant) -> Bool {
+        guard now >= nextReview else { return false }
+        nextReview = now + interval
+        return true
+    }
+
+    // MARK: This node's faults
+
+    /// Records that the upstream (with direct delivery, `domain`) denied this node relaying, blocked it or dropped its session.
+    mutating func recordDenial(by lane: Int, _ reply: Reply, domain: String, _ router: Router, at now: Instant) {
+        if deniedSince(lane, router) == nil {
+            accessByUpstream[lane, default: UpstreamAccess()].deniedSince = now
+            accessByUpstream[lane]?.denials = 0
+        }
+        accessByUpstream[lane]?.denials += 1
+        accessByUpstream[lane]?.lastDenial = (reply, now)
+        accessByUpstream[lane]?.failedDomain = domain
+        faulty |= Router.UpstreamMask.only(lane)
+    }
+
+    /// Reports an upstream that keeps denying this node's transactions although a peer can use it.
+    func denialProblem(_ lane: Int, peers: [ReplicaID], _ router: Router, at now: Now) -> Problem? {
+        guard deniedSince(lane, router) != nil, router.upstreams[lane].kind != .mx, let path = accessByUpstream[lane],
+            path.denials >= 3, let denial = path.lastDenial, now.instant - denial.at < .minutes(5),
+            peers.contains(where: { peerCanUseUpstream($0, lane, router, now) })
+        else { return nil }
+        let name = router.upstreams[lane].name
+        return Problem(
+            .upstreamUnreachableHere, severity: .warning,
+            summary: "\(name) refused the last \(path.denials) attempts from this node",
+            remoteReply: denial.reply.description,
+            effect: "this node's mail uses the other upstreams, or is delayed by a few seconds",
+            automaticAction: "hands mail that has no other upstream to another node",
+            remedy: "check whether the upstream blocks this node's address: baton upstreams show \(name)")
+    }
+
+    private func deniedSince(_ lane: Int, _ router: Router) -> Instant? {
+        guard let since = accessByUpstream[lane]?.deniedSince, !router.monitor.results[lane].hasDelivered(since: since)
+        else { return nil }
+        return since
+    }
+
+    private func faultySince(_ lane: Int, _ router: Router) -> Instant? {
+        guard !router.monitor.health[lane].isDisabledOrRemoved else { return nil }
+        if case .down(let since, _) = router.monitor.health[lane].condition { return since }
+        return deniedSince(lane, router)
+    }
+
+    mutating func updateFaults(_ router: Router) {
+        faulty = 0
+        for lane in router.upstreams.indices where faultySince(lane, router) != nil { faulty |= .only(lane) }
+    }
+
+    /// Tracks since when one of these peers has been able to use each faulty upstream.
+    mutating func confirmFaults(by peers: [ReplicaID], _ router: Router, _ now: Now) {
+        for lane in router.upstreams.indices {
+            let isConfirmed =
+                faulty.has(upstream: lane) && peers.contains { peerRecentlyUsedUpstream($0, lane, router, now) }
+            let since = isConfirmed ? accessByUpstream[lane]?.usableByPeerSince ?? now.instant : nil
+            accessByUpstream[lane, default: UpstreamAccess()].usableByPeerSince = since
+        }
+    }
+
+    // MARK: Stranded mail
+
+    mutating func recordDeferral(of key: MessageKey, in journal: JournalID, at lane: Int) {
+        assert(faulty.has(upstream: lane))
+        lastDeferredMessages[journal, default: [:]][lane] = key
+    }
+
+    func deferringUpstreams(of id: JournalID) -> [Int] { (lastDeferredMessages[id] ?? [:]).keys.sorted() }
+
+    /// For each journal with stranded mail, the faulty upstreams that it waits for.
+    mutating func strandedUpstreams(stalled: [JournalID: Router.UpstreamMask], _ queue: borrowing MessageQueue)
+        -> [JournalID:
+        Router.UpstreamMask]
+    {
+        var stranded = stalled
+        for (id, messages) in lastDeferredMessages {
+            let waiting = messages.filter {
+                faulty.has(upstream: $0.key) && queue.contains($0.value) && !queue[$0.value].isFinishedButKept
+            }
+            lastDeferredMessages[id] = waiting.isEmpty ? nil : waiting
+            for lane in waiting.keys { stranded[id, default: 0] |= Router.UpstreamMask.only(lane) }
+        }
+        return stranded.mapValues { $0 & faulty }.filter { $0.value != 0 }
+    }
+
+    func probeRequests(for upstreams: Router.UpstreamMask, _ router: Router, _ now: Now) -> [EgressReport.ProbeRequest]
+    {
+        router.upstreams.indices.compactMap { lane in
+            guard upstreams.has(upstream: lane), let since = faultySince(lane, router),
+                now.instant - since >= Self.delayBeforeAskingPeers
+            else { return nil }
+            return EgressReport.ProbeRequest(
+                upstream: router.upstreams[lane].name, domain: accessByUpstream[lane]?.failedDomain ?? "")
+        }
+    }
+
+    // MARK: What peers can do
+
+    /// - Parameter report: Nil if it cannot be read. The peer is then treated like an older version.
+    mutating func receive(_ report: EgressReport?, from peer: ReplicaID) { reports[peer] = report }
+
+    /// A peer may have been forgotten, or restarted with an older version.
+    mutating func dropReports(missingFrom gossip: Gossip) {
+        reports = reports.filter { gossip.value(EgressReport.gossipKey, of: $0.key) != nil }
+    }
+
+    func hasReport(from peer: ReplicaID) -> Bool { reports[peer] != nil }
+
+    func peerCanUseUpstream(_ peer: ReplicaID, _ lane: Int, _ router: Router, _ now: Now) -> Bool {
+        guard let since = faultySince(lane, router),
+            let contact = router.monitor.health[lane].lastContact(of: peer.node)
+        else { return false }
+        // If this node cannot connect at all, accept even a peer that was denied access: the denial may affect only some mail.
+        return contact > since + Self.minimumContactDelayAfterFault
+            && (router.monitor.health[lane].condition != .up || !reportsStrandedMail(peer, lane, router))
+    }
+
+    /// Whether the peer has itself reported stranded mail for the upstream.
+    private func reportsStrandedMail(_ peer: ReplicaID, _ lane: Int, _ router: Router) -> Bool {
+        request(of: peer, for: lane, router) != nil
+    }
+
+    private func peerRecentlyUsedUpstream(_ peer: ReplicaID, _ lane: Int, _ router: Router, _ now: Now) -> Bool {
+        guard let contact = router.monitor.health[lane].lastContact(of: peer.node) else { return false }
+        return now.instant - contact < Self.maximumUpstreamContactAge && peerCanUseUpstream(peer, lane, router, now)
+    }
+
+    /// Whether the evidence suffices to start handing this upstream's mail to the peer.
+    private func isProvenCapable(_ peer: ReplicaID, _ lane: Int, _ router: Router, _ now: Now) -> Bool {
+        guard let since = accessByUpstream[lane]?.usableByPeerSince else { return false }
+        return now.instant - since >= Self.faultConfirmationPeriod && peerRecentlyUsedUpstream(peer, lane, router, now)
+    }
+
+    func request(of peer: ReplicaID, for lane: Int, _ router: Router) -> EgressReport.ProbeRequest? {
+        let name = router.upstreams[lane].name
+        return reports[peer]?.probeRequests.first { $0.upstream == name }
+    }
+
+    /// Among the capable peers, prefers one that has not already owned the journal without delivering, then one without stranded
+    /// mail, then one that can pass the journal on, then a replica. Rendezvous hashing spreads journals over equal candidates.
+    ///
+    /// - Parameter turns: When each former owner lost the journal.
+    func handoverTarget(
+        for id: JournalID, replicas: [ReplicaID], strandedAt lanes: [Int], among peers: [ReplicaID],
+        turns: [String: Instant], _ router: Router, _ now: Now
+    ) -> ReplicaID? {
+        // A journal with a single replica never gains more.
+        guard replicas.count > 1 else { return nil }
+        let capable = peers.filter { peer in
+            lanes.contains { lane in
+                isProvenCapable(peer, lane, router, now)
+                    && mayHandOverAgain(at: lane, after: turns[peer.node], router, now)
+            }
+        }
+        func rank(_ peer: ReplicaID) -> (Int64, Int, Int, Int) {
+            let lastTurn = turns[peer.node]?.nanoseconds ?? .min
+            let faults = lanes.count { reportsStrandedMail(peer, $0, router) }
+            return (lastTurn, faults, reports[peer] == nil ? 1 : 0, replicas.contains(peer) ? 0 : 1)
+        }
+        return ClaimOrder.order(capable, for: id).min { rank($0) < rank($1) }
+    }
+
+    private func mayHandOverAgain(at lane: Int, after last: Instant?, _ router: Router, _ now: Now) -> Bool {
+        guard let last, router.monitor.health[lane].condition == .up else { return true }
+        let isDirect = router.upstreams[lane].kind == .mx
+        return now.instant - last >= (isDirect ? Self.directHandoverInterval : Self.deniedHandoverInterval)
+    }
+
+    // MARK: Probing for peers
+
+    /// Returns false if it is too early, or this node's own traffic shows whether the upstream works.
+    mutating func beginProbe(of lane: Int, lastContact: Instant?, at now: Instant) -> Bool {
+        guard let path = accessByUpstream[lane], path.nextProbe <= now,
+            lastContact.map({ now - $0 >= Self.probeInterval }) ?? true
+        else { return false }
+        accessByUpstream[lane]?.nextProbe = now + Self.probeInterval * (1 << min(path.probeCount, 4))
+        accessByUpstream[lane]?.probeCount += 1
+        return true
+    }
+
+    mutating func endProbes(of lane: Int, at now: Instant) {
+        accessByUpstream[lane]?.probeCount = 0
+        accessByUpstream[lane]?.nextProbe = now
+    }
+}

@@ -1,0 +1,133 @@
+internal import Cluster
+internal import Crashes
+internal import Journal
+internal import Primitives
+internal import Routing
+internal import SMTP
+
+/// The messages that wait for something other than their retry time, and the lifetimes that limit all waiting.
+struct WaitingMail: Sendable {
+    var stalled: StalledMessages
+    var destinations = DestinationBackOffs()
+    var upstreams = UpstreamWaits()
+    var review = QueueReview()
+    private(set) var lifetimes: Lifetimes
+    private let layout = InPlaceAccessMarker()
+
+    mutating func reconfigure(_ configuration: NodeConfiguration) { lifetimes = Lifetimes(configuration) }
+
+    /// Makes all parked and stalled recipients of the message due again.
+    mutating func unpark(_ key: MessageKey, in queue: inout MessageQueue, _ now: Now) {
+        stalled.endStall(of: key, in: &queue, now)
+        if destinations.parkedCount == 0 { return }
+        unparkRecipients(queue[key].recipients.indices, of: key, in: &queue, now)
+    }
+
+    /// Makes these recipients due if they are parked or stalled, and removes the entries that no other recipient uses.
+    mutating func unparkRecipients(
+        _ positions: some Sequence<Int>, of key: MessageKey, in queue: inout MessageQueue, _ now: Now
+    ) {
+        var unused: Set<ParkedKey> = []
+        for position in positions {
+            if queue[key].recipients.state(position) == .stalled { stalled.endStall(of: key, in: &queue, now) }
+            guard case .parked(let entry) = queue[key].recipients.state(position) else { continue }
+            queue[key].wait(position, until: now.instant)
+            unused.insert(entry)
+        }
+        guard !unused.isEmpty else { return }
+        for position in queue[key].recipients.indices {
+            if case .parked(let entry) = queue[key].recipients.state(position) { unused.remove(entry) }
+        }
+        for entry in unused.sorted(by: { $0.number < $1.number }) { destinations.unpark(entry) }
+    }
+
+    /// Removes a parked entry, makes its recipients due, and returns their positions.
+    mutating func takeParked(_ entry: ParkedKey, of key: MessageKey, in queue: inout MessageQueue, _ now: Now) -> [Int]
+    {
+        let taken = queue[key].recipients.indices.filter { queue[key].recipients[$0].state == .parked(entry) }
+        for position in taken { queue[key].wait(position, until: now.instant) }
+        destinations.unpark(entry)
+        return taken
+    }
+
+    mutating func makeDue(_ targets: [Int], of key: MessageKey, _ queue: inout MessageQueue, _ now: Now) {
+        unparkRecipients(targets, of: key, in: &queue, now)
+        for position in targets {
+            guard case .waiting = queue[key].recipients[position].state else { continue }
+            queue[key].wait(position, until: now.instant)
+        }
+    }
+
+    /// Records that a deferred job could not fail over to the upstreams that are down or disabled.
+    mutating func awaitUnusableUpstreams(for job: JobKey, _ queue: inout MessageQueue, _ router: Router) {
+        let key = queue.jobs[job].message
+        let allowed = router.upstreamMask(route: queue.jobs[job].route, isNullSender: queue[key].reversePath == nil)
+        let missed =
+            allowed
+            & ~(router.usableUpstreams(for: job, queue) | queue.jobs[job].tried | queue.jobs[job].incapableUpstreams)
+        guard missed != 0 else { return }
+        upstreams.recordMissedFailover(missed)
+        upstreams.add(key, of: &queue, awaiting: missed)
+    }
+
+    /// Handles the end of a try in which no upstream accepted the failed recipients.
+    mutating func recordUndelivered(
+        _ found: TransactionFindings, _ settlement: Settlement, _ job: JobKey, _ queue: inout MessageQueue,
+        _ router: inout Router, _ now: Now
+    ) {
+        guard settlement.continuingRecipients.isEmpty, settlement.verdicts.contains(where: { $0.verdict.isDeferred })
+        else {
+            return
+        }
+        // One small site's trouble is not the upstream's.
+        let isOfSite =
+            queue.jobs[job].provider == .other && found.failoverCandidates.allSatisfy { $0.failure.cause == .unknown }
+        let awaited = queue.jobs[job].tried & ~(isOfSite ? router.monitor.directUpstreams : 0)
+        upstreams.add(settlement.message, of: &queue, awaiting: awaited)
+        if found.isAccessRefused { upstreams.scheduleProbes(of: awaited, among: router.upstreams.indices, now) }
+        awaitUnusableUpstreams(for: job, &queue, router)
+        if found.senderRejection?.kind == .spam, found.evidence.refusal == nil { return }
+        guard found.evidence.deliveredRecipientCount == 0, !found.evidence.isKnownDestinationFault else { return }
+        for failure in queue.jobs[job].failures ?? [] where router.upstreams[failure.upstream].kind != .mx {
+            router.monitor.record(.undeliveredAfterFailure(failure.reply), of: failure.upstream, at: now.instant)
+        }
+    }
+
+    func expireIfPastLifetime(
+        _ settlement: inout Settlement, _ queue: inout MessageQueue, _ router: Router, _ clock: ClockState,
+        _ configuration: NodeConfiguration, _ now: Now
+    ) {
+        guard settlement.verdicts.contains(where: { $0.verdict.isDeferred }), let job = settlement.job,
+            lifetimes.isExpired(
+                queue[settlement.message], route: router.lifetime(route: queue.jobs[job].route),
+                begun: queue.jobs[job].tryStartedAt, clock, now)
+        else { return }
+        for position in settlement.verdicts.indices {
+            switch settlement.verdicts[position].verdict {
+            case .deferred(let reply): settlement.verdicts[position].verdict = .expired(reply)
+            case .unanswered(let reason) where configuration.uncertain == .resend:
+                settlement.verdicts[position].verdict = .expired(Reply(451, 4, 4, 2, reason))
+                queue[settlement.message].markUncertain()
+            default: break
+            }
+        }
+    }
+
+    func isAffectedByNewRule(_ key: JobKey, _ queue: borrowing MessageQueue, _ rules: MailRules) -> Bool {
+        let (generation, message) = (queue.jobs[key].routingGeneration, queue.jobs[key].message)
+        return generation != review.generation
+            && queue.jobs[key].recipients.contains {
+                review.hasRuleChanged(for: queue[message].recipients[Int($0)].address.domainKey, since: generation)
+                    || rules.senderHold(on: queue[message].recipients[Int($0)], of: message, queue) != nil
+            }
+    }
+
+    func mayResend(
+        _ position: Int, of key: MessageKey, _ queue: borrowing MessageQueue, _ router: inout Router,
+        _ rules: MailRules, _ clock: ClockState, _ now: Now
+    ) -> Bool {
+        let route = router.route(of: queue[key].recipients[position], key, queue, rules, now)
+        return router.hasOtherUpstream(for: position, of: key, queue, rules, now)
+            && !lifetimes.isExpired(queue[key], route: router.lifetime(route: route), begun: now.wall, clock, now)
+    }
+}

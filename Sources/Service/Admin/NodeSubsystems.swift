@@ -1,0 +1,135 @@
+package import Accounts
+internal import AdminTypes
+internal import Alerts
+internal import Backup
+package import Campaigns
+internal import EventLoop
+internal import Events
+internal import History
+internal import MailHistory
+internal import Node
+package import NodeServices
+internal import Primitives
+internal import Relay
+internal import Routing
+
+/// The features of one node, with the state that outlives a request.
+package struct NodeSubsystems: Sendable {
+    package let services: NodeServices
+    package let broadcasts: BroadcastHost
+    package let sending: SendingBackend
+    let node: any NodeOperations
+    package var configuration: ConfigurationFiles?
+    let historyReplicator: HistoryReplicator
+    let erasureSweeper: ErasureSweeper
+    let complaints: ComplaintWatch
+    let domains: DKIMRecordMonitor
+    let alerts: AlertDispatcher
+    let exportTickets = ExportTickets()
+    // These two examine the relay itself, so they are nil in unit tests.
+    var periodicChecks: PeriodicDoctorChecks?
+    var upstreamChecker: UpstreamChecker?
+    private let rescue: MailRescue
+
+    init(_ services: NodeServices, node: any NodeOperations) {
+        (self.services, self.node) = (services, node)
+        (historyReplicator, erasureSweeper) = (HistoryReplicator(services), ErasureSweeper(services))
+        (complaints, domains) = (ComplaintWatch(services), DKIMRecordMonitor(services))
+        rescue = MailRescue(services)
+        alerts = AlertDispatcher(services)
+        broadcasts = BroadcastHost(services)
+        sending = SendingBackend(services, broadcasts)
+    }
+
+    /// The features' background loops. Each runs until its task is cancelled.
+    var backgroundLoops: [@Sendable () async -> Void] {
+        [
+            historyReplicator.run, complaints.run, domains.run, erasureSweeper.run, broadcasts.run,
+            broadcasts.runUpkeep, rescue.run,
+            migrateLegacyDatabases, SenderActivityLog(services).run, sendAlerts, { await periodicChecks?.run() },
+            { await upstreamChecker?.run() },
+        ]
+    }
+
+    private func sendAlerts() async {
+        await alerts.run { await clusterStatus(reach: .cluster) }
+    }
+
+    /// Synchronizes `audit.db` and `requests.db` with the peers until cluster version 3, and then migrates both to their stores.
+    private func migrateLegacyDatabases() async {
+        // Delay the first catch-up, because a starting node is still connecting to its peers.
+        var nextCatchUp = Clock.instant() + .seconds(10)
+        while services.storage.auditStore == nil || services.storage.requestStore == nil {
+            guard (try? await Task.sleep(for: .milliseconds(200))) != nil else { return }
+            guard Clock.instant() >= nextCatchUp else { continue }
+            await AdminAPI(self, requestOrigin: .peer).catchUpAudit()
+            await sending.fetchMissedResponses()
+            nextCatchUp = Clock.instant() + .minutes(10)
+        }
+        repeat {
+            // Errors can be ignored here: each database records its last failure, and `status` shows it.
+            let results = await [
+                try? services.audit.legacyFile.migrateToStore(),
+                try? services.idempotencyLog.legacyFile.migrateToStore(),
+            ]
+            if results.allSatisfy({ $0 != nil }) { return }
+        } while (try? await Task.sleep(for: .seconds(10))) != nil
+    }
+
+    /// Handles another node's request from local data only.
+    func answer(peer what: [UInt8]) async -> [UInt8] {
+        guard let request = PeerMessage.decode(request: what) else {
+            return PeerMessage.encode(.error(400, "malformed request from a peer"))
+        }
+        return PeerMessage.encode(await AdminAPI(self, requestOrigin: .peer).withQuarantineFilter.answer(request))
+    }
+}
+
+/// The node operations that only the admin API uses.
+protocol NodeOperations: Sendable {
+    /// The cluster events that this node saw after this sequence number, oldest first.
+    func events(after sequence: UInt64) async -> [ClusterEventsAnswer.Event]
+    /// Checks the machine's disk, limits, DNS and upstreams. Takes seconds.
+    func runDoctorChecks() async -> [ExaminationAnswer.Line]
+    /// The source addresses, upstreams and DKIM keys that the node uses for mail with this From domain.
+    func sendingSetup(of domain: String) async -> SendingSetupAnswer.Node?
+    /// Where a message with these properties would be routed now, and why.
+    func explainRoute(_ subject: RouteMatchInput) async -> RouteExplanation
+    /// Describes the `rewrite` entry that applies to a message with these properties.
+    func rewriteDescription(of subject: RouteMatchInput) async -> String?
+    /// The upstream's trust scores; nil if the upstream or the provider is unknown.
+    func trust(of upstream: String, at provider: String?) async -> UpstreamTrust?
+    /// Resets reputation on all nodes. Nil means all upstreams, or all providers.
+    func resetReputation(of upstream: String?, at provider: String?) async
+}
+
+extension NodeSubsystems {
+    /// The node's status, including the problems of its SQLite databases.
+    func status() async -> NodeStatus {
+        let databases = [
+            (services.audit.legacyFile.health.failure, "operator actions are not recorded in this node's audit log"),
+            (
+                services.idempotencyLog.legacyFile.health.failure,
+                "this node recognises repeated API requests for only 15 minutes"
+            ),
+            (services.history?.failure, "this node's message history is incomplete"),
+        ]
+        var status = await services.state.status()
+        if services.audit.legacyFile.isMigrating || services.idempotencyLog.legacyFile.isMigrating {
+            status.isStoreCurrent = false
+        }
+        status.problems += complaints.problems + domains.problems + broadcasts.problems + rescue.problems
+        status.problems += alerts.problems + (periodicChecks?.problems(of: status.upstreams) ?? [])
+        for case (let error?, let effect) in databases {
+            status.problems.append(
+                Problem(
+                    .databaseFailed, severity: .warning, summary: error.description, effect: effect,
+                    automaticAction: "accepts and delivers mail as usual; the queue does not depend on this file",
+                    remedy: error.isDamaged
+                        ? "stop the node, move the file and its -wal and -shm files away, and start the node"
+                        : "check the file's permissions and the free space: df -h"))
+        }
+        status.problems += services.history?.condition.problems(at: status.time) ?? []
+        return status
+    }
+}

@@ -1,0 +1,79 @@
+internal import Configuration
+internal import EventLoop
+internal import MailAPI
+internal import Node
+internal import Platform
+internal import Primitives
+internal import SMTP
+internal import Submission
+
+/// Converts SMTP mail that is tracked or has control headers into an API request, treating the SMTP user as an API key.
+struct SMTPToAPIAdapter: ControlHeaderHandler {
+    let sender: MailSender
+
+    func controlHeaderNames(isTracking: Bool) -> [[UInt8]] {
+        ControlHeaders.providerHeaderNames.union(isTracking ? ControlHeaders.trackingHeaderNames : []).map {
+            Array($0.utf8)
+        }
+    }
+
+    func submit(_ mail: MailWithControlHeaders, isClientGone: @escaping @Sendable () -> Bool) async -> SubmissionAnswer
+    {
+        // Use the task pool, so that this work does not block the pipeline's event loop.
+        await Task(executorPreference: TaskPool.shared) {
+            do throws(RequestError) {
+                let outcome = try await sender.send(makeSendRequest(for: mail))
+                if isClientGone() { await sender.reportLostResponse(outcome) }
+                return outcome.results.first?.messageID.map { .queued($0) }
+                    ?? .refused(Reply(250, 2, 0, 0, "Ok: test mode, nothing was sent"))
+            } catch {
+                return .refused(Reply(error))
+            }
+        }.value
+    }
+
+    private func makeSendRequest(for mail: MailWithControlHeaders) async throws(RequestError) -> MailSender.SendRequest
+    {
+        let (user, envelope) = (mail.user, mail.envelope)
+        var key = SendingKey(
+            name: user?.name ?? "", secret: "", accessKeyID: nil, senders: user?.senders ?? ["*"], by: "",
+            at: Clock.wall())
+        (key.messagesPerHour, key.recipientsPerHour) = (user?.limits.messages, user?.limits.recipients)
+        let tracking = await sender.pipeline.trackingContext()
+        var order = try await sender.threads.run(for: key.name) { [key] in
+            Result { () throws(RequestError) in
+                let call = try MailCall(
+                    smtp: mail.content, from: envelope.reversePath, to: envelope.recipients,
+                    obeysProviderHeaders: user?.obeysProviderHeaders == true, maximumMessageSize: mail.maximumSize)
+                return try MailSender.SendRequest(
+                    call, key, clientAddress: mail.client, at: Clock.wall(), tracking: tracking)
+            }
+        }.get()
+        order.receivedHeader = mail.receivedField
+        (order.envelope, order.followsSMTPAuthorRule) = (envelope, user?.obeysProviderHeaders != true)
+        guard !mail.idempotencyHeaderName.isEmpty,
+            let name = HeaderSection(ofStuffed: DotStuffing.stuffed(mail.content[0..<mail.headerSize]), limit: 1 << 20)
+                .values(of: mail.idempotencyHeaderName).first
+        else { return order }
+        // Identify SMTP mail only by its idempotency key and envelope, because a client may rebuild the content for a retry.
+        let addresses = ([envelope.reversePath].compactMap(\.self) + envelope.recipients).map(\.description)
+        order.idempotencyKey = hexadecimal(SHA256.hash(Array(([name] + addresses).joined(separator: "\n").utf8)))
+        order.digests = order.digests.map { _ in [] }
+        order.headerNamesToRemove = [mail.idempotencyHeaderName]
+        return order
+    }
+}
+
+extension Reply {
+    fileprivate init(_ error: RequestError) {
+        let text = error.textWithField.printableASCII
+        self =
+            switch error.kind {
+            case .notNow: Reply(451, 4, 3, 0, text)
+            case .tooFast: Reply(450, 4, 7, 1, text)
+            case .tooLarge: Reply(552, 5, 3, 4, text)
+            case .foreignSender: Reply(553, 5, 7, 1, text)
+            default: Reply(554, 5, 6, 0, text)
+            }
+    }
+}

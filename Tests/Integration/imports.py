@@ -9,7 +9,7 @@ from pathlib import Path
 from event_support import ANN, BOB, KEY, Service, links
 from lists import exported, fails, load, matched
 from releases import released_program, start_released
-from store import finalize, succeed
+from store import finalize, run, succeed
 from support import Stage, check, command, equal, main, until
 from tiers import declare
 
@@ -247,15 +247,12 @@ def upgrade():
         node = service.node
         start_released([node], released)
         service.run("key", "add", "shop", "--sender", "example.com", "--take-over", stdin=KEY)
-
-        def add(address):
-            text = accepting("no", address)
-            until(lambda: command(node, *IMPORTS[0], "-", stdin=text).returncode == 0, f"{address} is imported")
-
-        add(ANN)
+        old = ("unsubscribes", "add", ANN, "--user", "shop", "--list", "news")
+        until(lambda: run(node, *old, program=released).returncode == 0, "the release stores an entry")
         node.stop()
         node.start()
-        add(BOB)
+        text = accepting("no", BOB)
+        until(lambda: command(node, *IMPORTS[0], "-", stdin=text).returncode == 0, "today's node imports an entry")
         node.stop()
         start_released([node], released)
         listed = json.loads(succeed(node, "unsubscribes", "list", "--json", program=released))["unsubscribes"]

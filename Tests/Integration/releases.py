@@ -25,15 +25,25 @@ def find_program(commit):
     return next((path for path in paths if path.exists()), None)
 
 
+def unpacked(archive):
+    """Unpacking takes seconds, so the tests share the result. It appears atomically, since they run side by side."""
+    program = Path(BUILT, archive.stem)
+    if not program.exists():
+        program.parent.mkdir(exist_ok=True)
+        partial = program.with_suffix(f".{os.getpid()}")
+        partial.write_bytes(lzma.decompress(archive.read_bytes()))
+        partial.replace(program)
+    return program
+
+
 def released_program(stage, commit=LATEST):
-    """Unpacks the program into the stage's directory and returns its path. Skips the test if the program is missing."""
+    """Copies the program into the stage's directory and returns its path. Skips the test if the program is missing."""
     target = f"{stage.directory}/baton-{commit}"
     if os.path.exists(target):
         return target
     if not (found := find_program(commit)):
         raise Skipped(f"baton-{commit} is not in {' or '.join(PLACES)}; Tests/Integration/upgrade --build builds it")
-    with (lzma.open if found.suffix == ".xz" else open)(found, "rb") as source, open(target, "wb") as file:
-        shutil.copyfileobj(source, file)
+    shutil.copyfile(unpacked(found) if found.suffix == ".xz" else found, target)
     os.chmod(target, 0o755)
     return target
 

@@ -280,6 +280,7 @@ def roles():
         equal({entry["by"] for entry in query(a, "audit")["entries"]}, {"administer"}, "audited users")
 
 
+@declare("all")
 def interrupted():
     """a restore that fails or is killed midway can be repeated without duplicating messages or totals"""
     with Stage() as stage:

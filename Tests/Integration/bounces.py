@@ -95,6 +95,7 @@ def harmless():
         check(b"ann@" not in node.get("/api/v1/suppressions")[1], "ann is suppressed")
 
 
+@declare("all")
 def once():
     """The sender is notified once, on any node, while the sending node is down and after its restart"""
     with Stage() as stage:

@@ -579,7 +579,7 @@ def other_mail():
     return run_cases_of(other_mail)
 
 
-@declare("full", "resources", minutes=30)
+@declare("all", "resources", minutes=30)
 def requests():
     """Admin requests, broadcasts and upstreams' reports succeed or are rejected clearly"""
     return run_cases_of(requests)

@@ -13,6 +13,7 @@ from lists import fails, load, matched
 from recipients import Mailboxes
 from support import BATON, Stage, Upstream, check, equal, main, settle, until, write_file
 from templates import save
+from tiers import declare
 
 NEEDS = "dkimpy"
 
@@ -130,6 +131,7 @@ def tagged_sender():
         check("RCPT TO:<c0@d0.example> NOTIFY=FAILURE" in service.upstream.commands, service.upstream.commands)
 
 
+@declare("all")
 def suspended_domains():
     """Contacts at suspended domains wait without the others, and get one message each after a takeover"""
     with Stage() as stage:

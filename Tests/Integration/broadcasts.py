@@ -240,6 +240,7 @@ def failover():
         return f"killed {' '.join(killed)}; {len(uncertain)} uncertain, {len(repeated)} repeated"
 
 
+@declare("all")
 def reports():
     """Every node reports the same figures, and warns while another does not respond"""
     with Stage() as stage:

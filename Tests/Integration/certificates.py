@@ -77,6 +77,7 @@ def presented(node, port=None, host="localhost"):
         return client.sock.getpeercert(True)
 
 
+@declare("all")
 def renewal():
     """every listener and upstream loads a renewed pair; broken pairs and edits of the configuration are not loaded"""
     with Stage() as stage:

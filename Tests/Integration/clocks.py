@@ -39,6 +39,7 @@ def boots_ahead():
         equal((c.queued(), service.upstream.mail), (1, []), "queued messages and bounces")
 
 
+@declare("all")
 def slightly_ahead():
     """A node whose clock is a little ahead gets every peer's share of a report"""
     with Stage() as stage:
@@ -55,6 +56,7 @@ def slightly_ahead():
         equal(service.json("report", node=c)["silent"], [], "nodes that did not respond")
 
 
+@declare("all")
 def no_future_ids():
     """Mail that a node accepts while its clock is a year ahead is dated today, as is all later mail"""
     with Stage() as stage:
@@ -71,6 +73,7 @@ def no_future_ids():
             check(abs(error) < 600, f"mail from {node.name} is dated {accepted}")
 
 
+@declare("all")
 def no_agreement():
     """Without an agreed time mail flows, but scheduled mail and broadcasts wait until a majority agrees"""
     with Stage() as stage:
@@ -135,6 +138,7 @@ def brief_step():
         until(lambda: states() == ["delivered"], "the history has the outcome")
 
 
+@declare("all")
 def scheduled_without_agreement():
     """Nodes whose clocks are years ahead or behind accept scheduled mail, and send it on time once the clocks agree"""
     with Stage() as stage:

@@ -144,6 +144,7 @@ def cluster():
         return f"{used / MIB:.1f} MiB of journals on a node after {BATCHES * 500:,} messages"
 
 
+@declare("all")
 def single_node():
     """a compacted journal is exported, survives kill -9 and a damaged table, and the history is rebuilt without it"""
     with Stage() as stage:
@@ -216,7 +217,7 @@ def short_of_space(names, leaving):
         traffic.deliver_waiting(first)
 
 
-@declare(needs="root e2fsprogs")
+@declare("all", needs="root e2fsprogs")
 def nearly_full_disk():
     """with less free space than the waiting mail needs, a node compacts its journal and accepts mail again"""
     short_of_space("a", leaving=2 * MIB)

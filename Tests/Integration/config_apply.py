@@ -124,6 +124,7 @@ def validation():
         run(a, 0, "reload", "--all", says=[f"{name}: changed: delivery.lifetime, health.listen" for name in "abc"])
 
 
+@declare("all")
 def missed_node():
     """a dead node is named and catches up on a repetition, with a file larger than a peer message"""
     with Stage() as stage:
@@ -194,7 +195,7 @@ def revoked():
         until(lambda: not skew(c), "the skew ends")
 
 
-@declare(needs="released")
+@declare("all", needs="released")
 def released():
     """a node of the latest release causes no skew, and applies a change"""
     with Stage() as stage:

@@ -52,6 +52,7 @@ def sequential_changes():
         equal({contact["email"]: contact["attributes"] for contact in contacts}, model, "contacts")
 
 
+@declare("all")
 def node_behind():
     """A returning node and a new one honour suppressions and unsubscribes while they copy the store"""
     with Stage() as stage:
@@ -75,7 +76,7 @@ def node_behind():
             shutil.rmtree(node.data)
 
 
-@declare(needs="released")
+@declare("all", needs="released")
 def beside_release():
     """A node catches up with nodes of the latest release before a lookup or a change"""
     with Stage() as stage:

@@ -244,7 +244,7 @@ def mounted_secrets():
             equal("every user" in said, code == 1, said)
 
 
-@declare(needs="root")
+@declare("all", needs="root")
 def authorities():
     """SMTP, webhooks and commands find each distribution's CA bundle"""
     for bundle in (

@@ -169,7 +169,7 @@ def users():
         check("user remove" in visible and password not in visible and "SCRAM" not in visible, visible)
 
 
-@declare(needs="knot dkimpy dnspython")
+@declare("all", needs="knot dkimpy dnspython")
 def domains():
     """A key signs once it is published, rotates without a gap, and is reported when its record disappears"""
     with Stage() as stage:
@@ -258,7 +258,7 @@ def add_both(site):
     return password
 
 
-@declare(needs="knot dkimpy dnspython")
+@declare("all", needs="knot dkimpy dnspython")
 def machines():
     """Users and keys work from a replaced node's first connection, and after a restore"""
     with Stage() as stage:
@@ -284,7 +284,7 @@ def machines():
         await_signers(site, {"mail": True})
 
 
-@declare(needs="root e2fsprogs knot dkimpy dnspython")
+@declare("all", needs="root e2fsprogs knot dkimpy dnspython")
 def full_disk():
     """Users and keys that are added while a node's disk is full reach that node"""
     with Stage() as stage:
@@ -302,7 +302,7 @@ def full_disk():
         await_signers(site, {"mail": True})
 
 
-@declare(needs="released knot dkimpy dnspython")
+@declare("all", needs="released knot dkimpy dnspython")
 def upgrade():
     """At cluster version 1 the commands ask for finalization, and afterwards they work"""
     with Stage() as stage:

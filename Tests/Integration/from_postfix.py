@@ -222,7 +222,7 @@ def header_checks():
             equal(after, before, "fields")
 
 
-@declare(needs="opendkim dkimpy")
+@declare("all", needs="opendkim dkimpy")
 def opendkim():
     """Baton signs with the keys that OpenDKIM chose"""
     import dkim

@@ -43,6 +43,7 @@ def check_signals(node, name, verdict, state):
     check(result["state"] == state and name in result["checks"][0]["text"], f"baton check says {result}")
 
 
+@declare("all")
 def stalled_disk():
     """a node with a stalled disk hands over its mail, reports it, and rejoins"""
     with Stage() as stage:

@@ -183,7 +183,7 @@ def released_nodes():
         check_answers(a, ["postfix", "exim"])
 
 
-@declare(needs="released")
+@declare("all", needs="released")
 def released_files():
     """the same in the files of a release, also if it wrote to them after a downgrade"""
     for commit in "eaf190e", "35bd6ba":
@@ -214,6 +214,7 @@ def actions(node, text, scope=""):
     return [entry["action"] for entry in json.loads(node.get(f"/api/v1/audit?text={text}{scope}")[1])["entries"]]
 
 
+@declare("all")
 def bulk_audit():
     """audit ID finds actions by filter on every node, also after an outage and in a restored backup"""
     with Stage() as stage:
@@ -242,6 +243,7 @@ def bulk_audit():
         equal(actions(restored, ids[-1]), ["queue cancel"], "after a restore")
 
 
+@declare("all")
 def international():
     """find and erase treat the Unicode and punycode spellings of a domain alike, also on a node that was down"""
     domains = ["bücher.example", "xn--bcher-kva.example", unicodedata.normalize("NFD", "bücher.example")]

@@ -159,6 +159,7 @@ def audit():
         equal(query(a, "audit"), {"entries": entries, "silent": ["c"]}, "without node c")
 
 
+@declare("all")
 def erase():
     """erase removes mail to and from one address on all nodes, after confirmation, and reports a node that is down"""
     with Stage() as stage:

@@ -270,7 +270,7 @@ def large_message():
         equal([row["subject"] for row in query(node, "find", "--subject", "Invoice")["mail"]], ["Invoice"], "subjects")
 
 
-@declare(needs="released")
+@declare("all", needs="released")
 def released_subjects():
     """the same in a history that a release wrote"""
     for commit in "eaf190e", "35bd6ba":

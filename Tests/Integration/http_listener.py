@@ -18,6 +18,7 @@ from api_client import API, MESSAGE
 from machines import Clock
 from signed_client import Client
 from support import Skipped, Stage, Upstream, certificate, check, command, equal, free_port, main, until, write_file
+from tiers import declare
 
 warnings.simplefilter("ignore", DeprecationWarning)
 
@@ -110,6 +111,7 @@ def versions():
             equal(accepted, ["TLSv1_2", "TLSv1_3"], name)
 
 
+@declare("all")
 def reload():
     """a certificate reload drops no request, open connection or unfinished body"""
     with Stage() as stage, ThreadPoolExecutor(2) as pool, ExitStack() as stack:

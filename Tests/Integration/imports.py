@@ -55,6 +55,7 @@ def origins(service, name="news", node=None):
     return {row["address"]: row["origin"] for row in csv.DictReader(io.StringIO(text))}
 
 
+@declare("all")
 def layouts():
     """In other services' exports, exactly those without consent are unsubscribed, by both imports"""
     with Stage() as stage:

@@ -57,6 +57,7 @@ def check_bounce(upstream):
     equal(named, FULL, "the recipients in the bounce")
 
 
+@declare("all")
 def long_bounce():
     """A bounce that would exceed a frame is shortened, and names every recipient"""
     with Stage() as stage:
@@ -84,6 +85,7 @@ def crash_loop_of_a_release():
         node.await_empty()
 
 
+@declare("all")
 def through_aliases():
     """20,000 recipients from aliases are all delivered, by another node than the one that accepted them"""
     with Stage() as stage:

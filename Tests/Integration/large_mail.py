@@ -26,7 +26,7 @@ def attachments(mail):
     return [part.get_payload(decode=True) for part in mail.parsed().iter_attachments()]
 
 
-@declare("full", "resources")
+@declare("all", "resources")
 def files_as_numbers():
     """Resend's lists of numbers work for files of every permitted size"""
     with Stage() as stage:

@@ -181,6 +181,7 @@ def valid_advice():
         equal(command(node, "reload").returncode, 0, f"exit status of reload with {advised} connections")
 
 
+@declare("all")
 def slow_and_saturated():
     """An upstream that is slower than its rate-limited partner is also reported as saturated"""
     with Stage() as stage:
@@ -194,6 +195,7 @@ def slow_and_saturated():
         check("raise maximumConnections of up1" in problem["you"], problem["you"])
 
 
+@declare("all")
 def provider_connections():
     """A node that gets none of the provider's connections does not blame its network"""
     with Stage() as stage:

@@ -116,6 +116,7 @@ def consent():
         check("did you mean --user shop --list '*'" in done.stderr, f"the hint narrows the scope: {done.stderr}")
 
 
+@declare("all")
 def segments():
     """Segments select the same contacts as SQLite does for the same condition"""
     with Stage() as stage:
@@ -198,6 +199,7 @@ def keys():
         equal(list(service.copies("Hello")), [ANN], "the recipients")
 
 
+@declare("all")
 def erasure():
     """Erasure removes a contact from every file, and its unsubscribe still holds after a restore and an import"""
     with Stage() as stage:
@@ -281,7 +283,7 @@ def machines():
         check_complete(service.nodes[1])
 
 
-@declare(needs="released")
+@declare("all", needs="released")
 def upgrade():
     """Lists can be added once a cluster of released nodes is upgraded and finalized"""
     with Stage() as stage:

@@ -113,6 +113,7 @@ def forgetting():
         run(a, "node forget b --yes --accept-loss")
 
 
+@declare("all")
 def zones():
     """copies move to a third zone when it appears, and then the first zone may really fail"""
     with Stage() as stage:
@@ -183,6 +184,7 @@ def duplicates():
         until(lambda: json.loads(run(a, "report --json"))["total"].get("uncertain") == 2, "the report counts them")
 
 
+@declare("all")
 def new_secret():
     """bounces are accepted after the cluster's secret has changed, also by a new machine; forged ones are not"""
     with Stage() as stage:
@@ -213,6 +215,7 @@ def new_secret():
                 equal([client.rcpt(to)[0] for to in (forged, tagged)], [550, 250], f"the replies of {node.name}")
 
 
+@declare("all")
 def missed_password():
     """a node with another password for an upstream is reported until it has the same"""
     with Stage() as stage:
@@ -228,6 +231,7 @@ def missed_password():
         until(lambda: a.status() and "configuration-skew" not in a.problems(), "the problem ends")
 
 
+@declare("all")
 def links_on_new_machine():
     """a new machine never calls a valid link invalid, even if its key is the last entry of a large store"""
     with Stage() as stage:

@@ -11,6 +11,7 @@ from types import SimpleNamespace
 
 from oauthlib.oauth2 import RequestValidator, Server
 from support import Stage, Upstream, certificate, check, command, equal, free_port, main, submit, until, write_file
+from tiers import declare
 
 NEEDS = "oauthlib"
 
@@ -117,6 +118,7 @@ def provider_error(node):
     return node.problems().get("oauth-failed", {}).get("says") or ""
 
 
+@declare("all")
 def expiry_and_outage():
     """Mail flows through three token expiries and an outage of the token endpoint, and nothing bounces"""
     with Stage() as stage:

@@ -48,6 +48,7 @@ def concurrent_keys():
         equal(Counter(recipients(service).values()), {1: 80}, "copies per recipient")
 
 
+@declare("all")
 def replaced_hosts():
     """The audit log and the responses to idempotent requests survive the replacement of every host"""
     with Stage() as stage:
@@ -106,6 +107,7 @@ class Reader:
         until(lambda: len(distinct()) == count, f"the reader has {count} events of the type {kind}")
 
 
+@declare("all")
 def late_events():
     """A feed has each event once, also those that arrive late or from a slow clock, and outlives its node"""
     with Stage() as stage:
@@ -134,6 +136,7 @@ def late_events():
         check(len(reader.events) < 35, f"{len(reader.events)} events were read, of 27")
 
 
+@declare("all")
 def abandoned_broadcast():
     """The retry of a broadcast whose node died while starting it sends it once"""
     with Stage() as stage:
@@ -171,6 +174,7 @@ def released_cursor():
         equal(len(reader.events), 4, "events, with any repeats")
 
 
+@declare("all")
 def returning_node():
     """A node that was down neither accepts nor revives a key that was removed meanwhile, and learns of new ones"""
     with Stage() as stage:

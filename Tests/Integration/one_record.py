@@ -334,6 +334,7 @@ def send_to(node, *recipients):
         submit(node, b"X-Baton-Tag: news\r\nSubject: test\r\n\r\nHello\r\n", to=[to])
 
 
+@declare("all")
 def sender_gone():
     """other nodes record a report once while the sending node is gone, and after all machines are replaced"""
     with Stage() as stage:
@@ -360,6 +361,7 @@ def sender_gone():
         eventually(lambda: [query(b, "report")["total"][key] for key in ("delivered", "bounced")], [1, 2], "the report")
 
 
+@declare("all")
 def overtaking():
     """a report that arrives before the upstream's 250 is deferred, not dropped"""
     with Stage() as stage:
@@ -402,7 +404,7 @@ def superseded():
         equal(rates, {first.name: 1, second.name: 0}, "the upstreams' bounce rates")
 
 
-@declare(needs="released")
+@declare("all", needs="released")
 def beside_released():
     """released and upgraded nodes pass each other reports, which count once"""
     with Stage() as stage:
@@ -436,7 +438,7 @@ def without_history():
         provider.report(node.start(), "bounced", ANN, "known")
 
 
-@declare(needs="released")
+@declare("all", needs="released")
 def migration():
     """the feedback files, tags and clicks of version 0.2.0 move into the history"""
     with Stage() as stage:

@@ -115,6 +115,7 @@ def walk(form):
     return f"{form} {len(table)}"
 
 
+@declare("all")
 def tables():
     """every row of the manual holds without a reply, with a block and with an unknown user"""
     return ", ".join(walk(form) for form in ("ses", "sendgrid", "mailgun", "postmark", "resend"))
@@ -165,6 +166,7 @@ def originals():
         await_equal(lambda: set(second.recipients()), {f"{name}@{name}.example" for name in replies}, "the resent mail")
 
 
+@declare("all")
 def memory():
     """a provider's memory of complaints and bounces holds no sender, but as many new complaints do"""
     readers = [f"reader{number}@example.net" for number in range(1500)]
@@ -183,6 +185,7 @@ def memory():
         until(lambda: "sender-held" in json.dumps(node.status()["problems"]), "the sender is held")
 
 
+@declare("all")
 def expiry():
     """the last deferral with a reason decides an expiry, also after the sending node has died"""
     histories = {"ann": [THROTTLE], "bob": [FULL, THROTTLE, ""], "carl": [THROTTLE, FULL], "dora": []}

@@ -185,7 +185,7 @@ def restored():
         check("quarantined" in command(node, "queue", "release", restored["id"], "--yes").stdout, "it was released")
 
 
-@declare(needs="assertions")
+@declare("all", needs="assertions")
 def acceptance():
     """A submission that crashed a node is refused by all nodes, and other mail from its client is accepted"""
     with cluster() as (service, supervisor):
@@ -202,7 +202,7 @@ def acceptance():
         return note
 
 
-@declare(needs="assertions")
+@declare("all", needs="assertions")
 def request():
     """An HTTP request that an SDK retries at once crashes each node at most once, and is then refused"""
     with cluster() as (service, supervisor):
@@ -283,7 +283,7 @@ def events():
     return reader("events")
 
 
-@declare(needs="assertions")
+@declare("all", needs="assertions")
 def webhook():
     """Webhooks skip a message whose events crash a node"""
     return reader("webhook")

@@ -81,7 +81,7 @@ def takeover():
         until(lambda: "ann@cancel.example" in scene.delivered(), "the restored recipient is delivered")
 
 
-@declare(needs="released")
+@declare("all", needs="released")
 def latest_release():
     """the latest release orders, carries out and takes over actions on single recipients"""
     with Stage() as programs:

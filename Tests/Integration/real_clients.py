@@ -73,7 +73,7 @@ def mailx():
             MAILRC=write_file(stage, "mailrc", f"set sendmail={program}\n"), HOME=stage.directory)
 
 
-@declare(needs="django")
+@declare("all", needs="django")
 def django():
     """Django's send_mass_mail, 1,100 messages on one connection"""
     code = dedent("""

@@ -69,6 +69,7 @@ def await_rest(node):
     until(is_resting, "only held mail is queued", 120)
 
 
+@declare("all")
 def incidents():
     """On three nodes, of which one is killed midway, a loop and a bought list are held while other mail flows"""
     with Stage() as stage:

@@ -89,6 +89,7 @@ def takeover():
             until(lambda words=words: command(b, *words).returncode == 0, f"{name} is {state}")
 
 
+@declare("all")
 def finished_mail():
     """after a handover, each node records a bounce for finished mail whose journal still has kept mail"""
     with Stage() as stage:
@@ -187,6 +188,7 @@ def rules():
         equal(second.recipients(), ["eve@hotmail.com"] * 12, "resent")
 
 
+@declare("all")
 def limits():
     """kept mail stays within its budget, is erased from every disk, and can be switched off"""
     with Stage() as stage:
@@ -278,6 +280,7 @@ def fall_silent(node, first):
     return lost
 
 
+@declare("all")
 def silence():
     """new mail leaves a silent upstream, also after a restart, and only the operator resends the rest"""
     with Stage() as stage:

@@ -259,6 +259,7 @@ def drain_state(node):
     return json.loads(node.get(f"/api/v1/nodes/{node.name}/drain")[1])
 
 
+@declare("all")
 def balancer_notices():
     """A node that reports not ready accepts new sessions until its balancer has had time to notice"""
     with Stage() as stage:

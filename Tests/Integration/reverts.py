@@ -138,6 +138,7 @@ def late_witness():
         await_safe(a)
 
 
+@declare("all")
 def clone():
     """A copy of a running node is refused, and the node keeps working"""
     with Stage() as stage:

@@ -53,6 +53,7 @@ def tls_context(stage):
     return context
 
 
+@declare("all")
 def outage():
     """a provider's outage on three nodes is one problem, and reads as "not delivering" everywhere"""
     with Stage() as stage:
@@ -130,6 +131,7 @@ def fallback():
         check(not {"RCPT", "DATA"} & set(steps), "a check began a message")
 
 
+@declare("all")
 def shared_account():
     """only two nodes of three keep trying a refused login"""
     with Stage() as stage:
@@ -142,6 +144,7 @@ def shared_account():
         check("accepting, not delivering" in nodes[1].status()["summary"], nodes[1].status()["summary"])
 
 
+@declare("all")
 def tls_mistakes():
     """doctor names a wrong TLS mode, and status an idle upstream's expiring certificate"""
     with Stage() as stage:
@@ -203,7 +206,7 @@ def feedback():
         equal(failing(), [], "the problems after an event that works")
 
 
-@declare("full", needs="knot")
+@declare("all", needs="knot")
 def domains():
     """SPF is checked for each upstream on a sender's route, and a DNS failure is no problem"""
     with Stage() as stage:
@@ -223,7 +226,7 @@ def domains():
         await_none(node)
 
 
-@declare("full", needs="root")
+@declare("all", needs="root")
 def spool():
     """a sendmail command that cannot reach the node is a problem, and so is its old mail"""
     with Stage() as stage:

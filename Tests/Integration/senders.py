@@ -69,7 +69,7 @@ def scram(node, name, password):
     return next(int(line[:3]) for line in done.stdout.splitlines() if line[:4] in ("235 ", "421 ", "454 ", "535 "))
 
 
-@declare(needs="sasl")
+@declare("all", needs="sasl")
 def rotation():
     """Old and new secrets work side by side on all nodes, and their last use survives the node that saw it"""
     with Stage() as stage:
@@ -311,7 +311,7 @@ def refusal_reasons():
         equal((until(lambda: count("expired"), "the last refusal"), count("may not be used")), (1, 2), "the counts")
 
 
-@declare(needs="sasl")
+@declare("all", needs="sasl")
 def stale_password():
     """Retrying one password with SCRAM locks only that name, and still limits guesses"""
     with Stage() as stage, ThreadPoolExecutor(12) as pool:

@@ -214,6 +214,7 @@ def send_batch(client, batch):
     equal(response.status, 202, response.text)
 
 
+@declare("all")
 def cancellation():
     """a key cancels its own scheduled mail through any node, also after the owner was killed"""
     with Stage() as stage:

@@ -39,7 +39,7 @@ def check_memory(node):
     return f"at most {peak:.0f} MiB"
 
 
-@declare("full", "resources")
+@declare("all", "resources")
 def too_large():
     """a request that would expand past a limit is rejected before anything is built"""
     with Stage() as stage:
@@ -103,7 +103,7 @@ def too_costly():
         ])
 
 
-@declare("full", "resources")
+@declare("all", "resources")
 def costly_templates():
     """data that a template expands or reads again and again counts against its limits"""
     templates = {

@@ -7,6 +7,7 @@ import subprocess
 from pathlib import Path
 
 from support import BATON, Stage, Upstream, check, equal, free_port, main, write_file
+from tiers import declare
 
 
 class Sendmail:
@@ -153,6 +154,7 @@ def smtp_mode():
               "bodies")
 
 
+@declare("all")
 def endless_input():
     """A program that writes without end is stopped at 1 GiB"""
     with Stage() as stage, subprocess.Popen(["yes", "x" * 100_000], stdout=subprocess.PIPE) as writer:

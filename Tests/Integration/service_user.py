@@ -23,7 +23,7 @@ def errors(node, *options):
     return found
 
 
-@declare(needs="root")
+@declare("all", needs="root")
 def readability():
     """config check reports each file and directory that the owner of the data directory cannot read"""
     with Stage() as stage:

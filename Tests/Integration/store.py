@@ -163,6 +163,7 @@ def replacement():
             equal(rcpt(node, "user1@example.net", "user2@example.net"), [250, 550], f"replies of {node.name}")
 
 
+@declare("all")
 def bad_disks():
     """A full disk refuses changes and keeps checking; a damaged file is set aside and fetched again"""
     with Stage() as stage:

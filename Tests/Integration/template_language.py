@@ -116,7 +116,7 @@ class Generator:
         return partial + self.program(0, bool(partial)) + outer * (self.random.random() < 0.2), self.value()
 
 
-@declare(needs="handlebars")
+@declare("all", needs="handlebars")
 def random_templates():
     """Random templates render as in Debian's handlebars"""
     count = 20_000 if IS_THOROUGH else 1000

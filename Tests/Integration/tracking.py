@@ -216,6 +216,7 @@ def provider_headers():
                 equal([entry["address"] for entry in found], [to], f"the unsubscribes from {name}")
 
 
+@declare("all")
 def redirects():
     """any node redirects without a majority and after a key rotation; forged and revoked links get 404"""
     with Stage() as stage:

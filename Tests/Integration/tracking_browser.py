@@ -11,10 +11,12 @@ from clusters import Scripts
 from event_support import ANN, Endpoint, request
 from selenium.webdriver.common.by import By
 from support import Stage, Upstream, check, main, until
+from tiers import declare
 
 NEEDS = "browser"
 
 
+@declare("all")
 def newsletter():
     """with the sending node dead, an open, a click and an unsubscribe count once, and stop only the newsletter"""
     with Stage() as stage:

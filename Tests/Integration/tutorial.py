@@ -116,6 +116,7 @@ def three_hosts():
         site.ses.find(b"My first message")
 
 
+@declare("all")
 def containers():
     """The variables and secrets of compose.yaml give a working relay"""
     with Site() as site:
@@ -143,6 +144,7 @@ def postfix():
         check(b"Postfix" not in upstream.find(b"converted").content, "Postfix still has the port")
 
 
+@declare("all")
 def providers():
     """Each provider's command writes a valid configuration"""
     with Site() as site:
@@ -175,6 +177,7 @@ def domains():
         publish(site, page.printed)
 
 
+@declare("all")
 def provider_feedback():
     """A signed event at the printed URL turns a delivery into a bounce"""
     with Site() as site, Page("guides/provider-feedback.md", site) as page:
@@ -201,6 +204,7 @@ def direct_delivery():
         receiver.find(b"Subject: Direct")
 
 
+@declare("all")
 def printers():
     """A provider that rejects the printer's sender accepts its mail, and other senders stay as they are"""
     with Site() as site:
@@ -213,6 +217,7 @@ def printers():
         equal(site.sendgrid.find(b"Subject: Cron").sender, "root@example.com", "cron's sender")
 
 
+@declare("all")
 def applications():
     """A key logs in on port 587, and is limited and rotated; the certificate is replaced"""
     with Site() as site:
@@ -231,6 +236,7 @@ def aliases():
               "recipients")
 
 
+@declare("all")
 def http_api():
     """An application sends over HTTP, also with a template, and gets events"""
     with Site() as site:

@@ -21,6 +21,7 @@ def configure(nodes, **settings):
         node.write()
 
 
+@declare("all")
 def greylisting():
     """Retries come from the greylisted source address, over pooled connections and after a takeover"""
     sources = defaultdict(list)

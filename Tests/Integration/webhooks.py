@@ -164,6 +164,7 @@ def feeds():
             equal(service.call("GET", path).status, 400, path)
 
 
+@declare("all")
 def bad_endpoints():
     """a refused event, a hanging endpoint and a redirect hold up nothing else, and show in status"""
     with Stage() as stage:
@@ -315,7 +316,7 @@ def dead_endpoint_pins_nothing():
         equal(service.json("webhook", "list")["webhooks"][0]["waiting"], 200, "waiting events")
 
 
-@declare(needs="optimised")
+@declare("all", needs="optimised")
 def size_limit():
     """at events.maximumSize the oldest events go, and those that a webhook missed are counted"""
     count = 20_000 if IS_THOROUGH else 8000
@@ -391,7 +392,7 @@ def busy_endpoints():
         check(done.returncode == 1 and "certificate" in done.stdout and not untrusted.posts, done.stdout)
 
 
-@declare(needs="released")
+@declare("all", needs="released")
 def upgrade():
     """in an upgraded cluster, webhooks and unsubscribe links wait for cluster finalize"""
     with Stage() as stage:

@@ -64,7 +64,8 @@ CORE = [
 ]
 # CI has no time for the full sizes of these, nor for their tests that are `.fullOnly`.
 THOROUGH_UNIT = {
-    f"{target}Tests" for target in "Cluster Fuzzing Journal Node Relay Routing SMTP Simulator Tracking".split()
+    f"{target}Tests" for target in
+    "Cluster Coordination Fuzzing Journal Node PostfixImport Relay Routing SMTP Simulator Store Tracking".split()
 }
 NAMES = ["lint", *INTEGRATION, "instructions", "drill", "simulations", *UNIT, "races", "packages"]
 GROUPS = {"core": ["simulations", *CORE], "unit": [name for name in UNIT if name not in CORE]}

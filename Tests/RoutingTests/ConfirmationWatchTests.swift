@@ -33,8 +33,8 @@ struct ConfirmationWatchTests {
                 for report in due where report.at == second {
                     receiver.recordReport(domain: report.domain, sent: report.sent, isConfirmation: true, at: now)
                 }
-                sender.absorb(receiver.encodedCounts, from: "b", at: now)
-                receiver.absorb(sender.encodedCounts, from: "a", at: now)
+                sender.applyGossip(receiver.encodedCounts, from: "b", at: now)
+                receiver.applyGossip(sender.encodedCounts, from: "a", at: now)
                 guard let state = receiver.reevaluateState(at: now) ?? sender.reevaluateState(at: now) else { continue }
                 sender.adopt(state.encoded, at: now.instant)
                 receiver.adopt(state.encoded, at: now.instant)

@@ -66,7 +66,7 @@ struct OutlierDetectorTests {
             _ = own.recordFailure(in: mail.enclosingScopes, at: now)
             own.recordSuccess(mail, at: now)
         }
-        own.absorb(from: "b", value: try #require(published) + [1, 2, 3], at: now)
+        own.applyGossip(from: "b", value: try #require(published) + [1, 2, 3], at: now)
         #expect(own.recordFailure(in: mail.enclosingScopes, at: now) == (getsThrough ? nil : mail))
     }
 }

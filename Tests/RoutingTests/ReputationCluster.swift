@@ -233,7 +233,7 @@ struct ReputationCluster {
             heard[message.to][message.from][message.key] = message.version
             let from = names[message.from]
             change(message.to) {
-                $0.absorb(from: from, key: message.key, value: message.value, at: message.arrives) {
+                $0.applyGossip(from: from, key: message.key, value: message.value, at: message.arrives) {
                     name in
                     ReputationCluster.providers.firstIndex(of: name).map { ProviderID(number: UInt16($0)) }
                 }

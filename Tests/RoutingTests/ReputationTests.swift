@@ -38,7 +38,7 @@ struct ReputationTests {
     /// Passes all of one node's due gossip records to the other node.
     private func tell(_ from: inout Reputation, _ name: String, _ to: inout Reputation, at: Instant) {
         for (key, value) in from.publish(at: at, name: names) {
-            to.absorb(from: name, key: key, value: value, at: at, provider: numbers)
+            to.applyGossip(from: name, key: key, value: value, at: at, provider: numbers)
         }
     }
 
@@ -263,7 +263,7 @@ struct ReputationTests {
         let records = b.publish(at: start, name: names)
         for hour in 0..<5 {
             for (key, value) in records {
-                a.absorb(from: "b", key: key, value: value, at: start + .hours(Int64(hour)), provider: numbers)
+                a.applyGossip(from: "b", key: key, value: value, at: start + .hours(Int64(hour)), provider: numbers)
             }
         }
         #expect(a.trust(upstream: 0, provider: google, at: start + .hours(4)).decayedRefusalCount < 0.3)
@@ -276,7 +276,7 @@ struct ReputationTests {
         var b = Reputation(upstreams: ["u0"], me: "b")
         let at = start + .seconds(20)
         for (key, value) in a.publish(at: at, name: names) {
-            b.absorb(from: "a", key: key, value: value, at: at) { _ in ProviderID(number: 99) }
+            b.applyGossip(from: "a", key: key, value: value, at: at) { _ in ProviderID(number: 99) }
         }
         let trust = b.trust(upstream: 0, provider: ProviderID(number: 99), at: at)
         #expect(trust.state == .blocked && trust.since == start && trust.lastReply == "554 listed")
@@ -298,7 +298,7 @@ struct ReputationTests {
         }
         a.record(.good, upstream: 0, provider: .other, reply: "", fromFeedback: false, at: start)
         for (key, value) in a.publish(names: theirs, at: start) {
-            b.absorb(from: "a", key: key, value: value, names: &mine, at: start)
+            b.applyGossip(from: "a", key: key, value: value, names: &mine, at: start)
         }
         let to = mine.id(named: "provider-of-ours")
         #expect(to != from && to != .other)
@@ -318,7 +318,7 @@ struct ReputationTests {
                 for from in 0..<3 {
                     for (key, value) in nodes[from].publish(at: at, name: names) {
                         for to in 0..<3 where to != from {
-                            nodes[to].absorb(
+                            nodes[to].applyGossip(
                                 from: ["a", "b", "c"][from], key: key, value: value, at: at, provider: numbers)
                         }
                     }
@@ -382,7 +382,7 @@ struct ReputationTests {
             at: start, name: { "a-provider-with-a-rather-long-name-\($0.number)" })
         {
             #expect(value.count <= 8192 && value.count > 7000)
-            b.absorb(from: "a", key: key, value: value, at: start) { name in
+            b.applyGossip(from: "a", key: key, value: value, at: start) { name in
                 name.split(separator: "-").last.flatMap { UInt16($0) }.map { ProviderID(number: $0) }
             }
         }
@@ -408,7 +408,7 @@ struct ReputationTests {
             var reputation = Reputation(upstreams: ["u0"], me: "a")
             record(&reputation, .good, 10, at: start)
             let at = start + .seconds(22)
-            reputation.absorb(from: "b", key: "reputation/u0", value: bytes, at: at, provider: numbers)
+            reputation.applyGossip(from: "b", key: "reputation/u0", value: bytes, at: at, provider: numbers)
             record(&reputation, .refused, at: at)
             _ = reputation.reserveProbeIfDue(upstream: 0, provider: google, at: at + .minutes(1))
             _ = reputation.publish(at: at + .minutes(1), name: names)
@@ -417,13 +417,13 @@ struct ReputationTests {
         }
         var reputation = Reputation(upstreams: ["u0"], me: "a")
         for length in 0..<value.count {
-            reputation.absorb(
+            reputation.applyGossip(
                 from: "b", key: "reputation/u0", value: Array(value[..<length]), at: start, provider: numbers)
         }
-        reputation.absorb(from: "b", key: "reputation/nobody", value: value, at: start, provider: numbers)
-        reputation.absorb(from: "b", key: "limits/u0", value: value, at: start, provider: numbers)
+        reputation.applyGossip(from: "b", key: "reputation/nobody", value: value, at: start, provider: numbers)
+        reputation.applyGossip(from: "b", key: "limits/u0", value: value, at: start, provider: numbers)
         #expect(reputation.trust(upstream: 0, provider: google, at: start).decayedRefusalCount == 0)
-        reputation.absorb(from: "b", key: "reputation/u0", value: value, at: start, provider: numbers)
+        reputation.applyGossip(from: "b", key: "reputation/u0", value: value, at: start, provider: numbers)
         #expect(reputation.trust(upstream: 0, provider: google, at: start).state != .open)
     }
 

@@ -44,7 +44,7 @@ private struct HealthCluster {
             ticks += 1
             for message in gossip where message.arrives <= now && message.version > heard[message.to][message.from] {
                 heard[message.to][message.from] = message.version
-                nodes[message.to].absorb(from: names[message.from], value: message.value, at: now)
+                nodes[message.to].applyGossip(from: names[message.from], value: message.value, at: now)
             }
             gossip.removeAll { [now] in $0.arrives <= now }
             for node in nodes.indices where !dead.contains(node) { act(node) }
@@ -188,11 +188,11 @@ struct UpstreamHealthClusterTests {
                 bytes[Int(random.next() % UInt64(bytes.count))] = UInt8(truncatingIfNeeded: random.next())
             }
             if random.chance(0.3) { bytes.removeLast(Int(random.next() % UInt64(bytes.count + 1))) }
-            health.absorb(from: "b", value: bytes, at: now)
+            health.applyGossip(from: "b", value: bytes, at: now)
             #expect(health.condition != .up)
         }
         var health = UpstreamHealth(maximumConnections: 20, me: "a")
-        health.absorb(from: "b", value: value, at: now)
+        health.applyGossip(from: "b", value: value, at: now)
         #expect(health.peerReports().map(\.reason) == ["no route to host"])
     }
 }

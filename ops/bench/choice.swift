@@ -39,10 +39,11 @@ for domain in domains.prefix(200) {
     let provider = router.providers.provider(of: domain)
     for index in upstreams.indices {
         for step in 0..<20 {
-            let mail = MailKey(sender: 1, domain: UInt64(step), provider: provider)
+            let mail = SenderDestinationKey(sender: 1, domain: UInt64(step), provider: provider)
             let block = UpstreamObservation.reportedBlock(
                 mail, reply: "421 4.7.28 no", recipient: .random(in: 0 ... .max))
-            router.monitor.record((index + step).isMultiple(of: 9) ? block : .confirmed(mail), of: index, at: instant)
+            router.monitor.record(
+                (index + step).isMultiple(of: 9) ? block : .deliveryConfirmed(mail), of: index, at: instant)
         }
     }
 }
@@ -78,4 +79,6 @@ func microseconds(_ time: Double) -> Double { (time / 10).rounded() / 100 }
 print(
     "\(upstreamCount) upstreams, \(destinations) destinations: \(microseconds(rounds[2])) µs a decision",
     "(\(microseconds(rounds[0])) to \(microseconds(rounds[4])) in 5 rounds; goal 5)")
-print("upstreams chosen: \(counts.count { $0 > 0 }), without one: \(none), pairs remembered: \(router.pairCount)")
+print(
+    "upstreams chosen: \(counts.count { $0 > 0 }), without one: \(none), pairs remembered: \(router.roundRobinStateCount)"
+)

@@ -26,7 +26,7 @@ package struct ClusterProblems {
         let people =
             status.drainedNodes.filter { name in status.nodes.contains { $0.name == name } }.map(drainedNodeProblem)
             + status.disabledUpstreams.map(disabledUpstreamProblem)
-        return availability + connectivity + copies + people + RuleProblems(status.rules ?? []).problems
+        return availability + connectivity + copies + people + ActiveRuleReminders(status.rules ?? []).problems
             + [versionMismatch, configurationMismatch].compactMap { $0 }
     }
 

@@ -32,7 +32,7 @@ extension Router {
         guard let upstream = choice.upstream else { return choice }
         if request.triedUpstreams != 0 { monitor.countFailover(to: upstream, for: request.mail.senderHash, at: now) }
         if monitor.upstreamsWithOverdueReports != 0, monitor.hasOverdueReports(upstream, for: request.mail) {
-            monitor.confirmations[upstream].recordProbe(at: now)
+            monitor.confirmationWatches[upstream].recordProbe(at: now)
         }
         return choice
     }

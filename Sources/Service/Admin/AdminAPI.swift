@@ -149,7 +149,7 @@ extension AdminAPI: CampaignAPI {
 
     func queue(_ request: RoutedRequest) -> QueueService { .init(services, reach: queryScope(request)) }
     func history(_ request: RoutedRequest) -> HistoryService {
-        .init(services, reach: queryScope(request))
+        .init(services, queryScope: queryScope(request))
     }
     func suppressions(_ request: RoutedRequest) -> SuppressionService { .init(services, for: caller(request)) }
     func credentials(_ request: RoutedRequest) -> CredentialService {

@@ -205,7 +205,7 @@ struct LimitsSimulation {
         }
         tellNodes(name)
         for change in changes {
-            machines[name]?.limits.absorb(from: change.node, key: change.key, value: change.value, at: now)
+            machines[name]?.limits.applyGossip(from: change.node, key: change.key, value: change.value, at: now)
         }
     }
 
@@ -247,7 +247,7 @@ struct LimitsSimulation {
         tellNodes(name)
         guard let machine = machines[name] else { return }
         for change in machine.inbox {
-            machine.limits.absorb(from: change.node, key: change.key, value: change.value, at: now)
+            machine.limits.applyGossip(from: change.node, key: change.key, value: change.value, at: now)
         }
         machine.inbox = []
         machine.nextHeartbeat = time + Self.pulse

@@ -160,7 +160,7 @@ struct LimitsTests {
             honest.recordDemand(upstream: 0, provider: ProviderID(number: UInt16(round % 9)), due: round)
             var records = honest.publish(at: now)
             for record in limits.publish(at: now) {
-                honest.absorb(from: "a", key: record.key, value: record.value, at: now)
+                honest.applyGossip(from: "a", key: record.key, value: record.value, at: now)
             }
             records.append(("limits/pace", [1, 3, 0x73, 0x65, 0x73, 0, 0xff, 0xff, 0xff, 0xff, 0x7f, 1]))
             for var record in records {
@@ -170,7 +170,7 @@ struct LimitsTests {
                 }
                 if random.chance(0.2) { record.value.removeLast(Int(random.next() % UInt64(record.value.count + 1))) }
                 let from = random.chance(0.5) ? "b" : "x\(random.next() % 100)"
-                limits.absorb(from: from, key: record.key, value: record.value, at: now)
+                limits.applyGossip(from: from, key: record.key, value: record.value, at: now)
                 limits.recordChanged(key: "count/ses recipients-d/20788/\(from)", value: record.value, at: now)
                 limits.recordChanged(
                     key: "count/\(random.next())/\(Int64(bitPattern: random.next()))/q", value: record.value, at: now)
@@ -206,11 +206,11 @@ struct LimitsTests {
                 }
             }
             for record in other.publish(at: now) {
-                limits.absorb(from: "b", key: record.key, value: record.value, at: now)
+                limits.applyGossip(from: "b", key: record.key, value: record.value, at: now)
             }
             for record in limits.publish(at: now) {
                 #expect(record.value.count <= 24 << 10, "\(record.key): \(record.value.count)")
-                other.absorb(from: "a", key: record.key, value: record.value, at: now)
+                other.applyGossip(from: "a", key: record.key, value: record.value, at: now)
             }
         }
         #expect(limits.coordinator != nil)

@@ -99,7 +99,7 @@ extension Node {
     }
 
     mutating func dotSent(_ id: ConnectionID) {
-        guard let lane = outbound.recordDot(on: id, now) else { return }
+        guard let lane = outbound.recordFinalDotSent(on: id, now) else { return }
         dispatchJobs(lane)
     }
 

@@ -61,7 +61,7 @@ extension Outbound {
     }
 
     /// Returns the connection's lane if another transaction can now be pipelined.
-    mutating func recordDot(on id: ConnectionID, _ now: Now) -> Int? {
+    mutating func recordFinalDotSent(on id: ConnectionID, _ now: Now) -> Int? {
         guard connections.contains(id.key), connections[id.key].currentAssignment?.isDotSent == false else {
             return nil
         }

@@ -49,7 +49,7 @@ extension Outbound {
         _ now: Now
     ) -> Bool {
         guard withdraw(job, &queue, &router, now) else { return false }
-        waits.returnRecipients(of: job, to: key, &queue, now)
+        waits.requeueRecipients(of: job, to: key, &queue, now)
         return true
     }
 

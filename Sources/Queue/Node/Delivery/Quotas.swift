@@ -33,7 +33,7 @@ extension Outbound {
         else { return false }
         let message = queue.jobs[key].message
         leaveLane(key, lane, &queue, &router, now)
-        waits.returnRecipients(of: key, to: message, &queue, now)
+        waits.requeueRecipients(of: key, to: message, &queue, now)
         queue.scheduleAfterJob(message, at: now.instant)
         lanes[lane].countWithdrawn()
         return true

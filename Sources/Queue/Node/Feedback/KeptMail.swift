@@ -50,7 +50,7 @@ struct KeptMail: Sendable {
         _ position: Int, of key: MessageKey, in queue: inout MessageQueue, for period: Duration, since time: WallTime,
         at now: Instant
     ) {
-        queue[key].keep(position, since: time)
+        queue[key].keepDeliveredRecipient(position, since: time)
         if queue[key].keptRecipientCount == 1 {
             keptByteCount += queue[key].size
             totalRecipientCount += queue[key].recipients.count

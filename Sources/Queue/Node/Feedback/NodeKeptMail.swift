@@ -23,13 +23,15 @@ extension Node {
             queue[key].recordDelivery(of: position, by: outcome.upstream)
             guard router.hasOtherUpstream(for: position, of: key, queue, rules, now) else { continue }
             outcome.results[index].isKeptForResend = true
-            keep(position, of: key, for: outcome.upstream, since: outcome.time)
+            keepDeliveredRecipient(position, of: key, for: outcome.upstream, since: outcome.time)
         }
     }
 
     // MARK: The index, on every replica
 
-    mutating func keep(_ position: Int, of key: MessageKey, for upstream: String, since time: WallTime) {
+    mutating func keepDeliveredRecipient(
+        _ position: Int, of key: MessageKey, for upstream: String, since time: WallTime
+    ) {
         guard queue[key].recipients[position].keptSince == nil else { return }
         let period = keepingPeriod(position, of: key, for: upstream)
         kept.keep(position, of: key, in: &queue, for: period, since: time, at: now.instant)

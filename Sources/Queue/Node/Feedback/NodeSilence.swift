@@ -8,7 +8,7 @@ extension Node {
     mutating func detectSilentUpstreams() {
         for lane in router.upstreams.indices {
             guard router.upstreams[lane].feedback?.isFailuresOnly == false else {
-                if router.monitor.confirmations[lane].state.usualReportDelay != nil { store(.init(), of: lane) }
+                if router.monitor.confirmationWatches[lane].state.usualReportDelay != nil { store(.init(), of: lane) }
                 router.monitor.forgetConfirmations(of: lane)
                 continue
             }
@@ -16,21 +16,21 @@ extension Node {
             let counts = peers.alive.sorted().map { ($0.node, gossipValue(key, of: $0) ?? []) }
             let proposed = router.monitor.reviewConfirmations(
                 of: lane, record: records.value(key, at: now.wall), peers: counts, at: now)
-            cluster.publishGossip(key, router.monitor.confirmations[lane].encodedCounts)
+            cluster.publishGossip(key, router.monitor.confirmationWatches[lane].encodedCounts)
             if let proposed { store(proposed, of: lane) }
         }
     }
 
     /// Ends a silence (`baton upstreams reset`). Keeps the usual confirmation delay, to detect an account that is still frozen.
     mutating func resetConfirmations(of lane: Int) {
-        var state = router.monitor.confirmations[lane].state
+        var state = router.monitor.confirmationWatches[lane].state
         guard state.silence != nil else { return }
         state.silence = .init(start: now.wall, end: now.wall)
         store(state, of: lane)
     }
 
     private mutating func store(_ state: ConfirmationWatch.State, of lane: Int) {
-        if state.isWhollySilent != router.monitor.confirmations[lane].state.isWhollySilent {
+        if state.isWhollySilent != router.monitor.confirmationWatches[lane].state.isWhollySilent {
             turn.log(.upstreamSilent(router.upstreams[lane].name, isSilent: state.isWhollySilent))
         }
         router.monitor.change(confirmations: state, of: lane, at: now.instant)

@@ -67,7 +67,7 @@ extension Router {
             }
             let mail = SenderDestinationKey(
                 senderHash: message.senderKey, domainHash: recipient.address.domainHash, provider: .other)
-            if monitor.confirmations[lane].isOverdue(mail, accepted: time) { names.insert(recipient.upstream) }
+            if monitor.confirmationWatches[lane].isOverdue(mail, accepted: time) { names.insert(recipient.upstream) }
         }
         return names
     }
@@ -77,7 +77,7 @@ extension Router {
         _ now: Now
     ) -> Bool {
         guard configuration.keep.duration != nil, let lane = index(of: recipient.upstream),
-            let silence = monitor.confirmations[lane].state.silence,
+            let silence = monitor.confirmationWatches[lane].state.silence,
             silence.concerns(domain: recipient.address.domainHash)
         else { return false }
         return silence.end.map { !configuration.keep.hasPassed(period, since: $0, clock, now) } ?? true

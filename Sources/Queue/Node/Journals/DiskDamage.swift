@@ -54,7 +54,7 @@ struct DiskDamage: Sendable {
     // MARK: Salvage
 
     mutating func add(_ id: JournalID) { journalsBeingSalvaged.append(id) }
-    mutating func keep(_ accept: AcceptRecord) { acceptRecordsToSalvage[accept.id] = accept }
+    mutating func keepForSalvage(_ accept: AcceptRecord) { acceptRecordsToSalvage[accept.id] = accept }
     mutating func takeAccept(of id: MessageID) -> AcceptRecord? { acceptRecordsToSalvage.removeValue(forKey: id) }
     mutating func endRead(_ ticket: Ticket) -> MessageKey? { pendingSalvageReads.removeValue(forKey: ticket) }
 

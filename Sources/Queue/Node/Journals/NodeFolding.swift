@@ -105,7 +105,9 @@ extension Node {
             switch result.status {
             case .delivered:
                 restorePastDelivery(to: queue[key].recipients.read(position) { $0.address }.bytes, at: outcome.time)
-                if result.isKeptForResend { keep(position, of: key, for: outcome.upstream, since: outcome.time) }
+                if result.isKeptForResend {
+                    keepDeliveredRecipient(position, of: key, for: outcome.upstream, since: outcome.time)
+                }
             case .failed, .expired: break
             case .deferred, .notSent, .unanswered:
                 let due = configuration.dueInstant(result.retryAt, decidedAt: outcome.time, now)

@@ -13,7 +13,7 @@ extension Node {
         for salvaged in report.messages where queue.key(of: salvaged.accept.id) == nil {
             let message = Message(salvaged: salvaged, in: id, configuration, at: now)
             _ = insert(message, salvaged.accept)
-            damage.keep(salvaged.accept)
+            damage.keepForSalvage(salvaged.accept)
         }
         damage.reportLosses(in: report)
     }

@@ -31,7 +31,7 @@ extension WaitingMail {
             router.nextWindowOpening(route: route, after: begun) == nil
         else { return false }
         let message = queue.jobs[key].message
-        returnRecipients(of: key, to: message, &queue, now)
+        requeueRecipients(of: key, to: message, &queue, now)
         queue.scheduleAfterJob(message, at: now.instant)
         return true
     }

@@ -97,7 +97,7 @@ extension WaitingMail {
     }
 
     /// Discards an unqueued job without counting its try, and makes its recipients due.
-    mutating func returnRecipients(of job: JobKey, to key: MessageKey, _ queue: inout MessageQueue, _ now: Now) {
+    mutating func requeueRecipients(of job: JobKey, to key: MessageKey, _ queue: inout MessageQueue, _ now: Now) {
         queue[key].undoTry(of: queue.jobs[job].recipients, until: now.instant)
         removeJob(job, &queue, now)
     }

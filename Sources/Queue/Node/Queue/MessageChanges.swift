@@ -173,7 +173,7 @@ extension Message {
 
     mutating func recordDelivery(of position: Int, by upstream: String) { recipients[position].upstream = upstream }
 
-    mutating func keep(_ position: Int, since time: WallTime) {
+    mutating func keepDeliveredRecipient(_ position: Int, since time: WallTime) {
         assert(recipients[position].keptSince == nil)
         recipients[position].keptSince = time
         recipients[position].lastDeferral = nil

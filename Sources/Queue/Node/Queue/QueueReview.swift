@@ -112,7 +112,7 @@ extension Node {
             queue[message].pendingCommand == nil
         else { return false }
         outbound.leaveLane(key, lane, &queue, &router, now)
-        waits.returnRecipients(of: key, to: message, &queue, now)
+        waits.requeueRecipients(of: key, to: message, &queue, now)
         queue.scheduleAfterJob(message, at: now.instant)
         return true
     }

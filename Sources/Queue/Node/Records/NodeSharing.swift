@@ -54,7 +54,7 @@ extension Node {
         let name = peer.node
         for record in news {
             if record.key.hasPrefix(Node.limitsPrefix) {
-                router.limits.absorb(from: name, key: record.key, value: record.value, at: now)
+                router.limits.applyGossip(from: name, key: record.key, value: record.value, at: now)
             } else if record.key == ClientUsage.gossipKey {
                 clients.replacePeerCounts(from: name, record.value)
             } else if record.key == SenderGossip.gossipKey, watchesSenders {
@@ -62,7 +62,7 @@ extension Node {
             } else if record.key == EgressReport.gossipKey {
                 egressReportReceived(record.value, from: peer)
             } else {
-                router.monitor.absorb(
+                router.monitor.applyGossip(
                     from: name, key: record.key, value: record.value, providers: &router.providers, at: now.instant)
             }
         }

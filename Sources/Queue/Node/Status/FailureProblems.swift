@@ -135,7 +135,7 @@ extension UpstreamSnapshot {
 
     /// The problem is reported while the upstream is silent, and afterwards while unconfirmed mail from that period is kept.
     func missingFeedbackProblem(_ queue: QueueStatus) -> Problem? {
-        let state = router.monitor.confirmations[lane].state
+        let state = router.monitor.confirmationWatches[lane].state
         let overdue = queue.overdue?[name] ?? 0
         guard let silence = state.silence, overdue > 0 || state.isSilent && !health.isDisabledOrRemoved else {
             return nil
@@ -151,7 +151,7 @@ extension UpstreamSnapshot {
             routing = "moves no mail, because it is authoritative"
         }
         if !state.isSilent { routing = "uses it again" }
-        if silence.isDomainSpecific || router.monitor.confirmations[lane].hasReportedInSilence {
+        if silence.isDomainSpecific || router.monitor.confirmationWatches[lane].hasReportedInSilence {
             guard state.isSilent else { return nil }
             return Problem(
                 .upstreamSilent, severity: .warning, subject: name,

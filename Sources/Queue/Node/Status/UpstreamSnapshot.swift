@@ -79,7 +79,7 @@ struct UpstreamSnapshot {
         if let lowest = router.monitor.reputation.lowestTrust(upstream: lane, at: now.instant), lowest.trust < 100 {
             status.lowestAt = .init(provider: router.providers.name(lowest.provider), trust: lowest.trust)
         }
-        let confirmations = router.monitor.confirmations[lane].state
+        let confirmations = router.monitor.confirmationWatches[lane].state
         status.confirmationSeconds = confirmations.usualReportDelay?.inSeconds
         if confirmations.isWhollySilent {
             status.silentSeconds = confirmations.silence.map { (now.wall - $0.start).inSeconds }
@@ -106,7 +106,7 @@ struct UpstreamSnapshot {
         if trouble != nil || bounceStormProblem(hasHeldMail: false) != nil {
             return .partial
         }
-        if router.monitor.confirmations[lane].state.isWhollySilent { return .partial }
+        if router.monitor.confirmationWatches[lane].state.isWhollySilent { return .partial }
         if health.isRamping { return .ramping }
         let isBlocked = router.monitor.reputation.degradedPairs(at: now.instant).contains {
             $0.upstream == lane && $0.trust.state != .open

@@ -167,9 +167,9 @@ package struct CostTracker: Sendable {
         let node = String(parts[parts.count - 1])
         guard let index = entries.firstIndex(where: { $0.name == name }) else { return }
         if period == currentPeriodKeys.day {
-            entries[index].day.absorb(amount, from: node, me)
+            entries[index].day.mergeReportedSpending(amount, from: node, me)
         } else if period == currentPeriodKeys.month {
-            entries[index].month.absorb(amount, from: node, me)
+            entries[index].month.mergeReportedSpending(amount, from: node, me)
         }
     }
 
@@ -203,7 +203,7 @@ extension CostTracker.PeriodSpending {
         return ("spent/\(name)/\(period)/\(me)", writer.bytes, expiry)
     }
 
-    fileprivate mutating func absorb(_ amount: UInt64, from node: String, _ me: String) {
+    fileprivate mutating func mergeReportedSpending(_ amount: UInt64, from node: String, _ me: String) {
         if node == me {
             // Add only what a previous process spent: this process's own records are also passed in here, and are counted already.
             guard amount > persistedSpending else { return }

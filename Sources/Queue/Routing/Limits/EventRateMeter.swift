@@ -33,7 +33,7 @@ struct EventRateMeter: Hashable, Sendable {
     func rate(at now: Instant) -> Double { decayedCount(at: now) / EventRateMeter.decaySeconds }
 
     /// The higher of the average rate and the last second's count, because the average lags behind a new burst.
-    func peakRate(at now: Instant) -> Double { max(rate(at: now), Double(lastSecondCount(at: now))) }
+    func burstAwareRate(at now: Instant) -> Double { max(rate(at: now), Double(lastSecondCount(at: now))) }
 
     /// The count of the current or the previous second, whichever is higher.
     func lastSecondCount(at now: Instant) -> Int {

@@ -173,16 +173,16 @@ extension Limits {
 
     // MARK: Records from peers
 
-    package mutating func absorb(from node: String, key: String, value: [UInt8], at now: Now) {
+    package mutating func applyGossip(from node: String, key: String, value: [UInt8], at now: Now) {
         guard node != me, knownNodeCount > 1, peers[node] != nil || peers.count < LimitsGrants.maximumNodes else {
             return
         }
         updateClock(now)
         do throws(MalformedBytes) {
             switch key {
-            case LimitsDemand.key: absorb(try LimitsDemand(reading: value), from: node, at: now.instant)
-            case LimitsGrants.key: absorb(try LimitsGrants(reading: value), from: node, at: now.instant)
-            case LimitsThrottles.key: absorb(try LimitsThrottles(reading: value), from: node, at: now.instant)
+            case LimitsDemand.key: applyGossip(try LimitsDemand(reading: value), from: node, at: now.instant)
+            case LimitsGrants.key: applyGossip(try LimitsGrants(reading: value), from: node, at: now.instant)
+            case LimitsThrottles.key: applyGossip(try LimitsThrottles(reading: value), from: node, at: now.instant)
             default: break
             }
         } catch {
@@ -191,7 +191,7 @@ extension Limits {
         }
     }
 
-    private mutating func absorb(_ demand: LimitsDemand, from node: String, at now: Instant) {
+    private mutating func applyGossip(_ demand: LimitsDemand, from node: String, at now: Instant) {
         var peer = peers[node] ?? LimitsPeer(updatedAt: now)
         let before = peer.demand
         if before.publishSequence != 0 {
@@ -207,7 +207,7 @@ extension Limits {
         peers[node] = peer
     }
 
-    private mutating func absorb(_ grants: LimitsGrants, from node: String, at now: Instant) {
+    private mutating func applyGossip(_ grants: LimitsGrants, from node: String, at now: Instant) {
         highestTerm = max(highestTerm, grants.term)
         // Ignore late grants from a dead coordinator.
         guard liveNodeNames.contains(node) else { return }

@@ -53,9 +53,10 @@ extension Limits {
             let used: Double
             if let provider = key.provider {
                 let pair = findOrCreatePair(upstream, provider, at: now)
-                used = upstreamProviderPairs[pair].rateMeter.peakRate(at: now) * Double(max(1, liveNodeNames.count))
+                used =
+                    upstreamProviderPairs[pair].rateMeter.burstAwareRate(at: now) * Double(max(1, liveNodeNames.count))
             } else {
-                used = scopes[key.scopeIndex].rateMeter.peakRate(at: now) * Double(max(1, liveNodeNames.count))
+                used = scopes[key.scopeIndex].rateMeter.burstAwareRate(at: now) * Double(max(1, liveNodeNames.count))
             }
             beginThrottle(
                 key, ceiling: max(RateThrottle.minimumRate, used / 2), peak: max(RateThrottle.minimumRate, used),
@@ -135,7 +136,7 @@ extension Limits {
     }
 
     /// Adopts the rate reductions that a peer published. Each node raises its rate again based on its own successes.
-    mutating func absorb(_ paces: LimitsThrottles, from node: String, at now: Instant) {
+    mutating func applyGossip(_ paces: LimitsThrottles, from node: String, at now: Instant) {
         var peer = peers[node] ?? LimitsPeer(updatedAt: now)
         let before = peer.throttledRates
         peer.throttledRates = [:]

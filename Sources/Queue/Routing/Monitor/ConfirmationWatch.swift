@@ -243,7 +243,7 @@ package struct ConfirmationWatch: Sendable {
         ])
     }
 
-    package mutating func absorb(_ published: [UInt8], from peer: String, at now: Now) {
+    package mutating func applyGossip(_ published: [UInt8], from peer: String, at now: Now) {
         // A peer's first counts are only a baseline, because their age is unknown. So are lower counts, which follow a restart.
         guard let new = decode(2, from: published), let old = peerCounts.updateValue((new[0], new[1]), forKey: peer)
         else {

@@ -49,7 +49,7 @@ extension UpstreamMonitor {
     )? {
         if now < congestion[upstream].congestedUntil { return (0, .congested) }
         if upstreamsWithOverdueReports != 0, hasOverdueReports(upstream, for: mail),
-            !confirmations[upstream].isProbeDue(at: now)
+            !confirmationWatches[upstream].isProbeDue(at: now)
         {
             return (0, .silent)
         }

@@ -68,7 +68,9 @@ extension UpstreamMonitor {
             rejectedSenders[upstream].recordAccepted(mail.senderHash)
             // The sender's new mail no longer queues behind the retries.
             refusedSenders.remove(mail.senderHash, at: .upstream(upstream))
-            if upstreamsWithFeedback.has(upstream: upstream) { confirmations[upstream].recordAccepted(mail, at: now) }
+            if upstreamsWithFeedback.has(upstream: upstream) {
+                confirmationWatches[upstream].recordAccepted(mail, at: now)
+            }
             if !outliers[upstream].isEmpty, !evidence.isOverdue {
                 outliers[upstream].recordSuccess(mail.outlierScope, at: now.instant)
             }
@@ -87,7 +89,7 @@ extension UpstreamMonitor {
         }
         // With direct delivery, one domain's rejections say nothing about other domains.
         return directUpstreams.has(upstream: upstream)
-            ? changes : changes.union(countRefusal(evidence, of: upstream, for: mail))
+            ? changes : changes.union(updateRefusalState(evidence, of: upstream, for: mail))
     }
 
     /// Records that a sender was rejected, so that the resulting slowdown does not affect other senders.
@@ -102,7 +104,7 @@ extension UpstreamMonitor {
         return results[upstream].failureStreak.unknownUsers
     }
 
-    private mutating func countRefusal(
+    private mutating func updateRefusalState(
         _ evidence: TransactionEvidence, of upstream: Int, for mail: SenderDestinationKey
     )
         -> ConditionChanges

@@ -19,15 +19,15 @@ extension UpstreamMonitor {
     }
 
     /// Applies a peer's record. Records of other kinds, and of unknown upstreams, are ignored.
-    package mutating func absorb(
+    package mutating func applyGossip(
         from node: String, key: String, value: [UInt8], providers: inout Providers, at now: Instant
     ) {
         if key.hasPrefix(GossipKeyPrefix.reputation) {
-            reputation.absorb(from: node, key: key, value: value, names: &providers, at: now)
+            reputation.applyGossip(from: node, key: key, value: value, names: &providers, at: now)
         } else if let upstream = upstream(in: key, after: GossipKeyPrefix.health) {
-            health[upstream].absorb(from: node, value: value, at: now)
+            health[upstream].applyGossip(from: node, value: value, at: now)
         } else if let upstream = upstream(in: key, after: GossipKeyPrefix.failures) {
-            outliers[upstream].absorb(from: node, value: value, at: now)
+            outliers[upstream].applyGossip(from: node, value: value, at: now)
         }
     }
 

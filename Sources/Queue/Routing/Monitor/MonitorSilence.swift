@@ -6,26 +6,26 @@ extension UpstreamMonitor {
     package mutating func recordReport(
         by upstream: Int, domain: UInt64, sent: WallTime, isConfirmation: Bool, at now: Now
     ) {
-        confirmations[upstream].recordReport(domain: domain, sent: sent, isConfirmation: isConfirmation, at: now)
+        confirmationWatches[upstream].recordReport(domain: domain, sent: sent, isConfirmation: isConfirmation, at: now)
     }
 
     /// Applies the cluster's record and the peers' counts. Returns a new state for the caller to store and to pass to `change`.
     package mutating func reviewConfirmations(
         of upstream: Int, record: [UInt8]?, peers: [(name: String, counts: [UInt8])], at now: Now
     ) -> ConfirmationWatch.State? {
-        confirmations[upstream].adopt(record, at: now.instant)
-        for peer in peers { confirmations[upstream].absorb(peer.counts, from: peer.name, at: now) }
+        confirmationWatches[upstream].adopt(record, at: now.instant)
+        for peer in peers { confirmationWatches[upstream].applyGossip(peer.counts, from: peer.name, at: now) }
         updateSilentUpstreams(at: now.instant)
-        return confirmations[upstream].reevaluateState(at: now)
+        return confirmationWatches[upstream].reevaluateState(at: now)
     }
 
     package mutating func change(confirmations state: ConfirmationWatch.State, of upstream: Int, at now: Instant) {
-        confirmations[upstream].change(to: state, at: now)
+        confirmationWatches[upstream].change(to: state, at: now)
         updateSilentUpstreams(at: now)
     }
 
     /// For an upstream without a webhook.
-    package mutating func forgetConfirmations(of upstream: Int) { confirmations[upstream] = ConfirmationWatch() }
+    package mutating func forgetConfirmations(of upstream: Int) { confirmationWatches[upstream] = ConfirmationWatch() }
 
     /// Whether this mail avoids the upstream, because reports on such mail are overdue.
     func hasOverdueReports(_ upstream: Int, for mail: SenderDestinationKey) -> Bool {
@@ -33,16 +33,18 @@ extension UpstreamMonitor {
         else {
             return false
         }
-        let own = confirmations[upstream].state
-        return own.isSilent ? own.covers(mail) : confirmations.contains { $0.state.covers(mail) }
+        let own = confirmationWatches[upstream].state
+        return own.isSilent ? own.covers(mail) : confirmationWatches.contains { $0.state.covers(mail) }
     }
 
     private mutating func updateSilentUpstreams(at now: Instant) {
-        upstreamsWithOverdueReports = Router.UpstreamMask(confirmations.indices) { confirmations[$0].state.isSilent }
+        upstreamsWithOverdueReports = Router.UpstreamMask(confirmationWatches.indices) {
+            confirmationWatches[$0].state.isSilent
+        }
         guard upstreamsWithOverdueReports != 0 else { return }
         // Include suspected upstreams: if Baton's feedback listener fails, all upstreams fall silent, at slightly different times.
-        upstreamsWithOverdueReports |= Router.UpstreamMask(confirmations.indices) {
-            confirmations[$0].isSilenceSuspected(at: now)
+        upstreamsWithOverdueReports |= Router.UpstreamMask(confirmationWatches.indices) {
+            confirmationWatches[$0].isSilenceSuspected(at: now)
         }
     }
 }

@@ -220,7 +220,7 @@ package struct OutlierDetector: Sendable {
     }
 
     /// Applies a peer's gossip record. An incomplete entry at its end is ignored.
-    package mutating func absorb(from node: String, value: [UInt8], at now: Instant) {
+    package mutating func applyGossip(from node: String, value: [UInt8], at now: Instant) {
         var reader = ByteReader(value)
         var windows: [Scope: ResultWindow] = [:]
         while windows.count < Self.maximumPublishedScopes, let sender = try? reader.read(UInt64.self),

@@ -72,7 +72,7 @@ package struct UpstreamHealth: Hashable, Sendable {
     package var tlsDescription = ""
     var probes: UpstreamProbes
 
-    /// - Parameter me: This node's name, in the form in which `absorb` receives its peers' names.
+    /// - Parameter me: This node's name, in the form in which `applyGossip` receives its peers' names.
     package init(maximumConnections: Int, me: String = "") {
         self.maximumConnections = maximumConnections
         allowedConnections = maximumConnections
@@ -286,8 +286,8 @@ package struct UpstreamHealth: Hashable, Sendable {
     }
 
     /// Applies a peer's gossip record about this upstream. Call this once per version. A malformed value is ignored.
-    package mutating func absorb(from node: String, value: [UInt8], at now: Instant) {
-        guard let view = probes.absorb(from: node, value: value, at: now) else { return }
+    package mutating func applyGossip(from node: String, value: [UInt8], at now: Instant) {
+        guard let view = probes.applyGossip(from: node, value: value, at: now) else { return }
         rescheduleProbe(at: now)
         // A peer reached the upstream after this node's last failure, so probe out of turn, but at most once a second.
         guard case .down(let since, let probe) = condition, view.downSince == nil, loginRefusal == nil,

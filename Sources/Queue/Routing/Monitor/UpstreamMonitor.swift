@@ -12,7 +12,7 @@ package struct UpstreamMonitor: Sendable {
     package internal(set) var results: [RecentResults] = []
     package internal(set) var outliers: [OutlierDetector] = []
     package internal(set) var congestion: [CongestionWatch] = []
-    package internal(set) var confirmations: [ConfirmationWatch] = []
+    package internal(set) var confirmationWatches: [ConfirmationWatch] = []
     package internal(set) var reroutedMail: [ReroutedMailCounts] = []
     package internal(set) var rejectedSenders: [RejectedSenders] = []
     package internal(set) var sourceAddressMonitors: [SourceAddressMonitor] = []
@@ -47,7 +47,7 @@ package struct UpstreamMonitor: Sendable {
             results.append(RecentResults())
             outliers.append(OutlierDetector())
             congestion.append(CongestionWatch())
-            confirmations.append(ConfirmationWatch())
+            confirmationWatches.append(ConfirmationWatch())
             reroutedMail.append(ReroutedMailCounts())
             rejectedSenders.append(RejectedSenders())
             sourceAddressMonitors.append(SourceAddressMonitor())

@@ -153,7 +153,7 @@ struct UpstreamProbes: Hashable, Sendable {
         return view.encoded(sequence: sequence, at: now)
     }
 
-    mutating func absorb(from node: String, value: [UInt8], at now: Instant) -> NodeReport? {
+    mutating func applyGossip(from node: String, value: [UInt8], at now: Instant) -> NodeReport? {
         guard node != me, encodedPeerReports[node] != value,
             encodedPeerReports[node] != nil || encodedPeerReports.count < UpstreamProbes.maximumPeers,
             let view = NodeReport(value, at: now)

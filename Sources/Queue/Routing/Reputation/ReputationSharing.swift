@@ -99,20 +99,20 @@ extension Reputation {
     /// Applies a peer's record. Call this once per version. A malformed record is ignored.
     ///
     /// The record is treated as current, so the caller should skip records of nodes that it knows to be dead.
-    package mutating func absorb(
+    package mutating func applyGossip(
         from node: String, key: String, value: [UInt8], names: inout Providers, at now: Instant
     ) {
         let tail = names.name(.other)
-        absorb(from: node, key: key, value: value, at: now) { name in
+        applyGossip(from: node, key: key, value: value, at: now) { name in
             // Skip a provider that could not get a number here, instead of mixing its counts into `other`.
             let id = names.id(named: name)
             return id == .other && name != tail ? nil : id
         }
     }
 
-    /// Like `absorb(from:key:value:names:at:)`, with a function that supplies provider numbers, or nil to skip an
+    /// Like `applyGossip(from:key:value:names:at:)`, with a function that supplies provider numbers, or nil to skip an
     /// entry.
-    package mutating func absorb(
+    package mutating func applyGossip(
         from node: String, key: String, value: [UInt8], at now: Instant, provider: (String) -> ProviderID?
     ) {
         guard node != me, key.hasPrefix(Reputation.gossipKeyPrefix),
@@ -135,7 +135,7 @@ extension Reputation {
             let slot = findOrCreateSlot(upstream, provider, at: now)
             guard !present.contains(UInt16(slot)) else { continue }
             present.append(UInt16(slot))
-            absorb(entry, into: slot, from: number, at: now)
+            applyGossip(entry, into: slot, from: number, at: now)
         }
         for slot in nodes[number].publishedSlots[upstream] where !present.contains(slot) {
             pairs[Int(slot)].replace(node: number, with: nil, halfLivesPerNanosecond, at: now)
@@ -144,7 +144,8 @@ extension Reputation {
         nodes[number].publishedSlots[upstream] = present
     }
 
-    private mutating func absorb(_ entry: ReputationRecord.Entry, into slot: Int, from node: Int, at now: Instant) {
+    private mutating func applyGossip(_ entry: ReputationRecord.Entry, into slot: Int, from node: Int, at now: Instant)
+    {
         if !entry.reply.isEmpty, pairs[slot].lastReply.isEmpty || pairs[slot].block.phase == .open {
             pairs[slot].lastReply = entry.reply
         }

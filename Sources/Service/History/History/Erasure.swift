@@ -20,7 +20,7 @@ extension HistoryService {
         let (now, ownKey) = (await services.state.time(), try await services.withErasures { $0.currentHashKey })
         let (time, key) = (time ?? now, key ?? ownKey)
         let forwarded = Endpoints.erase.appending([ErasureParameter.at: time.rfc3339, .key: key])
-        let members = reach == .local ? [] : await services.otherNodes()
+        let members = queryScope == .local ? [] : await services.otherNodes()
         // Erase on the peers concurrently, since each node may take seconds to rewrite its files.
         async let responses = services.gatherFromPeers(forwarded, asked, from: members, timeout: PeerTimeout.command)
         var answer = try await eraseLocally(address, at: time, key: key, eraseContacts)
@@ -92,7 +92,7 @@ extension HistoryService {
             }
         let me = await services.state.processFacts().name
         var waiting = reason.map { [ErasureProgressAnswer.Node(node: me, reason: $0)] } ?? []
-        if reach == .cluster {
+        if queryScope == .cluster {
             let peers = await services.gatherFromPeers(Endpoints.erasureProgress[id], timeout: PeerTimeout.listing)
             waiting += peers.responses.flatMap(\.answer.waitingFor)
             waiting += peers.silent.map { ErasureProgressAnswer.Node(node: $0, reason: "not responding") }

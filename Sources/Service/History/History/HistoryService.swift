@@ -45,12 +45,12 @@ extension HistoryFollower {
 /// Searches, counts and erases the message history, and merges the results of all nodes.
 package struct HistoryService: Sendable {
     let services: NodeServices
-    let reach: QueryScope
+    let queryScope: QueryScope
     /// The nodes that searches skip and report as silent, so that a series of searches waits for each only once.
     package var unresponsiveNodes: [String] = []
 
-    package init(_ services: NodeServices, reach: QueryScope = .cluster) {
-        (self.services, self.reach) = (services, reach)
+    package init(_ services: NodeServices, queryScope: QueryScope = .cluster) {
+        (self.services, self.queryScope) = (services, queryScope)
     }
 
     /// The history's rows for the messages whose id has this prefix.
@@ -67,7 +67,7 @@ package struct HistoryService: Sendable {
     {
         let history = try services.requireHistory()
         let members =
-            reach == .cluster ? await services.otherNodes().filter { !unresponsiveNodes.contains($0.name) } : []
+            queryScope == .cluster ? await services.otherNodes().filter { !unresponsiveNodes.contains($0.name) } : []
         async let responses = services.askPeers(
             Endpoints.findMail.query(parameters).request(), members, PeerTimeout.command)
         let own = try await history.find(query).unwrapHistoryRead()
@@ -76,7 +76,7 @@ package struct HistoryService: Sendable {
             mail: own.rows.map { MailSearchAnswer.Mail($0) }, since: extent.begin?.rfc3339,
             endedAt: own.unsearchedBefore?.rfc3339)
         answer.damaged = MailSearchAnswer.mergedDates([extent.damaged])
-        guard reach == .cluster else { return answer }
+        guard queryScope == .cluster else { return answer }
         var peers = await responses
         if query.addressSubstring != nil {
             // Nodes of 0.3.0 reject this parameter.

@@ -22,7 +22,7 @@ extension HistoryService {
     }
 
     package func totals(_ query: ReportQuery, compares: Bool = false) async throws(ServiceError) -> ReportAnswer {
-        if reach == .local { return try await localReport(query) }
+        if queryScope == .local { return try await localReport(query) }
         var query = query
         let length = query.until - query.since
         let earliest = compares ? query.since + (Duration.zero - length) : query.since

@@ -2,7 +2,7 @@ internal import Node
 internal import Primitives
 
 /// Shows the rules for future mail among the problems of `status`, so that the operator does not forget to remove them.
-struct RuleProblems {
+struct ActiveRuleReminders {
     /// The most rules that are listed separately; one more problem sums up the rest.
     private static let maximumListed = 10
 
@@ -13,8 +13,8 @@ struct RuleProblems {
     var problems: [ProblemAnswer] {
         // List the newest holds first, so that each new hold is within the limit and causes an alert.
         var problems = Array(
-            rules.sorted { $0.at > $1.at }.compactMap(heldSenderProblem).prefix(5 * RuleProblems.maximumListed))
-        problems += rules.filter { $0.sender == nil }.prefix(RuleProblems.maximumListed).map(problemForRule)
+            rules.sorted { $0.at > $1.at }.compactMap(heldSenderProblem).prefix(5 * ActiveRuleReminders.maximumListed))
+        problems += rules.filter { $0.sender == nil }.prefix(ActiveRuleReminders.maximumListed).map(problemForRule)
         let rest = rules.count - problems.count
         if rest > 0 {
             problems.append(

@@ -39,7 +39,7 @@ for domain in domains.prefix(200) {
     let provider = router.providers.provider(of: domain)
     for index in upstreams.indices {
         for step in 0..<20 {
-            let mail = SenderDestinationKey(sender: 1, domain: UInt64(step), provider: provider)
+            let mail = SenderDestinationKey(senderHash: 1, domainHash: UInt64(step), provider: provider)
             let block = UpstreamObservation.reportedBlock(
                 mail, reply: "421 4.7.28 no", recipient: .random(in: 0 ... .max))
             router.monitor.record(

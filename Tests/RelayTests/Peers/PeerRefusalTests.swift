@@ -48,7 +48,7 @@ struct PeerRefusalTests {
                         try await until("the knock is answered") {
                             from.happened.contains { $0.hasPrefix("knocked") }
                         }
-                        #expect(from.happened.last == "knocked \(to.id) greeted")
+                        #expect(from.happened.last == "knocked \(to.id) helloReceived")
                     }
                 }
             }

@@ -135,7 +135,7 @@ struct PeerTests {
             a.forgetEvents()
             a.peers.probeLiveness(b.id)
             try await until("the knock is answered") { a.happened.count == 2 }
-            #expect(a.happened == ["greeted b 10", "knocked b greeted"])
+            #expect(a.happened == ["greeted b 10", "knocked b helloReceived"])
             a.peers.send(pulse, to: b.id)
             try await until("it has come") { b.received == [pulse] }
             a.peers.stop()
@@ -157,7 +157,10 @@ struct PeerTests {
             a.peers.addKnownPeer(ids[1], address: paused.boundAddress.description)
             for id in ids { a.peers.probeLiveness(id) }
             try await until("all are answered") { a.happened.count == 3 }
-            #expect(Set(a.happened) == ["knocked shut endedEarly", "knocked paused hung", "knocked nowhere hung"])
+            #expect(
+                Set(a.happened) == [
+                    "knocked shut closedBeforeHello", "knocked paused inconclusive", "knocked nowhere inconclusive",
+                ])
             a.peers.stop()
             shutting.close()
             paused.close()

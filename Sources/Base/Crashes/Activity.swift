@@ -79,7 +79,8 @@ extension Activity {
 }
 
 /// The activity of a task and of the tasks that it starts.
-// Sendable: `lock` guards `storedActivity` and `clientNameBuffer`. Only the signal handler, which must not wait, reads them without it.
+// Sendable: `lock` guards `storedActivity` and `clientNameBuffer`. Only the signal handler, which must not wait, reads
+// them without it.
 package final class ActivityScope: @unchecked Sendable {
     @TaskLocal fileprivate static var current: ActivityScope?
     private static let clientNameCapacity = 65

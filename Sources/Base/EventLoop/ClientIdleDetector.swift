@@ -14,7 +14,8 @@ package struct ClientIdleDetector: Sendable {
         if pause < ClientIdleDetector.maximumIdleThreshold { longestPause = max(longestPause, pause) }
     }
 
-    /// Whether the client has been silent for twice its longest pause, limited to the range from `minimumIdleThreshold` to `maximumIdleThreshold`.
+    /// Whether the client has been silent for twice its longest pause, limited to the range from `minimumIdleThreshold`
+    /// to `maximumIdleThreshold`.
     package func isIdle(since: Instant, at now: Instant) -> Bool {
         now - since
             >= min(

@@ -35,7 +35,8 @@ package enum Clock {
     /// The wall time to use for deleting expired data. Nil until a majority has agreed on the time, and for `grace` after the
     /// first agreement or a jump in the agreed time.
     package static func agreedWall(grace: Duration = .zero) -> WallTime? {
-        // Load in the reverse order of the stores in `adopt`, so that a new origin is never seen with the old `agreedSinceNanoseconds`.
+        // Load in the reverse order of the stores in `adopt`, so that a new origin is never seen with the old
+        // `agreedSinceNanoseconds`.
         let isAgreed = agreedOriginMilliseconds.load(ordering: .acquiring) != unsetSentinel
         let now = now()
         return isAgreed && instant() >= Instant(nanoseconds: agreedSinceNanoseconds.load(ordering: .acquiring)) + grace

@@ -11,8 +11,9 @@ package import Primitives
 /// after each burst of replies, or a peer that never reads would fill memory with them. A missed deadline leaves the
 /// connection open, so that the session can send a final reply. Cancelling the task closes it.
 ///
-/// If `workerPool` is set, the socket moves to a worker loop at the TLS handshake or the first large transfer (`SocketProxy`). Small
-/// plaintext exchanges stay on `loop`, because passing them to another thread costs as much as their system calls.
+/// If `workerPool` is set, the socket moves to a worker loop at the TLS handshake or the first large transfer
+/// (`SocketProxy`). Small plaintext exchanges stay on `loop`, because passing them to another thread costs as much as
+/// their system calls.
 package final class Connection {
     /// The limit on unconsumed bytes in `input`.
     package static let inputLimit = 4 << 20

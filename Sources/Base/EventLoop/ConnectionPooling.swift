@@ -2,7 +2,7 @@ internal import Primitives
 
 /// How a connection moves its socket to a `LoopPool`, and then reads and writes through a `SocketProxy`.
 extension Connection {
-    /// Moves the socket to `pool`, if possible. Returns the socket's proxy, or nil if the socket is still on this loop.
+    /// Moves the socket to `workerPool`, if possible. Returns the socket's proxy, or nil if the socket is still on this loop.
     @discardableResult
     func moveToPool() -> SocketProxy? {
         guard proxy == nil, let workerPool, isOpen, tlsStream == nil, waitingWriter == nil else { return proxy }

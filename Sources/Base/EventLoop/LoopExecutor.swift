@@ -4,7 +4,8 @@ internal import Synchronization
 
 /// Runs a loop's tasks. It is both the serial executor of the loop's actor and the tasks' preferred executor, so a task
 /// never leaves the thread. A serial executor alone would send every resumption through the global thread pool.
-// Sendable: `inbox` is under a lock, `readyJobs` and `nextJobIndex` are touched only on the loop's own thread, and the descriptors never change.
+// Sendable: `inbox` is under a lock, `readyJobs` and `nextJobIndex` are touched only on the loop's own thread, and the
+// descriptors never change.
 final class LoopExecutor: TaskExecutor, SerialExecutor, @unchecked Sendable {
     typealias Work = @Sendable (isolated Loop) -> Void
 

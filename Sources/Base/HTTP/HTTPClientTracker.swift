@@ -52,8 +52,8 @@ package final class HTTPClientTracker: Sendable {
     package func closeKeptAlive() { close { client, _ in client.requestCount > 0 } }
 
     private func close(where isUnwanted: (Client, _ silentSince: Instant) -> Bool) {
-        // libmicrohttpd calls `recordClosed` before it closes a socket, so while the lock is held, none of these descriptors can have
-        // been reused.
+        // libmicrohttpd calls `recordClosed` before it closes a socket, so while the lock is held, none of these
+        // descriptors can have been reused.
         state.withLock { state in
             for client in state.clients.values {
                 if let since = client.silentSince, isUnwanted(client, since) {

@@ -13,8 +13,8 @@ struct LoadBalancerTracker {
         /// The time between the balancer's checks; nil until its second check.
         var checkInterval: Duration?
 
-        /// When the balancer is assumed to stop sending clients: 2.5 intervals after `decisiveCheckAt`. Most balancers react by the third
-        /// failed check, and a balancer that has skipped two checks is assumed to be gone.
+        /// When the balancer is assumed to stop sending clients: 2.5 intervals after `decisiveCheckAt`. Most balancers
+        /// react by the third failed check, and a balancer that has skipped two checks is assumed to be gone.
         var inRotationUntil: Instant { decisiveCheckAt + (checkInterval ?? .seconds(1)) * 5 / 2 }
     }
 

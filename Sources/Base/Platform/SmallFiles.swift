@@ -14,7 +14,8 @@ package func writeFileAtomically(_ name: String, in directory: String, _ bytes: 
     try synchronizeDirectory(directory)
 }
 
-/// Like `writeFileAtomically`, but keeps the modification time, which determines the file's expiry. Does nothing if the file is gone.
+/// Like `writeFileAtomically`, but keeps the modification time, which determines the file's expiry. Does nothing if the
+/// file is gone.
 package func rewriteFileKeepingTimestamp(_ name: String, in directory: String, _ bytes: [UInt8]) throws(FileError) {
     let path = directory + "/" + name
     var status = stat()

@@ -28,7 +28,8 @@
     package var count: Int { bytes.count }
     package var fullRange: Range<Int> { 0..<bytes.count }
 
-    /// Call this after reading a range. It evicts a mapped file's pages after each `residentWindowBytes`, so that few stay in memory.
+    /// Call this after reading a range. It evicts a mapped file's pages after each `residentWindowBytes`, so that few
+    /// stay in memory.
     package func didRead(_ range: Range<Int>) {
         if range.lowerBound / RequestBody.residentWindowBytes != range.upperBound / RequestBody.residentWindowBytes {
             evictPages?()

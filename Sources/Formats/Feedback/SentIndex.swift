@@ -119,13 +119,15 @@ package struct SentIndex: Sendable {
         return sent
     }
 
-    /// The index of a client's IP address in `submitters`, where it has a NUL prefix. New addresses get 0 once `submitters` is half full.
+    /// The index of a client's IP address in `submitters`, where it has a NUL prefix. New addresses get 0 once
+    /// `submitters` is half full.
     private mutating func index(ofClient client: String) -> UInt16 {
         guard let name = IPAddress(client: client).map({ "\0\($0)" }) else { return 0 }
         return submitters.count < 1 << 15 ? index(ofUser: name) : submitterIndices[name] ?? 0
     }
 
-    /// The user's index in `submitters`. Once `submitters` holds 65,535 names, new users get 0 (unknown) until the process restarts.
+    /// The user's index in `submitters`. Once `submitters` holds 65,535 names, new users get 0 (unknown) until the
+    /// process restarts.
     private mutating func index(ofUser user: String) -> UInt16 {
         if let index = submitterIndices[user] { return index }
         guard let index = UInt16(exactly: submitters.count) else { return 0 }

@@ -9,8 +9,9 @@ package struct ScannedFrame: Hashable, Sendable {
     package var record: Record
     /// The offsets of the content of a `body` frame, or of an `accept` frame with inline content.
     package var contentRange: Range<UInt64>?
-    /// Whether this is a `body` frame with a valid header and a body of zeros, followed by intact frames. `PunchedBodyVerifier` checks
-    /// whether the zeros come from freeing disk space (hole punching). In a punched frame, `record` has no valid stream number.
+    /// Whether this is a `body` frame with a valid header and a body of zeros, followed by intact frames.
+    /// `PunchedBodyVerifier` checks whether the zeros come from freeing disk space (hole punching). In a punched frame,
+    /// `record` has no valid stream number.
     package var isPunched = false
 
     /// Where the next frame begins.

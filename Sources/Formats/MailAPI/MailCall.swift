@@ -8,8 +8,8 @@ package struct MailCall: Sendable {
     private static let maximumFieldBytes = 32 << 20
     private static let maximumTotalMessageBytes = 2 << 30
     private static let maximumCopies = 10_000
-    /// The limit on processing work, in `MailRequest.processingCost`. A size limit is not enough: small copies can be costly to build, for
-    /// example if they replace many placeholders with empty text.
+    /// The limit on processing work, in `MailRequest.processingCost`. A size limit is not enough: small copies can be
+    /// costly to build, for example if they replace many placeholders with empty text.
     private static let maximumProcessingCost = 1 << 28
 
     /// The messages in the order of the request, including the invalid ones.

@@ -1,7 +1,8 @@
 internal import SMTP
 
 extension EditableMessage.Body {
-    /// The section size in bytes. It exceeds `TrackingPlan.gmailClippingThreshold`, so a body with several sections gets its pixel at the top.
+    /// The section size in bytes. It exceeds `TrackingPlan.gmailClippingThreshold`, so a body with several sections
+    /// gets its pixel at the top.
     private static let sectionSize = 256 << 10
 
     /// Visits the content in sections, without splitting a tag, link or placeholder, so that a large body is never entirely in

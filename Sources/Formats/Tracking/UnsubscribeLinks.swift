@@ -30,7 +30,8 @@ package struct UnsubscribeLinks: Sendable {
 
     /// Inserts the links into one section of a body. Call it for each section in turn.
     ///
-    /// - Parameter isEnd: Whether this section gets the footer. It is left out if `hasUsablePlaceholder` finds a link in the section.
+    /// - Parameter isEnd: Whether this section gets the footer. It is left out if `hasUsablePlaceholder` finds a link
+    ///   in the section.
     mutating func apply(to body: [UInt8], isHTML: Bool, isUTF8: Bool, isEnd: Bool, _ link: TrackingPlan.LinkMaker)
         -> [UInt8]
     {

@@ -1,6 +1,7 @@
 internal import Primitives
 
-/// The texts of the unsubscribe page in one language. All but the English ones are machine-translated, as `translationNote` tells the reader.
+/// The texts of the unsubscribe page in one language. All but the English ones are machine-translated, as
+/// `translationNote` tells the reader.
 struct UnsubscribePageStrings {
     let language, unsubscribe, unsubscribeAll, undo, unsubscribed, resubscribed, retry, sender, list, allLists,
         translationNote: String

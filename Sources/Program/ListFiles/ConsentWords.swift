@@ -37,7 +37,8 @@ extension WordSet {
         désabonné désabonnée désinscrit désinscrite desuscrito disiscritto descadastrado uitgeschreven afgemeld
         """
     static let neverSubscribed: WordSet = "neversubscribed nonsubscribed notsubscribed"
-    /// The words in `activeStatuses`, `inactiveStatuses` and `pendingStatuses` also describe orders and accounts, so they count only in a consent column.
+    /// The words in `activeStatuses`, `inactiveStatuses` and `pendingStatuses` also describe orders and accounts, so
+    /// they count only in a consent column.
     static let activeStatuses: WordSet = """
         active confirmed enabled cold regular premium gifted trialed churning churned unpaid pastdue aktiv actif activo
         attivo ativo actief

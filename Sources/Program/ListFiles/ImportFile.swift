@@ -46,8 +46,8 @@ package struct ImportFile {
 
     let table: DelimitedTable
     private(set) var columns: [ImportColumn]
-    /// The first text such as "Unsubscribed contacts": the sheet's name, a title above the table, the heading of the address column,
-    /// or a section title between the rows.
+    /// The first text such as "Unsubscribed contacts": the sheet's name, a title above the table, the heading of the
+    /// address column, or a section title between the rows.
     private var titleSuggestingOptOuts: DelimitedTable.Row?
     private var questions: [ImportQuestion] = []
     package private(set) var rowCount = 0

@@ -14,7 +14,7 @@ final class SendSession: BufferedSocket {
         var digest: UInt32 = 0
         var size = 0
         var dotSentAt: Int64 = 0
-        /// The value of `queuedBytes` just after the final dot.
+        /// The value of `totalBytesEnqueued` just after the final dot.
         var finalDotEndOffset = 0
     }
 

@@ -14,8 +14,8 @@ struct SinkStatistics {
     private var latencies = LatencySamples()
     private var firstArrivalAt: Int64 = 0
     private var lastArrivalAt: Int64 = 0
-    /// How often each message number has arrived, by run name. The current run's name and counts are kept in `currentRunName` and `currentRunArrivalCounts`
-    /// instead, which avoids a dictionary lookup per message.
+    /// How often each message number has arrived, by run name. The current run's name and counts are kept in
+    /// `currentRunName` and `currentRunArrivalCounts` instead, which avoids a dictionary lookup per message.
     private var arrivalCountsByRun: [[UInt8]: [UInt8]] = [:]
     private var currentRunName: [UInt8] = []
     private var currentRunArrivalCounts: [UInt8] = []

@@ -5,7 +5,8 @@ internal import SMTP
 
 /// A Postfix table that is keyed by mail address, represented as a list of patterns in which the first match wins.
 ///
-/// Postfix chains several such tables. The conversion runs each pattern's `sampleMatchingAddress` through the chain, and writes the result.
+/// Postfix chains several such tables. The conversion runs each pattern's `sampleMatchingAddress` through the chain,
+/// and writes the result.
 struct AddressMap {
     struct Rule {
         /// An address in lower case, or a pattern with `*`.

@@ -107,7 +107,8 @@ struct SendmailMailer {
         outcome.areAllServersUnreachable = !isReachable
     }
 
-    /// Bounces, holds or spools the recipients that were not accepted. If it throws, `outcome.unhandledRecipients` lists the unhandled ones.
+    /// Bounces, holds or spools the recipients that were not accepted. If it throws, `outcome.unhandledRecipients`
+    /// lists the unhandled ones.
     func handleUnaccepted(_ letter: SendmailSubmission, _ outcome: inout SendmailOutcome, arrival: WallTime)
         throws(CommandFailure)
     {

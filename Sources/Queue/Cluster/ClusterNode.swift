@@ -27,7 +27,7 @@ package struct ClusterNode: Sendable {
     /// Nil until the stored progress is recovered.
     var revertWatch: DiskRevertDetector?
     var nextHeartbeat: Instant
-    /// The last tick that checked the timers of all journals (`sweepInterval`).
+    /// The last tick that checked the timers of all journals (`timerSweepInterval`).
     package internal(set) var lastTimerSweepAt: Instant
     /// The journals with frames appended since the last flush.
     private var unflushedJournals: [JournalID] = []

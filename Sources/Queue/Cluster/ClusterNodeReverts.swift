@@ -15,12 +15,14 @@ struct DiskRevertDetector: Sendable {
 
     /// Peers that have recorded a progress mark of this process, which shows that they found no unrepaired revert of this disk.
     var confirmingPeers: Set<String> = []
-    /// For each reverted peer, the progress mark that its disk lost. An entry means that `setCopyAsideForRequeue` has run for that revert.
+    /// For each reverted peer, the progress mark that its disk lost. An entry means that `setCopyAsideForRequeue` has
+    /// run for that revert.
     var rescuedRevertMarks: [ReplicaID: ProgressMark] = [:]
     /// For each peer, the local journals that its last progress report listed as unknown.
     var unknownJournalsByPeer: [String: Set<JournalID>] = [:]
 
-    /// The peers whose progress reports this node awaits after starting or being isolated. It gives up at the end of `reportWaitPeriod`.
+    /// The peers whose progress reports this node awaits after starting or being isolated. It gives up at the end of
+    /// `reportWaitPeriod`.
     var awaitedPeers: Set<String> = []
     var reportWaitPeriod: Range<Instant>
     var lastContact: Instant

@@ -8,8 +8,8 @@ package import Primitives
 /// version from that disk. A version vector with one time per disk therefore says which writes a node has. Peers send the missing
 /// writes in bounded parts; repeated, late or reordered parts are harmless.
 ///
-/// A node announces and forwards only what is synced on its disk. The host writes what `takeNextFileWrite` returns and calls `markStored`
-/// when it is durable. A command completes when a majority has its version on disk (`isStored`).
+/// A node announces and forwards only what is synced on its disk. The host writes what `takeNextFileWrite` returns and
+/// calls `markStored` when it is durable. A command completes when a majority has its version on disk (`isStored`).
 ///
 /// A removed record is a marker without a value. An expired record is hidden at once and deleted after `expiredRecordRetention`,
 /// unless it is of one of the `permanentKinds`.

@@ -8,8 +8,8 @@ package import Primitives
 /// §5.4.2).
 ///
 /// A replica's grant or renewal counts from the time when *this node sent* the request, and for a shorter time than the replica
-/// keeps its promise (`ClusterSettings.driftAdjustedLease`). The lease is valid while the replicas that count are a majority. A single replica
-/// is its own majority.
+/// keeps its promise (`ClusterSettings.driftAdjustedLease`). The lease is valid while the replicas that count are a
+/// majority. A single replica is its own majority.
 package struct JournalOwner: Sendable {
     package enum Phase: Hashable, Sendable {
         /// The first frame of the epoch is appended and not yet committed.

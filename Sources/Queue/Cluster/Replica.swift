@@ -46,8 +46,9 @@ package struct Replica: Sendable {
     var role = Role.follower
     /// The known commit offset. It never exceeds the end of this copy.
     package internal(set) var committedOffset: UInt64 = 0
-    /// The commit offset as of the last time that this copy had all of the owner's frames. Unlike `committedOffset`, it guarantees that
-    /// this copy also has every `cancel` frame that the owner had written by then for a message accepted below the offset.
+    /// The commit offset as of the last time that this copy had all of the owner's frames. Unlike `committedOffset`, it
+    /// guarantees that this copy also has every `cancel` frame that the owner had written by then for a message
+    /// accepted below the offset.
     package internal(set) var committedWhenCaughtUp: UInt64 = 0
     var abandonedDisks: Set<ReplicaID> = []
     /// The most recently seen disk of each other node, as of the start of the last claim.

@@ -21,7 +21,8 @@ extension Replica {
         if append.epoch > promisedEpoch || promise?.owner != sender { promiseEpochToSender(append, sender, &turn) }
         ownerIncarnation = incarnation
         appendedAt = turn.now
-        // `promiseEpochToSender` steps down from a lower epoch. If this node still owns the journal, the sender owns the same epoch.
+        // `promiseEpochToSender` steps down from a lower epoch. If this node still owns the journal, the sender owns
+        // the same epoch.
         if case .owning = role {
             return turn.addRequest(.exitProcess("journal \(journal): epoch \(append.epoch) has two owners"))
         }

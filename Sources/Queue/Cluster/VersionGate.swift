@@ -54,7 +54,7 @@ package struct VersionGate: Hashable, Sendable {
     /// The marked and the newest readable version as published by gossip, such as `1-2`.
     package var announcedRange: String { "\(diskVersion)-\(readableVersions.upperBound)" }
 
-    /// Parses another node's `announced` text; nil if it is malformed.
+    /// Parses another node's `announcedRange` text; nil if it is malformed.
     package static func parseAnnouncedRange(_ text: String) -> ClosedRange<UInt32>? {
         let ends = text.split(separator: "-", omittingEmptySubsequences: false).map { UInt32($0) }
         guard ends.count == 2, let lowest = ends[0], let highest = ends[1], lowest <= highest else { return nil }

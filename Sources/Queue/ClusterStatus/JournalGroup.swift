@@ -8,7 +8,8 @@ extension StatusAnswer {
         /// The fields that the journals share. The id is empty, and the numeric fields are zero.
         var template: JournalAnswer
         var ids: [String] = []
-        /// The numeric fields of all journals, concatenated in the order of `ids`; within a journal, in the order of `mapNumericFields`.
+        /// The numeric fields of all journals, concatenated in the order of `ids`; within a journal, in the order of
+        /// `mapNumericFields`.
         var figures: [UInt64] = []
     }
 

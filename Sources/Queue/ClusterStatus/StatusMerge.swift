@@ -87,7 +87,8 @@ package struct StatusMerge {
                 node.alive = false
                 node.state = "down"
             }
-            // A live peer that is not in `unresponsiveNodeNames` may not have been queried at all, so take its state from its gossip.
+            // A live peer that is not in `unresponsiveNodeNames` may not have been queried at all, so take its state
+            // from its gossip.
             if node.alive, !unresponsiveNodeNames.contains(peer.name) { node.state = peer.says["state"] ?? "serving" }
             byName[peer.name] = node
         }

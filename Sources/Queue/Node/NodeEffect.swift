@@ -100,7 +100,8 @@ package final class Transaction: Sendable {
 /// The location of a message's content (added header fields first) in its journal, in dot-stuffed wire form.
 package struct ContentReference: Sendable {
     package var journal: JournalID
-    /// A cached part of the journal that starts at `cachedSegmentOffset` and contains the accept frame; nil if it is no longer in memory.
+    /// A cached part of the journal that starts at `cachedSegmentOffset` and contains the accept frame; nil if it is no
+    /// longer in memory.
     package var cachedSegment: [UInt8]?
     package var cachedSegmentOffset: UInt64
     /// The content's byte ranges in the journal, in order. Those inside `cachedSegment` need no disk read.

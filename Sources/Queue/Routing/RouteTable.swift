@@ -17,7 +17,8 @@ struct RouteTable: Sendable {
     private var conditionBitsByRoute: [Router.ConditionMask] = []
     /// Per route, the priority that it assigns. Cached because every job reads it, and reading `routes` would copy the whole route.
     private var priorities: [Int8?] = []
-    /// For each bit of `Router.ConditionMask`, the message-level conditions that it stands for. Routes with equal conditions share a bit.
+    /// For each bit of `Router.ConditionMask`, the message-level conditions that it stands for. Routes with equal
+    /// conditions share a bit.
     private var messageConditionsByBit: [Route] = []
     /// The numbers of the current configuration's routes, in configured order.
     private var currentRouteNumbers: [Int] = []

@@ -84,8 +84,8 @@ package struct Router: Sendable {
 
     // MARK: Reloading
 
-    /// Whether `reconfigure` can apply this configuration. Upstream numbers and `ConditionMask` bits are never reused, so running out of
-    /// either requires a restart. Changing an upstream's type requires a restart too.
+    /// Whether `reconfigure` can apply this configuration. Upstream numbers and `ConditionMask` bits are never reused,
+    /// so running out of either requires a restart. Changing an upstream's type requires a restart too.
     package func canReconfigure(upstreams new: [Upstream], routes: [Route]) -> Bool {
         Set(upstreams.map(\.name) + new.map(\.name)).count <= Router.maximumUpstreams && table.hasRoom(for: routes)
             && new.allSatisfy { one in upstreams.first { $0.name == one.name }.map { $0.kind == one.kind } ?? true }

@@ -9,8 +9,8 @@ extension Router {
         /// The provider blocks every usable upstream, or has only just unblocked it. The next message may go at
         /// `nextProbe`.
         case allBlocked(nextProbe: Instant)
-        /// The remaining upstreams have used up a daily limit or a budget, and cannot take mail for more than `maximumWaitForLimit`.
-        /// Retry at `until`.
+        /// The remaining upstreams have used up a daily limit or a budget, and cannot take mail for more than
+        /// `maximumWaitForLimit`. Retry at `until`.
         case allAtLimit(until: Instant)
         /// The route has upstreams that were not excluded, but none of them is usable now.
         case noneUsable

@@ -30,8 +30,8 @@ package struct BroadcastLaunch<Failure: Error>: Sendable {
         case checkForDuplicate(includingUnstarted: Bool)
         /// Write the new broadcast to a majority.
         case storeBroadcast
-        /// Fail if the stored broadcast is a duplicate. Otherwise the outcome is `foundBroadcasts`, with the cancelled broadcasts that it
-        /// would repeat if they had queued mail.
+        /// Fail if the stored broadcast is a duplicate. Otherwise the outcome is `foundBroadcasts`, with the cancelled
+        /// broadcasts that it would repeat if they had queued mail.
         case recheckForDuplicate
         case openJournal, setStarted, cancelOwnBroadcast
     }
@@ -60,7 +60,8 @@ package struct BroadcastLaunch<Failure: Error>: Sendable {
         if detectsAbandoned, !isDryRun { remainingSteps.append(.listUnfinished) }
         // A dry run cannot cancel the broadcasts that never started, so they must not count as duplicates.
         remainingSteps.append(.checkForDuplicate(includingUnstarted: !detectsAbandoned))
-        // A paused node can lose its claim. If two nodes have each stored a broadcast, at least one's `recheckForDuplicate` sees the other's.
+        // A paused node can lose its claim. If two nodes have each stored a broadcast, at least one's
+        // `recheckForDuplicate` sees the other's.
         if !isDryRun {
             remainingSteps += [.storeBroadcast, .catchUpStore, .recheckForDuplicate, .openJournal, .setStarted]
         }

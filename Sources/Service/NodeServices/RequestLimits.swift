@@ -1,7 +1,7 @@
 internal import Primitives
 
-/// Limits that apply to every route of the admin API (`ops/docs/reference/http.md`, 'Limits'). They keep journal and audit log entries small,
-/// and ensure that a forwarded request fits into one peer message.
+/// Limits that apply to every route of the admin API (`ops/docs/reference/http.md`, 'Limits'). They keep journal and
+/// audit log entries small, and ensure that a forwarded request fits into one peer message.
 package enum RequestLimits {
     package static let maximumReasonBytes = 1000
     package static let maximumNameBytes = 255

@@ -53,7 +53,8 @@ extension SMTPServer {
         return settings.maximumConnectionsPerAddress ?? standard
     }
 
-    /// The rejection, or nil if the connection is admitted. An admitted connection counts against the limits until `releaseConnectionSlot`.
+    /// The rejection, or nil if the connection is admitted. An admitted connection counts against the limits until
+    /// `releaseConnectionSlot`.
     func connectionLimitReply(for identity: ClientIdentity) -> Reply? {
         connectionLimitReply(for: identity, besides: connectionCount)
     }

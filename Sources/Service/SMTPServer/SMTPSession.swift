@@ -38,7 +38,8 @@ final class SMTPSession {
     var tarpitContinuation: UnsafeContinuation<Void, Never>?
     /// The number of this transaction's recipients that are counted in `server.memory`.
     private var pendingRecipientCount = 0
-    /// The suppression keys that the current RCPT needs from the store. The command stays in the input until `fetchedSuppressions` is set.
+    /// The suppression keys that the current RCPT needs from the store. The command stays in the input until
+    /// `fetchedSuppressions` is set.
     private var suppressionKeysToFetch: [String] = []
     private var fetchedSuppressions: SuppressionLookupResult?
     let listener: Configuration.Listener
@@ -324,7 +325,7 @@ final class SMTPSession {
         case .startOver(let override): try applyXClient(override)
         case .startTLS(let reply): try await startTLS(reply)
         case .authenticate(let mechanism, let initial): try await logIn(by: mechanism, initial: initial)
-        // This action occurs only during AUTH, where `ask` consumes it before it gets here.
+        // This action occurs only during AUTH, where `sendChallenge` consumes it before it gets here.
         case .respond: break
         case .close(let reply):
             if reply.code >= 400 { logRejection(reply, stage) }

@@ -111,7 +111,8 @@ package final class ArrivingMessage {
     /// Why the message will be rejected, if that is known already.
     package var refusal: Reply? { spoolFailureReply ?? collector.refusal }
 
-    /// Updates `Pipeline.bufferedContentBytes`, and returns whether more content can be fed before `spillToSpoolIfNeeded` must be called.
+    /// Updates `Pipeline.bufferedContentBytes`, and returns whether more content can be fed before
+    /// `spillToSpoolIfNeeded` must be called.
     ///
     /// This method and `feed` may run on another thread, while the task that owns the message is suspended.
     package func hasBufferSpace() -> Bool {

@@ -117,7 +117,8 @@ package final class Pipeline: @unchecked Sendable {
         tracking.url != nil && tracking.defaults(for: user) != (false, false) && node.trackingKeys != nil
     }
 
-    /// Whether the arriving messages together hold more than `maximumBufferedContentBytes` in memory. It can be read from any thread.
+    /// Whether the arriving messages together hold more than `maximumBufferedContentBytes` in memory. It can be read
+    /// from any thread.
     package var isShortOfMemory: Bool {
         bufferedContentBytes.load(ordering: .relaxed) > Pipeline.maximumBufferedContentBytes
     }

@@ -3,8 +3,8 @@ import Primitives
 import Routing
 import SMTP
 
-/// Direct delivery to sites that misbehave in various ways (`ops/docs/reference/direct.md`). The seed draws the sites, the source addresses,
-/// the traffic and a limit.
+/// Direct delivery to sites that misbehave in various ways (`ops/docs/reference/direct.md`). The seed draws the sites,
+/// the source addresses, the traffic and a limit.
 ///
 /// A healthy site's mail leaves within seconds, unless the limit was used up meanwhile. Mail that another host, source address or
 /// upstream can take leaves without a retry. No limit is exceeded, and nothing bounces.

@@ -3,8 +3,8 @@ import Primitives
 import Routing
 import SMTP
 
-/// The opposite of `IncidentRun`: checks that the router's own actions harm no mail (`ops/docs/reference/failover.md`). The seed draws the
-/// upstreams, the traffic, and one of the situations below.
+/// The opposite of `IncidentRun`: checks that the router's own actions harm no mail (`ops/docs/reference/failover.md`).
+/// The seed draws the upstreams, the traffic, and one of the situations below.
 package struct FailoverSafetyRun {
     private static let maximumDeliveryDelay = Duration.seconds(15)
     private static let recoveryTime = Duration.seconds(30)

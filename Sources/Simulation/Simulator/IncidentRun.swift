@@ -3,8 +3,9 @@ import Primitives
 import Routing
 import SMTP
 
-/// A run in which one upstream fails while another works. Checks the goal of `ops/docs/reference/failover.md` for any kind of failure: 99 %
-/// of the mail leaves within 15 s, `status` names the failing upstream, and no healthy one is ejected.
+/// A run in which one upstream fails while another works. Checks the goal of `ops/docs/reference/failover.md` for any
+/// kind of failure: 99 % of the mail leaves within 15 s, `status` names the failing upstream, and no healthy one is
+/// ejected.
 package struct IncidentRun {
     private static let maximumDeliveryDelay = Duration.seconds(15)
     private static let maximumStatusDelay = Duration.seconds(30)

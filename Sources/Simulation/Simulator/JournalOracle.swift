@@ -41,8 +41,9 @@ final class JournalOracle {
     private(set) var newestEpoch: UInt64?
     var committedEpoch: UInt64 = 0
     var isRetired = false
-    /// `eventsCollectedOffset` is the offset up to which events are collected. `messagesWithEvents` holds the messages that generate events, and
-    /// `uncollectedEventFrames` holds the frames of those messages that lie after `eventsCollectedOffset`.
+    /// `eventsCollectedOffset` is the offset up to which events are collected. `messagesWithEvents` holds the messages
+    /// that generate events, and `uncollectedEventFrames` holds the frames of those messages that lie after
+    /// `eventsCollectedOffset`.
     var eventsCollectedOffset: UInt64 = 0
     var messagesWithEvents: Set<MessageID> = []
     var uncollectedEventFrames: [(end: UInt64, id: MessageID)] = []

@@ -144,7 +144,8 @@ struct MailOracle {
     var unansweredAttempts: Set<AttemptKey> = []
     /// The attempts that were open when their journal changed owner.
     var attemptsOpenAtTakeover: Set<AttemptKey> = []
-    /// Operator commands, identified by their unique reasons. `committedCommands` holds those committed, and `refused` those refused.
+    /// Operator commands, identified by their unique reasons. `committedCommands` holds those committed, and `refused`
+    /// those refused.
     var committedCommands: Set<String> = []
     var refusedCommands: Set<String> = []
     /// The recipient list of each accept, by journal. It resolves the recipient indices of later frames.

@@ -15,7 +15,8 @@ struct UpstreamFeedbackReport {
 }
 
 struct PendingFeedbackReports {
-    /// `unacknowledgedCount` counts the reports that no node has acknowledged yet; `inFlight` holds those that a node is processing.
+    /// `unacknowledgedCount` counts the reports that no node has acknowledged yet; `inFlight` holds those that a node
+    /// is processing.
     var unacknowledgedCount = 0
     var inFlight: [Ticket: UpstreamFeedbackReport] = [:]
 }

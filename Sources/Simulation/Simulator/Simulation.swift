@@ -58,8 +58,8 @@ package final class Simulation {
     /// The keys of the cluster records that operators have written.
     var operatorRecordKeys: Set<String> = []
     var poisonMessageIDs: Set<MessageID> = []
-    /// `ejectedUpstreams` holds the upstreams that a node has ejected; `unansweredByIncident` the messages whose final dot got no reply
-    /// because of an incident.
+    /// `ejectedUpstreams` holds the upstreams that a node has ejected; `unansweredByIncident` the messages whose final
+    /// dot got no reply because of an incident.
     var ejectedUpstreams: Set<String> = []
     var unansweredByIncident: Set<MessageID> = []
     /// Why the last attempt to finalize a version was refused; nil if it succeeded.

@@ -1,6 +1,7 @@
 internal import Primitives
 
-/// Reads the fields of a JSON object by name. `rejectUnreadFields()` rejects unread fields, because ignoring one could change the mail.
+/// Reads the fields of a JSON object by name. `rejectUnreadFields()` rejects unread fields, because ignoring one could
+/// change the mail.
 package struct ObjectReader {
     /// The object's place in the body, such as `to[0]`; empty for the body itself.
     let path: String

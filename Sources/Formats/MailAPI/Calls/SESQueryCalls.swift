@@ -35,7 +35,8 @@ enum SESQueryCalls {
         ]
     }
 
-    /// The handler for the request's `ActionHandler`. Nil leaves the request to the sending route, which reports a bad form or action.
+    /// The handler for the request's `ActionHandler`. Nil leaves the request to the sending route, which reports a bad
+    /// form or action.
     static func handler(for request: MailAPIRequest) -> AccountCall.Handler? {
         let parameters = request.query + form(of: request)
         guard let name = parameters.first(where: { $0.name == "Action" })?.value else { return nil }

@@ -22,8 +22,8 @@ package final class TemplateLibrary: Sendable {
     private let loadedTemplates = Mutex<[[String?]: Result<ParsedTemplate, RequestError>]>([:])
     private let spentRenderingCost = Mutex(RenderingCost(steps: 0, bytes: 0))
 
-    /// - Parameter isForBroadcast: If true, names in the data ignore case, as contact attributes do, and `renderingBudgetPerRequest`
-    ///   does not apply, because the caller limits the messages in memory.
+    /// - Parameter isForBroadcast: If true, names in the data ignore case, as contact attributes do, and
+    ///   `renderingBudgetPerRequest` does not apply, because the caller limits the messages in memory.
     package init(isForBroadcast: Bool = false, _ source: @escaping TemplateLoader) {
         (self.isForBroadcast, self.loader) = (isForBroadcast, source)
     }

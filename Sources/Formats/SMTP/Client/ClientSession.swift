@@ -109,8 +109,8 @@ package struct ClientSession: ~Copyable, Sendable {
     var phase = Phase.greeting
     var parser = ReplyParser()
     var login = ClientLogin()
-    /// The active transaction, and the one queued behind it; `nextTransaction` is nil whenever `currentTransaction` is. They are properties rather than
-    /// enum payloads, so that they are mutated in place.
+    /// The active transaction, and the one queued behind it; `nextTransaction` is nil whenever `currentTransaction` is.
+    /// They are properties rather than enum payloads, so that they are mutated in place.
     private var currentTransaction: ClientTransaction?
     private var nextTransaction: ClientTransaction?
     private var needsReset = false

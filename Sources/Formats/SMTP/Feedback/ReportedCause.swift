@@ -1,5 +1,5 @@
-/// Why mail failed or is delayed, according to the type of a provider's event (`ops/docs/reference/provider-events.md`). Nodes exchange
-/// the raw values.
+/// Why mail failed or is delayed, according to the type of a provider's event
+/// (`ops/docs/reference/provider-events.md`). Nodes exchange the raw values.
 package enum ReportedCause: String, Hashable, Sendable {
     /// The type leaves it to the receiver's reply.
     case reply

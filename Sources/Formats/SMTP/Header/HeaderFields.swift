@@ -13,7 +13,8 @@ struct HeaderFields {
     static let maximumFieldCount = 256
     static let valueLimit = 2048
     private static let nameLimit = 64
-    /// Fields whose first occurrence is kept even beyond `maximumFieldCount`, because they decide how the message is read and edited.
+    /// Fields whose first occurrence is kept even beyond `maximumFieldCount`, because they decide how the message is
+    /// read and edited.
     private static let essentialNames: Set = [
         "content-type", "content-transfer-encoding", "content-disposition", "mime-version", "message-id",
         "dkim-signature",

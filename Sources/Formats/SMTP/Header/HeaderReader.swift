@@ -3,8 +3,8 @@ internal import Glibc
 /// Splits a header that is in memory into its fields (RFC 5322 §2.2), up to the empty line. It copies nothing.
 ///
 /// Use this type, or `HeaderSection` and `HeaderFields` which build on it, unless the header arrives in pieces or is unrepaired.
-/// Those cases have their own readers (`HeaderScan`, `InternationalizedFieldScan`, `SignedFieldCollector`, `PartHeader`, `RawField`), whose
-/// comments say why. All readers recognise the start of a field with `FieldName`.
+/// Those cases have their own readers (`HeaderScan`, `InternationalizedFieldScan`, `SignedFieldCollector`,
+/// `PartHeader`, `RawField`), whose comments say why. All readers recognise the start of a field with `FieldName`.
 package struct HeaderReader: Sequence, IteratorProtocol {
     package enum LineEndings { case crlf, crlfOrLF }
 

@@ -41,7 +41,8 @@ package struct MessageRepair {
     }
 
     /// The size limit for a field that is parsed and re-encoded, which takes many times its size in memory and can greatly enlarge
-    /// it. Larger fields are only folded. Once the edited fields have used up `remainingEditableFieldBytes`, all later ones are only folded too.
+    /// it. Larger fields are only folded. Once the edited fields have used up `remainingEditableFieldBytes`, all later
+    /// ones are only folded too.
     private static let maximumEditedFieldSize = 256 << 10
     private var remainingEditableFieldBytes = ContentCollector.maximumHeaderSize
 

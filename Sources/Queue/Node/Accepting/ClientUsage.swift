@@ -54,7 +54,8 @@ package struct ClientUsage: Sendable {
     }
 
     private struct WindowCounter: Hashable {
-        /// The sequence number of the wall-clock period whose usage is in `currentUsage`. `previousUsage` holds the previous period's usage.
+        /// The sequence number of the wall-clock period whose usage is in `currentUsage`. `previousUsage` holds the
+        /// previous period's usage.
         var periodNumber: Int64 = 0
         var currentUsage: UInt32 = 0
         var previousUsage: UInt32 = 0

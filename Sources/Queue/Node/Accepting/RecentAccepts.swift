@@ -22,7 +22,8 @@ struct RecentAccepts: Sendable {
     /// A client receives its 250 within this time of the accept, or never.
     static let maximumReplyDelay = Duration.seconds(10)
     static let retention = Duration.minutes(15)
-    /// The most entries in `deduplicationEntries`, and in each accepting node's list of undoubted accepts. The oldest are dropped first.
+    /// The most entries in `deduplicationEntries`, and in each accepting node's list of undoubted accepts. The oldest
+    /// are dropped first.
     static let maximumEntries = 100_000
 
     private struct AcceptingNode: Sendable {
@@ -66,7 +67,8 @@ struct RecentAccepts: Sendable {
         return entry
     }
 
-    /// The matching accepts that count (resubmissions are recognised) and are at most `age` old, in the order of `addDeduplicationEntry` calls.
+    /// The matching accepts that count (resubmissions are recognised) and are at most `age` old, in the order of
+    /// `addDeduplicationEntry` calls.
     func deduplicationEntriesWithin(_ age: Duration, at now: Instant, where isMeant: (Entry) -> Bool) -> [Entry] {
         (0..<evictionOrder.count).compactMap { index in
             let entry = evictionOrder[index]

@@ -39,14 +39,15 @@ struct Lane: ~Copyable, Sendable {
     private(set) var replacesNullSender: Bool
     /// The recipient count of the last transaction that the upstream rejected for having too many.
     private var recipientCountRefusedAsTooMany = Int.max
-    /// The number of jobs that were dequeued since the last tick but could not be sent. When it reaches `QueueReview.slotsPerTurn`, the
-    /// lane pauses until the next tick, because the rest of the queue may be just as unsendable.
+    /// The number of jobs that were dequeued since the last tick but could not be sent. When it reaches
+    /// `QueueReview.slotsPerTurn`, the lane pauses until the next tick, because the rest of the queue may be just as
+    /// unsendable.
     private var withdrawnSinceTick = 0
     /// When mail was last postponed because a daily limit at this upstream was reached, and that mail's mailbox provider.
     private(set) var lastQuotaExhaustion: (provider: ProviderID, at: Instant)?
     var hasSpentWithdrawalBudget: Bool { withdrawnSinceTick >= QueueReview.slotsPerTurn }
     let isDirect: Bool
-    /// With direct delivery, jobs wait here, and not in `first`, `retries`, `fresh` or `paced`.
+    /// With direct delivery, jobs wait here, and not in the queues below.
     var sites = MXSites()
     private var firstTries = PriorityQueue<JobKey>()
     private var retries = PriorityQueue<JobKey>()
@@ -153,7 +154,8 @@ struct Lane: ~Copyable, Sendable {
             ? .retry(retries.prepend(job, priority: priority)) : .firstTry(firstTries.prepend(job, priority: priority))
     }
 
-    /// The next job for a connection. `allowed` is the current connection limit, of which retries may use `maximumRetryConnectionShare`.
+    /// The next job for a connection. `allowed` is the current connection limit, of which retries may use
+    /// `maximumRetryConnectionShare`.
     mutating func dequeue(isFresh: Bool, allowed: Int) -> JobKey? {
         if isFresh, let job = jobsNeedingNewConnection.popFirst() { return job }
         if retries.isEmpty || retriesPausedUntil != nil { return firstTries.popFirst() }

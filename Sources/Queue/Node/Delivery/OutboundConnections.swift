@@ -158,7 +158,8 @@ extension Outbound {
 
     // MARK: Stalls
 
-    /// Time added to the stall limit. `stallAllowancePerByte` applies after the final dot, when content may still be in a socket buffer.
+    /// Time added to the stall limit. `stallAllowancePerByte` applies after the final dot, when content may still be in
+    /// a socket buffer.
     private static let stallAllowancePerRecipient = Duration.milliseconds(20)
     private static let stallAllowancePerByte = Duration.microseconds(10)
 

@@ -8,7 +8,8 @@ struct ProviderOutages: Sendable {
     /// What a reply of "no such user" means.
     enum RejectionCause { case unknownUser, knownOutage, newOutage }
 
-    /// The most suppressions that one `takeAddressesToUnsuppress` withdraws, and the most expired rejections that it drops per provider.
+    /// The most suppressions that one `takeAddressesToUnsuppress` withdraws, and the most expired rejections that it
+    /// drops per provider.
     private static let reviewBatchSize = 1000
 
     private var known = KnownRecipients()

@@ -34,7 +34,8 @@ struct EgressFailover: Sendable {
 
     /// A peer's contact counts only if it came this long after the fault began: an earlier one may already have been in flight.
     private static let minimumContactDelayAfterFault = Duration.seconds(1)
-    /// How long a fault lasts before peers are asked. It exceeds `minimumContactDelayAfterFault`, so that a peer's first probe counts.
+    /// How long a fault lasts before peers are asked. It exceeds `minimumContactDelayAfterFault`, so that a peer's
+    /// first probe counts.
     private static let delayBeforeAskingPeers = Duration.milliseconds(1500)
     /// A peer's contact with the upstream that is older than this does not justify a handover.
     private static let maximumUpstreamContactAge = Duration.seconds(10)

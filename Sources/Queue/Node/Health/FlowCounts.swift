@@ -1,7 +1,7 @@
 internal import Primitives
 
-/// What happened to mail in the last minute, and what is overdue now (`ops/docs/reference/health.md`). The property names are JSON keys of
-/// `status`.
+/// What happened to mail in the last minute, and what is overdue now (`ops/docs/reference/health.md`). The property
+/// names are JSON keys of `status`.
 package struct FlowCounts: Codable, Hashable, Sendable {
     /// One of several replies with the same codes.
     package struct Reason: Codable, Hashable, Sendable {

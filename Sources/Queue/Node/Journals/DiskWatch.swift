@@ -4,7 +4,8 @@ internal import Primitives
 ///
 /// It samples at each tick, so a write costs no more than setting a flag.
 struct DiskWatch: Sendable {
-    /// A disk counts as slow if `longWaitsUntilSlow` waits of at least `longWaitThreshold` each have ended within the last `slowDetectionWindow`.
+    /// A disk counts as slow if `longWaitsUntilSlow` waits of at least `longWaitThreshold` each have ended within the
+    /// last `slowDetectionWindow`.
     private static let longWaitThreshold = Duration.milliseconds(500)
     private static let longWaitsUntilSlow = 3
     private static let slowDetectionWindow = Duration.seconds(30)

@@ -31,7 +31,8 @@ struct Healer: Sendable {
     private var pausedUntil = Instant(nanoseconds: .min)
 
     private static let maximumConcurrentCopies = 128
-    /// Copying even a small journal takes several heartbeats, so an owner copies up to 1/`concurrentCopyDivisor` of its journals at once.
+    /// Copying even a small journal takes several heartbeats, so an owner copies up to 1/`concurrentCopyDivisor` of its
+    /// journals at once.
     private static let concurrentCopyDivisor = 16
 
     func isDue(at now: Instant) -> Bool { now >= pausedUntil }

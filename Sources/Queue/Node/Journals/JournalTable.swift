@@ -19,7 +19,8 @@ struct JournalTable: Sendable {
     /// The next journal for new mail, which is opened in advance, and when it was opened.
     private(set) var upcoming: JournalID?
     private(set) var upcomingOpenedAt = Instant(nanoseconds: 0)
-    /// The journals with frames not yet passed to `ClusterNode`. `hasWrittenThisTurn` says whether any frames were passed in this turn.
+    /// The journals with frames not yet passed to `ClusterNode`. `hasWrittenThisTurn` says whether any frames were
+    /// passed in this turn.
     private(set) var journalsWithUnwrittenFrames: [JournalID] = []
     private(set) var hasWrittenThisTurn = false
     private var lastScanNumber: UInt64 = 0

@@ -43,7 +43,8 @@ extension Node {
     /// The replica set for a journal opened now; nil while too few nodes are known or alive (`protocol.md`, 'Opening').
     func replicasForNewJournal(_ now: Now) -> [ReplicaID]? {
         let live = Set(cluster.liveNodes(at: now.instant))
-        // Check this first: without a majority this function runs after every event, and `journalCountsByDisk` visits every journal.
+        // Check this first: without a majority this function runs after every event, and `journalCountsByDisk` visits
+        // every journal.
         guard live.count > configuration.replicas / 2 else { return nil }
         return placement(at: now).newReplicaSet(
             live: live, loads: cluster.journalCountsByDisk, zones: cluster.zones,

@@ -12,7 +12,8 @@ typealias ParkedKey = SlabKey
 /// which doubles with each success until the domain is forgotten, and halves with each failure. Parked messages leave
 /// oldest first, fairly by user.
 ///
-/// A relay host's deferral may be its own fault. New mail for such a domain is therefore let through, as `admitUntriedMessage` describes.
+/// A relay host's deferral may be its own fault. New mail for such a domain is therefore let through, as
+/// `admitUntriedMessage` describes.
 ///
 /// At most `maximumDomains` domains are tracked. At that limit, those that were never backed off are evicted.
 struct DestinationBackOffs: Sendable {
@@ -337,7 +338,8 @@ struct DestinationBackOffs: Sendable {
         return key
     }
 
-    /// Checks a few destinations and forgets the idle, expired ones. At `maximumDomains`, also forgets idle ones that are not backed off.
+    /// Checks a few destinations and forgets the idle, expired ones. At `maximumDomains`, also forgets idle ones that
+    /// are not backed off.
     private mutating func makeRoom(at now: Instant) {
         var looks = index.count < DestinationBackOffs.maximumDomains ? 2 : 8
         while looks > 0, let key = evictionOrder.popFirst() {

@@ -33,8 +33,8 @@ struct Job: Sendable {
     private(set) var fairKey: FairKey
     private(set) var priority: Int8 = 0
     private(set) var phase = Phase.unassigned
-    /// The backed-off destination whose concurrency window this job counts against. `hasDestinationResult` says whether the job has shown
-    /// that destination to work or to defer.
+    /// The backed-off destination whose concurrency window this job counts against. `hasDestinationResult` says whether
+    /// the job has shown that destination to work or to defer.
     private(set) var backedOffDestination: DestinationKey?
     private(set) var hasDestinationResult = false
     /// The job's position in its lane, while it is ready.

@@ -8,7 +8,8 @@ struct QueueReview: Sendable {
 
     /// Counts the changes of upstreams, routes and rules. Each job has the generation in which it was made.
     private(set) var generation: UInt32 = 0
-    /// The generation in which upstreams or routes last changed. `ruleChangeGenerations` holds the same for each recipient domain's rules.
+    /// The generation in which upstreams or routes last changed. `ruleChangeGenerations` holds the same for each
+    /// recipient domain's rules.
     private(set) var routeChangeGeneration: UInt32 = 0
     private var ruleChangeGenerations: [String: UInt32] = [:]
     /// The slots that remain to be checked.

@@ -108,8 +108,8 @@ package struct NodeStatus: Sendable {
     package var upstreams: [UpstreamStatus]
     /// The pairs of upstream and provider with a reduced reputation.
     package var reducedTrustScores: [UpstreamProviderTrust]
-    /// The backed-off destinations with the most parked messages, at most `maximumDestinationsShown` of them. `destinationsDeferred` is
-    /// the number of all backed-off destinations.
+    /// The backed-off destinations with the most parked messages, at most `maximumDestinationsShown` of them.
+    /// `destinationsDeferred` is the number of all backed-off destinations.
     package var backedOffDestinations: [DestinationStatus] = []
     package var destinationsDeferred = 0
     /// The number of parked messages, each counted once per destination.

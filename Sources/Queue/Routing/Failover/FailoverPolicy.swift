@@ -1,7 +1,8 @@
 internal import Primitives
 package import SMTP
 
-/// What follows from a 4xx or 5xx reply (`ops/docs/reference/replies.md`, 'What follows from a refusal'). These functions have no state.
+/// What follows from a 4xx or 5xx reply (`ops/docs/reference/replies.md`, 'What follows from a refusal'). These
+/// functions have no state.
 package enum FailoverPolicy {
     /// The circumstances of one recipient's rejection.
     package struct Context: Sendable {

@@ -53,7 +53,8 @@ struct EventRateMeter: Hashable, Sendable {
 /// A token bucket. A request larger than the capacity makes the token count negative, and later requests wait until it recovers.
 ///
 /// A bucket that is full after an idle period allows a burst. Such a burst is treated as an advance, which is repaid by a slower
-/// refill during the next `repaymentSeconds` seconds. No window therefore exceeds the rate, and a busy bucket delivers the full rate.
+/// refill during the next `repaymentSeconds` seconds. No window therefore exceeds the rate, and a busy bucket delivers
+/// the full rate.
 struct TokenBucket: Hashable, Sendable {
     private(set) var rate = 0.0
     private(set) var capacity = 1.0

@@ -30,7 +30,8 @@ struct Limiter: Sendable {
 
     /// True if throttling (`RateThrottle`) created this limiter, not the configuration.
     var isThrottle = false
-    /// True if a daily limit applies to a sliding 24 hours instead of a UTC day. Both `usageFromYesterday` and today's use then count.
+    /// True if a daily limit applies to a sliding 24 hours instead of a UTC day. Both `usageFromYesterday` and today's
+    /// use then count.
     var isRolling = false
 
     private(set) var bucket: TokenBucket

@@ -8,7 +8,7 @@ package import Primitives
 /// no demand. The nodes exchange the gossip records `limits/demand`, `limits/grants` and `limits/pace` at every
 /// heartbeat. Daily counts are also stored in the cluster records `count/…`, so that they survive restarts.
 ///
-/// The caller passes on cluster events through `nodes`, `absorb` and `recordChanged`. At every heartbeat it reports
+/// The caller passes on cluster events through `updateNodes`, `applyGossip` and `recordChanged`. At every heartbeat it reports
 /// waiting mail through `recordDemand`, and then calls `publish` and `recordsToWrite`.
 package struct Limits: Sendable {
     package enum ReservationResult: Hashable, Sendable {
@@ -58,7 +58,8 @@ package struct Limits: Sendable {
     var limiters: [Limiter] = []
     private(set) var limiterIndexByKey: [String: Int] = [:]
     var openConnectionsByUpstream: [Int]
-    /// Per upstream, the amount of mail that was waiting at the last `publish`. `nextWaitingCountByUpstream` accumulates it for the next `publish`.
+    /// Per upstream, the amount of mail that was waiting at the last `publish`. `nextWaitingCountByUpstream`
+    /// accumulates it for the next `publish`.
     var waitingCountByUpstream: [Int]
     var nextWaitingCountByUpstream: [Int]
     var throttles: [ThrottleKey: RateThrottle] = [:]
@@ -93,9 +94,10 @@ package struct Limits: Sendable {
     private let layout = InPlaceAccessMarker()
 
     /// - Parameters:
-    ///   - me: This node's name, in the form in which `absorb` receives its peers' names.
+    ///   - me: This node's name, in the form in which `applyGossip` receives its peers' names.
     ///   - start: Orders the cluster's processes, approximately, by start time. The oldest becomes the coordinator.
-    ///   - providers: Provider numbers by name, including all those in `providerLimitsByUpstream`. An unlisted provider is named `#NUMBER`.
+    ///   - providers: Provider numbers by name, including all those in `providerLimitsByUpstream`. An unlisted provider
+    ///     is named `#NUMBER`.
     package init(
         upstreams: [Upstream], me: String, processStartOrder: UInt64 = 0, providers: [String: ProviderID] = [:]
     ) {

@@ -40,7 +40,8 @@ extension Limits {
                 return limiters[index].dailyUsage.day != nil && needed + limiters[index].usageElsewhere > total
                     && needed > limiters[index].share
             }
-            // `elsewhere` includes the other nodes' known reservations. Also allow for reservations still in transit (`mayConflictWithPeer`).
+            // `usageElsewhere` includes the other nodes' known reservations. Also allow for reservations still in
+            // transit (`mayConflictWithPeer`).
             let unseen =
                 limiters[index].dailyUsage.mayConflictWithPeer
                 ? (liveNodeNames.count - 1) * limiters[index].largestReservation : 0

@@ -7,8 +7,8 @@ package import Primitives
 ///
 /// A rolling limit is counted per UTC day too. Yesterday's use within the last 24 hours is subtracted from today's allowance.
 extension Limits {
-    /// Recorded counts are kept for at most `maximumRecordedLimits` limits, and `maximumNodesPerLimit` nodes per limit. Further records are
-    /// ignored, and only the nodes' shares then enforce the limit.
+    /// Recorded counts are kept for at most `maximumRecordedLimits` limits, and `maximumNodesPerLimit` nodes per limit.
+    /// Further records are ignored, and only the nodes' shares then enforce the limit.
     private static let maximumRecordedLimits = 4096
     private static let maximumNodesPerLimit = 256
 
@@ -82,7 +82,7 @@ extension Limits {
         applyShare(index, at: now)
     }
 
-    /// Updates the limiter's `carried` and `elsewhere` from the records.
+    /// Updates the limiter's `usageFromYesterday` and `usageElsewhere` from the records.
     mutating func updateUsageElsewhere(_ index: Int) {
         guard let wallClockState else { return }
         let days = dailyUsageRecords[limiters[index].key] ?? [:]
@@ -94,7 +94,8 @@ extension Limits {
         ) {
             $1.key == me ? $0 : $0 + $1.value.usageUpperBound
         }
-        // Give this node only its equal part of the change in `available`, because unreachable nodes may be using their parts.
+        // Give this node only its equal part of the change in `availableShares`, because unreachable nodes may be using
+        // their parts.
         let change = limiters[index].availableShares / knownNodeCount - before / knownNodeCount
         dailyEqualShares[index] = dailyEqualShares[index].map { max(0, $0 + change) }
     }

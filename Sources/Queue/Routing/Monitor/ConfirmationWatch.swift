@@ -91,7 +91,8 @@ package struct ConfirmationWatch: Sendable {
     private var peerCounts: [String: (accepted: UInt64, reported: UInt64)] = [:]
     /// The cluster's counts of accepted transactions and of reports. Both are halved when the reports exceed 1,000.
     private var recentClusterCounts = (accepted: 0.0, reported: 0.0)
-    /// The first `overdueCountForSilence` transactions that the upstream accepted after its last report, apart from those that a silence covers.
+    /// The first `overdueCountForSilence` transactions that the upstream accepted after its last report, apart from
+    /// those that a silence covers.
     private var unreportedTransactions: [(at: Now, scope: Scope)] = []
     private var lastReport: Instant?
     private var lastAccepted: Instant?
@@ -264,8 +265,8 @@ package struct ConfirmationWatch: Sendable {
 }
 
 extension ConfirmationWatch.State {
-    /// `usualReportDelay`, `silence.start` and `silence.end`, each in milliseconds, with 0 for nil. The scope follows, which version 0.3.0
-    /// neither writes nor reads.
+    /// `usualReportDelay`, `silence.start` and `silence.end`, each in milliseconds, with 0 for nil. The scope follows,
+    /// which version 0.3.0 neither writes nor reads.
     package var encoded: [UInt8] {
         let times = [
             usualReportDelay.map { $0.nanoseconds / 1_000_000 }, silence?.start.milliseconds,

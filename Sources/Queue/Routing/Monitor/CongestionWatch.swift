@@ -42,7 +42,8 @@ package struct CongestionWatch: Sendable {
 }
 
 extension UpstreamMonitor {
-    /// Jobs leave an impaired upstream after waiting for `maximumWaitWhenCongested`. New jobs then avoid it for `congestionAvoidancePeriod`.
+    /// Jobs leave an impaired upstream after waiting for `maximumWaitWhenCongested`. New jobs then avoid it for
+    /// `congestionAvoidancePeriod`.
     private var maximumWaitWhenCongested: Duration { targetDelay / 5 }
     private static let congestionAvoidancePeriod = Duration.seconds(5)
     /// How long a throttling reply is assumed to be the reason why jobs wait for limits.

@@ -161,7 +161,8 @@ package struct OutlierDetector: Sendable {
         return period
     }
 
-    /// The factor, 0 to 1, for the upstream's usual share of this mail: 0 while it is ejected, and then rising over `rampUpDuration`.
+    /// The factor, 0 to 1, for the upstream's usual share of this mail: 0 while it is ejected, and then rising over
+    /// `rampUpDuration`.
     package func trafficFraction(of mail: Scope, at now: Instant) -> Double {
         mail.enclosingScopes.compactMap { ejections[$0]?.until }.map { until in
             now < until ? 0 : min(1, 0.1 + (now - until).inSeconds / Self.rampUpDuration.inSeconds)

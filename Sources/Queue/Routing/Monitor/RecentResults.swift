@@ -8,7 +8,8 @@ package struct RecentResults: Sendable {
     package struct FailureStreak: Sendable {
         package var failures = 0
         package var lastReply: Reply?
-        /// The number of permanent rejections that no other upstream could confirm, and up to `minimumDistinctDomains` of their domains.
+        /// The number of permanent rejections that no other upstream could confirm, and up to `minimumDistinctDomains`
+        /// of their domains.
         fileprivate var uncheckedRejectionCount = 0
         fileprivate var rejectedDomains: Set<UInt64> = []
         /// The addresses that the unchecked rejections reported as unknown users.
@@ -20,14 +21,16 @@ package struct RecentResults: Sendable {
 
     /// After this many failures in a row, an upstream is refusing.
     static let refusingStreakThreshold = 20
-    /// A bounce storm begins after `bounceStormStreakThreshold` consecutive unchecked rejections that span `minimumDistinctDomains` domains.
+    /// A bounce storm begins after `bounceStormStreakThreshold` consecutive unchecked rejections that span
+    /// `minimumDistinctDomains` domains.
     private static let bounceStormStreakThreshold = 5
     private static let minimumDistinctDomains = 3
     /// The number of results remembered. A bounce storm also begins if more than half of them are unexplained rejections.
     private static let resultWindowSize = 100
     /// Results are forgotten after this long without any.
     private static let retention = Duration.hours(1)
-    /// Thresholds for reporting failures in `status` (`isFailing`). The report ends at most `failureReportPeriod` after the last failure.
+    /// Thresholds for reporting failures in `status` (`isFailing`). The report ends at most `failureReportPeriod` after
+    /// the last failure.
     private static let minimumFailuresToReport = 3
     private static let minimumFailureShareToReport = 0.1
     private static let failureReportPeriod = Duration.minutes(5)

@@ -6,7 +6,8 @@ package struct ResponseTimes: Hashable, Sendable {
     private static let slownessFactor = 4
     /// Bounds on the threshold for `isSlow`: a time below this range never counts as slow, and a time above it always does.
     private static let slowThresholdRange = Duration.milliseconds(500)...Duration.seconds(2)
-    /// `baseline` follows a decrease at once, but an increase only with this half-life, so that an incident does not become the norm.
+    /// `baseline` follows a decrease at once, but an increase only with this half-life, so that an incident does not
+    /// become the norm.
     private static let baselineRiseHalfLife = Duration.hours(6)
 
     /// A moving average of about the last ten transactions.

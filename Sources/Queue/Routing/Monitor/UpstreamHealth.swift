@@ -30,7 +30,8 @@ package struct UpstreamHealth: Hashable, Sendable {
     /// The longest backoff for an upstream that accepts connections, but fails again before it answers a transaction.
     private static let maximumBackoff = Duration.seconds(30)
 
-    /// After the upstream reports its connection limit, one more is allowed after `firstConnectionIncreaseDelay`, then one per `connectionIncreaseInterval`.
+    /// After the upstream reports its connection limit, one more is allowed after `firstConnectionIncreaseDelay`, then
+    /// one per `connectionIncreaseInterval`.
     private static let firstConnectionIncreaseDelay = Duration.seconds(5)
     private static let connectionIncreaseInterval = Duration.seconds(1)
 

@@ -2,8 +2,9 @@ package import Primitives
 
 /// Everything that a node knows about the condition of its upstreams (`ops/docs/reference/failover.md`).
 ///
-/// Observations enter through `record`, `blame` and `review`. The router, `status` and `upstreams explain` all read the result from
-/// `availability`. Other modules may read the trackers, to describe a problem, but cannot change them.
+/// Observations enter through `record`, `blame` and `updateCongestion`. The router, `status` and `upstreams explain`
+/// all read the result from `availability`. Other modules may read the trackers, to describe a problem, but cannot
+/// change them.
 ///
 /// The trackers stay separate, because their policies differ in scope and time scale. Each is an array by upstream number: reading
 /// a field of one large element would copy the element.

@@ -4,8 +4,9 @@ internal import SMTP
 /// Coordinates among the nodes the probing of an upstream that is down, and holds the peers' reports on it.
 ///
 /// The nodes that see the upstream down form a ring, ordered by name. Each publishes the time of its last probe. The next node in
-/// the ring probes one interval (`probeInterval`) later, and the node after that two intervals later. The schedule therefore survives late or
-/// lost gossip, a dead node delays probing by one interval, and the cluster sends at most one probe per interval.
+/// the ring probes one interval (`probeInterval`) later, and the node after that two intervals later. The schedule
+/// therefore survives late or lost gossip, a dead node delays probing by one interval, and the cluster sends at most
+/// one probe per interval.
 struct UpstreamProbes: Hashable, Sendable {
     /// One node's report on the upstream.
     struct NodeReport: Hashable, Sendable {

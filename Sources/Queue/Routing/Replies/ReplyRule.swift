@@ -8,7 +8,8 @@ struct ReplyRule: Sendable {
     /// Patterns that must all occur, in any order. If there are none, the conditions alone decide.
     var requiredPatterns: [ReplyPattern] = []
     var exclusions: [ReplyPattern] = []
-    /// True for a user's rule, a provider-specific one, or one about forbidden content, which the statistical classifier may not override.
+    /// True for a user's rule, a provider-specific one, or one about forbidden content, which the statistical
+    /// classifier may not override.
     var overridesWordModel = false
     /// `file:line: pattern`, shown to the operator.
     var sourceDescription: String

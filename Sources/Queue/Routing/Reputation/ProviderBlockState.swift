@@ -9,8 +9,8 @@ internal import Primitives
 ///
 /// Each transition increments the *term*, a version number. When states differ, the higher term wins, and within a term the more
 /// cautious state wins, so the nodes converge. Each node counts the results of the current term, and the sum over all nodes decides
-/// the next transition. Entering `returning` resets the reputation counts (`countsResetTerm`), so that refusals during the block do not
-/// keep the share low.
+/// the next transition. Entering `returning` resets the reputation counts (`countsResetTerm`), so that refusals during
+/// the block do not keep the share low.
 struct ProviderBlockState: Hashable, Sendable {
     enum Phase: UInt8, Hashable, Sendable { case open, returning, blocked }
 

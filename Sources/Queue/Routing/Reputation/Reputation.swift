@@ -85,7 +85,7 @@ package struct Reputation: Sendable {
     var nextSweep = Instant(nanoseconds: .min)
     private var pendingEvents: [ReputationEvent] = []
 
-    /// - Parameter me: This node's name, in the form in which `absorb` receives its peers' names.
+    /// - Parameter me: This node's name, in the form in which `applyGossip` receives its peers' names.
     package init(
         upstreams: [String], settings: ReputationSettings = ReputationSettings(), me: String = ""
     ) {

@@ -3,8 +3,8 @@ package import Primitives
 /// The exchange of reputation records between nodes.
 extension Reputation {
     private static let gossipKeyPrefix = "reputation/"
-    /// `urgentPublishInterval` is the shortest interval between an upstream's records after a change. Without a change, a record is republished
-    /// every `publishInterval`, because its times are encoded as ages.
+    /// `urgentPublishInterval` is the shortest interval between an upstream's records after a change. Without a change,
+    /// a record is republished every `publishInterval`, because its times are encoded as ages.
     private static let urgentPublishInterval = Duration.seconds(1)
     private static let publishInterval = Duration.seconds(15)
     private static let sweepInterval = Duration.minutes(1)
@@ -62,7 +62,8 @@ extension Reputation {
         }
         var found: [(slot: Int, activity: Double)] = []
         for slot in slots(of: upstream) {
-            // A returning pair with little mail can advance by time alone (`lowVolumeStepDuration`), so review it even without a new result.
+            // A returning pair with little mail can advance by time alone (`lowVolumeStepDuration`), so review it even
+            // without a new result.
             if pairs[slot].block.phase == .returning { updateBlockPhase(slot, at: now) }
             pairs[slot].decay(halfLivesPerNanosecond, to: now)
             pairs[slot].publishedRefusals = pairs[slot].shortTerm.refused

@@ -23,7 +23,8 @@ package final class DKIMRecordMonitor: Sendable {
     private struct State {
         var checks: [DomainKey: DNSCheckResult] = [:]
         var problems: [Problem] = []
-        /// `requestedRefreshCount` counts the calls of `refresh`; `completedRefreshCount` counts those whose DNS lookups have finished.
+        /// `requestedRefreshCount` counts the calls of `refresh`; `completedRefreshCount` counts those whose DNS
+        /// lookups have finished.
         var requestedRefreshCount = 0
         var completedRefreshCount = 0
     }

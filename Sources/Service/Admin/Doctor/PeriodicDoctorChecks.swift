@@ -75,7 +75,8 @@ final class PeriodicDoctorChecks: Sendable {
             automaticAction: "keeps checking", remedy: "for the details: \(command)")
     }
 
-    /// Begins a round, and returns its findings on domains and source addresses. If the DNS is slow, they are those of an earlier round.
+    /// Begins a round, and returns its findings on domains and source addresses. If the DNS is slow, they are those of
+    /// an earlier round.
     func refreshDNSFindings() async -> [ExaminationAnswer.Line] {
         let began = Clock.instant()
         sleeper.wake()

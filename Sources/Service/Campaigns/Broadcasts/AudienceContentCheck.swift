@@ -11,7 +11,8 @@ struct AudienceContentCheck: Sendable {
     private static let maximumGroups = 2000
     private static let timeout = Duration.seconds(10)
     private static let maximumWarnings = 20
-    /// The HTML size that causes a warning. Gmail clips at about 102 kB, and the messages of a group differ by up to `sizeBucketBytes`.
+    /// The HTML size that causes a warning. Gmail clips at about 102 kB, and the messages of a group differ by up to
+    /// `sizeBucketBytes`.
     private static let gmailClippingThreshold = 100_000
     private static let sizeBucketBytes = 1000
 

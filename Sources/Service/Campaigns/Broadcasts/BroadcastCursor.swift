@@ -7,8 +7,9 @@ package struct BroadcastCursor: Codable, Hashable, Sendable {
     package var unsubscribed = 0, suppressed = 0, removed = 0
     /// Contacts whose message could not be rendered, or was rejected.
     package var failed = 0
-    /// The next audience index for each postponed (suspended) domain, and under the key `otherDomainsPassKey` for all remaining domains. Nil
-    /// until a contact is postponed, and again once all contacts are processed (`store.md`, 'Broadcasts').
+    /// The next audience index for each postponed (suspended) domain, and under the key `otherDomainsPassKey` for all
+    /// remaining domains. Nil until a contact is postponed, and again once all contacts are processed (`store.md`,
+    /// 'Broadcasts').
     var passes: [String: Int]?
 
     static let otherDomainsPassKey = ""

@@ -13,7 +13,8 @@ struct BroadcastRun {
     /// The maximum number of messages whose first delivery attempt has not finished.
     private static let maximumMessagesInFlight = 500
     private static let batchSize = 100
-    /// Limits the queue, as `maximumMessagesInFlight` ignores deferred mail. Allows this many unfinished messages, plus one per four finished ones.
+    /// Limits the queue, as `maximumMessagesInFlight` ignores deferred mail. Allows this many unfinished messages, plus
+    /// one per four finished ones.
     private static let baseUnfinishedMessageLimit = 1000
     private static let maximumRecordedFailures = 20
     /// How long a broadcast may be missing from the store before it is abandoned: long enough to refill a damaged store.

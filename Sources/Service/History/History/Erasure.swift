@@ -6,7 +6,7 @@ internal import SQLiteDatabase
 internal import Store
 
 extension HistoryService {
-    /// Erases an address on this node and, unless `reach` is `.local`, on all other nodes.
+    /// Erases an address on this node and, unless `queryScope` is `.local`, on all other nodes.
     ///
     /// - Parameters:
     ///   - time, key: Set by the node that forwards the erasure. All nodes must record the same entry, or each node would treat

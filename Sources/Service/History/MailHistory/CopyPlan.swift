@@ -26,8 +26,8 @@ package struct CopyPlan: Hashable, Sendable {
     /// The highest note count of each segment whose copies have different note counts, by journal id.
     package private(set) var highestNoteCounts: [String: Int] = [:]
 
-    /// - Parameter earlierNotes: `highestNoteCounts` of the previous plan. The event log delivers notes to each node with some delay, so
-    ///   missing notes make a copy incomplete only if it has fewer than the previous plan saw.
+    /// - Parameter earlierNotes: `highestNoteCounts` of the previous plan. The event log delivers notes to each node
+    ///   with some delay, so missing notes make a copy incomplete only if it has fewer than the previous plan saw.
     package init(day: Int, me: String, inventories: [Inventory], copies: Int, earlierNotes: [String: Int] = [:]) {
         // Rank the nodes by a hash of the day, which spreads the days over the nodes.
         let order = inventories.map { (rank: SHA256.hash(Array("\(day) \($0.node)".utf8)), inventory: $0) }

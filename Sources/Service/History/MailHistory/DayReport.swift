@@ -3,7 +3,8 @@ internal import Routing
 
 /// Counts this node's share of one day for a report.
 struct DayReport {
-    /// The SQL expression for a clicked link: the full URL for a broadcast, otherwise only its origin (`MailNote.textWithoutLinkPath`).
+    /// The SQL expression for a clicked link: the full URL for a broadcast, otherwise only its origin
+    /// (`MailNote.textWithoutLinkPath`).
     private static let publicLinkSQL = """
         CASE WHEN \(MailNote.hasTagSQL("GLOB 'broadcast-[0-7]*' AND length(words) = 36")) THEN words ELSE substr(words, 1,
             instr(words, '://') + 1 + instr(substr(replace(words, '?', '/') || '/', instr(words, '://') + 3), '/')) END

@@ -1,8 +1,8 @@
 package import Primitives
 internal import SMTP
 
-/// Erasure has two steps: `erase` deletes rows, which hides them from queries, and `rewriteAfterErasure` rewrites each changed file, because
-/// SQLite leaves deleted bytes in the search index, in its log and in the unused parts of pages.
+/// Erasure has two steps: `erase` deletes rows, which hides them from queries, and `rewriteAfterErasure` rewrites each
+/// changed file, because SQLite leaves deleted bytes in the search index, in its log and in the unused parts of pages.
 extension MailHistory {
     /// The days that have a file, newest first.
     package var days: [Int] {
@@ -131,7 +131,8 @@ private struct DayErasure {
             [.blob(last.bytes), .containing(address)])
     }
 
-    /// Deleted rows stop appearing in searches at once, but their words stay in the full-text index until `rewriteAfterErasure` rebuilds it.
+    /// Deleted rows stop appearing in searches at once, but their words stay in the full-text index until
+    /// `rewriteAfterErasure` rebuilds it.
     private func eraseRows(_ address: String, at time: WallTime, until: WallTime?) throws(DatabaseError) -> Int {
         let (local, domain) = address.split(atLast: "@") ?? (address, "")
         var isDue = "1"

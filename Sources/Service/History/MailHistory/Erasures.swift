@@ -106,7 +106,8 @@ package final class Erasures: Sendable {
         }
     }
 
-    /// Stores entries and returns whether any was new. New entries are pending until `markPendingApplied`, and unswept until `markSwept`.
+    /// Stores entries and returns whether any was new. New entries are pending until `markPendingApplied`, and unswept
+    /// until `markSwept`.
     @discardableResult
     package func add(_ entries: [Entry]) throws(DatabaseError) -> Bool {
         try load()

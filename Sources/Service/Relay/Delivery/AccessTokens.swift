@@ -11,7 +11,8 @@ internal import Routing
 final class AccessTokens {
     private typealias Failure = TokenRequest.Failure
 
-    /// A refresh token that the server rotated. `current` is used instead of `tokenInFile` until the token file changes (RFC 6749 §6).
+    /// A refresh token that the server rotated. `current` is used instead of `tokenInFile` until the token file changes
+    /// (RFC 6749 §6).
     private struct RefreshTokenRotation {
         var tokenInFile: String?
         var current: String?

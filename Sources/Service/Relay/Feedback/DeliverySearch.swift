@@ -34,7 +34,8 @@ extension FeedbackRecorder {
         }
     }
 
-    /// Like `findIndexedDelivery`, but also searches the history for other nodes' deliveries. Waits up to a second for an outstanding `250`.
+    /// Like `findIndexedDelivery`, but also searches the history for other nodes' deliveries. Waits up to a second for
+    /// an outstanding `250`.
     func searchDeliveries(_ events: [ReportedEvent], _ upstream: String) async -> [(
         sent: SentIndex.SentDelivery?, isInFlight: Bool
     )] {

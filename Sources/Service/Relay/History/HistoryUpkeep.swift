@@ -15,8 +15,8 @@ package struct HistoryFileStatus: Sendable {
     package var lastTrim: (at: WallTime, file: String)?
 }
 
-/// Maintains the history's files: limits, quarantine and erasure. `condition` and `diskPressure` are thread-safe. Everything else must
-/// run on the history's thread, between the writer's commits.
+/// Maintains the history's files: limits, quarantine and erasure. `condition` and `diskPressure` are thread-safe.
+/// Everything else must run on the history's thread, between the writer's commits.
 final class HistoryUpkeep: Sendable {
     private static let interval = Duration.minutes(1)
     /// How long `baton erase` waits for files to be rewritten.

@@ -3,7 +3,8 @@ internal import EventLoop
 internal import Node
 internal import Primitives
 
-/// Waits until this node has every cluster record that a majority has confirmed (`queue.md`, 'Cluster records'). Confined to the loop.
+/// Waits until this node has every cluster record that a majority has confirmed (`queue.md`, 'Cluster records').
+/// Confined to the loop.
 final class RecordsBarrier {
     /// The request's only byte, and the first byte of its response. Admin API requests are JSON and begin with a brace.
     private static let typeByte: UInt8 = 4

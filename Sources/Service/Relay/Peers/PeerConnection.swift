@@ -5,9 +5,9 @@ internal import Primitives
 /// A connection to a peer, after the exchange of `Hello` messages. Confined to the loop.
 ///
 /// Messages of one loop turn are sent in one write. Under backpressure they wait in two queues, and *bulk* messages (journal data,
-/// long responses) have the lower priority. So a heartbeat or acknowledgement waits behind at most `window` + one frame + `unsent`
-/// bytes. Each queue is FIFO, so a journal's appends arrive in order; the protocol tolerates reordering between the queues. A
-/// second connection for bulk messages would cost a system call per turn.
+/// long responses) have the lower priority. So a heartbeat or acknowledgement waits behind at most `sendWindowBytes` +
+/// one frame + `maximumKernelUnsentBytes` bytes. Each queue is FIFO, so a journal's appends arrive in order; the protocol tolerates
+/// reordering between the queues. A second connection for bulk messages would cost a system call per turn.
 final class PeerConnection {
     enum Origin { case dialed, accepted }
 

@@ -10,7 +10,7 @@ internal import Synchronization
 /// each changed file once, and reports what is durable (architecture.md, 'Threads').
 ///
 /// The jobs of one journal run in order. The queue is processed in *steps*: each step takes the first jobs of every journal, as
-/// long as they are of one `Kind`. So storing the promises for all journals of a dead owner needs only one sync of the ledger.
+/// long as they are of one `JobKind`. So storing the promises for all journals of a dead owner needs only one sync of the ledger.
 ///
 /// On a full disk no job is dropped: it is retried at once using the reserve, and then every second. Any other error
 /// ends the process, because the state of the disk is unknown after a failed sync.
@@ -197,7 +197,8 @@ final class DiskThread: @unchecked Sendable {
         }
     }
 
-    /// Fills `currentJobs` with each journal's leading jobs of the first runnable job's kind. Returns that kind, or nil if no job can run.
+    /// Fills `currentJobs` with each journal's leading jobs of the first runnable job's kind. Returns that kind, or nil
+    /// if no job can run.
     private func dequeueNextJobs() -> JobKind? {
         currentJobs.removeAll(keepingCapacity: true)
         if !journalsAwaitingSpace.isEmpty { dropJobsOfRetiredJournals() }

@@ -16,7 +16,7 @@ extension DiskThread {
         var journal: JournalID
         var start: UInt64
         var end: UInt64
-        /// The indices of the run's jobs in `step`.
+        /// The indices of the run's jobs in `currentJobs`.
         var jobIndices: [Int]
     }
 

@@ -6,7 +6,8 @@ internal import Primitives
 
 /// The file `incarnation`. Its first line identifies the last process that used a data directory.
 ///
-/// The second line repeats that number with `mayAutoFinalizeVersion`. Earlier releases read only the first line, and drop the second.
+/// The second line repeats that number with `mayAutoFinalizeVersion`. Earlier releases read only the first line, and
+/// drop the second.
 struct LastStart {
     private static let fileName = "incarnation"
 

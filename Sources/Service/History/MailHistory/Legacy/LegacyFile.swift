@@ -36,7 +36,8 @@ package final class LegacyFile<Database: LegacyDatabase>: Sendable {
     /// Whether the file may have rows that the store lacks, and `migrateToStore` can still succeed.
     package var isMigrating: Bool { store != nil && !isMigrated && health.failure == nil }
 
-    /// Returns nil if there is no file. Read the file before the store, or a row that `migrateToStore` migrates in between is missed.
+    /// Returns nil if there is no file. Read the file before the store, or a row that `migrateToStore` migrates in
+    /// between is missed.
     package func read<Value: Sendable>(_ work: @escaping @Sendable (Database) throws(DatabaseError) -> Value)
         async throws(DatabaseError) -> Value?
     {

@@ -1,11 +1,18 @@
 // swift-tools-version: 6.2
 import PackageDescription
 
+// Compiles a module in one job instead of batches of files. That is faster from scratch, but not incremental.
+let oneJob = [
+    "-whole-module-optimization", "-disable-batch-mode", "-no-emit-module-separately-wmo", "-num-threads", "2",
+]
+
 let strict: [SwiftSetting] = [
     .treatAllWarnings(as: .error),
     .enableUpcomingFeature("ExistentialAny"),
     .enableUpcomingFeature("InternalImportsByDefault"),
     .enableUpcomingFeature("NonisolatedNonsendingByDefault"),
+    // CI always builds from scratch.
+    .unsafeFlags(Context.environment["CI"] == nil ? [] : oneJob, .when(configuration: .debug)),
     // Dynamic exclusivity checks were a third of the user instructions of a message (measured 2026-11);
     // debug builds and tests keep them.
     .unsafeFlags(["-enforce-exclusivity=unchecked"], .when(configuration: .release)),
@@ -17,11 +24,7 @@ let strict: [SwiftSetting] = [
 // Optimising takes most of a release build's time: what no message passes through goes without.
 let unoptimised = strict + [.unsafeFlags(["-Onone"], .when(configuration: .release))]
 
-// By default each batch of files expands the test macros anew, and so does the job that emits the module. One job for the
-// whole module takes half the time.
-let oneJob = [
-    "-whole-module-optimization", "-disable-batch-mode", "-no-emit-module-separately-wmo", "-num-threads", "2",
-]
+// Each batch would also expand the test macros anew, which doubles the time.
 let testing = unoptimised + [.unsafeFlags(oneJob)]
 
 // One list for each folder of Sources. `ops/imports` checks the direction of imports between them.

@@ -39,7 +39,7 @@ package final class SASLServerExchange {
     ///   - binding: The TLS channel binding, `tls-exporter` or `tls-unique`. For mechanisms without `-PLUS`, it detects
     ///     an attacker who removed `-PLUS` from the offered mechanisms (RFC 5802 §6).
     ///   - passwords: Returns a user's stored password, or a decoy if the user does not exist.
-    ///   - alternatives: Returns all passwords of a user. They must have the same salt, because SCRAM announces only one.
+    ///   - candidatePasswords: Returns all passwords of a user. They must have the same salt, because SCRAM announces only one.
     package init?(
         _ mechanism: Mechanism, binding: (type: String, data: [UInt8])? = nil,
         passwords: @escaping (String) -> StoredPassword,

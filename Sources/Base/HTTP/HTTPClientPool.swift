@@ -21,7 +21,7 @@ package final class HTTPClientPool: @unchecked Sendable {
     /// The requests that the thread has not picked up yet; nil once the pool has stopped.
     private let queuedRequests = Mutex<[PostRequest]?>([])
 
-    /// - Parameter permits: Whether an IP address is allowed. It is checked after DNS resolution, so host names cannot bypass it.
+    /// - Parameter isAddressAllowed: Whether an IP address is allowed. It is checked after DNS resolution, so host names cannot bypass it.
     package init(timeout: Duration, isAddressAllowed: @escaping @Sendable (IPAddress) -> Bool) {
         (self.timeout, self.isAddressAllowed) = (timeout, isAddressAllowed)
         _ = SystemThread("http-client") { self.run() }

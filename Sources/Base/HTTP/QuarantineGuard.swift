@@ -9,8 +9,8 @@ package struct QuarantineGuard<Service: HTTPService>: HTTPService {
     private let identifyClient: @Sendable (HTTPRequest) -> String?
 
     /// - Parameters:
-    ///   - stage: The service's name in a crash record.
-    ///   - client: Returns the name of the request's sender, or nil if the request must never be refused.
+    ///   - serviceName: The service's name in a crash record.
+    ///   - identifyClient: Returns the name of the request's sender, or nil if the request must never be refused.
     package init(
         _ service: Service, _ quarantine: QuarantinedItems, serviceName: StaticString,
         identifyClient: @escaping @Sendable (HTTPRequest) -> String? = { $0.clientAddress }

@@ -14,7 +14,7 @@ package final class BodyBuffer: @unchecked Sendable {
 
     /// - Parameters:
     ///   - directory: Where to create the file. Nil keeps everything in memory.
-    ///   - memory: The most that is kept in memory, in bytes.
+    ///   - memoryLimit: The most that is kept in memory, in bytes.
     package init(in directory: String?, memoryLimit: Int = 256 << 10) {
         (self.directory, self.memoryLimit) = (directory, memoryLimit)
     }

@@ -9,7 +9,7 @@
     package static let residentWindowBytes = 512 << 10
 
     /// - Parameters:
-    ///   - evict: Drops the pages of a mapped file from memory. They are loaded again on their next use.
+    ///   - evictPages: Drops the pages of a mapped file from memory. They are loaded again on their next use.
     ///   - release: Frees the memory. It is called once.
     package init(_ bytes: UnsafeRawBufferPointer, evictPages: (() -> Void)? = nil, release: @escaping () -> Void) {
         self.bytes = bytes

@@ -15,7 +15,7 @@ struct DateFormat {
 
     /// - Parameters:
     ///   - value: ISO 8601, or seconds or milliseconds since 1970.
-    ///   - offset: `-0800` or `-08:00`; empty for UTC.
+    ///   - utcOffsetMinutes: `-0800` or `-08:00`; empty for UTC.
     init(_ value: TemplateValue, utcOffsetMinutes: String) throws(TemplateError) {
         let text = String(value.text.prefix(64))
         // A number from 1e11 on is taken as milliseconds; as seconds it would be after the year 5000.

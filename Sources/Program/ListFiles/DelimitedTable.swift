@@ -41,7 +41,7 @@ package struct DelimitedTable {
     private static let headerSearchRowLimit = 30
     static let maximumColumns = 2000
 
-    /// - Parameter batch: The number of rows to read at a time.
+    /// - Parameter batchSize: The number of rows to read at a time.
     /// - Parameter hasAddresses: Whether the rows have mail addresses. If so, a row that precedes them may also be the header.
     package init(
         _ bytes: [UInt8], encoding: String? = nil, batchSize: Int = .max, hasAddresses: Bool = false,

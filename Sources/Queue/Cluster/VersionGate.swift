@@ -27,7 +27,7 @@ package struct VersionGate: Hashable, Sendable {
     /// Whether this disk may be finalized to `autoFinalizeVersion` without an operator, because that rules out no downgrade.
     package let mayFinalizeItself: Bool
 
-    /// - Parameter marked: The version stored on the disk. It counts as active, as peers may have activated it meanwhile.
+    /// - Parameter diskVersion: The version stored on the disk. It counts as active, as peers may have activated it meanwhile.
     package init(
         readableVersions: ClosedRange<UInt32> = VersionGate.readableVersions,
         diskVersion: UInt32 = VersionGate.readableVersions.lowerBound,

@@ -44,7 +44,7 @@ final class LoginAuthenticator {
     private var failures = FailedLoginThrottle()
     private var pendingCheckCount = 0
 
-    /// - Parameter secret: Derives the decoy passwords of unknown users; the same on every node.
+    /// - Parameter decoySecret: Derives the decoy passwords of unknown users; the same on every node.
     init(decoySecret: [UInt8], node: any NodeGateway, worker: WorkThread) {
         self.node = node
         self.worker = worker

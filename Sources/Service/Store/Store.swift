@@ -72,7 +72,7 @@ package final class Store: @unchecked Sendable {
     private let oldestChangeTime = Mutex<WallTime?>(nil)
 
     /// - Parameter peers: The names of the other known nodes, alive or not.
-    /// - Parameter overwrites: Whether replaced and discarded values are overwritten in the file.
+    /// - Parameter usesSecureDelete: Whether replaced and discarded values are overwritten in the file.
     package init(directory: String, peers: Set<String>, usesSecureDelete: Bool = false, _ environment: Environment) {
         self.usesSecureDelete = usesSecureDelete
         self.directory = directory

@@ -15,7 +15,7 @@ package struct HeaderEditor: Sendable {
     /// Nil if there is nothing to edit.
     ///
     /// - Parameters:
-    ///   - defaults: Values by field name, which are added to a message without that field.
+    ///   - defaultFields: Values by field name, which are added to a message without that field.
     ///   - replacedFields: The lower-case names of the fields that the upstream replaces.
     package init?(defaultFields: [String: String], keepsOneSignature: Bool, replacedFields: [String]) {
         guard keepsOneSignature || !defaultFields.isEmpty else { return nil }

@@ -85,7 +85,7 @@ package struct QuotedPrintableEncoder: Hashable, Sendable {
     /// A byte of the current line has been escaped.
     private var lineHasNewEscape = false
 
-    /// - Parameter mayBeLong: Input that is already encoded may have lines that exceed SMTP's limit.
+    /// - Parameter mayHaveLongLines: Input that is already encoded may have lines that exceed SMTP's limit.
     package init(isInputAlreadyEncoded: Bool = false, mayHaveLongLines: Bool = false) {
         self.isInputAlreadyEncoded = isInputAlreadyEncoded
         self.mayHaveLongLines = mayHaveLongLines

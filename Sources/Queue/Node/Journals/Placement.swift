@@ -24,7 +24,7 @@ struct Placement {
     private let nodeStartedAt: Instant
     private let now: Now
 
-    /// - Parameter began: When this node started.
+    /// - Parameter nodeStartedAt: When this node started.
     init(
         _ configuration: NodeConfiguration, otherNodes: [ReplicaID], gossip: Gossip, records: ClusterRecords,
         members: Members, stalledSince: [ReplicaID: Instant], balancesZones: Bool, nodeStartedAt: Instant, at now: Now

@@ -95,7 +95,7 @@ package struct Limits: Sendable {
 
     /// - Parameters:
     ///   - me: This node's name, in the form in which `applyGossip` receives its peers' names.
-    ///   - start: Orders the cluster's processes, approximately, by start time. The oldest becomes the coordinator.
+    ///   - processStartOrder: Orders the cluster's processes, approximately, by start time. The oldest becomes the coordinator.
     ///   - providers: Provider numbers by name, including all those in `providerLimitsByUpstream`. An unlisted provider
     ///     is named `#NUMBER`.
     package init(

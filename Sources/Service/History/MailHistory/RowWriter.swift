@@ -33,7 +33,7 @@ struct RowWriter {
     private let insertName: Database.Statement
     private var messageIDHashes: PartitionedHashGenerator
     private var queueIDHashes: PartitionedHashGenerator
-    /// Cache of the table `nameKeyCache`: a text that many rows share is stored once, and the rows have its key.
+    /// Cache of the table `names`: a text that many rows share is stored once, and the rows have its key.
     private var nameKeyCache: [String: Int64] = [:]
 
     init(_ database: Database) throws(DatabaseError) {

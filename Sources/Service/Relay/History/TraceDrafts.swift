@@ -51,7 +51,7 @@ final class TraceDrafts: Sendable {
     private let maximumTotalSize: Int
     private let state = Mutex(State())
 
-    /// - Parameter limit: The total size in bytes at which drafts stop growing.
+    /// - Parameter maximumTotalSize: The total size in bytes at which drafts stop growing.
     init(maximumTotalSize: Int = 16 << 20) { self.maximumTotalSize = maximumTotalSize }
 
     /// - Parameter subject: Nil if subjects are not kept.

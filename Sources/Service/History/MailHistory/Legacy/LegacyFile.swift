@@ -19,7 +19,7 @@ package final class LegacyFile<Database: LegacyDatabase>: Sendable {
     private let replacementStore: @Sendable () -> Store?
     private let migratedFlag = Atomic(false)
 
-    /// - Parameter successor: Returns nil before cluster version 3.
+    /// - Parameter replacementStore: Returns nil before cluster version 3.
     package init(_ database: Database, thread name: String, replacementStore: @escaping @Sendable () -> Store?) {
         (self.database, self.replacementStore, thread) = (database, replacementStore, WorkThread(name))
         // Read the first page now, to detect a damaged file at start-up instead of during a request.

@@ -156,7 +156,7 @@ def originals():
         # The history learns from this event that the message belongs to a list.
         service.await_events("accepted")
         first.report(node, "angry@angry.example", "spamreport")
-        until(lambda: command(node, "find", "--complained").returncode == 0, "the history has the complaint")
+        until(lambda: "angry@" in command(node, "find", "--complained").stdout, "the history has the complaint")
         first.accepted.clear()
         for name in (*replies, "angry", "gone"):
             send(node, f"{name}@{name}.example")

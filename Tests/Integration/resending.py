@@ -86,7 +86,7 @@ def takeover():
               "the providers got different mail")
         for name, state in (("ann", "delivered"), ("bob", "bounced")):
             words = ("find", "--to", f"{name}@hotmail.com", "--state", state)
-            until(lambda words=words: command(b, *words).returncode == 0, f"{name} is {state}")
+            until(lambda words=words: json.loads(command(b, *words, "--json").stdout)["mail"], f"{name} is {state}")
 
 
 @declare("all")

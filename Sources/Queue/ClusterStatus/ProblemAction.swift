@@ -25,6 +25,7 @@ extension ProblemAnswer.Action {
             .broadcastStalled, .quarantined, .nodeCrashed, .diskReverted, .mailRescued:
             return nil
         case .deliveryLate, .submissionsDeferred, .bouncesDropped, .feedbackFailing, .checkFailed: return nil
+        case .canaryFailed, .mailboxUnreadable: return nil
         case .senderReputation, .senderHeld, .senderRejected, .alertFailing: return nil
         case .diskSlow, .diskStalled, .deliveryStalled, .noneMayFail, .databaseFailed, .descriptorsExhausted,
             .logBlocked, .historyTrimmed, .historyDamaged:

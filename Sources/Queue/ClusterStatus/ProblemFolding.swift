@@ -78,6 +78,8 @@ extension ProblemAnswer {
             Self.upstreamOutageKinds.dropFirst(rank + 1).contains(other.kind) && other.kind != .bounceStorm
         // An upstream that is only slow may need the advice of `upstream-saturated`.
         let isBacklog = other.kind == .upstreamSaturated && (kind != .upstreamFailing || says != nil)
-        return isSameUpstream && (isDelay || isLesserOutage || isBacklog || other.kind == .checkFailed)
+        // A canary's problem names a provider only if the canary got past the upstream.
+        let isFailedTest = other.kind == .checkFailed || other.kind == .canaryFailed && other.subject == other.upstream
+        return isSameUpstream && (isDelay || isLesserOutage || isBacklog || isFailedTest)
     }
 }

@@ -83,6 +83,16 @@ package final class Transaction: Sendable {
         self.recipientIndices = recipientIndices
     }
 
+    /// The transaction of a message that is in no journal.
+    package convenience init(canary id: MessageID, _ bytes: [UInt8], from sender: Address, to seed: Address) {
+        let content = ContentReference(
+            journal: JournalID(.zero), cachedSegment: bytes, cachedSegmentOffset: 0,
+            byteRanges: [ContentPiece(offset: 0, byteCount: UInt32(bytes.count))])
+        self.init(
+            request: TransactionRequest(id: 1, reversePath: sender, recipients: [seed], size: UInt64(bytes.count)),
+            message: id, attempt: 1, content: content, recipientIndices: [0])
+    }
+
     /// A copy of the transaction with a tagged reverse-path, so that failures are reported to Baton. `NOTIFY=NEVER` becomes
     /// `NOTIFY=FAILURE`, because Baton needs the reports; Baton then honours the sender's `NEVER` itself.
     package func sent(by sender: Address) -> Transaction {

@@ -12,6 +12,8 @@ package struct RoutingRequest: Sendable {
     package var stalledUpstreams: Router.UpstreamMask = 0
     /// The upstream that should make this retry, as after greylisting.
     package var preferredUpstream: Int?
+    /// The envelope sender's domain. Only a `PlacementRestriction` needs it.
+    package var senderDomain: String?
 
     package init(route: Int, mail: SenderDestinationKey, isNullSender: Bool) {
         self.route = route
@@ -28,7 +30,10 @@ extension Router {
     )
         -> Choice
     {
-        let choice = chooseAvailable(request, idle: idle, random: &random, at: now)
+        var choice = chooseAvailable(request, idle: idle, random: &random, at: now)
+        if !monitor.placementRestrictions.isEmpty, case .upstream(let first) = choice {
+            choice = betterPlaced(than: first, for: request, idle: idle, &random, at: now) ?? choice
+        }
         guard let upstream = choice.upstream else { return choice }
         if request.triedUpstreams != 0 { monitor.countFailover(to: upstream, for: request.mail.senderHash, at: now) }
         if monitor.upstreamsWithOverdueReports != 0, monitor.hasOverdueReports(upstream, for: request.mail) {
@@ -80,6 +85,22 @@ extension Router {
             return choice
         }
         return choose(excluding: excluded, idle: idle, heedsOthers: false)
+    }
+
+    /// Another upstream for mail that this one would not bring to the inbox; nil if the mail stays. It never waits for one.
+    private mutating func betterPlaced(
+        than upstream: Int, for request: RoutingRequest, idle: UpstreamMask, _ random: inout SeededRandom,
+        at now: Instant
+    ) -> Choice? {
+        guard let restriction = monitor.placementRestriction(of: upstream, for: request),
+            restriction.share == 0 || request.preferredUpstream != upstream && random.fraction() >= restriction.share
+        else { return nil }
+        let avoided = avoidedUpstreams(request, &random, at: now) | ~restriction.alternatives
+        let choice = choose(
+            route: request.route, provider: request.mail.provider,
+            excluding: ~alternatives(for: request, to: avoided, at: now),
+            isNullSender: request.isNullSender, idle: idle, random: &random, at: now)
+        return choice.upstream == nil ? nil : choice
     }
 
     /// The upstreams that should get this mail only if no other has capacity. An upstream that is recovering from an ejection is

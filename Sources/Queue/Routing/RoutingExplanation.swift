@@ -10,6 +10,7 @@ package struct RoutingExplanation: Hashable, Sendable {
         case blocked
         /// The upstream is temporarily excluded for such mail, because it failed too often or was too slow (`OutlierDetector`).
         case ejected
+        case canariesFail = "canaries fail"
         case budgetSpent = "budget spent"
         case limitUsedUp = "limit used up"
         /// An earlier tier has a usable upstream.
@@ -47,7 +48,26 @@ extension Router {
                 if rows[position].share > 0 { rows[position].obstacle = nil }
             }
         }
+        applyPlacement(to: &rows, request, avoiding: ejected, at: now)
         return rows
+    }
+
+    private func applyPlacement(
+        to rows: inout [RoutingExplanation], _ request: RoutingRequest, avoiding ejected: UpstreamMask, at now: Instant
+    ) {
+        for (source, row) in rows.enumerated() where row.share > 0 {
+            guard let restriction = monitor.placementRestriction(of: row.upstream, for: request),
+                case let avoided = ejected | ~restriction.alternatives,
+                alternatives(for: request, to: avoided, at: now) != 0
+            else { continue }
+            let moved = row.share * (1 - restriction.share)
+            rows[source].share -= moved
+            if restriction.share == 0 { rows[source].obstacle = .canariesFail }
+            for (target, other) in explain(request, avoiding: avoided, at: now).enumerated() where other.share > 0 {
+                rows[target].share += moved * other.share
+                rows[target].obstacle = nil
+            }
+        }
     }
 
     private func explain(_ request: RoutingRequest, avoiding avoided: UpstreamMask, at now: Instant)

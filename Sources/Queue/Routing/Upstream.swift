@@ -84,6 +84,8 @@ package struct Upstream: Hashable, Sendable {
     package var feedback: UpstreamFeedback?
     /// A template for the MAIL FROM address, with `{id}` in its local part. Nil keeps the message's own sender.
     package var envelopeSender: String?
+    /// Whether Baton reads the upstream's bounces from its sending mailbox.
+    package var hasBounceMailbox = false
     /// The SPF terms that authorize this upstream, for when `baton domain check` cannot infer them.
     package var spf: [String] = []
 

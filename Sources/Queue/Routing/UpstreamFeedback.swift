@@ -35,5 +35,5 @@ package struct UpstreamFeedback: Hashable, Sendable {
 
 extension Upstream {
     /// Whether Baton can learn a message's delivery status after the upstream's 250. If not, the status is `blind`.
-    package var reportsDeliveryStatus: Bool { feedback != nil || envelopeSender != nil }
+    package var reportsDeliveryStatus: Bool { feedback != nil || envelopeSender != nil || hasBounceMailbox }
 }

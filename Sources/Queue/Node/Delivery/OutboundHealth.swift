@@ -236,9 +236,7 @@ extension Outbound {
     /// An upstream that is down gets probes instead. A check must not exceed the cluster's limit on connections either.
     func mayRunIdleCheck(_ lane: Int, _ now: Now, _ router: Router) -> Bool {
         router.monitor.health[lane].isUsable && lanes[lane].pool.openCount == 0
-            && !router.limits.limitUses(upstream: lane, at: now.instant).contains {
-                $0.name == "connections" && $0.used >= $0.limit
-            }
+            && !router.limits.areAllConnectionsInUse(upstream: lane, at: now.instant)
     }
 
     /// The lanes of the configured upstreams, and of removed ones that still have open connections.

@@ -123,6 +123,9 @@ extension Outbound {
         request.incapableUpstreams = queue.jobs[key].incapableUpstreams | withoutQuota
         request.stalledUpstreams = queue.jobs[key].stalledUpstreams
         request.preferredUpstream = queue.jobs[key].greylisting?.lane
+        if !router.monitor.placementRestrictions.isEmpty {
+            request.senderDomain = queue[queue.jobs[key].message].reversePath?.withASCIIDomain.domainKey
+        }
         return request
     }
 

@@ -49,11 +49,17 @@ package struct MailHosts: Hashable, Sendable {
 /// Where a direct connection should go.
 package struct DirectTarget: Hashable, Sendable {
     package var domain: String
-    /// These hosts must be used without a new lookup, or one domain could redirect the mail of its whole site. Nil for a probe,
-    /// which carries no mail.
+    /// These hosts must be used without a new lookup, or one domain could redirect the mail of its whole site. Nil for a probe or
+    /// a canary, whose connection carries no other mail.
     package var hosts: MailHosts?
     /// The entries of `sourceAddresses` that may be used, best first. Each host gets the first that has its IP version.
     package var sourceAddresses: [String]
+}
+
+extension DirectTarget {
+    package init(probing domain: String, from sourceAddresses: [String]) {
+        self.init(domain: domain, hosts: nil, sourceAddresses: sourceAddresses)
+    }
 }
 
 /// The TLS policy that an MX host has met.

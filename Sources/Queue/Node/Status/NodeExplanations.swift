@@ -111,7 +111,8 @@ extension RouteExplanation {
             senderHash: subject.sender?.senderKey(user: subject.facts.user) ?? 0,
             domainHash: subject.recipient.domainHash,
             provider: provider)
-        let request = RoutingRequest(route: route, mail: mail, isNullSender: subject.sender == nil)
+        var request = RoutingRequest(route: route, mail: mail, isNullSender: subject.sender == nil)
+        request.senderDomain = subject.sender?.withASCIIDomain.domainKey
         let next = router.predictedUpstream(request, idle: idle, random: random, at: now.instant)
         let upstreams = router.explain(request, at: now.instant).map { why in
             let upstream = router.upstreams[why.upstream]

@@ -22,6 +22,8 @@ package struct Problem: Hashable, Sendable {
         case submissionsDeferred = "submissions-deferred"
         case bouncesDropped = "bounces-dropped"
         case feedbackFailing = "feedback-failing"
+        case canaryFailed = "canary-failed"
+        case mailboxUnreadable = "mailbox-unreadable"
         case checkFailed = "check-failed"
         case noneMayFail = "none-may-fail"
         case databaseFailed = "database-failed"

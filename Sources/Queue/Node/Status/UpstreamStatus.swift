@@ -96,6 +96,9 @@ package struct UpstreamStatus: Codable, Hashable, Sendable {
     package var untested: [String]?
     /// With direct delivery, the configured source addresses; nil if there are none.
     package var sources: [SourceStatus]?
+    /// The latest result for each seed, and the quota that scheduled canaries use; nil if the upstream gets none.
+    package var canaries: [CanaryStatus]?
+    package var canariesPerDay: Int?
 
     /// The state in words for people. Scripts rely on `up` for an upstream that nothing has tried.
     package var stateWord: String {
@@ -167,6 +170,8 @@ extension UpstreamStatus {
         all.testedSeconds = upstreams.compactMap(\.testedSeconds).min()
         all.untested = all.untested?.filter { part in upstreams.allSatisfy { $0.untested?.contains(part) == true } }
         all.sources = upstreams.compactMap(\.sources).reduce(nil) { ($0 ?? []) + $1 }
+        all.canaries = upstreams.compactMap(\.canaries).first
+        all.canariesPerDay = upstreams.compactMap(\.canariesPerDay).first
         all.state = state(of: upstreams, downAt: all.downAt)
         return all
     }

@@ -24,6 +24,11 @@ extension Limits {
         limiterIndices(of: upstream).map { use(of: $0, at: now) }
     }
 
+    /// Whether the cluster has as many connections to the upstream as it may, as last reported.
+    package func areAllConnectionsInUse(upstream: Int, at now: Instant) -> Bool {
+        limitUses(upstream: upstream, at: now).contains { $0.name == "connections" && $0.used >= $0.limit }
+    }
+
     /// The limits, other than on connections, that `status` may advise raising. This excludes the pace, which Baton sets when
     /// a provider throttles it, and the warm-up limit, which protects the sender's reputation.
     package func adjustableLimits(upstream: Int, at now: Instant) -> [LimitUse] {

@@ -38,6 +38,7 @@ extension UpstreamMonitor {
             if cause == .sender || provider == .other || authoritativeUpstreams.has(upstream: upstream) {
                 results[upstream].recordLateFailure(reply, at: now)
             }
+        case .placement(let restrictions): placementRestrictions[upstream] = restrictions.isEmpty ? nil : restrictions
         case .retainedMailConfirmed(let mail): outliers[upstream].recordSuccess(mail.outlierScope, at: now)
         case .deliveryConfirmed(let mail):
             reputation.record(

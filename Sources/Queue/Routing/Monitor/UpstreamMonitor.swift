@@ -20,6 +20,8 @@ package struct UpstreamMonitor: Sendable {
     /// By upstream and provider number, up to the highest provider in use.
     var rejections: [[RejectionWatch]] = []
     package internal(set) var reputation: Reputation
+    /// Has only the upstreams that are restricted.
+    package internal(set) var placementRestrictions: [Int: [PlacementRestriction]] = [:]
     package internal(set) var refusedSenders = RecentRefusals()
     /// The recipients whose failure was recently reported, by upstream.
     var recipientsReportedFailed = RecentRefusals()

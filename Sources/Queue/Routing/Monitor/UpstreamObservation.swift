@@ -42,6 +42,9 @@ package enum UpstreamObservation {
     case reportedFailure(Reply, TransactionFailure.Cause, ProviderID)
     /// A confirmation of kept mail, of which the sender is known.
     case retainedMailConfirmed(SenderDestinationKey)
+
+    /// What the recent canaries call for. It replaces the earlier restrictions.
+    case placement([PlacementRestriction])
 }
 
 /// What the replies of one transaction reveal about the upstream.

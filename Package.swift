@@ -107,6 +107,7 @@ let formats: [Target] = [
     .target(
         name: "Feedback", dependencies: ["Primitives", "SMTP", "CCrypto"], path: "Sources/Formats/Feedback",
         swiftSettings: strict),
+    .target(name: "IMAP", dependencies: ["Primitives", "SMTP"], path: "Sources/Formats/IMAP", swiftSettings: strict),
     .target(
         name: "MailAPI", dependencies: ["Primitives", "SMTP", "MailEvents", "Tracking", "Templates", "CEmbeddedFiles"],
         path: "Sources/Formats/MailAPI", exclude: ["openapi.json"], swiftSettings: strict),
@@ -248,6 +249,20 @@ let service: [Target] = [
             "Configuration", "EventStore", "Submission", "NodeServices", "ClusterStatus",
         ], path: "Sources/Service/Alerts", swiftSettings: unoptimised),
     .target(
+        name: "Mailboxes",
+        dependencies: [
+            "Primitives", "Platform", "EventLoop", "Authentication", "SMTP", "IMAP", "Cluster", "Routing", "Node",
+            "Configuration",
+            "Logging",
+            "Submission", "Relay", "NodeServices",
+        ], path: "Sources/Service/Mailboxes", swiftSettings: unoptimised),
+    .target(
+        name: "Canaries",
+        dependencies: [
+            "Primitives", "Platform", "EventLoop", "HTTP", "SMTP", "Feedback", "MailAPI", "Cluster", "Routing", "Node",
+            "Configuration", "Logging", "Submission", "Relay", "NodeServices", "Mailboxes",
+        ], path: "Sources/Service/Canaries", swiftSettings: unoptimised),
+    .target(
         name: "AdminTypes",
         dependencies: [
             "Primitives", "SMTP", "Routing", "Node", "MailHistory", "Configuration", "Relay", "Backup", "ClusterStatus",
@@ -262,7 +277,7 @@ let service: [Target] = [
             "CEmbeddedFiles", "Primitives", "Crashes", "Platform", "EventLoop", "HTTP", "SMTP", "Cluster", "Routing",
             "Node", "MailHistory", "Configuration", "Submission", "SendingAPI", "Relay", "NodeServices", "QueueControl",
             "History", "Campaigns", "Events", "Accounts", "Backup", "ClusterStatus", "Alerts", "AdminTypes", "MailAPI",
-            "EventStore", "DNS", "SenderDomains",
+            "EventStore", "DNS", "SenderDomains", "Mailboxes", "Canaries",
         ], path: "Sources/Service/Admin", exclude: ["Dashboard/Web"], swiftSettings: strict),
 ]
 
@@ -292,7 +307,7 @@ let programs: [Target] = [
             "EventStore", "Submission", "Templates", "PostfixImport", "MailAPI", "MailEvents", "Contacts",
             "CommandSupport", "ListFiles", "LoadGenerator", "Sendmail", "CLinux", "NodeServices", "QueueControl",
             "History", "Campaigns", "Events", "Accounts", "Backup", "ClusterStatus", "Alerts", "AdminTypes",
-            "SenderDomains",
+            "SenderDomains", "Canaries",
         ], path: "Sources/Program/Commands", swiftSettings: unoptimised),
     .executableTarget(
         name: "baton",
@@ -309,7 +324,7 @@ let testTargets: [Target] = [
         dependencies: [
             "MailAPI", "Configuration", "Store", "Node", "Cluster", "Journal", "SMTP", "Primitives", "MailHistory",
             "Routing", "MailEvents", "Tracking", "Authentication", "Templates", "PostfixImport", "Contacts",
-            "ListFiles",
+            "ListFiles", "IMAP",
         ],
         path: "Tests/Fuzzing", exclude: ["Corpora", "words.txt"], swiftSettings: strict),
     .target(name: "TestSupport", path: "Tests/TestSupport", swiftSettings: unoptimised),
@@ -363,6 +378,10 @@ let testTargets: [Target] = [
         swiftSettings: testing),
     .testTarget(
         name: "DNSTests", dependencies: ["DNS", "EventLoop", "Primitives", "TestSupport"], swiftSettings: testing),
+    .testTarget(
+        name: "CanaryTests",
+        dependencies: ["Canaries", "IMAP", "Configuration", "Relay", "Node", "SMTP", "Primitives", "TestSupport"],
+        swiftSettings: testing),
     .testTarget(name: "RelayTests", dependencies: ["Relay", "TestSupport"], swiftSettings: testing),
     .testTarget(name: "HTTPTests", dependencies: ["HTTP", "Primitives", "TestSupport"], swiftSettings: testing),
     .testTarget(

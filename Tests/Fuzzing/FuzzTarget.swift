@@ -47,6 +47,8 @@ package enum FuzzTarget: String, CaseIterable, Sendable {
     case filter
     /// A file of contacts, unsubscribes or suppressions.
     case table
+    /// An IMAP server's responses, and the headers in them.
+    case imap
 
     /// Throws if an invariant is violated. Traps, endless loops and excessive memory use are detected by the fuzzer.
     package func run(_ bytes: [UInt8]) throws(Broken) {
@@ -75,6 +77,7 @@ package enum FuzzTarget: String, CaseIterable, Sendable {
         case .postfix: try fuzzPostfixTable(bytes)
         case .template: try fuzzTemplate(bytes)
         case .filter: try fuzzFilter(bytes)
+        case .imap: try fuzzIMAP(bytes)
         case .table: try fuzzImportedTable(bytes)
         }
     }

@@ -1,15 +1,17 @@
-internal import Relay
 internal import Accounts
 internal import AdminTypes
 internal import Alerts
 internal import Backup
 internal import Campaigns
+internal import Canaries
 internal import Events
 internal import HTTP
 internal import History
+internal import Mailboxes
 internal import NodeServices
 internal import Primitives
 internal import QueueControl
+internal import Relay
 
 /// Binds a handler to each endpoint of the admin API. Those shared with the sending API are in `CampaignRoutes.swift`.
 /// `ops/reference` generates the tables of http.md and lists.md in this order.
@@ -54,6 +56,8 @@ extension AdminAPI {
         .bind(Endpoints.explainRoute) { api, _, query in try await api.explainRoute(query) },
         .bind(Endpoints.upstream) { try await $0.upstream($1.pathParameter, $1) },
         .bind(Endpoints.trust) { try await $0.trust($1.pathParameter, $2) },
+        .bind(Endpoints.canaries) { try await $0.canaryCommands().list(of: $1.pathParameter) },
+        .bind(Endpoints.testUpstream) { try await $0.testUpstream($1, $2) },
         .bind(Endpoints.resetAllTrust) { try await $0.resetTrust(nil, $1) },
         .bind(Endpoints.resetTrust) { try await $0.resetTrust($1.pathParameter, $1) },
         .bind(Endpoints.enableUpstream) { try await $0.enableOrDisableUpstream($1.pathParameter, isOn: true, $1) },
@@ -173,7 +177,9 @@ extension AdminAPI {
         .bind(Endpoints.beginRestore) { try await $0.backups($1).beginRestore($2) },
         .bind(Endpoints.restorePart) { try await $0.backups($1).restore($2) },
         .bind(Endpoints.finishRestore) {
-            try await $0.backups($1).finishRestore(of: $2.manifest, $0.subsystems.historyReplicator)
+            let answer = try await $0.backups($1).finishRestore(of: $2.manifest, $0.subsystems.historyReplicator)
+            try await $0.subsystems.bounceWatcher?.rewind()
+            return answer
         },
     ]
 

@@ -3,10 +3,12 @@ internal import AdminTypes
 internal import Alerts
 internal import Backup
 package import Campaigns
+internal import Canaries
 internal import EventLoop
 internal import Events
 internal import History
 internal import MailHistory
+internal import Mailboxes
 internal import Node
 package import NodeServices
 internal import Primitives
@@ -26,9 +28,11 @@ package struct NodeSubsystems: Sendable {
     let domains: DKIMRecordMonitor
     let alerts: AlertDispatcher
     let exportTickets = ExportTickets()
-    // These two examine the relay itself, so they are nil in unit tests.
+    // These need the relay itself, so they are nil in unit tests.
     var periodicChecks: PeriodicDoctorChecks?
     var upstreamChecker: UpstreamChecker?
+    var canaries: CanaryHost?
+    var bounceWatcher: BounceWatcher?
     private let rescue: MailRescue
 
     init(_ services: NodeServices, node: any NodeOperations) {
@@ -47,7 +51,7 @@ package struct NodeSubsystems: Sendable {
             historyReplicator.run, complaints.run, domains.run, erasureSweeper.run, broadcasts.run,
             broadcasts.runUpkeep, rescue.run,
             migrateLegacyDatabases, SenderActivityLog(services).run, sendAlerts, { await periodicChecks?.run() },
-            { await upstreamChecker?.run() },
+            { await upstreamChecker?.run() }, { await canaries?.run() }, { await bounceWatcher?.run() },
         ]
     }
 
@@ -120,6 +124,8 @@ extension NodeSubsystems {
         }
         status.problems += complaints.problems + domains.problems + broadcasts.problems + rescue.problems
         status.problems += alerts.problems + (periodicChecks?.problems(of: status.upstreams) ?? [])
+        await canaries?.reportStatus(in: &status)
+        await bounceWatcher?.reportStatus(in: &status)
         for case (let error?, let effect) in databases {
             status.problems.append(
                 Problem(

@@ -1,8 +1,10 @@
 internal import AdminTypes
+internal import Canaries
 package import Cluster
 internal import Crashes
 internal import EventLoop
 package import MailHistory
+internal import Mailboxes
 package import Node
 internal import NodeServices
 internal import Platform
@@ -22,6 +24,9 @@ extension NodeSubsystems {
         self.init(services, node: relay)
         periodicChecks = PeriodicDoctorChecks(services, relay)
         upstreamChecker = UpstreamChecker(relay)
+        let mailboxes = MailboxReader(services, relay)
+        canaries = CanaryHost(services, relay, mailboxes)
+        bounceWatcher = BounceWatcher(services, relay, mailboxes)
     }
 }
 

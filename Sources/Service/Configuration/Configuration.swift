@@ -247,6 +247,8 @@ package struct Configuration: Hashable, Sendable {
     /// The signing keys that `dkim` names, which `load` reads.
     package var domainKeys = DomainKeys()
     package var upstreams: [Upstream] = []
+    package var bounceMailboxes: [BounceMailbox] = []
+    package var canary = Canary()
     package var routes: [Route] = []
     package var routing = RoutingSettings()
     package var delivery = Delivery()

@@ -89,7 +89,7 @@ extension Configuration {
             shared[index].sourceAddresses = []
             shared[index].sourceNames = [:]
         }
-        return canonicalDescription(shared)
+        return canonicalDescription(shared) + canonicalDescription(bounceMailboxes)
     }
 
     /// Formats users explicitly, because the reflection in `canonicalDescription` is too slow for 100,000 users.

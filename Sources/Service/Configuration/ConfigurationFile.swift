@@ -122,12 +122,15 @@ extension Configuration {
             problems.append(ConfigurationProblem(path: "cluster.secretFiles[\(index)]", line: 0, text: problem))
         }
         for named in feedbackFiles() { check(named.file, named.path, secret: named.isSecret) }
-        for (index, upstream) in upstreams.enumerated() {
-            for file in upstream.login?.files ?? [] {
-                check(file.path, "upstreams[\(index)].\(file.key)", secret: true)
-            }
-            if case .oauth(let client) = upstream.login?.secret {
-                check(client.caFile, "upstreams[\(index)].oauth.caFile")
+        func check(login: UpstreamLogin?, _ path: String) {
+            for file in login?.files ?? [] { check(file.path, "\(path).\(file.key)", secret: true) }
+            if case .oauth(let client) = login?.secret { check(client.caFile, "\(path).oauth.caFile") }
+        }
+        for (index, upstream) in upstreams.enumerated() { check(login: upstream.login, "upstreams[\(index)]") }
+        for (path, account) in imapAccounts {
+            check(account.caFile, "\(path).caFile")
+            if !upstreams.contains(where: { $0.login?.secret == account.login.secret }) {
+                check(login: account.login, path)
             }
         }
         return problems

@@ -7,7 +7,7 @@ import Routing
 extension Configuration {
     static let listenerLoginKeys = ["authentication", "authenticationWithoutTls", "channelBinding"]
     static let upstreamLoginKeys = ["user", "authenticationWithoutTls"] + secretSettingNames
-    private static let secretSettingNames = ["passwordFile", "tokenFile", "oauth"]
+    static let secretSettingNames = ["passwordFile", "tokenFile", "oauth"]
 
     func readAuthentication(_ entry: ConfigurationSection, into listener: inout Listener) {
         listener.authentication =
@@ -36,10 +36,7 @@ extension Configuration {
     }
 
     func readLogin(_ section: ConfigurationSection, into upstream: inout Upstream, _ directory: String) {
-        let secret: UpstreamLogin.Secret? =
-            section.string("passwordFile").map { .password(file: resolve($0, directory)) }
-            ?? section.string("tokenFile").map { .token(file: resolve($0, directory)) }
-            ?? readOAuth(section, directory).map { .oauth($0) }
+        let secret = readLoginSecret(section, directory)
         let given = Configuration.secretSettingNames.filter { section.value($0) != nil }
         guard let user = section.string("user", "the user name to log in with") else {
             if section.value("user") == nil, let key = given.first {
@@ -50,8 +47,6 @@ extension Configuration {
         if given.isEmpty {
             section.addError(
                 "passwordFile", "missing: expected a file with the password of \"\(user)\" in its first line")
-        } else if given.count > 1 {
-            section.addError(given[1], "conflicts with \(given[0]): set only one of them")
         }
         upstream.login = secret.map { UpstreamLogin(user: user, secret: $0) }
         if section.value("tls") == nil { upstream.tls = .verify }
@@ -67,11 +62,19 @@ extension Configuration {
         }
     }
 
+    func readLoginSecret(_ section: ConfigurationSection, _ directory: String) -> UpstreamLogin.Secret? {
+        let given = Configuration.secretSettingNames.filter { section.value($0) != nil }
+        if given.count > 1 { section.addError(given[1], "conflicts with \(given[0]): set only one of them") }
+        return section.string("passwordFile").map { .password(file: resolve($0, directory)) }
+            ?? section.string("tokenFile").map { .token(file: resolve($0, directory)) }
+            ?? readOAuth(section, directory).map { .oauth($0) }
+    }
+
     private func readOAuth(_ upstream: ConfigurationSection, _ directory: String) -> UpstreamLogin.OAuthClient? {
         let keys = ["tokenUrl", "clientId", "clientSecretFile", "refreshTokenFile", "scope", "caFile"]
         guard let section = upstream.section("oauth", keys: keys) else { return nil }
         func required(_ key: String, _ expectation: String) -> String? {
-            if section.value(key) == nil { section.addError(key, "missing: expected \(expectation)") }
+            section.require(key, expectation)
             return section.string(key, expectation)
         }
         let url = required("tokenUrl", "the token endpoint, such as \"https://oauth2.googleapis.com/token\"")

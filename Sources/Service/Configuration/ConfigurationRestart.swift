@@ -20,6 +20,7 @@ extension Configuration {
     package func withUpstreamsAndRoutes(of other: Configuration) -> Configuration {
         var new = self
         new.upstreams = other.upstreams
+        new.bounceMailboxes = other.bounceMailboxes
         new.routes = other.routes
         new.delivery.bounces.upstreams = other.delivery.bounces.upstreams
         return new

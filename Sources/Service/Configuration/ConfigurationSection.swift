@@ -1,5 +1,6 @@
 import EventLoop
 import Primitives
+import SMTP
 
 /// One object of the configuration file. It returns typed values, and reports invalid values and unknown or reserved
 /// keys.
@@ -48,6 +49,10 @@ struct ConfigurationSection {
     func addError(_ key: String, _ text: String) { report.addError(path(key), position(of: key), text) }
 
     func addWarning(_ key: String, _ text: String) { report.addWarning(path(key), position(of: key), text) }
+
+    func require(_ key: String, _ expectation: String) {
+        if value(key) == nil { addError(key, "missing: expected \(expectation)") }
+    }
 
     func section(_ key: String, keys: [String]) -> ConfigurationSection? {
         value(key).flatMap { ConfigurationSection($0, at: path(key), keys: keys, report) }
@@ -165,6 +170,16 @@ struct ConfigurationSection {
             return nil
         }
         return parsed
+    }
+
+    func asciiAddress(_ key: String) -> Address? { value(key).flatMap { asciiAddress($0, at: path(key)) } }
+
+    func asciiAddress(_ value: JSON5, at path: String) -> Address? {
+        if case .string(let text) = value.kind, let address = Address(ascii: text) { return address }
+        report.addError(
+            path, value.position,
+            "expected a mail address in ASCII, such as \"ann@example.com\", got \(value.diagnosticDescription)")
+        return nil
     }
 
     // MARK: Lists

@@ -13,7 +13,7 @@ extension Configuration {
             "maximumConnections", "maximumMessagesPerConnection", "idleTimeout", "pipelining", "chunking",
             "maximumRecipients", "maximumMessageSize", "nullSender", "timeouts", "rate", "account", "price", "budget",
             "warmup", "quotaReserve", "perProvider", "feedback", "envelopeSender", "spf", "singleSignature",
-            "defaultHeaders", "authoritative", "blocklists",
+            "defaultHeaders", "authoritative", "blocklists", "bounceMailbox",
         ] + upstreamTLSKeys + upstreamLoginKeys
 
     mutating func readUpstreams(_ file: ConfigurationSection, _ directory: String) {
@@ -51,6 +51,7 @@ extension Configuration {
         readLimits(section, into: &upstream)
         readTimeouts(section, into: &upstream)
         readFeedback(section, into: &upstream, directory)
+        readBounceMailbox(section, into: &upstream, directory)
         upstreams.append(upstream)
     }
 

@@ -113,7 +113,7 @@ extension Setting {
 
     func required(_ expectation: String) -> Setting {
         var setting = withCheck { _, section in
-            if section.value(key) == nil { section.addError(key, "missing: expected \(expectation)") }
+            section.require(key, expectation)
         }
         setting.defaultDescription = "required"
         return setting

@@ -166,7 +166,8 @@ extension ConfigurationText {
     private func referencedFiles(in parent: String) -> [ReferencedFile] {
         let path = path(in: parent)
         if let string, string != "off", key.hasSuffix("File") || key == "replyRules" {
-            return [ReferencedFile(path: string, isNodeLocal: isNodeLocal(at: path) || path == ".upstreams.tokenFile")]
+            let isAccessToken = key == "tokenFile" && !path.hasPrefix(bytes: ".admin.")
+            return [ReferencedFile(path: string, isNodeLocal: isNodeLocal(at: path) || isAccessToken)]
         }
         return Self.headerObjectKeys.contains(key) || key == "aliases"
             ? [] : children.flatMap { $0.referencedFiles(in: path) }

@@ -64,7 +64,8 @@ extension MailNote.Kind {
 extension MailNote {
     /// Such as `according to an event from ses: 550 5.1.1 no such user (mx.example.com)`.
     fileprivate var reportSourcePhrase: String {
-        var words = "according to \(source == "report" ? "a report for" : "an event from") \(upstream)"
+        var words =
+            "according to \(["report", "mailbox"].contains(source) ? "a report for" : "an event from") \(upstream)"
         if !reply.isEmpty { words += ": " + reply.replacing(bytes: "\n", with: " ") }
         if !host.isEmpty { words += " (\(host))" }
         return isSuperseded ? words + "; superseded by the resend" : words

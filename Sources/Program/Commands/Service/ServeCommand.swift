@@ -53,6 +53,7 @@ private func checkConfiguration(_ arguments: Arguments) async throws -> Int32 {
         for error in reading.errors { Output.writeLine("\(path): \(error)") }
         for warning in reading.warnings { Output.writeLine("\(path): warning: \(warning)") }
         if let zones, !zones.isWarning { Output.writeLine("\(path): \(zones.text)") }
+        if let quota = reading.configuration?.canaryQuotaDescription { Output.writeLine("\(path): \(quota)") }
         if reading.configuration != nil {
             Output.writeLine(
                 "\(path): fine\(reading.warnings.isEmpty ? "" : ", with \(countWithNoun(reading.warnings.count, "warning"))")"

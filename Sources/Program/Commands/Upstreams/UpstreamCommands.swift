@@ -17,6 +17,16 @@ let upstreamCommands = [
             + AdminClient.options,
         examples: ["baton upstreams show own", "baton upstreams show own --at google"], run: show),
     CommandSpec(
+        ["upstreams", "test"], "sends a canary through an upstream and waits for the result", arguments: "NAME",
+        options: [
+            OptionSpec("from", "ADDRESS", "the sender (default: canary.from)"),
+            OptionSpec("to", "ADDRESS", "the recipient (default: each of canary.seeds)"),
+        ] + AdminClient.options,
+        examples: [
+            "baton upstreams test ses", "baton upstreams test ses --from shop@example.com --to ann@example.net",
+        ],
+        run: testUpstream),
+    CommandSpec(
         ["upstreams", "enable"], "re-enables a disabled upstream on all nodes", arguments: "NAME",
         options: AdminClient.options, examples: ["baton upstreams enable own"],
         run: { try await changeUpstreamState("enable", Endpoints.enableUpstream, $0) }),

@@ -76,6 +76,7 @@ enum UpstreamText {
             lines.append("tested       \(formatSeconds(tested)) ago, by a check or by mail")
         }
         if let untested = upstream.untested, !untested.isEmpty { lines.append("untested     \(formatList(untested))") }
+        lines += CanaryText.summary(upstream)
         if let tls = upstream.tls { lines.append("encryption   \(tls)") }
         if let expiry = upstream.certificateExpiry { lines.append("certificate  valid until \(expiry)") }
         if upstream.blind {

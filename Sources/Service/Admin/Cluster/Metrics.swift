@@ -6,7 +6,7 @@ internal import Primitives
 internal import SendingAPI
 
 /// Renders metrics in the Prometheus text format (0.0.4). They cover only this node, so that `sum()` over all nodes is
-/// correct. Recipients, domains and ids are never used as labels. The metric names are stable.
+/// correct. Labels never come from mail, such as its recipients or ids. The metric names are stable.
 struct Metrics {
     private var text = ""
 
@@ -23,6 +23,7 @@ struct Metrics {
         metrics.addRecentMailFlow(view)
         metrics.addDurations(status, facts)
         metrics.addUpstreams(status)
+        metrics.addCanaries(status.upstreams)
         metrics.addCluster(status, facts, view, clocks)
         metrics.addMachine(status, facts, view)
         return metrics.text
@@ -363,11 +364,11 @@ struct Metrics {
         addSample(name + "_count", [], Double(histogram.count))
     }
 
-    private mutating func addHeader(_ name: String, _ type: String, _ help: String) {
+    mutating func addHeader(_ name: String, _ type: String, _ help: String) {
         text += "# HELP \(name) \(help)\n# TYPE \(name) \(type)\n"
     }
 
-    private mutating func addSample(_ name: String, _ labels: [(String, String)], _ value: Double) {
+    mutating func addSample(_ name: String, _ labels: [(String, String)], _ value: Double) {
         text += name
         if !labels.isEmpty {
             text += "{" + labels.map { "\($0)=\($1.prometheusQuoted)" }.joined(separator: ",") + "}"

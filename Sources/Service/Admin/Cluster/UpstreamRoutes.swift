@@ -1,4 +1,6 @@
 internal import AdminTypes
+internal import Canaries
+internal import Mailboxes
 internal import Node
 internal import NodeServices
 internal import Primitives
@@ -77,14 +79,28 @@ extension AdminAPI {
         // Rejects an unknown name before anything is reset.
         for name in names { _ = try await trust(name, parameters) }
         await subsystems.node.resetReputation(of: upstream, at: provider)
+        subsystems.bounceWatcher?.retry(names)
         // Gossip spreads the reset of trust, but each node has to clear its own recent results.
         if !hasLocalScope(request) {
             let endpoint = upstream.map { Endpoints.resetTrust[$0] } ?? Endpoints.resetAllTrust
             _ = await services.gatherFromPeers(endpoint.appending(parameters), timeout: PeerTimeout.command)
         }
         await audit(.init((upstream ?? "all") + (provider.map { " at \($0)" } ?? "")), request)
+        if !isPeer { try await subsystems.canaries?.commands.reset(names, at: provider) }
         var answers: [TrustAnswer] = []
         for name in names { answers.append(try await trust(name, parameters)) }
         return answers
+    }
+
+    func canaryCommands() throws(ServiceError) -> CanaryCommands {
+        guard let canaries = subsystems.canaries else { throw ServiceError("this node sends no canaries", .conflict) }
+        return canaries.commands
+    }
+
+    func testUpstream(_ request: RoutedRequest, _ body: CanaryTestRequest) async throws(ServiceError) -> CanariesAnswer
+    {
+        let answer = try await canaryCommands().test(request.pathParameter, body)
+        await audit(.init(request.pathParameter, count: answer.canaries.count), request)
+        return answer
     }
 }

@@ -3,7 +3,7 @@ extension Setting {
     static let topLevel: [Setting] = [
         node, cluster, smtp, upstreams, routes, routing, delivery, suppressions, admin, health, http, log, feedback,
         dns,
-        dkim, history, api, rewrite, events, tracking, recipients, senderReputation, variables,
+        dkim, history, api, rewrite, events, tracking, recipients, senderReputation, canary, variables,
     ]
 
     static let all = topLevel.flattened

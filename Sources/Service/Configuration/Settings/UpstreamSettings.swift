@@ -9,6 +9,7 @@ extension Setting {
         example: .active(upstreamsExample), scope: .sharedInChecksum("upstreams"),
         read: { $0.readUpstreams($1.section, $1.directory) }
     ).required(#"upstreams: [{ name: "own", address: ["10.0.1.5:25"] }]"#).checksummed { $0.upstreamsChecksumInput }
+        .alsoReportingChanges(\.bounceMailboxes)
         .withCheck {
             $0.capMessageSizeToUpstreams($1)
         }
@@ -112,6 +113,8 @@ extension Setting {
             // feedback: { type: "ses", topic: "arn:aws:sns:eu-west-1:123456789012:ses-events" },
             // Bounces return to this address, with a signed {id}. Baton then notifies the original sender.
             // envelopeSender: "b+{id}@b.example.net",
+            // Reads its bounces from the sending mailbox, over IMAP. Types: "google", "microsoft365", "other".
+            // bounceMailbox: { type: "google" },
             // spf: ["include:spf.example.com"],             // SPF mechanisms that it needs, for baton domain check
           },
           { name: "own", address: ["10.0.1.5:25"], weight: 30, authoritative: false },

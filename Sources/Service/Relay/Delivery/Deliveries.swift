@@ -19,6 +19,7 @@ final class Deliveries {
     /// The MX host resolver. Nil until an upstream of type `mx` is configured.
     private(set) var mxResolver: MXResolver?
     private var connections: [ConnectionID: UpstreamConnection] = [:]
+    private var mailboxSecrets: [UpstreamLogin.Secret: LoginSecrets] = [:]
     var dialogues = RecentDialogues()
 
     init(
@@ -152,6 +153,25 @@ final class Deliveries {
         }
         let connection = UpstreamConnection(ConnectionID(0), route, self, hostname: hostname, to: nil)
         return await connection.check(senders, timeLimit: timeLimit)
+    }
+
+    /// Runs a canary's transaction on a connection of its own.
+    func send(canary transaction: Transaction, by name: String, until deadline: Instant) async -> CanaryAttempt {
+        guard let route = routesByUpstream[name] else { return CanaryAttempt(unsent: "the upstream was removed") }
+        let target = DirectTarget(
+            probing: transaction.request.recipients[0].domainKey, from: route.upstream.sourceAddresses.shuffled())
+        let connection = UpstreamConnection(
+            ConnectionID(0), route, self, hostname: hostname, to: route.upstream.kind == .mx ? target : nil)
+        return await connection.send(canary: transaction, until: deadline)
+    }
+
+    /// A mailbox shares the tokens of an upstream with the same OAuth client, because a refresh token may be valid only once.
+    func secrets(forMailbox login: UpstreamLogin) -> LoginSecrets {
+        let shared = routesByUpstream.values.first { $0.upstream.login?.secret == login.secret }?.secrets
+        if let known = shared ?? mailboxSecrets[login.secret] { return known }
+        let secrets = LoginSecrets(login, of: login.user, host)
+        mailboxSecrets[login.secret] = secrets
+        return secrets
     }
 
     func beginTransaction(_ id: ConnectionID, _ transaction: Transaction) {

@@ -29,6 +29,8 @@ final class UpstreamConnection {
     private var timeouts: ClientTimeouts
     /// Nil unless this connection is only a check.
     private var sendersToCheck: [Address]?
+    /// Set for a canary. It gets the events instead of the node, which so learns nothing from this connection.
+    var observer: ((NodeEvent) -> Void)?
     var mxFailures = MXFailureCollector()
     /// The `sourceAddresses` entry that the node requested. `usedSourceAddress` is the entry that the last attempt actually used.
     var requestedSourceAddress: String?
@@ -43,7 +45,7 @@ final class UpstreamConnection {
     private var isStartTLSPending = false
     var failure: ConnectionSetupFailure?
     private var saslExchange: SASLClientExchange?
-    private var secret: UpstreamRoute.Secret?
+    private var secret: LoginSecrets.Secret?
     /// Describes the last connection that was established.
     private var connectionDetails: ConnectionDetails?
     /// Edits headers for this upstream. Each message gets its own copy of the editor.
@@ -87,6 +89,10 @@ final class UpstreamConnection {
     }
 
     var upstreamName: String { route.upstream.name }
+
+    func report(_ event: NodeEvent) {
+        if let observer { observer(event) } else { deliveries.host.feed(event) }
+    }
 
     // MARK: Effects from the node
 
@@ -135,16 +141,16 @@ final class UpstreamConnection {
             connection?.close()
             guard !isEndReported else { return }
             if directTarget != nil, let failure = mxFailures.reportableFailure {
-                return deliveries.host.feed(.domainFailed(id, failure))
+                return report(.domainFailed(id, failure))
             }
             let failure = failure ?? ConnectionSetupFailure(stage: .connect, text: "no address could be reached")
-            return deliveries.host.feed(.connectionFailed(id, failure))
+            return report(.connectionFailed(id, failure))
         }
         headerEditor = route.headerEditor(greeting: session.greeting)
         // Always report 8BITMIME: content is converted to 7 bits here if the upstream lacks it.
         var capabilities = session.capabilities
         capabilities.eightBitMIME = true
-        deliveries.host.feed(
+        report(
             .connected(
                 id, capabilities, remote: connectionDetails.remote, tls: connectionDetails.tlsDescription,
                 connectionDetails.facts)
@@ -157,7 +163,7 @@ final class UpstreamConnection {
     private func reportEnd() {
         guard !isEndReported else { return }
         isEndReported = true
-        deliveries.host.feed(.connectionClosed(id))
+        report(.connectionClosed(id))
     }
 
     /// Opens a connection, logs in, names each sender and quits.
@@ -190,13 +196,13 @@ final class UpstreamConnection {
             return
         }
         do throws(ConnectionSetupFailure) {
-            secret = try await route.secret()
+            secret = try await route.secrets?.secret()
             await open(targets)
             guard !isReady, !isQuitting, let rejected = secret, failure?.stage == .login, failure?.reply != nil else {
                 return
             }
             // A rejected token may have been revoked, or its file replaced.
-            secret = try await route.secret(replacing: rejected)
+            secret = try await route.secrets?.secret(replacing: rejected)
             if secret?.text != rejected.text { await open(targets) }
         } catch {
             failure = error
@@ -215,7 +221,7 @@ final class UpstreamConnection {
             }
             if isReady || isQuitting { return }
             // The other addresses have the same account, and every failed login may count towards locking it.
-            if sendersToCheck != nil, failure?.stage == .login || failure?.stage == .mail { return }
+            if sendersToCheck != nil || observer != nil, failure?.stage == .login || failure?.stage == .mail { return }
         }
     }
 
@@ -324,11 +330,11 @@ final class UpstreamConnection {
             if !hasEnded, Clock.instant() >= expiry {
                 // An upstream may reject the commands of a session whose access token has expired.
                 secret = nil
-                deliveries.host.feed(.connectionTokenExpiring(id))
+                report(.connectionTokenExpiring(id))
             }
             if watchesSilence, !assignedTransactions.isEmpty, connection.isPeerUnresponsive(for: timeouts.connect) {
                 watchesSilence = false
-                deliveries.host.feed(.connectionSilent(id))
+                report(.connectionSilent(id))
             }
         }
     }
@@ -382,7 +388,7 @@ final class UpstreamConnection {
         if let current = assignedTransactions.first, !current.isContentSent,
             current.transaction.request.recipients.count > UpstreamConnection.progressRecipientThreshold
         {
-            deliveries.host.feed(.transactionProgressed(id))
+            report(.transactionProgressed(id))
         }
     }
 
@@ -421,11 +427,11 @@ final class UpstreamConnection {
             dialogueRecorder.markFinalDot()
             // Check the journal's lease just before the socket write, which may be delayed by the loop turn or by queued content.
             connection?.sendCondition = { [unowned self] instant in
-                isDotWithheld = !deliveries.host.permitsFinalDot(transaction, at: instant)
+                isDotWithheld = observer == nil && !deliveries.host.permitsFinalDot(transaction, at: instant)
                 return !isDotWithheld
             }
             connection?.write(session.endOfContent)
-            deliveries.host.feed(.dotSent(id))
+            report(.dotSent(id))
         case .startTLS: isStartTLSPending = true
         case .authenticate(let mechanism, let challenge): answerChallenge(challenge, by: mechanism)
         case .ready: isReady = true
@@ -436,7 +442,7 @@ final class UpstreamConnection {
                 saveDialogue(of: assignedTransactions.remove(at: index).transaction, result)
             }
             if !result.connectionUsable { isEndReported = true }
-            deliveries.host.feed(.transactionEnded(id, result))
+            report(.transactionEnded(id, result))
         case .failed(let failure): self.failure = failure
         case .close:
             hasEnded = true

@@ -58,8 +58,8 @@ extension UpstreamConnection {
         guard let index = transactionIndex(transaction), assignedTransactions[index].isAttemptCommitted,
             assignedTransactions[index].isContentSent
         else { return }
-        handle(
-            deliveries.host.permitsFinalDot(transaction) ? .permitFinalDot(transaction) : .refuseFinalDot(transaction))
+        let isPermitted = observer != nil || deliveries.host.permitsFinalDot(transaction)
+        handle(isPermitted ? .permitFinalDot(transaction) : .refuseFinalDot(transaction))
     }
 
     /// Streams content from disk, with at most one piece in memory besides the connection's output queue.
@@ -83,7 +83,7 @@ extension UpstreamConnection {
                 guard case .success(let piece) = piece else {
                     if case .failure(let error) = piece, let index = transactionIndex(transaction) {
                         let message = assignedTransactions[index].transaction.message
-                        deliveries.host.feed(.unreadable(content.journal, message, reason: error.description))
+                        report(.unreadable(content.journal, message, reason: error.description))
                     }
                     // Closing the connection is the only way to abort a partly sent message.
                     return handle(.refuseFinalDot(transaction))
@@ -102,7 +102,7 @@ extension UpstreamConnection {
             try await connection.flush(deadline: Clock.instant() + route.upstream.timeouts.data)
             // The timeout restarts with each piece that the upstream accepts.
             deadline = Clock.instant() + route.upstream.timeouts.data
-            deliveries.host.feed(.transactionProgressed(id))
+            report(.transactionProgressed(id))
             return true
         } catch .timedOut {
             handle(.timedOut)

@@ -8,13 +8,21 @@ extension FeedbackRecorder {
     /// Records an upstream's events. Returns once each is on disk.
     ///
     /// - Parameters:
-    ///   - source: `event` for HTTP, or `report` for mail.
+    ///   - source: `event` for HTTP, `report` for mail, or `mailbox` for an authenticated bounce in a mailbox.
     ///   - header: The header of the original message, if the report returned it.
     ///   - quote: The text of a plain bounce.
     package func record(
         _ events: [ReportedEvent], upstream: String, source: String, header: [UInt8] = [], quote: String? = nil
     ) async -> RecordingResult {
         let batch = BatchContext(upstream: upstream, source: source, originalHeader: header, bounceText: quote)
+        let ordinary = canaryReports.divert(events, from: upstream)
+        var taken = ordinary.isEmpty ? RecordingResult() : await record(ordinary, batch)
+        taken.new += events.count - ordinary.count
+        return taken
+    }
+
+    private func record(_ events: [ReportedEvent], _ batch: BatchContext) async -> RecordingResult {
+        let upstream = batch.upstream
         var own: [(ReportedEvent, SentIndex.SentDelivery?)] = []
         var others: [ReportedEvent] = []
         for event in events {

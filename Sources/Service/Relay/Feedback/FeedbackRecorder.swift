@@ -105,11 +105,12 @@ package final class FeedbackRecorder: Sendable {
 
     package struct EventCountKey: Hashable, Sendable {
         package var upstream: String
-        /// A `FeedbackKind`, `unmatched`, `unknown`, `forged` or `malformed`.
+        /// A `FeedbackKind`, `unmatched`, `unknown`, `ignored`, `forged` or `malformed`.
         package var event: String
     }
 
     package let monitor = FeedbackMonitor()
+    package let canaryReports = CanaryReports()
     let localNode: String
     let sentMailReader: SentMailReader
     let historyFollower: HistoryFollower
@@ -201,11 +202,17 @@ package final class FeedbackRecorder: Sendable {
     private func deliveryIdentifiers(
         _ sent: SentIndex.SentDelivery, upstream: String, reply: [UInt8], messageID: [UInt8]
     ) -> [SentIndex.LookupKey] {
-        let (form, isTagged) = settings.withLock {
-            ($0.formatsByUpstream[upstream], $0.taggedUpstreams.contains(upstream))
+        let (form, isTagged, hasMailbox) = settings.withLock {
+            (
+                $0.formatsByUpstream[upstream], $0.taggedUpstreams.contains(upstream),
+                $0.mailboxUpstreams.contains(upstream)
+            )
         }
         var names: [SentIndex.LookupKey] = []
         if isTagged { names = [.index(sent.message, sent.recipient), .message(sent.message)] }
+        if hasMailbox, !messageID.isEmpty {
+            names = [.messageID(String(decoding: messageID, as: UTF8.self), upstream: upstream)]
+        }
         guard let form else { return names }
         if !isTagged, form.echoesMessageIDHeader { names.append(.message(sent.message)) }
         let remoteID = QuotedReply.remoteID(ofAccepting: reply[...])
@@ -215,7 +222,7 @@ package final class FeedbackRecorder: Sendable {
         if form != .mailgun, let remoteID {
             names.append(.remoteID(String(decoding: remoteID, as: UTF8.self), upstream: upstream))
         }
-        if !messageID.isEmpty {
+        if !hasMailbox, !messageID.isEmpty {
             names.append(.messageID(String(decoding: messageID, as: UTF8.self), upstream: upstream))
         }
         return names
@@ -265,7 +272,7 @@ package final class FeedbackRecorder: Sendable {
 
     /// Records the transaction as in flight, and returns its signed bounce address; nil to keep the message's own sender.
     func trackAndTagSender(for transaction: Transaction, at upstream: String) -> Address? {
-        guard settings.withLock({ $0.formatsByUpstream[upstream] != nil || $0.taggedUpstreams.contains(upstream) })
+        guard settings.withLock({ $0.upstreams.contains(upstream) })
         else { return nil }
         markInFlight(transaction, at: upstream)
         guard transaction.request.reversePath != nil else { return nil }
@@ -283,13 +290,16 @@ struct FeedbackSettings: Sendable {
     var formatsByUpstream: [String: UpstreamFeedback.EventFormat]
     /// The upstreams for which the envelope sender is replaced by a tagged address.
     var taggedUpstreams: Set<String>
+    /// The upstreams whose bounces are read from a mailbox.
+    let mailboxUpstreams: Set<String>
+    /// All upstreams that report in any way.
+    let upstreams: Set<String>
     var envelopeTags: EnvelopeTags?
     /// The lowercase domain that receives delivery reports.
     var reportDomain: String?
     var bounces: BounceSettings
     var hostname: String
 
-    var upstreams: Set<String> { taggedUpstreams.union(formatsByUpstream.keys) }
     var isFeedbackConfigured: Bool { !upstreams.isEmpty || reportDomain != nil }
 
     init(_ configuration: Configuration) throws(SecretFile.Refusal) {
@@ -300,6 +310,8 @@ struct FeedbackSettings: Sendable {
             if let sender = upstream.envelopeSender { senders.append((upstream.name, sender)) }
         }
         taggedUpstreams = Set(senders.map(\.upstream))
+        mailboxUpstreams = Set(configuration.bounceMailboxes.map(\.upstream))
+        upstreams = Set(configuration.upstreams.filter(\.reportsDeliveryStatus).map(\.name))
         reportDomain = configuration.feedback.domain
         bounces = configuration.delivery.bounces
         hostname = configuration.smtp.hostname

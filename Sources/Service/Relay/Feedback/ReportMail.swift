@@ -62,14 +62,14 @@ extension ReceivedReport {
         return anonymous
     }
 
-    fileprivate func event(for recipient: Recipient, _ tag: EnvelopeTags.Tag) -> ReportedEvent? {
+    func event(for recipient: Recipient, _ tag: EnvelopeTags.Tag?) -> ReportedEvent? {
         guard let kind = recipient.kind else { return nil }
         // An address in free text must not stand in for the one that the tag identifies.
-        let address = plain != nil && tag.recipient != nil ? [] : recipient.address
+        let address = plain != nil && tag?.recipient != nil ? [] : recipient.address
         var event = ReportedEvent(kind, recipient: String(decoding: address, as: UTF8.self))
         event.tag = tag
         // The event id omits the address, so that every node recognizes a repeated report even if it names another address.
-        if let index = tag.recipient { event.eventID = "\(tag.message)/\(index)/\(kind.rawValue)" }
+        if let tag, let index = tag.recipient { event.eventID = "\(tag.message)/\(index)/\(kind.rawValue)" }
         if kind != .complained { event.finalRecipient = String(decoding: recipient.final, as: UTF8.self) }
         event.code = recipient.code
         event.enhanced = recipient.status

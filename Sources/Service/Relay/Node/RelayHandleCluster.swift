@@ -22,6 +22,10 @@ extension RelayHandle {
         await onLoop { [host] in host.withNode { $0.holders(ofKeyWithHash: hash) } }
     }
 
+    package func publishGossip(_ key: String, _ value: [UInt8]) async {
+        await onLoop { [host] in host.feed(.publishGossip(key, value)) }
+    }
+
     /// Sets the handler for peers' requests. Duplicates of a request reach it only once.
     package func handlePeerRequests(with answerer: @escaping @Sendable ([UInt8], ReplicaID) async -> [UInt8]) async {
         await onLoop { [host] in host.peerRequests.handleRequests(with: answerer) }
@@ -123,7 +127,7 @@ extension RelayHandle {
     package func drainToStop() async {
         if startupConfiguration.cluster.listen != nil, await read({ !$0.records(prefix: "alert/", at: $1).isEmpty }) {
             // An idle node stops faster than gossip spreads, and its peers would raise an alert. Wait for three heartbeats.
-            await onLoop { [host] in host.feed(.publishGossip("stopping", [1])) }
+            await publishGossip("stopping", [1])
             try? await Task.sleep(for: min(currentConfiguration.cluster.lease * 3 / 8, .seconds(4)))
         }
         await onLoopAsync { await $0.drainToStop() }

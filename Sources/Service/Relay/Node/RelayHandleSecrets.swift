@@ -1,13 +1,31 @@
 internal import Configuration
 internal import Node
 internal import Platform
-internal import Routing
+package import Routing
+package import SMTP
 
 extension RelayHandle {
     /// Publishes the configuration's checksums again, because a password file has changed without a reload.
     package func republishConfigurationChecksums() async {
         let description = currentConfiguration.gossipedChecksums
         await onLoop { [host] in host.publishGossip(description) }
+    }
+
+    /// The password or access token for a mailbox's next login.
+    ///
+    /// - Parameter rejected: The one that the server rejected last.
+    package func secret(forMailbox login: UpstreamLogin, replacing rejected: String?) async -> Result<
+        String, ConnectionSetupFailure
+    > {
+        await onLoopAsync { [self] _ in
+            do throws(ConnectionSetupFailure) {
+                let secret = try await deliveries.secrets(forMailbox: login).secret(
+                    replacing: rejected.map { .init(text: $0) })
+                return .success(secret?.text ?? "")
+            } catch {
+                return .failure(error)
+            }
+        }
     }
 
     /// Checks the upstreams' token and password files, so that `status` reports a broken file before a login fails.

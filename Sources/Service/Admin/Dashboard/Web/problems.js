@@ -46,6 +46,8 @@ function relatedPages({ name, subject = "", summary }) {
     case "broadcast-stalled": return { "The broadcast": `#broadcast/${encodeURIComponent(subject)}` };
     case "quarantined":
     case "node-crashed": return { "Quarantine": "#cluster" };
+    case "canary-failed":
+    case "mailbox-unreadable":
     case "feedback-failing": return ROUTER;
     case "upstream-silent":
       return { "Unconfirmed mail": pageURL("queue", { state: "unconfirmed", upstream: subject }), ...ROUTER };

@@ -40,7 +40,9 @@ import { markRegionsStale, refreshRegions } from "./live.js";
  * @typedef {{name: string, state: string, share?: number, wantedShare: number, sentPerSecond: number,
  *   connections: number, maximumConnections: number, transientShare: number, permanentShare: number,
  *   medianSeconds?: number, trust: number, blind: boolean, failure?: string, trouble?: Trouble, silentSeconds?: number,
- *   untested?: string[], limits: {name: string, limit: number, used: number}[]}} UpstreamStatus
+ *   untested?: string[], limits: {name: string, limit: number, used: number}[], canaries?: Canary[]}} UpstreamStatus
+ * @typedef {{provider: string, seed?: string, result: string, passed: boolean, time: string, reason?: string,
+ *   delaySeconds?: number, spf?: string, dkim?: string, dmarc?: string, keptShare?: number}} Canary
  * @typedef {{name: string, state: string, version?: string, upSeconds?: number, silentSeconds?: number,
  *   acceptedPerSecond?: number, sentPerSecond?: number, syncP99Seconds?: number, diskFreeBytes?: number,
  *   diskTotalBytes?: number, clientConnections?: number, seenBy: string[]}} NodeStatus

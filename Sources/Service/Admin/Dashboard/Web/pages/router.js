@@ -178,6 +178,23 @@ function blocksSection(upstreams) {
   ], "No mailbox provider blocks an upstream."));
 }
 
+/** @param {UpstreamStatus[]} upstreams */
+function canariesSection(upstreams) {
+  if (upstreams.every(({ canaries }) => !canaries)) return null;
+  const rows = upstreams.flatMap(({ name, canaries = [] }) => canaries.map(canary => ({ upstream: name, ...canary })));
+  return section(heading("Canaries"), table("canaries", rows, [
+    { title: "Upstream", value: row => row.upstream },
+    { title: "Provider", value: row => withDetail(row.provider, row.seed) },
+    { title: "Result", value: row => withDetail(badge(row.result, row.passed ? "good" : "warn"), row.reason) },
+    { title: "Delay", layout: "number", value: row => formatDuration(row.delaySeconds) },
+    { title: "SPF", value: row => row.spf },
+    { title: "DKIM", value: row => row.dkim },
+    { title: "DMARC", value: row => row.dmarc },
+    { title: "Share kept", layout: "number", value: row => formatPercent(row.keptShare ?? 1) },
+    { title: "Sent", value: row => formatTime(row.time) },
+  ], "No canary has a result yet."));
+}
+
 async function providerSections() {
   const status = await latestStatus();
   // Reputation is still worth showing if the history is off.
@@ -201,6 +218,7 @@ async function providerSections() {
       matrix(upstreams),
       note(reports[0] ? `Shares of the recipients delivered since ${formatTime(reports[0].since)}. ` : null,
         "Reputation is the current score from 0 to 100.")),
+    canariesSection(upstreams),
     blocksSection(upstreams),
   ];
 }

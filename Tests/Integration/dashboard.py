@@ -20,6 +20,7 @@ import dashboard_mail
 import quarantine
 import resending
 from browser import isolate
+from canary_support import reload
 from dashboard_support import ANN, BLOCK, BUSY, FORMULA, GONE, MARKUP, QUOTED, REPLIES, TOKENS, Dashboard
 from event_support import Endpoint, request
 from selenium.common.exceptions import WebDriverException
@@ -810,6 +811,22 @@ def drained_node(page):
 
 @declare("all")
 @browser_test
+def canaries(page):
+    """the router shows each upstream's latest canary"""
+    page.node.configuration["canary"] = {"from": "canary@example.com", "seeds": ["seed@yahoo.com"]}
+    try:
+        reload(page.node)
+        page.open("router")
+        page.expect(lambda: [page.column("canaries", title) for title in ("Upstream", "Result")],
+                    [["up1", "up2"], ["accepted", "accepted"]], "the canaries")
+        page.inspect("router-canaries")
+    finally:
+        del page.node.configuration["canary"]
+        reload(page.node)
+
+
+@declare("all")
+@browser_test
 def alerts_and_unsubscribes(page):
     """alert channels and unsubscribes can be added and removed"""
     page.open("alerts", "admin")
@@ -972,4 +989,4 @@ if __name__ == "__main__":
         main(sign_in, overview, time_zones, reports, search, message_actions, bulk_actions, router, cluster,
              suppressions, users, sender, domains, webhooks, alerts_and_unsubscribes, broadcasts, template_preview,
              template_data, connect, content, awkward_content, export_audit, large_content, drained_node, roles, layout,
-             held_sender, silent_upstream, quarantined_message, outage)
+             canaries, held_sender, silent_upstream, quarantined_message, outage)

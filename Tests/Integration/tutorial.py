@@ -7,6 +7,7 @@ import shlex
 from pathlib import Path
 
 import dkim
+from dovecot import Dovecot
 from event_shapes import SHAPES, Event
 from event_support import Endpoint
 from pages import Page
@@ -159,13 +160,30 @@ def fallback():
     with Site() as site:
         machine = relay(site)
         Page("guides/fallback.md", site).follow()
-        site.ses.find(b"Subject: Fallback")
+        site.ses.find(b"Subject: Delivery check")
         send(machine, "afterwards")
         site.sendgrid.find(b"afterwards")
         site.sendgrid.is_down = True
         send(machine, "in an outage")
         site.ses.find(b"in an outage")
         Page("guides/routes.md", site).follow()
+
+
+@declare("all", needs="dovecot")
+def inbox():
+    """The canary is found in the seed mailbox"""
+    with Site() as site:
+        mailbox, accept = Dovecot(site, (SERVICES, 993), site.certificate), site.sendgrid.script
+
+        def deliver(session, step, argument):
+            if step == ".":
+                results = b"Authentication-Results: mx.example.net; spf=pass; dkim=pass; dmarc=pass\r\n"
+                mailbox.deliver(session.sender, session.recipients[0], results + session.content)
+            return accept(session, step, argument)
+
+        site.sendgrid.script, site.names["imap.example.net"] = deliver, SERVICES
+        relay(site)
+        Page("guides/inbox.md", site).follow()
 
 
 @declare("all")
@@ -353,6 +371,6 @@ def hosts():
         site.sendgrid.find(b"from the dead host")
 
 
-main(install, first_message, one_node, three_hosts, containers, postfix, providers, fallback, domains,
+main(install, first_message, one_node, three_hosts, containers, postfix, providers, fallback, inbox, domains,
      provider_feedback, direct_delivery, printers, applications, aliases, http_api, opens_and_clicks, campaign, imports,
      troubleshooting, operation, stopping_mail, maintenance, hosts)

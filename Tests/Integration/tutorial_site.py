@@ -137,7 +137,7 @@ class Site(Stage):
             ip(f"address add {address}/24 dev wire")
         self.machines = {}
         self.names = {"mail.example.com": public_address} | {HOSTS[name]: at for name, at in PROVIDERS.items()}
-        self.certificate = certificate_for(self, "DNS:mail.example.com")
+        self.certificate = certificate_for(self, "DNS:mail.example.com", "DNS:imap.example.net")
         self.sendgrid, self.ses = (PresetProvider(self, name, at, self.certificate) for name, at in PROVIDERS.items())
         self.sendgrid.password = self.ses.password = PASSWORD
         zones = dict.fromkeys(["example.com", "example.net", "0.0.10.in-addr.arpa"], "")

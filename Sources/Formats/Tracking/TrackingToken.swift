@@ -1,4 +1,3 @@
-internal import CCrypto
 package import Primitives
 internal import SMTP
 
@@ -28,7 +27,7 @@ package struct TrackingToken: Hashable, Sendable {
 
     /// The token before encryption. Links in delivered mail depend on this layout, so new fields can only be appended.
     fileprivate var encoded: [UInt8] {
-        var writer = ByteWriter()
+        var writer = ByteWriter(reserving: 256)
         writer.write(message.ulid)
         for text in [kind.rawValue, user, recipient, linkOrListName] { writer.writeString(text) }
         if !senderDisplayName.isEmpty { writer.writeString(senderDisplayName) }
@@ -51,25 +50,26 @@ package struct TrackingToken: Hashable, Sendable {
 /// authenticates it and needs no nonce.
 package struct TrackingKeys: Sendable {
     /// The size of a key in bytes: its id, followed by the 32-byte AES-SIV key.
-    package static let keySize = idSize + 32
+    package static let keySize = idSize + LinkCipher.keySize
     private static let idSize = 4
-    private static let tagSize = 16
-    /// Safe to share: a fetched cipher is immutable, and this one is never freed.
-    private nonisolated(unsafe) static let cipher = EVP_CIPHER_fetch(nil, "AES-128-SIV", nil)
 
-    private let keys: [[UInt8]]
+    private let keys: [(id: [UInt8], cipher: LinkCipher)]
 
     /// - Parameter keys: Oldest first.
-    package init(_ keys: [[UInt8]] = []) { self.keys = keys.filter { $0.count == TrackingKeys.keySize } }
+    package init(_ keys: [[UInt8]] = []) {
+        self.keys = keys.filter { $0.count == Self.keySize }.map {
+            (Array($0.prefix(Self.idSize)), LinkCipher(key: Array($0.dropFirst(Self.idSize))))
+        }
+    }
 
     package var isEmpty: Bool { keys.isEmpty }
 
     /// The link's path, encrypted with the newest key. The caller ensures that there is a key.
     package func path(for token: TrackingToken) -> String {
-        guard let key = keys.last, let sealed = Self.siv(encrypting: true, token.encoded, tag: nil, key: key) else {
+        guard let key = keys.last, let sealed = key.cipher.encrypt(token.encoded) else {
             preconditionFailure("there is no key, or OpenSSL lacks AES-SIV")
         }
-        return "/\(token.kind.rawValue)/" + Base64.encodeForURL(key.prefix(Self.idSize) + sealed)
+        return "/\(token.kind.rawValue)/" + Base64.encodeForURL(key.id + sealed)
     }
 
     private static func parts(of path: String) -> (kind: String, bytes: [UInt8])? {
@@ -77,7 +77,7 @@ package struct TrackingKeys: Sendable {
         let segments = Array(path.split(bytes: "/").suffix(2))
         // Ignore anything from `&` on: templates written for a provider whose links have a query may append `&utm_source=…`.
         guard segments.count == 2, let bytes = Base64.decode(fromURL: String(segments[1].prefix { $0 != "&" })),
-            bytes.count > Self.idSize + Self.tagSize
+            bytes.count > Self.idSize + LinkCipher.tagSize
         else { return nil }
         return (segments[0], bytes)
     }
@@ -85,41 +85,19 @@ package struct TrackingKeys: Sendable {
     /// Whether this is a link of a key that is not among these.
     package func lacksKey(for path: String) -> Bool {
         guard let (_, bytes) = Self.parts(of: path) else { return false }
-        return !keys.contains { $0.starts(with: bytes.prefix(Self.idSize)) }
+        return !keys.contains { bytes.starts(with: $0.id) }
     }
 
     /// Nil for a forged or damaged link.
     package func token(at path: String) -> TrackingToken? {
         guard let (kind, bytes) = Self.parts(of: path) else { return nil }
-        let sealed = bytes.dropFirst(Self.idSize)
-        let (tag, text) = (Array(sealed.prefix(Self.tagSize)), Array(sealed.dropFirst(Self.tagSize)))
-        for key in keys where key.starts(with: bytes.prefix(Self.idSize)) {
+        for key in keys where bytes.starts(with: key.id) {
             // A token that decrypts but cannot be parsed must come from a newer version, and is treated as invalid.
-            guard let plain = Self.siv(encrypting: false, text, tag: tag, key: key),
+            guard let plain = key.cipher.decrypt(bytes.dropFirst(Self.idSize)),
                 let token = try? TrackingToken(plain)
             else { continue }
             return token.kind.rawValue == kind ? token : nil
         }
         return nil
-    }
-
-    /// Encryption returns the tag and the ciphertext. Decryption returns nil unless the tag matches.
-    private static func siv(encrypting: Bool, _ input: [UInt8], tag: [UInt8]?, key: [UInt8]) -> [UInt8]? {
-        let context = EVP_CIPHER_CTX_new()
-        defer {
-            EVP_CIPHER_CTX_free(context)
-            ERR_clear_error()
-        }
-        var tag = tag ?? [UInt8](repeating: 0, count: tagSize)
-        var (output, rest, count) = (
-            [UInt8](repeating: 0, count: input.count), [UInt8](repeating: 0, count: 16), Int32(0)
-        )
-        guard EVP_CipherInit_ex2(context, cipher, Array(key.dropFirst(idSize)), nil, encrypting ? 1 : 0, nil) == 1,
-            encrypting || EVP_CIPHER_CTX_ctrl(context, EVP_CTRL_AEAD_SET_TAG, Int32(tagSize), &tag) == 1,
-            EVP_CipherUpdate(context, &output, &count, input, Int32(input.count)) == 1,
-            EVP_CipherFinal_ex(context, &rest, &count) == 1
-        else { return nil }
-        guard encrypting else { return output }
-        return EVP_CIPHER_CTX_ctrl(context, EVP_CTRL_AEAD_GET_TAG, Int32(tagSize), &tag) == 1 ? tag + output : nil
     }
 }

@@ -3,6 +3,8 @@ internal import Primitives
 internal import SMTP
 internal import Tracking
 
+private let elementsByName = Dictionary(uniqueKeysWithValues: HTMLElement.allCases.map { ("\($0)", $0) })
+
 /// Tracking must replace the targets of links and nothing else: the document keeps its tags.
 func fuzzTrackedBody(_ bytes: [UInt8]) throws(Broken) {
     func apply(_ plan: TrackingPlan, type: String) -> [UInt8] {
@@ -18,10 +20,17 @@ func fuzzTrackedBody(_ bytes: [UInt8]) throws(Broken) {
     }
     var plan = TrackingPlan()
     (plan.tracksClicksInHTML, plan.tracksClicksInText) = (true, true)
-    let (before, after) = (Array(HTMLScanner(bytes)), Array(HTMLScanner(apply(plan, type: "html"))))
-    try expect(before.map(\.name) == after.map(\.name), "the tags changed")
-    try expect(
-        before.map { $0.attributes.map(\.name) } == after.map { $0.attributes.map(\.name) }, "the attributes changed")
+    func outline(of html: [UInt8]) -> [[String]] {
+        HTMLScanner(html).map { tag in
+            [tag.name(in: html)] + tag.attributes(in: html).map { String(decoding: html[$0.name], as: UTF8.self) }
+        }
+    }
+    try expect(outline(of: bytes) == outline(of: apply(plan, type: "html")), "the tags or their attributes changed")
+    let before = Array(HTMLScanner(bytes))
+    for tag in before {
+        let name = tag.name(in: bytes)
+        try expect(tag.element == elementsByName[name.removing(prefix: "/") ?? name], "\(name) has the wrong element")
+    }
     for link in before.compactMap({ Link(of: $0, in: bytes, isUTF8: true) }) + Link.all(inText: bytes, isUTF8: true) {
         try expect(link.target.utf8.allSatisfy { $0 > 0x20 && $0 < 0x7f }, "a target cannot be a Location")
         try expect(link.target.lowercased().hasPrefix("http"), "a target is no HTTP URL")

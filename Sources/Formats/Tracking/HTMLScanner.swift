@@ -6,25 +6,55 @@ internal import Primitives
 /// which hold the links of buttons.
 package struct HTMLScanner: Sequence, IteratorProtocol {
     package struct Attribute {
-        /// In lower case.
-        package let name: String
+        package let name: Range<Int>
         /// Without quotes.
         package let value: Range<Int>
+
+        /// - Parameter word: In lower case.
+        package func isNamed(_ word: String, in html: [UInt8]) -> Bool { html.spells(word, at: name) }
     }
 
+    /// A tag's place in the document. Its name and attributes are read on demand, so that scanning allocates nothing.
     package struct Tag {
-        /// The tag name in lower case. An end tag's name starts with `/`.
-        package let name: String
-        package let attributes: [Attribute]
+        /// Nil for any other element.
+        package let element: HTMLElement?
+        package let isEnd: Bool
         package let range: Range<Int>
+        fileprivate let nameEnd: Int
 
-        subscript(attribute: String) -> Range<Int>? { attributes.first { $0.name == attribute }?.value }
+        var hasAttributes: Bool { nameEnd + 1 < range.upperBound }
+
+        func opens(_ element: HTMLElement) -> Bool { self.element == element && !isEnd }
+        func closes(_ element: HTMLElement) -> Bool { self.element == element && isEnd }
+
+        /// The tag name in lower case. An end tag's name starts with `/`.
+        package func name(in html: [UInt8]) -> String {
+            let name = html[range.lowerBound + 1..<nameEnd].prefix(HTMLScanner.maximumNameLength)
+            return String(decoding: name.map(lowercase), as: UTF8.self)
+        }
+
+        package func attributes(in html: [UInt8]) -> Attributes {
+            var scanner = HTMLScanner(html)
+            scanner.position = nameEnd
+            return Attributes(scanner: scanner)
+        }
+
+        /// The value of the first attribute with this lower-case name.
+        func value(of name: String, in html: [UInt8]) -> Range<Int>? {
+            attributes(in: html).first { $0.isNamed(name, in: html) }?.value
+        }
     }
 
-    /// Elements whose content is text, even if it looks like markup.
-    private static let rawTextElements: Set = [
-        "script", "style", "textarea", "title", "xmp", "iframe", "noembed", "noframes",
-    ]
+    package struct Attributes: Sequence, IteratorProtocol {
+        fileprivate var scanner: HTMLScanner
+        fileprivate var remaining = HTMLScanner.maximumAttributes
+
+        package mutating func next() -> Attribute? {
+            remaining -= 1
+            return remaining < 0 ? nil : scanner.readAttribute()
+        }
+    }
+
     /// Names are truncated, and attributes are ignored, beyond these limits. No caller needs more.
     private static let maximumNameLength = 32
     private static let maximumAttributes = 100
@@ -48,7 +78,7 @@ package struct HTMLScanner: Sequence, IteratorProtocol {
             position += 1
             let isEndTag = take("/")
             if position < html.count, (0x61...0x7a).contains(html[position] | 0x20) {
-                return readTag(from: start)
+                return readTag(from: start, isEnd: isEndTag)
             } else if !isEndTag, consume("!--"), !(readsConditionalComments && matches("[if")) {
                 skipComment()
             } else if position > start + 1 || matches("!") || matches("?") {
@@ -69,33 +99,29 @@ package struct HTMLScanner: Sequence, IteratorProtocol {
     }
 
     /// Nil if the document ends inside the tag.
-    private mutating func readTag(from start: Int) -> Tag? {
-        position = start + 1
+    private mutating func readTag(from start: Int, isEnd: Bool) -> Tag? {
         let name = readName { $0 == "/" || $0 == ">" }
-        var attributes: [Attribute] = []
-        while skip(until: { !$0.isHTMLSpace && $0 != "/" }) {
-            guard !take(">") else {
-                let tag = Tag(name: name, attributes: attributes, range: start..<position)
-                skipText(of: name)
-                return tag
-            }
-            let attribute = Attribute(name: readName { $0 == "/" || $0 == ">" || $0 == "=" }, value: readValue())
-            if attributes.count < Self.maximumAttributes { attributes.append(attribute) }
-        }
-        return nil
+        while readAttribute() != nil {}
+        guard take(">") else { return nil }
+        let tag = Tag(
+            element: HTMLElement(name: name, in: html), isEnd: isEnd, range: start..<position, nameEnd: name.upperBound)
+        if tag.opens(.plaintext) { position = html.count }
+        if !isEnd, tag.element?.hasRawText == true { skipText(of: tag.name(in: html)) }
+        return tag
     }
 
-    /// Reads a tag or attribute name, in lower case. The first byte belongs to the name even if it is a delimiter.
-    private mutating func readName(until isEnd: (Unicode.Scalar) -> Bool) -> String {
+    /// Nil at the end of the tag or of the document.
+    private mutating func readAttribute() -> Attribute? {
+        guard skip(until: { !$0.isHTMLSpace && $0 != "/" }), html[position] != UInt8(ascii: ">") else { return nil }
+        return Attribute(name: readName { $0 == "/" || $0 == ">" || $0 == "=" }, value: readValue())
+    }
+
+    /// Reads a tag or attribute name. The first byte belongs to the name even if it is a delimiter.
+    private mutating func readName(until isEnd: (Unicode.Scalar) -> Bool) -> Range<Int> {
         let start = position
         position += 1
         skip { $0.isHTMLSpace || isEnd($0) }
-        let count = Swift.min(position - start, Self.maximumNameLength)
-        // Safe: it fills exactly the requested capacity. A short name then needs no allocation.
-        return String(unsafeUninitializedCapacity: count) { name in
-            for index in 0..<count { name[index] = lowercase(html[start + index]) }
-            return count
-        }
+        return start..<position
     }
 
     private mutating func readValue() -> Range<Int> {
@@ -115,8 +141,6 @@ package struct HTMLScanner: Sequence, IteratorProtocol {
     }
 
     private mutating func skipText(of element: String) {
-        if element == "plaintext" { position = html.count }
-        guard element.utf8.count > 2, Self.rawTextElements.contains(element) else { return }
         let endTag = "</" + element
         while skip(to: "<") {
             if matches(endTag), let next = html.dropFirst(position + endTag.utf8.count).first.map(Unicode.Scalar.init),
@@ -158,6 +182,13 @@ package struct HTMLScanner: Sequence, IteratorProtocol {
 }
 
 func lowercase(_ byte: UInt8) -> UInt8 { (0x41...0x5a).contains(byte) ? byte | 0x20 : byte }
+
+extension [UInt8] {
+    /// Whether the range holds this lower-case word, in any case.
+    func spells(_ word: String, at range: Range<Int>) -> Bool {
+        range.count == word.utf8.count && range.elementsEqual(word.utf8) { lowercase(self[$0]) == $1 }
+    }
+}
 
 extension Unicode.Scalar {
     fileprivate var isHTMLSpace: Bool { self == " " || self == "\n" || self == "\r" || self == "\t" || self == "\u{c}" }

@@ -2,12 +2,6 @@ internal import Primitives
 
 /// Converts the visible content of a UTF-8 HTML document to plain text. Each link's URL is written after its text.
 package struct HTMLText {
-    /// The number of line breaks to write before and after each block element.
-    private static let lineBreaksByElement = [
-        "p": 2, "h1": 2, "h2": 2, "h3": 2, "h4": 2, "h5": 2, "h6": 2, "ul": 2, "ol": 2, "blockquote": 2, "hr": 2,
-        "pre": 2, "table": 2, "div": 1, "tr": 1, "li": 1, "dt": 1, "dd": 1, "section": 1, "header": 1, "footer": 1,
-    ]
-
     /// The spaces and invisible characters with which mail fills its preview line and its empty cells.
     private static let padding = Set(
         "\u{a0}\u{ad}\u{34f}\u{2007}\u{200b}\u{200c}\u{200d}\u{200e}\u{200f}\u{2060}\u{2800}\u{feff}".unicodeScalars)
@@ -32,37 +26,47 @@ package struct HTMLText {
     }
 
     private init(_ html: [UInt8], skipsHidden: Bool) {
-        func decoded(_ range: Range<Int>?) -> [UInt8] { range.map { CharacterReferences.decoded(html[$0]) } ?? [] }
         var scanner = HTMLScanner(html, readsConditionalComments: false)
         var link: (target: [UInt8], start: Int)?
-        while let tag = scanner.next(text: {
-            if !$0.isEmpty, !hidden.isOpen { write(Self.withoutPadding(decoded($0))) }
-        }) {
+        while let tag = scanner.next(text: { if !$0.isEmpty, !hidden.isOpen { writeText(at: $0, in: html) } }) {
+            func attribute(_ name: String) -> [UInt8] {
+                tag.value(of: name, in: html).map { CharacterReferences.decoded(html[$0]) } ?? []
+            }
             if skipsHidden, hidden.update(with: tag, in: html) {
                 // A style sheet may show the element on small screens, so its links still count.
-                if tag.name == "a" { _ = addLink(to: decoded(tag["href"])) }
+                if tag.opens(.a) { _ = addLink(to: attribute("href")) }
                 continue
             }
-            let element = tag.name.removing(prefix: "/") ?? tag.name
-            pendingWhitespace.lineEnds = max(pendingWhitespace.lineEnds, HTMLText.lineBreaksByElement[element] ?? 0)
-            if element == "a", let link = link.take() { write(link) }
-            switch tag.name {
-            case "a": link = (decoded(tag["href"]), bytes.count)
-            case "br": pendingWhitespace.lineEnds += 1
-            case "ul": itemNumbers.append(nil)
-            case "ol": itemNumbers.append(Int(Int32(String(decoding: decoded(tag["start"]), as: UTF8.self)) ?? 1))
-            case "/ul", "/ol": _ = itemNumbers.popLast()
-            case "li": writeItemMarker()
-            case "sup", "/sup": isSuperscriptNext = tag.name == "sup"
-            case "td", "th": pendingWhitespace.space = true
-            case "pre", "/pre": isPreformatted = tag.name == "pre"
-            case "img":
+            guard let element = tag.element else { continue }
+            pendingWhitespace.lineEnds = max(pendingWhitespace.lineEnds, element.lineBreaks)
+            if element == .a, let link = link.take() { write(link) }
+            if element == .sup { isSuperscriptNext = !tag.isEnd }
+            if element == .pre { isPreformatted = !tag.isEnd }
+            if tag.closes(.ul) || tag.closes(.ol) { _ = itemNumbers.popLast() }
+            guard !tag.isEnd else { continue }
+            switch element {
+            case .a: link = (attribute("href"), bytes.count)
+            case .br: pendingWhitespace.lineEnds += 1
+            case .ul: itemNumbers.append(nil)
+            case .ol: itemNumbers.append(Int(Int32(String(decoding: attribute("start"), as: UTF8.self)) ?? 1))
+            case .li: writeItemMarker()
+            case .td, .th: pendingWhitespace.space = true
+            case .img:
                 hasImage = true
-                write([0x20] + decoded(tag["alt"]) + [0x20])
+                write([0x20] + attribute("alt") + [0x20])
             default: break
             }
         }
         if let link { write(link) }
+    }
+
+    private mutating func writeText(at range: Range<Int>, in html: [UInt8]) {
+        // Most text has neither character references nor padding, and needs no copy.
+        if range.allSatisfy({ html[$0] < 0x80 && html[$0] != UInt8(ascii: "&") }) {
+            write(html, range)
+        } else {
+            write(Self.withoutPadding(CharacterReferences.decoded(html[range])))
+        }
     }
 
     /// Replaces padding with a space. One or two such characters within a text are part of its spelling, and stay.
@@ -102,9 +106,11 @@ package struct HTMLText {
         write(Array(" ( ".utf8) + target + Array(" )".utf8))
     }
 
-    private mutating func write(_ text: [UInt8]) {
-        var end = 0
-        while end < text.count {
+    private mutating func write(_ text: [UInt8]) { write(text, text.indices) }
+
+    private mutating func write(_ text: [UInt8], _ range: Range<Int>) {
+        var end = range.lowerBound
+        while end < range.upperBound {
             let (start, byte) = (end, text[end])
             end += 1
             guard byte > 0x20 || isPreformatted && (byte == 0x20 || byte == 0x0a) else {
@@ -112,8 +118,8 @@ package struct HTMLText {
                 continue
             }
             // For speed, copy a whole run of words at once. A single space between two words needs no collapsing.
-            while end < text.count,
-                text[end] > 0x20 || text[end] == 0x20 && end + 1 < text.count && text[end + 1] > 0x20
+            while end < range.upperBound,
+                text[end] > 0x20 || text[end] == 0x20 && end + 1 < range.upperBound && text[end + 1] > 0x20
             {
                 end += 1
             }

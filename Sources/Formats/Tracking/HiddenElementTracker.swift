@@ -12,11 +12,12 @@ struct HiddenElementTracker {
     @discardableResult
     mutating func update(with tag: HTMLScanner.Tag, in html: [UInt8]) -> Bool {
         if isOpen {
-            if tag.name == name { depth += 1 } else if tag.name == "/" + name { depth -= 1 }
+            let found = tag.name(in: html)
+            if found == name { depth += 1 } else if found == "/" + name { depth -= 1 }
             return true
         }
         guard tag.isHidden(in: html) else { return false }
-        if !["img", "br", "hr", "input"].contains(tag.name) { (name, depth) = (tag.name, 1) }
+        if ![.img, .br, .hr, .input].contains(where: tag.opens) { (name, depth) = (tag.name(in: html), 1) }
         return true
     }
 }
@@ -28,11 +29,29 @@ extension HTMLScanner.Tag {
 
     /// Whether the tag's name, `hidden` attribute or inline style hides the element. Style sheets are not considered.
     fileprivate func isHidden(in html: [UInt8]) -> Bool {
-        if name == "template" || self["hidden"] != nil { return true }
-        guard let range = self["style"] else { return false }
+        if opens(.template) { return true }
+        guard hasAttributes else { return false }
+        var range: Range<Int>?
+        for attribute in attributes(in: html) {
+            if attribute.isNamed("hidden", in: html) { return true }
+            if range == nil, attribute.isNamed("style", in: html) { range = attribute.value }
+        }
+        guard let range, Self.mayHide(style: range, in: html) else { return false }
         let style = html[range].filter { $0 > 0x20 }.map(lowercase) + [0x3b]
         func has(_ pattern: BytePattern) -> Bool { pattern.firstRange(in: style) != nil }
         return Self.hidingStyles.contains(where: has)
             || has(Self.overflowHiddenStyle) && Self.zeroHeightStyles.contains(where: has)
+    }
+
+    /// Rules out most styles without copying them: all that hide have a value that starts with `n` or `h`.
+    private static func mayHide(style: Range<Int>, in html: [UInt8]) -> Bool {
+        var isAfterColon = false
+        for index in style where html[index] > 0x20 {
+            if isAfterColon, case let letter = Unicode.Scalar(lowercase(html[index])), letter == "n" || letter == "h" {
+                return true
+            }
+            isAfterColon = html[index] == UInt8(ascii: ":")
+        }
+        return false
     }
 }

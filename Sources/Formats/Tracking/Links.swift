@@ -10,9 +10,9 @@ package struct Link: Hashable, Sendable {
     /// The limit for a URL, in bytes. A longer one would produce a tracking link that some clients truncate.
     private static let maximumLength = 2000
     /// The providers' HTML attributes that turn off click tracking for a link, with the required value; nil matches any value.
-    private static let noTrackAttributes: [String: String?] = [
-        "data-baton-no-track": nil, "clicktracking": "off", "disable-tracking": "true", "data-pm-no-track": nil,
-        "ses:no-track": nil,
+    private static let noTrackAttributes: [(name: String, value: String?)] = [
+        ("data-baton-no-track", nil), ("clicktracking", "off"), ("disable-tracking", "true"), ("data-pm-no-track", nil),
+        ("ses:no-track", nil),
     ]
 
     /// Nil unless the URL is an absolute HTTP or HTTPS URL within `maximumLength`, and is either ASCII or in a UTF-8 body.
@@ -44,15 +44,22 @@ package struct Link: Hashable, Sendable {
 
     /// The link of an `a` or `area` element, or of a VML shape.
     package init?(of tag: HTMLScanner.Tag, in html: [UInt8], isUTF8: Bool) {
-        guard tag.name == "a" || tag.name == "area" || tag.name.hasPrefix("v:") && tag.name != "v:imagedata",
-            tag.name != "v:fill", let href = tag["href"],
-            href.count <= 2 * Link.maximumLength, case let url = CharacterReferences.decoded(html[href])
+        guard tag.opens(.a) || tag.opens(.area) || Link.isVMLShape(tag, in: html),
+            let href = tag.value(of: "href", in: html), href.count <= 2 * Link.maximumLength
         else { return nil }
-        for attribute in tag.attributes {
-            guard let wanted = Link.noTrackAttributes[attribute.name] else { continue }
-            if wanted.map({ html[attribute.value].map(lowercase).elementsEqual($0.utf8) }) ?? true { return nil }
+        for attribute in tag.attributes(in: html) where attribute.value != href {
+            for (name, value) in Link.noTrackAttributes where attribute.isNamed(name, in: html) {
+                if value.map({ html.spells($0, at: attribute.value) }) ?? true { return nil }
+            }
         }
-        self.init(url, at: href, isUTF8: isUTF8)
+        self.init(CharacterReferences.decoded(html[href]), at: href, isUTF8: isUTF8)
+    }
+
+    private static func isVMLShape(_ tag: HTMLScanner.Tag, in html: [UInt8]) -> Bool {
+        // Even the shortest tag has three bytes.
+        guard html[tag.range.lowerBound + 2] == UInt8(ascii: ":") else { return false }
+        let name = tag.name(in: html)
+        return name.hasPrefix("v:") && name != "v:imagedata" && name != "v:fill"
     }
 
     /// The links of a plain text, without the punctuation and brackets around them.

@@ -94,8 +94,8 @@ package struct TrackingPlan: Sendable {
             guard body.isHTML else { return }
             if tagged == nil, pixelPlaceholder.flatMap(content.firstByteRange) != nil { tagged = number }
             for tag in HTMLScanner(content) {
-                if tag.name == "body" { start = start ?? number }
-                if tag.name == "/body" || tag.name == "/html" && end == nil { end = number }
+                if tag.opens(.body) { start = start ?? number }
+                if tag.closes(.body) || tag.closes(.html) && end == nil { end = number }
             }
         }
         return (tagged ?? start ?? 0, hasPlaceholder ? nil : end ?? last)
@@ -152,13 +152,9 @@ extension [UInt8] {
         var scanner = HTMLScanner(self + [0x3c], readsConditionalComments: false)
         while let tag = scanner.next() {
             visit(tag)
-            switch tag.name {
-            case "html", "/head": if start == nil { afterHead = tag.range.upperBound }
-            case "body": start = start ?? tag.range.upperBound
-            case "/body": end = tag.range.lowerBound
-            case "/html": end = end ?? tag.range.lowerBound
-            default: break
-            }
+            if start == nil, tag.opens(.html) || tag.closes(.head) { afterHead = tag.range.upperBound }
+            if tag.opens(.body) { start = start ?? tag.range.upperBound }
+            if tag.closes(.body) || tag.closes(.html) && end == nil { end = tag.range.lowerBound }
         }
         return Swift.min(start ?? afterHead, end ?? scanner.lastSplitPoint)..<(end ?? scanner.lastSplitPoint)
     }

@@ -77,12 +77,14 @@ package struct UnsubscribeLinks: Sendable {
         while let tag = scanner.next(text: add) {
             visible.append(0x20)
             if hidden.update(with: tag, in: html) { continue }
-            if placeholders.contains(where: { $0.utf8.elementsEqual(html[tag.range]) }) {
+            if placeholders.contains(where: {
+                $0.utf8.count == tag.range.count && $0.utf8.elementsEqual(html[tag.range])
+            }) {
                 // An application's own placeholder may look like a tag.
                 add(tag.range)
-            } else if tag.name == "a" || tag.name == "/a" {
-                target = tag["href"]
-            } else if tag.name == "img" {
+            } else if tag.element == .a {
+                target = tag.value(of: "href", in: html)
+            } else if tag.opens(.img) {
                 addTarget()
             }
         }
@@ -90,6 +92,7 @@ package struct UnsubscribeLinks: Sendable {
     }
 
     private mutating func fillPlaceholders(_ body: [UInt8], isHTML: Bool, _ link: TrackingPlan.LinkMaker) -> [UInt8] {
+        guard !placeholders.isEmpty else { return body }
         let patterns = placeholders.map(BytePattern.init)
         // Keep only the next occurrence of each placeholder: a list of all occurrences could be many times larger than the body.
         var upcoming = patterns.map { $0.firstRange(in: body) }

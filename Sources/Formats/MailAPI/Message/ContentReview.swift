@@ -34,8 +34,8 @@ package struct ContentReview: Sendable {
         hasEmptyBody = !html.hasImage && body.unicodeScalars.allSatisfy(\.properties.isWhitespace)
         let dead = html.links.filter { !$0.contains(bytes: ":") }.map { $0.truncated(toBytes: Self.maximumTagLength) }
         // Detect empty link targets, which result from template variables that have no value.
-        let lacksTarget = HTMLScanner(source).lazy.flatMap(\.attributes).contains { attribute in
-            guard attribute.name == "href" else { return false }
+        let lacksTarget = HTMLScanner(source).lazy.flatMap { $0.attributes(in: source) }.contains { attribute in
+            guard attribute.isNamed("href", in: source) else { return false }
             let target = source[attribute.value].filter { $0 > 0x20 }
             return ["", "http://", "https://"].contains(String(decoding: target, as: UTF8.self))
         }
@@ -46,9 +46,8 @@ package struct ContentReview: Sendable {
         if hasEmptyBody { faults.append("has an empty body") }
         if subject.isEmpty { faults.append("has an empty subject") }
         if let link = dead.first { faults.append("has a link to \(link), which is not a complete URL") }
-        let element = HTMLScanner(source).first { Self.campaignMonitorElements.contains($0.name) }.map {
-            "<\($0.name)>"
-        }
+        let names = HTMLScanner(source).lazy.map { $0.name(in: source) }
+        let element = names.first { Self.campaignMonitorElements.contains($0) }.map { "<\($0)>" }
         for case let tag? in [Self.foreignMergeTag(in: subject + "\n" + body), element] where tag != dead.first {
             faults.append("contains \(tag), which a broadcast does not fill in")
         }

@@ -30,10 +30,15 @@ enum HeaderText {
 
     /// A complete header field, encoded as ASCII, folded, and ending in CRLF.
     static func encodedField(_ name: String, _ value: String) throws(RequestError) -> [UInt8] {
-        var bytes = Array("\(name): ".utf8)
+        var bytes: [UInt8] = []
+        bytes.reserveCapacity(FoldedField.lineLength + 2)
+        bytes += name.utf8
+        bytes += ": ".utf8
         // Most fields are ASCII and fit on one line, so they need neither encoding nor folding.
         if bytes.count + value.utf8.count <= FoldedField.lineLength, value.utf8.allSatisfy({ $0 < 0x80 }) {
-            return bytes + value.utf8 + "\r\n".utf8
+            bytes += value.utf8
+            bytes += "\r\n".utf8
+            return bytes
         }
         FoldedField.append(value.utf8, to: &bytes)
         // Split overlong words into encoded words (RFC 2047) only in the subject, which mail clients always decode.

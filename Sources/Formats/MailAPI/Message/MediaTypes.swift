@@ -44,6 +44,8 @@ package struct MediaTypes: Sendable {
 
 /// The value of a `Content-Type` field (RFC 2045 §5.1).
 struct MediaType: Sendable {
+    private static let specials = Array(#"()<>@,;:\"/[]?="#.utf8)
+
     /// The type and subtype in lower case, such as `text/calendar`.
     var name: String
     var parameters: [NamedValue] = []
@@ -74,6 +76,6 @@ struct MediaType: Sendable {
     }
 
     private static func isToken(_ text: String) -> Bool {
-        !text.isEmpty && text.utf8.allSatisfy { $0 > 0x20 && $0 < 0x7f && !#"()<>@,;:\"/[]?="#.utf8.contains($0) }
+        !text.isEmpty && text.utf8.allSatisfy { $0 > 0x20 && $0 < 0x7f && !specials.contains($0) }
     }
 }

@@ -124,8 +124,15 @@ struct MessageLayout: Sendable {
         let encoding = isEightBit ? "Content-Transfer-Encoding: 8bit\r\n" : ""
         var result = [literal("Content-Type: multipart/\(kind);\r\n boundary=\"\(boundary)\"\r\n\(encoding)\r\n")]
         // The line end before a delimiter belongs to the delimiter (RFC 2046 §5.1.1).
-        for part in parts { result += [literal("--\(boundary)\r\n")] + part + [literal("\r\n")] }
-        return result + [literal("--\(boundary)--\r\n")]
+        let (delimiter, lineEnd) = (literal("--\(boundary)\r\n"), literal("\r\n"))
+        result.reserveCapacity(parts.reduce(2) { $0 + $1.count + 2 })
+        for part in parts {
+            result.append(delimiter)
+            result += part
+            result.append(lineEnd)
+        }
+        result.append(literal("--\(boundary)--\r\n"))
+        return result
     }
 
     private static func leaf(_ type: MediaType, _ part: MessagePart, _ variables: Variables?) throws(RequestError)

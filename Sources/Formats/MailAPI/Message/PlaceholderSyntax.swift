@@ -1,3 +1,5 @@
+internal import Primitives
+
 enum PlaceholderSyntax: Hashable, Sendable {
     /// A fixed set of strings, sorted by their bytes. Where several match, the longest one is used.
     case literal([[UInt8]])
@@ -16,14 +18,17 @@ enum PlaceholderSyntax: Hashable, Sendable {
             Set(names.map { Array($0.utf8) }).filter { !$0.isEmpty }.sorted { $0.lexicographicallyPrecedes($1) })
     }
 
-    fileprivate var firstByteTable: [Bool] {
-        var table = [Bool](repeating: false, count: 256)
+    fileprivate var firstBytes: FirstBytes {
         switch self {
-        case .literal(let names): for name in names { table[Int(name[0])] = true }
-        case .mailgun: table[0x25] = true
-        case .braces: table[0x7b] = true
+        case .mailgun: return .one(0x25)
+        case .braces: return .one(0x7b)
+        case .literal(let names):
+            guard let first = names.first?[0] else { return .empty }
+            if names.last?[0] == first { return .one(first) }
+            var table = [Bool](repeating: false, count: 256)
+            for name in names { table[Int(name[0])] = true }
+            return .several(table: table)
         }
-        return table
     }
 
     /// The length of the placeholder at the start of the text, if there is one.
@@ -69,6 +74,22 @@ enum PlaceholderSyntax: Hashable, Sendable {
     }
 }
 
+/// The bytes with which a placeholder can start. Usually there is only one, which is much faster to find.
+private enum FirstBytes {
+    case empty
+    case one(UInt8)
+    case several(table: [Bool])
+
+    func firstIndex(in text: ArraySlice<UInt8>) -> Int? {
+        switch self {
+        case .empty: nil
+        // The pointer does not outlive the closure.
+        case .one(let byte): text.withUnsafeBytes { $0.firstIndex(of: byte, from: 0) }.map { text.startIndex + $0 }
+        case .several(let table): text.firstIndex { table[Int($0)] }
+        }
+    }
+}
+
 /// Splits a text of any length into placeholders and what lies between them.
 struct PlaceholderReader: Sendable {
     enum Piece {
@@ -77,7 +98,7 @@ struct PlaceholderReader: Sendable {
     }
 
     private let syntax: PlaceholderSyntax
-    private let firstByteTable: [Bool]
+    private let firstBytes: FirstBytes
     private var source: EncodedContentReader
     private var buffer: ArraySlice<UInt8> = []
     private var hasMore = true
@@ -90,7 +111,7 @@ struct PlaceholderReader: Sendable {
 
     init(_ file: EncodedContent, _ syntax: PlaceholderSyntax) {
         self.syntax = syntax
-        firstByteTable = syntax.firstByteTable
+        firstBytes = syntax.firstBytes
         source = EncodedContentReader(file)
     }
 
@@ -111,9 +132,9 @@ struct PlaceholderReader: Sendable {
         }
         // A placeholder that starts after this point may continue in the next piece.
         let limit = buffer.endIndex - (hasMore ? PlaceholderSyntax.maximumLength : 0)
-        var index = syntax == .literal([]) ? limit : buffer.startIndex
+        var index = buffer.startIndex
         while index < limit {
-            index = buffer[index..<limit].firstIndex { [firstByteTable] in firstByteTable[Int($0)] } ?? limit
+            index = firstBytes.firstIndex(in: buffer[index..<limit]) ?? limit
             guard index < limit else { break }
             if let length = syntax.matchLength(
                 buffer[index...].prefix(PlaceholderSyntax.maximumLength), &comparisonCount)

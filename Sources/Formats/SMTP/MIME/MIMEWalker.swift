@@ -1,3 +1,5 @@
+internal import Primitives
+
 /// Walks through the parts of a stored message, and tracks the multiparts that are open (RFC 2046 §5.1.1).
 ///
 /// The caller reads each header itself and calls `open` for a multipart, so it decides what to descend into and how deeply.
@@ -34,10 +36,26 @@ struct MIMEWalker<Context> {
     }
 
     /// Advances to the next delimiter, or to the end of the message.
-    mutating func readLines(_ visit: (RawLine) -> Void = { _ in }) {
+    mutating func readLines(_ visit: (RawLine) -> Void) {
         for line in RawLine.all(message, in: position..<message.count) {
             guard delimiter(line) == nil else { return }
             visit(line)
+            position = line.nextLineStart
+        }
+    }
+
+    /// Like `readLines`, but much faster, because it does not examine the lines that cannot be delimiters.
+    mutating func skipLines() {
+        while position < message.count {
+            // The pointer does not outlive the closure.
+            position += message.piece(from: position).withUnsafeBytes { bytes in
+                var start = 0
+                while let end = bytes.firstIndex(of: 0x0a, from: start), bytes[start] != 0x2d { start = end + 1 }
+                return start
+            }
+            // This line starts with a hyphen, or ends in a later piece.
+            let line = RawLine(message, at: position)
+            guard delimiter(line) == nil else { return }
             position = line.nextLineStart
         }
     }

@@ -75,10 +75,10 @@ struct MessageParts {
     /// the part extends to the end of the message.
     private func nextPart(_ walker: inout MIMEWalker<Void>) -> Range<Int>? {
         while walker.depth > 0 {
-            walker.readLines()
+            walker.skipLines()
             guard let delimiter = walker.readDelimiter() else { return nil }
             guard delimiter.part != nil else { continue }
-            walker.readLines()
+            walker.skipLines()
             var part = delimiter.line.nextLineStart..<walker.position
             guard part.upperBound < message.count else { return part }
             if message[part.suffix(1)] == [0x0a] { part = part.dropLast() }

@@ -61,8 +61,13 @@ enum TransferDecoding {
         var index = text.startIndex
         while index < text.endIndex {
             guard text[index] == 0x3d else {
-                result.append(text[index])
-                index += 1
+                // The pointer does not outlive the closure.
+                text.withUnsafeBytes { bytes in
+                    let start = index - text.startIndex
+                    let end = bytes.firstIndex(of: 0x3d, from: start) ?? bytes.count
+                    result += UnsafeRawBufferPointer(rebasing: bytes[start..<end])
+                    index += end - start
+                }
                 continue
             }
             if index + 1 < text.endIndex, text[index + 1] == 0x0a {

@@ -37,14 +37,17 @@ package struct ContentSketch: Sendable {
 
     package mutating func add(_ piece: [UInt8]) {
         let text = partialLine.isEmpty ? piece.dropFirst(unreadHeaderByteCount) : (partialLine + piece)[...]
+        // Sum whole runs of lines, because starting a checksum costs more than summing a line.
+        var (runStart, position) = (text.startIndex, text.startIndex)
         let end = ContentSketch.forEachLine(of: text) { line in
-            let isGenerated =
-                line.isMIMEBoundary || line.hasCaseInsensitivePrefix("content-type:")
-                || line.hasCaseInsensitivePrefix("content-id:")
-                || line.hasCaseInsensitivePrefix(" boundary=") || line.hasCaseInsensitivePrefix("\tboundary=")
-            if !isGenerated { body.update(line) }
+            if line.isGenerated {
+                body.update(text[runStart..<position])
+                runStart = position + line.count
+            }
+            position += line.count
             return true
         }
+        body.update(text[runStart..<position])
         (unreadHeaderByteCount, partialLine) = (0, Array(text.dropFirst(end).prefix(1000)))
     }
 
@@ -54,6 +57,7 @@ package struct ContentSketch: Sendable {
     }
 
     /// Visits complete lines while `visit` returns true, and returns their total length.
+    @inline(__always)
     private static func forEachLine(of text: ArraySlice<UInt8>, _ visit: (UnsafeBufferPointer<UInt8>) -> Bool) -> Int {
         text.withUnsafeBufferPointer { bytes in
             guard let base = bytes.baseAddress else { return 0 }
@@ -76,6 +80,17 @@ package struct ContentSketch: Sendable {
 }
 
 extension UnsafeBufferPointer<UInt8> {
+    /// Whether a line of the body may differ each time that the same message is composed.
+    @inline(__always)
+    fileprivate var isGenerated: Bool {
+        switch self[0] | 0x20 {
+        case UInt8(ascii: "c"): hasCaseInsensitivePrefix("content-type:") || hasCaseInsensitivePrefix("content-id:")
+        case ...UInt8(ascii: "-"):
+            isMIMEBoundary || hasCaseInsensitivePrefix(" boundary=") || hasCaseInsensitivePrefix("\tboundary=")
+        default: false
+        }
+    }
+
     /// Whether the line looks like a MIME delimiter, unlike `--> https://example.com/7` or `-- host 7 is down`.
     @inline(__always)
     fileprivate var isMIMEBoundary: Bool { hasCaseInsensitivePrefix("--") && !contains(0x20) }

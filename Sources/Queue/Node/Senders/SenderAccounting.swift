@@ -18,11 +18,10 @@ extension SenderWatch {
             configuration.recipients.isArchive(address) || address == configuration.recipients.redirect
                 || configuration.senderReputation.exempts(address)
         }
-        // Imported and restored mail has its user, but no client.
-        guard repetition != nil, submission.user.isEmpty || IPAddress(client: submission.clientAddress) != nil else {
-            return nil
-        }
-        return repetition
+        guard repetition != nil, !submission.user.isEmpty else { return repetition }
+        // Imported and restored mail has its user, but a word in place of the client's address.
+        let hasClient = submission.clientAddress.utf8.contains { $0 == UInt8(ascii: ".") || $0 == UInt8(ascii: ":") }
+        return hasClient ? repetition : nil
     }
 
     /// Adds a piece to the stream's `ContentSketch`, before the recipients are known. Call this before appending the piece.

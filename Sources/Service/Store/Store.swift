@@ -70,6 +70,8 @@ package final class Store: @unchecked Sendable {
     private var nextMaintenance = Instant(nanoseconds: .min)
     private var lastReportedFailure = ""
     private let oldestChangeTime = Mutex<WallTime?>(nil)
+    /// Only for the collections that `revision(of:)` was called with.
+    private let revisions = Mutex<[String: Int]>([:])
 
     /// - Parameter peers: The names of the other known nodes, alive or not.
     /// - Parameter usesSecureDelete: Whether replaced and discarded values are overwritten in the file.
@@ -85,6 +87,15 @@ package final class Store: @unchecked Sendable {
 
     /// Returns the earliest timestamp among the entries that were stored since the last call; nil if none were.
     package func takeOldestChangeTime() -> WallTime? { oldestChangeTime.withLock { $0.take() } }
+
+    /// A number that grows when one of the collections changes, before the change is acknowledged to anyone. To cache entries, get
+    /// it before reading them. Expiry does not count as a change.
+    package func revision(of collections: [String]) -> Int {
+        revisions.withLock { revisions in
+            for name in collections where revisions[name] == nil { revisions[name] = 0 }
+            return collections.reduce(0) { $0 + revisions[$1, default: 0] }
+        }
+    }
 
     package func stop() {
         thread.enqueue { [self] in
@@ -329,6 +340,10 @@ package final class Store: @unchecked Sendable {
     private func publish(_ replica: inout StoreReplica) {
         let now = environment.now()
         if !replica.changedEntries.isEmpty {
+            for name in revisions.withLock({ $0.keys })
+            where replica.changedEntries.contains(where: { $0.collection == name }) {
+                revisions.withLock { $0[name]? += 1 }
+            }
             environment.onChange(replica.changedEntries)
             let oldest = replica.changedEntries.lazy.map(\.writtenAt).min()
             oldestChangeTime.withLock { $0 = [$0, oldest].compactMap(\.self).min() }
@@ -373,6 +388,7 @@ package final class Store: @unchecked Sendable {
     /// damaged file's intact rows.
     private func setDamagedFileAside() {
         replica = nil
+        revisions.withLock { $0 = $0.mapValues { $0 + 1 } }
         abandonWaiters()
         publishedStatus.withLock { $0.caughtUpPeers = [] }
         let path = directory + "/" + Store.fileName

@@ -77,6 +77,15 @@ package struct MailCall: Sendable {
         }
     }
 
+    /// Whether the call is for one small copy, which does not hold up other requests if it is composed on a shared thread.
+    package var isQuickToCompose: Bool {
+        guard messages.count == 1, totalMessageBytes <= 64 << 10, processingCost <= 16 << 10,
+            case .success(let mail) = messages[0]
+        else { return false }
+        // The size does not include the application's footer.
+        return recipientCount == 1 && mail.tracking.footer?.text == nil && mail.tracking.footer?.html == nil
+    }
+
     /// Decides how each message is tracked. This is the last step of reading a request.
     ///
     /// - Parameter defaults: Nil while tracking is off.

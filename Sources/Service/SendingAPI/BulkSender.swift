@@ -143,7 +143,8 @@ package struct BulkSender: Sendable {
     private func compose(_ recipient: Recipient, as id: MessageID) throws(RequestError) -> Batch.Composed {
         let call = try mail.makeMailCall(to: recipient.address, recipient.values, maximumSize: maximumSize)
         let order = try MailSender.SendRequest(
-            call, key, clientAddress: BulkSender.clientAddress, at: id.ulid.time, tracking: tracking)
+            call, key, clientAddress: BulkSender.clientAddress, at: id.ulid.time, tracking: tracking,
+            needsDigests: false)
         var copy = MessageCopy.all(of: order, identity: nil)[0]
         // A broadcast is not checked for loops.
         copy.mail.requestPart = nil

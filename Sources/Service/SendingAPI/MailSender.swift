@@ -37,8 +37,11 @@ struct MailSender: Sendable {
         var followsSMTPAuthorRule = false
 
         /// Hashes all content, so it is slow for a large request.
+        ///
+        /// - Parameter needsDigests: False for a broadcast, whose cursor already prevents duplicates.
         init(
-            _ call: MailCall, _ key: SendingKey, clientAddress: String, at time: WallTime, tracking: TrackingContext?
+            _ call: MailCall, _ key: SendingKey, clientAddress: String, at time: WallTime, tracking: TrackingContext?,
+            needsDigests: Bool = true
         ) throws(RequestError) {
             var call = call
             let defaults = tracking?.settings.defaults(for: key.name)
@@ -50,7 +53,7 @@ struct MailSender: Sendable {
                 call, key, clientAddress, time, tracking
             )
             // Give test messages a different digest, so that a later real send is not answered with the test's stored response.
-            digests = zip(call.digests, call.messages).map {
+            digests = zip(needsDigests ? call.digests : call.messages.map { _ in [] }, call.messages).map {
                 $0 + ((try? $1.get().isTest) == true ? Array("test".utf8) : [])
             }
         }
@@ -291,9 +294,13 @@ struct MailSender: Sendable {
             }
             if copy.request.trackingPlan != nil, let context = order.tracking {
                 let id = await pipeline.allotMessageID()
-                mail = try await threads.run(for: order.key.name) {
-                    copy.composeTracked(as: id, context, in: pipeline.spoolDirectory)
-                }.get()
+                if order.call.isQuickToCompose {
+                    mail = try copy.composeTracked(as: id, context).get()
+                } else {
+                    mail = try await threads.run(for: order.key.name) {
+                        copy.composeTracked(as: id, context, in: pipeline.spoolDirectory)
+                    }.get()
+                }
             }
             let result = await pipeline.submit(mail)
             switch result.answer {

@@ -124,9 +124,9 @@ struct MessageCopy: Sendable {
         if submissionRank == .other { messageID = accepted(predecessorIndices.first)?.messageID }
     }
 
-    /// Composes the whole copy, with tracking links that contain this id. This function blocks.
+    /// Composes the whole copy, with tracking links that contain this id.
     ///
-    /// - Parameter directory: The directory in which a large copy is spooled; nil keeps it in memory.
+    /// - Parameter directory: The directory in which a large copy is spooled, which blocks; nil keeps it in memory.
     func composeTracked(as id: MessageID, _ context: TrackingContext, in directory: String? = nil)
         -> Result<RequestedMail, RequestError>
     {

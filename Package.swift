@@ -328,7 +328,10 @@ let testTargets: [Target] = [
         ],
         path: "Tests/Fuzzing", exclude: ["Corpora", "words.txt"], swiftSettings: strict),
     .target(name: "TestSupport", path: "Tests/TestSupport", swiftSettings: unoptimised),
-    .testTarget(name: "FuzzingTests", dependencies: ["Fuzzing", "Primitives", "TestSupport"], swiftSettings: testing),
+    .testTarget(
+        name: "FuzzingTests",
+        dependencies: ["Fuzzing", "Primitives", "SMTP", "Tracking", "Templates", "MailAPI", "Node", "TestSupport"],
+        swiftSettings: testing),
     .testTarget(name: "PrimitivesTests", dependencies: ["Primitives", "TestSupport"], swiftSettings: testing),
     .testTarget(name: "SMTPTests", dependencies: ["SMTP", "Primitives", "TestSupport"], swiftSettings: testing),
     .testTarget(name: "JournalTests", dependencies: ["Journal", "Primitives", "TestSupport"], swiftSettings: testing),
@@ -351,7 +354,7 @@ let testTargets: [Target] = [
         name: "AuthenticationTests", dependencies: ["Authentication", "Primitives", "TestSupport"],
         swiftSettings: testing),
     .testTarget(
-        name: "MailAPITests", dependencies: ["MailAPI", "Primitives", "TestSupport"], exclude: ["Samples"],
+        name: "MailAPITests", dependencies: ["MailAPI", "Templates", "Primitives", "TestSupport"], exclude: ["Samples"],
         swiftSettings: testing),
     .testTarget(
         name: "PostfixImportTests", dependencies: ["PostfixImport", "Routing", "Primitives", "TestSupport"],

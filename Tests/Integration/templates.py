@@ -236,6 +236,50 @@ def versions_and_owners():
             equal(post(service, **fields)[0], 400, f"status for {fields}")
 
 
+def changes():
+    """A node that has cached a template sends what it has stored after each change; costly requests still succeed"""
+    with Stage() as stage:
+        service = Service(stage, 3).start()
+        writer, reader = service.nodes[:2]
+
+        def expect(body):
+            def is_stored():
+                done = command(reader, "template", "preview", "hello", "--key", "shop", "--json")
+                return done.returncode == 0 and json.loads(done.stdout)["text"] == body
+
+            until(is_stored, f"the other node has stored {body}")
+            for node in (writer, reader, reader):
+                equal(rendered(service, node, template="hello"), body, f"the body from {node.name}")
+
+        for text in ("first", "second"):
+            save(writer, "hello", text=text)
+            expect(text)
+        save(writer, "frame", text="[{{{@content}}}]")
+        save(writer, "hello", "--key", "shop", "--layout", "frame", text="own")
+        expect("[own]")
+        save(writer, "frame", text="({{{@content}}})")
+        expect("(own)")
+        service.run("template", "remove", "hello", "--key", "shop")
+        expect("second")
+        service.run("template", "remove", "hello")
+        equal(post(service, template="hello")[0], 422, "status for a removed template")
+        until(lambda: post(service, reader, template="hello", test=True)[0] == 422, "the other node rejects it too")
+
+        save(writer, "square", text="{{#each a}}{{#each @root.a}}x{{/each}}{{/each}}")
+        for count in (1, 2, 100):
+            equal(rendered(service, template="square", data={"a": [0] * count}), "x" * count**2, "the body")
+        save(writer, "hello", text="third")
+        expect("third")
+        batch = [
+            {"from": "shop@example.com", "to": f"{name}@example.net", "subject": "batch", "template": name}
+            for name in ("hello", "frame")
+        ]
+        response = service.call("POST", "/api/v1/messages/batch", {"messages": batch})
+        check(response.status < 300, response.body)
+        bodies = sorted(body for _, body in contents(service.copies("batch", 2).values()).values())
+        equal(bodies, ["()", "third"], "a batch with only one of its templates cached")
+
+
 def provider_requests():
     """Resend's variables, Mailgun's versions, SendGrid's legacy tags, unsubscribe links, and hostile values"""
     with Stage() as stage:
@@ -356,4 +400,4 @@ def upgrade():
 
 if __name__ == "__main__":
     small_disks.isolate()
-    main(anymail, ses_calls, versions_and_owners, provider_requests, machines, upgrade)
+    main(anymail, ses_calls, versions_and_owners, changes, provider_requests, machines, upgrade)

@@ -5,6 +5,17 @@ struct Program: Sendable {
     var blockParameters: [String] = []
     /// The partials that `{{#*inline "name"}}` defines here. They can be used before their definition.
     var partials: [String: Program] = [:]
+
+    /// The size of the text between the tags, without that of partials.
+    var textByteCount: Int {
+        nodes.reduce(0) { count, node in
+            switch node {
+            case .text(let bytes): count + bytes.count
+            case .block(_, let body, let inverse): count + body.textByteCount + inverse.textByteCount
+            case .value, .partial: count
+            }
+        }
+    }
 }
 
 enum Node: Sendable {

@@ -61,6 +61,9 @@ package struct Template: Sendable {
         }
     }
 
+    /// How many bytes of the source are plain text, which parsing only copies.
+    package var textByteCount: Int { programs.values.reduce(0) { $0 + $1.textByteCount } }
+
     /// - Parameter layout: A template that encloses the result. It is rendered in this template's dialect.
     package func render(_ data: TemplateValue, in layout: Template? = nil, limits: RenderingCost = .messageLimit)
         throws(TemplateError) -> Output

@@ -18,6 +18,12 @@ extension KeyAccount {
         }
     }
 
+    func watchTemplates() async -> TemplateCache.Validity {
+        guard let store = await store else { return { false } }
+        let revision = store.revision
+        return { store.revision == revision }
+    }
+
     func template(_ name: String, version: String?) async throws -> TemplateContent? {
         guard let store = await store else { return nil }
         if let content = try await mappingErrorsToTransient({

@@ -19,6 +19,7 @@ struct SendingAPI: HTTPService {
     let sender: MailSender
     let keys: SendingKeys
     let maximumMessageSize: MessageSizeLimit
+    let templateCache = TemplateCache()
 
     private var log: LogWriter { sender.pipeline.log }
 
@@ -186,13 +187,12 @@ struct SendingAPI: HTTPService {
         // Postmark's public test token has no senders, and must not see the shared templates.
         let isPublic = key.senders.isEmpty
         if request.body.count <= SendingAPI.largeBodyThreshold {
-            // Loading a template blocks, so a request that turns out to need one is parsed again on its API key's thread.
-            let probe = TemplateLibrary { _, _ in nil }
-            let result = parse(isPublic ? nil : probe)
-            if !probe.hasLoadedTemplates { return try result.get() }
+            let cached = TemplateLibrary(cache: templateCache, key: key.name, loader: nil)
+            let result = parse(isPublic ? nil : cached)
+            if !cached.needsOwnThread { return try result.get() }
         }
-        let templates =
-            isPublic ? nil : TemplateLibrary(of: sender.cluster.account(of: key, client: request.clientAddress))
+        let account = sender.cluster.account(of: key, client: request.clientAddress)
+        let templates = isPublic ? nil : TemplateLibrary(of: account, key: key.name, cache: templateCache)
         return try await sender.threads.run(for: key.name) { parse(templates) }.get()
     }
 
@@ -221,16 +221,19 @@ final class MessageSizeLimit: Sendable {
 }
 
 extension TemplateLibrary {
-    /// Creates a library of the account's templates. Its lookups block, so use it only on a dedicated thread.
-    fileprivate convenience init(of account: any Account) {
-        self.init { name, version throws(RequestError) in
-            let results = Platform.Mailbox<Result<TemplateContent?, RequestError>>()
+    /// Creates a library of the account's templates. It blocks for one that is not cached, so use it only on a dedicated thread.
+    fileprivate convenience init(of account: any Account, key: String, cache: TemplateCache) {
+        typealias Lookup = Result<(TemplateContent?, TemplateCache.Validity), RequestError>
+        self.init(cache: cache, key: key) { name, version throws(RequestError) in
+            let results = Platform.Mailbox<Lookup>()
             Task(executorPreference: TaskPool.shared) {
-                do { results.put(.success(try await account.template(name, version: version))) } catch {
+                // Before the lookup, so that a change during it is noticed.
+                let isValid = await account.watchTemplates()
+                do { results.put(.success((try await account.template(name, version: version), isValid))) } catch {
                     results.put(.failure(error as? RequestError ?? RequestError(.notNow, "\(error)")))
                 }
             }
-            var received: [Result<TemplateContent?, RequestError>] = []
+            var received: [Lookup] = []
             _ = results.receive(into: &received, within: 20)
             guard let result = received.first else {
                 throw RequestError(.notNow, "the template store does not respond")

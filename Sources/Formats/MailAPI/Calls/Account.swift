@@ -35,6 +35,8 @@ package protocol Account: Sendable {
     ///
     /// - Parameter version: A number or a tag; nil for the newest.
     func template(_ name: String, version: String?) async throws -> TemplateContent?
+    /// Returns a test of whether all templates are still as they are now.
+    func watchTemplates() async -> TemplateCache.Validity
     /// Adds a version to one of the key's own templates. With `isNew` the template must not exist yet; otherwise it must exist.
     func saveTemplate(_ name: String, _ content: TemplateContent, isNew: Bool) async throws
     func removeTemplate(_ name: String) async throws

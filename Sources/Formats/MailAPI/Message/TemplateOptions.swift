@@ -66,6 +66,12 @@ extension MailRequest {
         if template.derivesTextFromHTML, text?.lineStatistics.isBlank != false, let source = output.parts[.html] {
             text = try body(HTMLText(Array(source.utf8)).text + "\n", besides: nil, library, field)
         }
+        // Substitution can multiply the rendered size.
+        if library.isOnSharedThread, let syntax = variables?.syntax,
+            !textParts.allSatisfy({ (try? $0.search(for: syntax).counts.isEmpty) == true })
+        {
+            try library.requireOwnThread()
+        }
         unsubscribePlaceholders += dialect.unsubscribePlaceholders.values.sorted()
         areLabelsTemplateData = template.storesDataAsLabels
         template = TemplateOptions()

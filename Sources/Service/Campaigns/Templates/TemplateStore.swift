@@ -23,13 +23,18 @@ package struct TemplateStore: Sendable {
     /// The contents that were used lately, by their store key. A version's content never changes.
     private static let contentCache = Mutex<[String: TemplateContent]>([:])
     private static let maximumCachedContents = 32
-    /// Caches decoded versions by store key, because each message that uses a template looks up its version.
+    /// Caches decoded versions by store key, because a lookup by tag or number reads all versions of a template.
     private static let decodedVersions = Mutex<[String: TemplateVersion]>([:])
     private static let maximumCachedVersions = 4096
 
     let store: Store
 
     package init(store: Store) { self.store = store }
+
+    /// A number that grows whenever a template changes on this node.
+    package var revision: Int {
+        store.revision(of: [Self.versionsCollection, Self.contentsCollection, Self.aliasesCollection])
+    }
 
     /// The prefix of store keys. "all keys" marks shared templates; it cannot clash, because API key names have no spaces.
     private static func keyPrefix(_ owner: String?, _ name: String = "") -> String {

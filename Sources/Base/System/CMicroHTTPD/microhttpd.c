@@ -12,7 +12,10 @@ struct MHD_Daemon *baton_http_start(int listening, struct baton_http_limits limi
                                     const char *key, MHD_AccessHandlerCallback handler,
                                     MHD_RequestCompletedCallback completed,
                                     MHD_NotifyConnectionCallback connection_changed, void *context) {
-    unsigned int flags = MHD_USE_EPOLL_INTERNAL_THREAD | MHD_ALLOW_SUSPEND_RESUME;
+    // With epoll, libmicrohttpd 0.9.75 spins while a TLS handshake waits for the client, because it leaves the
+    // connection marked as readable. poll takes time for every open connection, so plain HTTP keeps epoll.
+    unsigned int flags = certificate ? MHD_USE_POLL_INTERNAL_THREAD | MHD_USE_TLS : MHD_USE_EPOLL_INTERNAL_THREAD;
+    flags |= MHD_ALLOW_SUSPEND_RESUME;
     // The list ends at the first MHD_OPTION_END.
     struct MHD_OptionItem tls[] = {
         {MHD_OPTION_HTTPS_MEM_CERT, 0, (void *)certificate},
@@ -21,7 +24,6 @@ struct MHD_Daemon *baton_http_start(int listening, struct baton_http_limits limi
         {MHD_OPTION_END, 0, NULL},
     };
     struct MHD_OptionItem none[] = {{MHD_OPTION_END, 0, NULL}};
-    if (certificate) flags |= MHD_USE_TLS;
     return MHD_start_daemon(flags, 0, NULL, NULL, handler, context,
                             MHD_OPTION_LISTEN_SOCKET, listening, MHD_OPTION_CONNECTION_LIMIT, limits.connections,
                             MHD_OPTION_NOTIFY_CONNECTION, connection_changed, context,

@@ -78,7 +78,9 @@ let base: [Target] = [
     .target(name: "Compression", dependencies: ["CZlib"], path: "Sources/Base/Compression", swiftSettings: strict),
     .target(
         name: "HTTP",
-        dependencies: ["Primitives", "Crashes", "Platform", "EventLoop", "CMicroHTTPD", "CCurl", "Compression"],
+        dependencies: [
+            "Primitives", "Crashes", "Platform", "EventLoop", "CMicroHTTPD", "CCurl", "CTLS", "Compression",
+        ],
         path: "Sources/Base/HTTP", swiftSettings: strict),
     .target(
         name: "SQLiteDatabase", dependencies: ["Primitives", "CSQLite"], path: "Sources/Base/SQLiteDatabase",
@@ -206,7 +208,7 @@ let service: [Target] = [
         name: "QueueControl",
         dependencies: [
             "Primitives", "SMTP", "HTTP", "SQLiteDatabase", "MailHistory", "Cluster", "Node", "Submission", "Relay",
-            "NodeServices",
+            "NodeServices", "MailAPI",
         ], path: "Sources/Service/QueueControl", swiftSettings: strict),
     .target(
         name: "History",

@@ -1,9 +1,12 @@
 #!/usr/bin/env python3
-"""An address that Baton suppressed is accepted and bounced, and does not stop the other recipients."""
+"""An address that Baton suppressed is accepted and bounced, and does not stop the other recipients; imports."""
+
+import json
 
 from api_client import API
+from event_support import request
 from releases import released_program
-from support import Stage, Upstream, check, command, connect, equal, main, submit, until
+from support import Stage, Upstream, check, command, connect, equal, free_port, main, submit, until, write_file
 from tiers import declare
 
 GONE, ANN = "gone@example.net", "ann@example.net"
@@ -84,5 +87,28 @@ def released_takeover():
         upstream.expect(b"Subject: scheduled")
 
 
+def overlapping_import():
+    """Overlapping requests keep the last of a repeated address and the line numbers; irregular bodies are checked"""
+    with Stage() as stage:
+        port, token = free_port(), "a-token-for-the-admin-api-of-the-test"
+        admin = {"listen": f"127.0.0.1:{port}", "tokenFile": write_file(stage, "admin.token", token)}
+        node = stage.node([Upstream(stage).port], admin=admin).start()
+        rows = [f"u{number:05}@example.net,old" for number in range(10_000)]
+        # The third request is short, so it would overtake the second, whose last address it repeats.
+        rows += ['U09999@example.net,"né ""new"" \\"', "z*@example.net,"]
+        path = write_file(stage, "list.csv", "\n".join(["address,reason", *rows]))
+        result = json.loads(command(node, "suppressions", "import", path, "--yes", "--json").stdout)
+        equal((result["added"], result["changed"]), (10_000, 1), "added and replaced entries")
+        equal([row["line"] for row in result["refused"]], [10_003], "skipped lines")
+        equal(json.loads(node.get("/api/v1/suppressions/u09999@example.net")[1])["reason"], 'né "new" \\', "the reason")
+        for field, text in [
+            (b'"reson": "x"', "did you mean reason"), (b'"dryRun": true', "top level"), (b'"at": 5', "be a string"),
+            (b'"reason": "\xff"', "expected JSON"), (b'"reason": "\\ud800"', "expected JSON"),
+        ]:
+            body = b'{"suppressions": [{"address": "ann@example.net", %s}]}' % field
+            response = request(port, "POST", "/api/v1/suppressions", body, {"Authorization": f"Bearer {token}"})
+            check(response.status == 400 and text in response.body.decode(), f"{field}: {response.body}")
+
+
 if __name__ == "__main__":
-    main(smtp_and_http, released_takeover)
+    main(smtp_and_http, released_takeover, overlapping_import)

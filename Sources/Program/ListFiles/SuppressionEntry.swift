@@ -1,5 +1,5 @@
 /// A row of `suppressions import`.
-package struct SuppressionEntry: Equatable {
+package struct SuppressionEntry: Equatable, Sendable {
     package var line: Int
     package var address: String
     package var reason, cause, until, upstream, at: String?

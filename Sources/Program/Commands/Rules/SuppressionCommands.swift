@@ -1,6 +1,5 @@
 internal import FoundationEssentials
 internal import Glibc
-internal import HTTP
 internal import ListFiles
 internal import NodeServices
 internal import QueueControl
@@ -158,7 +157,7 @@ private func remove(_ arguments: Arguments) async throws -> Int32 {
     var batches = SuppressionBatchSender(
         Endpoints.removeSuppressions, client, arguments, totalEntryCount: addresses.count)
     try batches.send(addresses.lazy.map { .init(address: $0) })
-    return try batches.report(withLines: false)
+    return try batches.report(arguments, withLines: false)
 }
 
 private func importList(_ arguments: Arguments) async throws -> Int32 {
@@ -189,22 +188,36 @@ private func importList(_ arguments: Arguments) async throws -> Int32 {
     guard try confirmChange("import", total, samples, arguments) else { return 1 }
     var batches = SuppressionBatchSender(Endpoints.addSuppressions, client, arguments, totalEntryCount: total)
     (batches.result.leftOut, batches.result.columns) = (leftOut, file.columnInterpretations)
+    try sendRows(of: file, through: &batches)
+    return try batches.report(arguments, withLines: true)
+}
+
+/// Sends the rows in sorted runs, and reads the next run meanwhile.
+private func sendRows(of file: ImportFile, through batches: inout SuppressionBatchSender) throws {
     var run: [SuppressionEntry] = []
+    var skipped: [SuppressionTotals.RejectedRow] = []
+    var sending: BackgroundJob<SuppressionBatchSender>?
     func sendRun() throws {
-        run = SuppressionEntry.sorted(run)
-        try batches.send(run.lazy.map { .init($0) }, lines: run.map(\.line))
+        let sorted = SuppressionEntry.sorted(run)
         run = []
+        let previous = try sending?.value() ?? batches
+        sending = BackgroundJob {
+            var sender = previous
+            try sender.send(sorted.lazy.map { .init($0) }, lines: sorted.map(\.line))
+            return sender
+        }
     }
     try file.forEachRow { row in
         if let defect = row.skipReason {
-            batches.result.refused.append(.init(line: row.line, address: row.address, text: defect))
+            skipped.append(.init(line: row.line, address: row.address, text: defect))
         } else if let entry = SuppressionEntry(row) {
             run.append(entry)
         }
         if run.count >= SuppressionText.sortChunkSize { try sendRun() }
     }
     try sendRun()
-    return try batches.report(withLines: true)
+    batches = try sending?.value() ?? batches
+    batches.result.refused += skipped
 }
 
 extension SuppressionsRequest.Entry {
@@ -227,98 +240,6 @@ private func confirmChange(_ verb: String, _ count: Int, _ samples: [String], _ 
     try requireTerminal()
     Output.writeError(text)
     return Output.confirmChange("\(verb) \(countWithNoun(count, "address", "addresses"))?")
-}
-
-private struct ChangeTotals: Codable {
-    struct RejectedRow: Codable {
-        var line: Int
-        var address: String
-        var text: String
-    }
-
-    var dryRun = false
-    var added = 0
-    var changed = 0
-    var removed = 0
-    var refused: [RejectedRow] = []
-    /// Only for imports: the number of rows skipped for lack of an opt-out, and how the file was interpreted.
-    var leftOut: Int?
-    var columns: [ImportFile.ColumnInterpretation]?
-}
-
-/// Sends a long list in several requests, each committed by a majority of nodes. If one fails, the earlier ones stay in effect.
-private struct SuppressionBatchSender {
-    private let endpoint: Endpoint<SuppressionsRequest, SuppressionsChangeAnswer>
-    private let client: AdminClient
-    private let arguments: Arguments
-    private let totalEntryCount: Int
-    private var sentCount = 0
-    var result: ChangeTotals
-
-    init(
-        _ endpoint: Endpoint<SuppressionsRequest, SuppressionsChangeAnswer>, _ client: AdminClient,
-        _ arguments: Arguments,
-        totalEntryCount: Int
-    ) {
-        self.endpoint = endpoint
-        self.client = client
-        self.arguments = arguments
-        self.totalEntryCount = totalEntryCount
-        result = ChangeTotals(dryRun: arguments.has("dry-run"))
-    }
-
-    mutating func send(_ entries: some RandomAccessCollection<SuppressionsRequest.Entry>, lines: [Int]? = nil) throws {
-        var begin = 0
-        while begin < entries.count {
-            var request = SuppressionsRequest(Array(entries.dropFirst(begin).prefix(SuppressionText.maximumBatchSize)))
-            request.reason = arguments.text("reason")
-            request.until = arguments.text("until")
-            request.by = operatorName
-            request.dryRun = result.dryRun
-            // Halve the batch until it fits a request, because providers' exports can have long reasons.
-            var body = try JSONEncoder().encode(request)
-            while body.count > HTTPServer.Options().maximumBody, request.suppressions.count > 1 {
-                request.suppressions.removeLast(request.suppressions.count / 2)
-                body = try JSONEncoder().encode(request)
-            }
-            do {
-                let change = try client.call(endpoint, json: Array(body))
-                result.added += change.added
-                result.changed += change.changed
-                result.removed += change.removed
-                for refused in change.refused {
-                    let line = lines.map { $0[begin + refused.index] } ?? sentCount + refused.index + 1
-                    result.refused.append(.init(line: line, address: refused.address, text: refused.text))
-                }
-            } catch let failure as CommandFailure where sentCount > 0 && !result.dryRun {
-                let next =
-                    lines?[begin...].min().map { "from line \($0)" } ?? "after the first \(groupedDigits(sentCount))"
-                throw CommandFailure(
-                    "\(failure.text); the earlier entries were applied, so continue \(next)",
-                    exitStatus: failure.exitStatus)
-            }
-            begin += request.suppressions.count
-            sentCount += request.suppressions.count
-            if totalEntryCount > SuppressionText.maximumBatchSize {
-                Output.showProgress(sentCount, of: totalEntryCount)
-            }
-        }
-    }
-
-    mutating func report(withLines: Bool) throws -> Int32 {
-        result.refused.sort { $0.line < $1.line }
-        try arguments.printResult(result) {
-            for refused in result.refused {
-                let place = withLines ? "line \(refused.line): " : ""
-                let name = refused.text.contains(refused.address) ? "" : "\(refused.address): "
-                Output.writeError("\(place)\(name)\(refused.text)")
-            }
-            let totals = SuppressionText.changeSummary(
-                result.added, result.changed, result.removed, result.refused.count)
-            Output.writeLine(result.dryRun ? "dry run, nothing was changed; the result would be: \(totals)" : totals)
-        }
-        return result.refused.isEmpty ? 0 : 1
-    }
 }
 
 enum SuppressionText {

@@ -13,6 +13,7 @@ extension EndpointDescription {
         if let item = request.query.first(where: { DryRunField.resemblesDryRun($0.name) && $0.value != "false" }) {
             throw DryRunField.misplacedFlagError(item.name)
         }
+        if dryRun == .supported, body.isWellFormed { return false }
         guard dryRun != .checkedByHandler, body.bytes.contains(where: { $0 > UInt8(ascii: " ") }) else { return false }
         guard let tree = body.tree else { throw BadRequest("expected JSON in the request body; nothing was done") }
         return try DryRunField.isSet(in: tree)

@@ -30,6 +30,12 @@ extension StrictRequest {
     }
 }
 
+/// A body with a long list, which is read in one pass if nothing is wrong with it.
+package protocol BulkRequest: EndpointRequest {
+    /// Nil if a field is unknown, repeated or of the wrong type. The usual checks and `init(body:)` then say what is wrong.
+    init?(wellFormed json: ParsedJSON)
+}
+
 /// A body that several endpoints share, each with some of its fields.
 package protocol MultiEndpointRequest: EndpointRequest {
     associatedtype CodingKeys: CodingKey

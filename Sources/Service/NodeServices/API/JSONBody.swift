@@ -5,8 +5,12 @@ internal import FoundationEssentials
 package struct JSONBody {
     package let bytes: [UInt8]
     private var decoder: (any Decoder)?
-    /// Replaces `decoder` for a `StrictRequest`.
+    /// Replaces `decoder` for a `StrictRequest` and a well-formed `BulkRequest`.
     private var parsed: ParsedJSON?
+    private var bulkRequest: (any BulkRequest)?
+
+    /// Whether the body is known to have only the fields of its request type.
+    var isWellFormed: Bool { bulkRequest != nil }
 
     /// Nil if the body is not JSON.
     var tree: (any JSONTree)? {
@@ -23,6 +27,11 @@ package struct JSONBody {
         // `readFields` reports a syntax error, after the route table's checks.
         if request is any StrictRequest.Type, let parsed = try? ParsedJSON(bytes) {
             return try work(JSONBody(bytes: bytes, parsed: parsed))
+        }
+        if let type = request as? any BulkRequest.Type, let parsed = try? ParsedJSON(bytes),
+            let bulkRequest = type.init(wellFormed: parsed)
+        {
+            return try work(JSONBody(bytes: bytes, parsed: parsed, bulkRequest: bulkRequest))
         }
         let visit: DecoderAccess<Value>.DecodingConfiguration = { try work(JSONBody(bytes: bytes, decoder: $0)) }
         guard !bytes.isEmpty,
@@ -43,6 +52,7 @@ package struct JSONBody {
 
     /// - Parameter example: A sample body for the error message.
     package func decode<Value: Decodable>(like example: String) throws(ServiceError) -> Value {
+        if let bulkRequest, let value = bulkRequest as? Value { return value }
         let expectation = "expected JSON such as \(example)"
         guard let decoder else { throw ServiceError(expectation) }
         do { return try Value(from: decoder) } catch {

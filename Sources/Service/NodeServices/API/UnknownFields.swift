@@ -9,6 +9,7 @@ extension EndpointDescription {
         guard case .user = principal, method == "POST", !requestType.checksOwnFields, let tree = body.tree else {
             return []
         }
+        if body.isWellFormed, acceptedFields == nil, acceptedNestedFields == nil { return [] }
         let fields = fields
         var known = ["": fields.map(\.name) + ["by", "reason", "dryRun"]]
         for field in fields where !field.nestedFields.isEmpty { known[field.name] = field.nestedFields.map(\.name) }

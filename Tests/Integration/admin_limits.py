@@ -323,6 +323,7 @@ def bodies():
                 "users": ["shop"],
                 "events": ["bounced"],
                 "batch": 1,
+                "concurrency": 1,
             },
             "webhooks/{name}/test": {"event": "bounced"},
             "webhooks/{name}/replay": {"since": "1d", "until": "0s"},

@@ -351,6 +351,7 @@ ROWS = [
     limit("webhooks", "admin", 100, lambda n: webhooks(n - 1), slow=True),
     limit("webhook-users", "admin", 20, lambda n: webhooks(users=list(numbered(n)))),
     limit("webhook-batch", "admin", 1000, lambda n: webhooks(batch=n)),
+    limit("webhook-concurrency", "admin", 256, lambda n: webhooks(concurrency=n)),
     probe("webhook-url", "admin", (970, MiB), lambda n: webhooks(url=f"@endpoint/{word(n)}")),
     limit("feed-page", "http", 1000, lambda n: http(f"/api/v1/events?limit={n}")),
     # http.md and commands.md

@@ -154,13 +154,13 @@ class Endpoint(ThreadingHTTPServer):
     daemon_threads = True
     request_queue_size = 128
 
-    def __init__(self, stage, respond=lambda _: 200, tls=False, port=None, host="127.0.0.1"):
+    def __init__(self, stage, respond=lambda _: 200, tls=False, port=None, host="127.0.0.1", subject="localhost"):
         self.respond, self.posts, port = respond, [], port or free_port()
         self.url = f"http://{host}:{port}"
         super().__init__((host, port), EndpointHandler)
         if tls:
             context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-            context.load_cert_chain(*certificate(stage))
+            context.load_cert_chain(*certificate(stage, subject))
             self.socket, self.url = context.wrap_socket(self.socket, server_side=True), f"https://localhost:{port}"
         threading.Thread(target=self.serve_forever, args=(0.05,), daemon=True).start()
         stage.cleanups += [self.server_close, self.shutdown]

@@ -99,11 +99,11 @@ def write_file(stage, name, text, mode=0o600):
     return str(path)
 
 
-def certificate(stage):
+def certificate(stage, subject="localhost"):
     """Returns the paths of a self-signed certificate for localhost and of its key."""
     pem, key = f"{stage.directory}/tls.pem", f"{stage.directory}/tls.key"
     subprocess.run(
-        ["openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-days", "2", "-subj", "/CN=localhost",
+        ["openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-days", "2", "-subj", f"/CN={subject}",
          "-addext", "subjectAltName=DNS:localhost", "-out", pem, "-keyout", key], check=True, capture_output=True)
     return pem, key
 

@@ -1,4 +1,5 @@
 internal import CCurl
+internal import CTLS
 internal import Glibc
 internal import Platform
 package import Primitives
@@ -20,11 +21,16 @@ package final class HTTPClientPool: @unchecked Sendable {
     private let isAddressAllowed: @Sendable (IPAddress) -> Bool
     /// The requests that the thread has not picked up yet; nil once the pool has stopped.
     private let queuedRequests = Mutex<[PostRequest]?>([])
+    private let keptConnectionCount = Atomic(1)
 
     /// - Parameter isAddressAllowed: Whether an IP address is allowed. It is checked after DNS resolution, so host names cannot bypass it.
     package init(timeout: Duration, isAddressAllowed: @escaping @Sendable (IPAddress) -> Bool) {
         (self.timeout, self.isAddressAllowed) = (timeout, isAddressAllowed)
-        _ = SystemThread("http-client") { self.run() }
+        _ = SystemThread("http-client") {
+            // Nobody joins the thread, so its stack would otherwise never be freed.
+            pthread_detach(pthread_self())
+            self.run()
+        }
     }
 
     deinit { curl_multi_cleanup(multi) }
@@ -38,6 +44,9 @@ package final class HTTPClientPool: @unchecked Sendable {
             curl_multi_wakeup(multi)
         }
     }
+
+    /// Sets how many connections stay open for later requests. The others are closed as their requests finish.
+    package func keepConnections(_ count: Int) { keptConnectionCount.store(count, ordering: .relaxed) }
 
     /// Fails the requests in flight, and ends the thread.
     package func stop() {
@@ -55,6 +64,7 @@ package final class HTTPClientPool: @unchecked Sendable {
     private func run() {
         var running: [UnsafeMutableRawPointer?: PostRequest] = [:]
         while let new = takeQueuedRequests() {
+            baton_curl_keep_connections(multi, keptConnectionCount.load(ordering: .relaxed))
             for post in new {
                 if curl_multi_add_handle(multi, post.handle) == CURLM_OK {
                     running[post.handle] = post
@@ -98,7 +108,7 @@ private final class PostRequest: @unchecked Sendable {
         baton_curl_set_string(handle, CURLOPT_URL, url)
         baton_curl_set_string(handle, CURLOPT_USERAGENT, "baton")
         baton_curl_set_string(handle, CURLOPT_PROXY, "")
-        baton_curl_set_string(handle, CURLOPT_CAINFO, SystemCABundle.file)
+        trustSystemAuthorities()
         baton_curl_set_long(handle, CURLOPT_NOSIGNAL, 1)
         baton_curl_set_long(handle, CURLOPT_TIMEOUT_MS, Int(timeout.milliseconds))
         baton_curl_set_pointer(handle, CURLOPT_HTTPHEADER, headers)
@@ -116,6 +126,16 @@ private final class PostRequest: @unchecked Sendable {
     deinit {
         curl_easy_cleanup(handle)
         curl_slist_free_all(headers)
+    }
+
+    /// Parsing the bundle costs ten times as much as a handshake, so connections share the result for a minute.
+    private func trustSystemAuthorities() {
+        baton_curl_set_string(handle, CURLOPT_CAINFO, SystemCABundle.file)
+        baton_curl_cache_authorities(handle, 60) { _, context, directory in
+            // OpenSSL reads the directory's files on demand, and ignores a directory that it already has.
+            let path = directory?.assumingMemoryBound(to: CChar.self)
+            return SSL_CTX_load_verify_dir(OpaquePointer(context), path) == 1 ? CURLE_OK : CURLE_SSL_CACERT_BADFILE
+        }
     }
 
     private func openSocket(_ target: UnsafeMutablePointer<curl_sockaddr>) -> Int32 {

@@ -19,6 +19,8 @@ package struct Webhook: Codable, Hashable, Sendable {
 
     package static let maximumCount = 100
     package static let maximumBatch = 1000
+    package static let defaultConcurrency = 64
+    package static let maximumConcurrency = 256
 
     package var name: String
     /// Identifies the webhook's backlog, which a new webhook with the same name must not inherit.
@@ -31,6 +33,8 @@ package struct Webhook: Codable, Hashable, Sendable {
     package var events = MailEvent.Kind.published
     /// The most events in one request.
     package var batch = 1
+    /// The most requests in flight; nil for `defaultConcurrency`.
+    package var concurrency: Int?
     package var allowsPrivate = false
     /// The signing secret; for SendGrid's format, the private key. Empty in formats without a signature.
     package var secret = ""

@@ -1,4 +1,5 @@
 internal import Events
+internal import MailEvents
 internal import NodeServices
 internal import Primitives
 
@@ -11,6 +12,7 @@ let webhookCommands = [
             OptionSpec("events", "LIST", "only these events, separated by commas"),
             OptionSpec("format", "standard", "standard, sendgrid, mailgun, postmark, resend or ses"),
             OptionSpec("batch", "N", "the most events in a request, for standard and sendgrid"),
+            OptionSpec("concurrency", "64", "the most requests in flight at once, up to 256"),
             OptionSpec("allow-private", nil, "permits private and loopback addresses, and plain HTTP"),
             OptionSpec("take-over", nil, "imports the application's existing secret from standard input"),
             OptionSpec("replace", nil, "changes an existing webhook, keeping whatever is not given"),
@@ -62,6 +64,7 @@ private func add(_ arguments: Arguments) async throws -> Int32 {
         $0.trimmingScalars { $0 == " " }
     }
     settings.batch = try arguments.integer("batch", in: 1...1000)
+    settings.concurrency = try arguments.integer("concurrency", in: 1...Webhook.maximumConcurrency)
     if !arguments.has("user") { settings.users = nil }
     if !arguments.has("events") { settings.events = nil }
     if arguments.has("allow-private") { settings.allowPrivate = true }

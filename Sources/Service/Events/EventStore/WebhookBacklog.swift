@@ -25,8 +25,8 @@ extension Webhook {
     /// The name of the store collection with one entry per batch that has events for this webhook, ordered by due time.
     package var backlogCollection: String { Webhook.backlogPrefix + id }
 
-    func backlogEntry(_ key: String, _ pending: PendingEvents?) -> StoreEntry {
-        guard let pending, pending.count > 0 else {
+    func backlogEntry(_ key: String, _ pending: PendingEvents) -> StoreEntry {
+        guard pending.count > 0 else {
             return StoreEntry(collection: backlogCollection, key: key, value: [])
         }
         return StoreEntry(

@@ -7,6 +7,8 @@ package struct WebhooksAnswer: Codable, Hashable, Sendable {
         package var users: [String]
         package var events: [String]
         package var batch: Int
+        /// Nil from a node before 0.4.0.
+        package var concurrency: Int?
         package var allowPrivate: Bool
         package var by: String
         package var at: String
@@ -28,6 +30,7 @@ package struct WebhookSettings: Codable, Hashable, Sendable {
     package var users: [String]?
     package var events: [String]?
     package var batch: Int?
+    package var concurrency: Int?
     package var allowPrivate: Bool?
     /// Updates an existing webhook, which keeps its backlog and the settings that the request omits.
     package var replace: Bool?

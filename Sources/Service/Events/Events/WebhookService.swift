@@ -26,6 +26,7 @@ package struct WebhookService: Service {
                         name: webhook.name, url: webhook.displayedURL, format: webhook.format.rawValue,
                         users: webhook.users,
                         events: webhook.events.map(\.rawValue), batch: webhook.batch,
+                        concurrency: webhook.concurrency ?? Webhook.defaultConcurrency,
                         allowPrivate: webhook.allowsPrivate,
                         by: webhook.by, at: WallTime(milliseconds: webhook.created).rfc3339, delivered: state.delivered,
                         waiting: try await events.log.countBacklog(of: webhook), dropped: state.dropped,
@@ -170,6 +171,12 @@ extension Webhook {
         guard (1...(format.hasBatches ? Webhook.maximumBatch : 1)).contains(batch) else {
             throw ServiceError(
                 "batch: expected 1 to \(Webhook.maximumBatch) in the formats standard and sendgrid, and 1 in others")
+        }
+        if let limit = settings.concurrency {
+            guard (1...Webhook.maximumConcurrency).contains(limit) else {
+                throw ServiceError("concurrency: expected 1 to \(Webhook.maximumConcurrency), got \(limit)")
+            }
+            concurrency = limit == Webhook.defaultConcurrency ? nil : limit
         }
     }
 }

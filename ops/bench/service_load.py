@@ -1,4 +1,7 @@
-"""Applications, a provider and a webhook endpoint, which send one signed 30 kB message along three paths."""
+"""Applications, a provider and a webhook endpoint, which send one signed 30 kB message along four paths.
+
+`https` is `service` as users meet it: HTTPS in both directions, clients 30 ms away, and an endpoint that takes 100 ms.
+"""
 
 import asyncio
 import importlib
@@ -6,30 +9,23 @@ import json
 import os
 import subprocess
 import sys
-import threading
 import uuid
-from collections.abc import Awaitable, Callable, Iterator
+from collections.abc import Iterator
 from contextlib import closing
 from typing import Any
+
+from service_network import Endpoint, Network, Reader, Writer, read_http
 
 sys.path.insert(0, os.path.abspath(f"{__file__}/../../../Tests/Integration"))
 support = importlib.import_module("support")
 events = importlib.import_module("event_support")
 
-PATHS = ("smtp", "http", "service")
+PATHS = ("smtp", "http", "service", "https")
 SENDER = "shop@example.com"
 PARAGRAPH = '<p style="margin:0">Thank you for your order. It leaves our warehouse today.</p>\r\n'
 TEMPLATE = "<html><body><p>Hello {{name}}</p>\r\n" + "".join(
     f'{PARAGRAPH * 17}<a href="https://example.com/products/{number}?utm_source=mail">Product {number}</a>\r\n'
     for number in range(20)) + "</body></html>\r\n"
-
-Reader = asyncio.StreamReader
-Writer = asyncio.StreamWriter
-
-
-async def read_http(reader: Reader) -> tuple[bytes, bytes]:
-    head = await reader.readuntil(b"\r\n\r\n")
-    return head, await reader.readexactly(int(head.lower().partition(b"content-length:")[2].split()[0]))
 
 
 async def post(reader: Reader, writer: Writer, path: str, token: str, value: object, headers: str = "") -> bytes:
@@ -52,46 +48,72 @@ class Load:
 
     def __init__(self, stage: Any, path: str, node_count: int, sessions: int) -> None:
         self.stage, self.path, self.sessions = stage, path, sessions
-        self.sent = self.arrived = self.posted = 0
+        self.sent = self.arrived = 0
+        self.is_whole = path in ("service", "https")
         self.reports: asyncio.Queue[dict[str, str]] = asyncio.Queue()
-        self.loop = asyncio.new_event_loop()
-        self.port, self.webhook_port = self.listen(self.provide), self.listen(self.receive_events)
-        threading.Thread(target=self.loop.run_forever, daemon=True).start()
+        self.network = Network(stage)
+        self.loop, self.port = self.network.loop, self.network.listen(self.provide)
+        self.endpoint = Endpoint(self.network, tls=path == "https", delay=0.1 if path == "https" else 0)
+        self.tls = self.network.client_tls if path == "https" else None
+        self.interval = self.next_start = 0.0
         key = f"{stage.directory}/dkim.key"
         subprocess.run(["openssl", "genrsa", "-out", key, "2048"], check=True, capture_output=True)
         self.service = events.Service(
-            stage, node_count, feedback=path == "service", tracking={"clicks": ["*"]} if path == "service" else False,
+            stage, node_count, feedback=self.is_whole, tracking={"clicks": ["*"]} if self.is_whole else False,
             upstream=self, dkim=[{"domain": "example.com", "selector": "bench", "keyFile": key}])
         self.nodes: list[Any] = self.service.nodes
+        self.api_ports = [node.api for node in self.nodes]
+        self.feedback_ports = self.service.feedback
 
     def prepare(self) -> None:
         for node in self.nodes:
             node.await_ready(180)
         self.service.prepare()
-        if self.path == "service":
+        if self.is_whole:
             html = support.write_file(self.stage, "order.html", TEMPLATE)
             self.service.run("template", "add", "order", "--subject", "Your order, {{name}}", "--html", html)
-            self.service.add_webhook("app", f"http://127.0.0.1:{self.webhook_port}")
+            self.service.add_webhook("app", self.endpoint.url)
+        if self.tls:
+            self.switch_to_https()
 
-    def run(self, count: int) -> None:
+    def switch_to_https(self) -> None:
+        """The fixture prepares the nodes over plain HTTP."""
+        for node in self.nodes:
+            for section in "api", "feedback":
+                node.configuration[section] |= self.network.certificate
+            node.write()
+            self.service.run("reload", node=node)
+        self.api_ports = [self.network.distant(port, 0.03) for port in self.api_ports]
+        self.feedback_ports = [self.network.distant(port, 0.03) for port in self.feedback_ports]
+
+    def run(self, count: int, rate: float | None = None) -> None:
         """Returns when the provider has all messages, and the endpoint their accepted and delivered events."""
+        self.interval = 1 / rate if rate else 0
         asyncio.run_coroutine_threadsafe(self.send_all(count), self.loop).result(900)
         support.until(lambda: self.arrived >= self.sent, "all messages arrive", 300)
-        support.until(lambda: self.path != "service" or self.posted >= 2 * self.sent, "all events arrive", 300)
+        if self.is_whole:
+            self.endpoint.await_count(2 * self.sent)
+
+    async def await_turn(self) -> None:
+        self.next_start = max(self.next_start + self.interval, self.loop.time())
+        await asyncio.sleep(self.next_start - self.loop.time())
 
     async def send_all(self, count: int) -> None:
         numbers, reports = iter(range(self.sent, self.sent + count)), iter(range(count))
         self.sent += count
         send = self.send_smtp if self.path == "smtp" else self.send_http
+        ports = [node.port for node in self.nodes] if self.path == "smtp" else self.api_ports
+        # At a low rate, many sessions would each connect for a message or two.
+        sessions = min(self.sessions, 6) if self.interval else self.sessions
         async with asyncio.TaskGroup() as tasks:
-            for session in range(self.sessions):
+            for session in range(sessions):
                 index = session % len(self.nodes)
-                tasks.create_task(send(self.nodes[index], numbers))
-                if self.path == "service":
-                    tasks.create_task(self.report(self.service.feedback[index], reports))
+                tasks.create_task(send(ports[index], numbers))
+                if self.is_whole:
+                    tasks.create_task(self.report(self.feedback_ports[index], reports))
 
-    async def send_smtp(self, node: Any, numbers: Iterator[int]) -> None:
-        reader, writer = await asyncio.open_connection("127.0.0.1", node.port)
+    async def send_smtp(self, port: int, numbers: Iterator[int]) -> None:
+        reader, writer = await asyncio.open_connection("127.0.0.1", port)
 
         async def say(text: str, *codes: bytes) -> None:
             writer.write(text.encode())
@@ -104,18 +126,20 @@ class Load:
             await say("", b"220")
             await say("EHLO app.example.com\r\n", b"250")
             for number in numbers:
+                await self.await_turn()
                 to = f"customer{number}@example.net"
                 await say(f"MAIL FROM:<{SENDER}>\r\nRCPT TO:<{to}>\r\nDATA\r\n", b"250", b"250", b"354")
                 header = f"From: {SENDER}\r\nTo: {to}\r\nSubject: Your order, {number}\r\nContent-Type: text/html\r\n"
                 await say(f"{header}MIME-Version: 1.0\r\n\r\n{TEMPLATE}.\r\n", b"250")
 
-    async def send_http(self, node: Any, numbers: Iterator[int]) -> None:
-        reader, writer = await asyncio.open_connection("127.0.0.1", node.api)
+    async def send_http(self, port: int, numbers: Iterator[int]) -> None:
+        reader, writer = await asyncio.open_connection("127.0.0.1", port, ssl=self.tls)
         with closing(writer):
             for number in numbers:
+                await self.await_turn()
                 message: dict[str, object] = {"from": SENDER, "to": f"customer{number}@example.net"}
                 headers = ""
-                if self.path == "service":
+                if self.is_whole:
                     message |= {"template": "order", "data": {"name": f"Customer {number}"}}
                     headers = f"Idempotency-Key: {uuid.uuid4()}\r\n"
                 else:
@@ -126,22 +150,10 @@ class Load:
         for _ in turns:
             report = await self.reports.get()
             # Providers post from many hosts, and so seldom reuse a connection.
-            reader, writer = await asyncio.open_connection("127.0.0.1", port)
+            reader, writer = await asyncio.open_connection("127.0.0.1", port, ssl=self.tls)
             with closing(writer):
                 response = await post(reader, writer, "/feedback/up1", "a-secret-for-feedback", report)
             support.equal(json.loads(response)["unmatched"], 0, "unmatched reports")
-
-    def listen(self, handle: Callable[[Reader, Writer], Awaitable[None]]) -> int:
-        async def serve(reader: Reader, writer: Writer) -> None:
-            with closing(writer):
-                try:
-                    await handle(reader, writer)
-                except (asyncio.IncompleteReadError, ConnectionError):
-                    return  # Nodes close idle connections, and are killed at the end.
-
-        port: int = support.free_port()
-        self.loop.run_until_complete(asyncio.start_server(serve, "127.0.0.1", port, limit=1 << 20))
-        return port
 
     async def provide(self, reader: Reader, writer: Writer) -> None:
         writer.write(b"220 up.example.net ESMTP\r\n")
@@ -158,15 +170,9 @@ class Load:
     def accept(self, content: bytes, recipient: str) -> str:
         support.check(b"DKIM-Signature" in content, "the message is not signed")
         remote_id = os.urandom(11).hex().upper()
-        if self.path == "service":
+        if self.is_whole:
             support.equal(content.replace(b"=\r\n", b"").count(b"http://127.0.0.1:"), 20, "tracked links")
             report = {"event": "delivered", "remoteId": remote_id, "recipient": recipient}
             self.loop.call_later(1, self.reports.put_nowait, report)
         self.arrived += 1
         return f"250 Ok: queued as {remote_id}"
-
-    async def receive_events(self, reader: Reader, writer: Writer) -> None:
-        while True:
-            await read_http(reader)
-            self.posted += 1
-            writer.write(b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n")

@@ -79,6 +79,13 @@ struct WebhookSchedulerTests {
         #expect(webhook.scheduler.window.size == 64)
     }
 
+    @Test("delays of only some requests, as on a busy node, do not stop the growth")
+    func scatteredDelays() {
+        var webhook = SimulatedWebhook(backlog: 2000)
+        webhook.run(seconds: 3) { position, _, _ in (.delivered, position > 16 && position % 2 == 0 ? 200 : 100) }
+        #expect(webhook.scheduler.window.size == 64)
+    }
+
     @Test("the setting caps the window", arguments: [1, 8, 20])
     func cap(_ concurrency: Int) {
         var webhook = SimulatedWebhook(backlog: 500, concurrency: concurrency)

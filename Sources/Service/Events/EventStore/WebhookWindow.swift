@@ -34,7 +34,7 @@ struct WebhookWindow: Sendable {
     private(set) var size: Int
     private var sample = Sample(number: 0)
     private var lastSampleAt = Instant(nanoseconds: 0)
-    /// The median duration of a request at the smallest size.
+    /// The lower quartile of the durations at the smallest size.
     private var baseline = Duration.zero
     private var slowSince: Instant?
     private var growthDelay = Duration.zero
@@ -61,9 +61,11 @@ struct WebhookWindow: Sendable {
         if sample.refusedCount * 10 > 2 * size { return shrink(at: now) }
         guard sample.finishedCount == 2 * size else { return }
         let median = sample.durations.sorted()[size / 2]
+        // A queue at the endpoint delays nearly all requests, whereas a busy node delays only some.
+        let lowerQuartile = sample.durations.sorted()[size / 4]
         lastSampleAt = now
-        if !hasGrown { baseline = median }
-        slowSince = median > baseline * Self.toleratedSlowdown ? slowSince ?? now : nil
+        if !hasGrown { baseline = lowerQuartile }
+        slowSince = lowerQuartile > baseline * Self.toleratedSlowdown ? slowSince ?? now : nil
         if let slowSince { return now - slowSince >= Self.slowdownPeriod ? shrink(at: now) : resize(to: size) }
         resize(to: now >= nextGrowthAt && median <= Self.slowestGrowingDuration ? 2 * size : size)
     }

@@ -1,12 +1,13 @@
 #!/usr/bin/env python3
 """Canaries: what they report, which mail they move, and what they leave alone."""
 
+import email
 import json
 import subprocess
 import time
 from pathlib import Path
 
-from canary_support import SEED, SENDER, await_problem, await_rounds, carriers, reload, results, tested
+from canary_support import FALLBACK, SEED, SENDER, await_problem, await_rounds, carriers, reload, results, tested
 from dovecot import PASSWORD, Dovecot
 from event_support import Endpoint, Service
 from hosted_provider import FORMS, Provider
@@ -53,7 +54,7 @@ def settings():
         for change, text in (
             ({}, "canaries use 24 a day of the quota of up1"), ({}, "24 of the 100 messages"),
             ({"from": "canary"}, "canary.from"), ({"seeds": [SEED, SEED.upper()]}, "listed twice"),
-            ({"upstreams": ["up2"]}, "canary.upstreams[0]"),
+            ({"upstreams": ["up2"]}, "canary.upstreams[0]"), ({"upstreams": []}, "omit the key"),
             ({"seeds": [{"address": SEED, "provider": "gogle"}]}, "canary.seeds[0].provider"),
             ({"seeds": [{"address": SEED, "imap": {"address": "imap.example.net:143"}}]}, "does not begin with TLS"),
             ({"seeds": [{"address": SEED, "imap": {"address": "x:993", "passwordFile": "none"}}]}, "imap.passwordFile"),
@@ -122,11 +123,12 @@ def changes():
         until(lambda: "canary-failed" not in node.problems(), "the problem ends")
 
 
-def forwarder(stage, mailbox, name):
+def forwarder(stage, mailbox, name, replies=None):
     """An upstream that delivers canaries to the mailbox, under a field with its name."""
-    def deliver(session, step, _):
+    def deliver(session, step, argument):
         if step == "." and session.sender == SENDER:
             mailbox.deliver(SENDER, session.recipients[0], f"X-Via: {name}\r\n".encode() + session.content)
+        return (replies or {}).get(argument)
 
     return Upstream(stage, deliver)
 
@@ -190,4 +192,67 @@ def unreadable():
         until(lambda: "mailbox-unreadable" not in node.problems(), "the problem ends")
 
 
-main(once, settings, webhooks, changes, restraint, unreadable)
+@declare("all", needs="root dovecot")
+def second_chance():
+    """moved mail that the other upstream refuses returns to its usual one; none moves to an authoritative upstream"""
+    with Stage() as stage:
+        mailbox = Dovecot(stage)
+        replies = {"ann@gmail.com": "550 5.1.1 User unknown in relay recipient table",
+                   "bob@gmail.com": "450 4.2.0 Greylisted", "cy@gmail.com": "452 4.2.2 Mailbox full"}
+        first, second = Upstream(stage), forwarder(stage, mailbox, "up2", replies)
+        canary = {"from": SENDER, "seeds": [{"address": SEED, "imap": mailbox.settings()}],
+                  "interval": "1s", "timeout": "5s"}
+        routes = [{"sender": ["own@example.com"], "upstreams": ["up2"], "fallback": ["up1"]}, *FALLBACK]
+        node = stage.node([first.port, second.port], canary=canary, routes=routes).start()
+        await_problem(node, "moves all its mail")
+        equal(carriers(node, "googlemail.com", 30), [0, 30], "mail that up2 accepts")
+        for recipient in replies:
+            submit(node, f"Subject: for {recipient}\r\n\r\n", to=[recipient])
+            first.find(f"for {recipient}".encode())
+        check("ann@" not in command(node, "suppressions", "list").stdout, "the address is suppressed")
+        submit(node, "Subject: not moved\r\n\r\n", "own@example.com", ["ann@gmail.com"])
+        first.find(b"not moved", bounce=True)
+        node.configuration["upstreams"][1]["authoritative"] = True
+        reload(node)
+        await_problem(node, "moves no mail now")
+        equal(carriers(node, "googlemail.com"), [10, 0], "mail with an authoritative fallback")
+
+
+@declare("all", needs="root dovecot")
+def lookalikes():
+    """a rewritten canary is found, but a reply or a notice that repeats its subject is not taken for it"""
+    with Stage() as stage:
+        mailbox, headers = Dovecot(stage), [""]
+
+        def deliver(session, step, _):
+            if step == ".":
+                subject = email.message_from_bytes(session.content)["Subject"]
+                mailbox.deliver(SENDER, SEED, headers[-1].format(subject) + "\n\ntext\n")
+
+        canary = {"from": SENDER, "seeds": [{"address": SEED, "imap": mailbox.settings()}], "timeout": "5s"}
+        node = stage.node([Upstream(stage, deliver).port], canary=canary).start()
+        for header, result in (
+            (f"From: {SENDER}\nSubject: [EXTERNAL] {{}}", "inbox"), ("From: relay@example.org\nSubject: {}", "inbox"),
+            ("From: filter@example.org\nSubject: Quarantined: {}", "unknown"),
+            (f"From: {SENDER}\nSubject: Away: {{}}\nAuto-Submitted: auto-replied", "missing"),
+        ):
+            headers.append(header)
+            equal(tested(node, "up1")["result"], result, header)
+
+
+@declare("all")
+def waiting_mail():
+    """a canary does not overtake mail that waits for the upstream's rate"""
+    with Stage() as stage:
+        upstream = Upstream(stage)
+        node = stage.node([upstream.port])
+        node.configuration["upstreams"][0]["rate"] = ["1/s"]
+        node.write()
+        node.start()
+        for number in range(10):
+            submit(node, f"Subject: {number}\r\n\r\n")
+        tested(node, "up1", "--from", SENDER, "--to", SEED)
+        equal([mail.sender for mail in upstream.mail].index(SENDER), 10, "messages before the canary")
+
+
+main(once, settings, webhooks, changes, restraint, unreadable, second_chance, lookalikes, waiting_mail)

@@ -24,22 +24,24 @@ package struct RoutingRequest: Sendable {
 
 /// Applies each upstream's `Availability` for the mail, and leaves the choice by weight to `choose`.
 extension Router {
+    /// `isDiverted` says that a `PlacementRestriction` has taken the mail from its usual upstream.
+    ///
     /// - Parameter idle: The upstreams with an idle connection.
     package mutating func select(
         _ request: RoutingRequest, idle: UpstreamMask, random: inout SeededRandom, at now: Instant
-    )
-        -> Choice
-    {
-        var choice = chooseAvailable(request, idle: idle, random: &random, at: now)
-        if !monitor.placementRestrictions.isEmpty, case .upstream(let first) = choice {
-            choice = betterPlaced(than: first, for: request, idle: idle, &random, at: now) ?? choice
+    ) -> (choice: Choice, isDiverted: Bool) {
+        var (choice, isDiverted) = (chooseAvailable(request, idle: idle, random: &random, at: now), false)
+        if !monitor.placementRestrictions.isEmpty, case .upstream(let usual) = choice,
+            let better = betterPlaced(than: usual, for: request, idle: idle, &random, at: now)
+        {
+            (choice, isDiverted) = (better, true)
         }
-        guard let upstream = choice.upstream else { return choice }
+        guard let upstream = choice.upstream else { return (choice, false) }
         if request.triedUpstreams != 0 { monitor.countFailover(to: upstream, for: request.mail.senderHash, at: now) }
         if monitor.upstreamsWithOverdueReports != 0, monitor.hasOverdueReports(upstream, for: request.mail) {
             monitor.confirmationWatches[upstream].recordProbe(at: now)
         }
-        return choice
+        return (choice, isDiverted)
     }
 
     /// Whether an upstream that is neither stalled nor restricted could start the mail soon.

@@ -141,6 +141,6 @@ extension Router {
         // Choosing advances the round robin, so work on a copy.
         var copy = self
         var chance = random
-        return copy.select(request, idle: idle, random: &chance, at: now).upstream
+        return copy.select(request, idle: idle, random: &chance, at: now).choice.upstream
     }
 }

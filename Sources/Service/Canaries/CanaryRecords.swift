@@ -39,6 +39,8 @@ struct SentCanary: ClusterRecordValue {
     /// `Seed.digest`.
     var seed: String
     var provider: String
+    /// A digest of the `From` address.
+    var sender = ""
     var occasion: Occasion
     var evidence: Evidence
     var node = ""
@@ -50,6 +52,7 @@ struct SentCanary: ClusterRecordValue {
     var attempt: CanaryAttempt?
 
     var time: WallTime { WallTime(milliseconds: createdAt) }
+    var subject: String { "Delivery check \(id)" }
     var isScheduled: Bool { if case .round = occasion { true } else { false } }
 }
 

@@ -40,7 +40,8 @@ struct CanarySender: Sendable {
         let id = MessageID(canaryAt: ledger.now, random: randomBits())
         let record = SentCanary(
             recordName: ledger.freeSlot(of: upstream.name, at: seed, for: occasion), id: id.description,
-            upstream: upstream.name, seed: seed.digest, provider: seed.providerOrDomain, occasion: occasion,
+            upstream: upstream.name, seed: seed.digest, provider: seed.providerOrDomain,
+            sender: from.description.lowercased().shortDigest, occasion: occasion,
             evidence: seed.imap != nil ? .mailbox : upstream.feedback?.isFailuresOnly == false ? .webhook : .reply,
             node: relay.startupConfiguration.node.name, settingsDigest: settingsDigest,
             createdAt: ledger.now.milliseconds,
@@ -79,7 +80,7 @@ struct CanarySender: Sendable {
     /// upstreams, so that a filter's verdicts can be compared.
     private func content(of canary: Planned) -> [UInt8] {
         let lines = [
-            "From: <\(from)>", "To: <\(canary.seed)>", "Subject: Delivery check \(canary.id)",
+            "From: <\(from)>", "To: <\(canary.seed)>", "Subject: \(canary.record.subject)",
             "Date: \(Clock.wall().rfc5322)",
             "Message-ID: <canary.\(canary.id)@\(from.domainKey)>", "Auto-Submitted: auto-generated",
             "MIME-Version: 1.0",

@@ -75,7 +75,7 @@ struct SeedReport {
         if settings.policy == .warn { return "moves no mail, because canary.policy is warn" }
         if upstream.isAuthoritative == true { return "moves no mail, because \(upstream.name) is authoritative" }
         return
-            "moves no mail now; that needs \(PlacementPolicy.roundsBeforeMoving) such rounds in which another upstream "
-            + "of the canary's route reaches the inbox"
+            "moves no mail now; that needs \(PlacementPolicy.roundsBeforeMoving) such rounds, no seed of this provider "
+            + "that passes, and another upstream on the route that passes, is enabled and is not authoritative"
     }
 }

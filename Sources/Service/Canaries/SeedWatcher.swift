@@ -43,13 +43,9 @@ struct SeedWatcher: Sendable {
         guard let canary = ledger.results.first(where: { $0.sent.id == id }), canary.sent.seed == seed.digest,
             !canary.hasArrived
         else { return true }
-        func result(_ method: String) -> String? {
-            message.header.authenticationResult(of: method, by: seed.imap?.authservID)
-        }
-        var finding = CanaryFinding(message.isSpam ? .spam : .inbox, of: canary.sent, by: .mailbox)
-        (finding.spf, finding.dkim, finding.dmarc) = (result("spf"), result("dkim"), result("dmarc"))
-        finding.arrivedAt = min(message.arrivedAt ?? ledger.now, ledger.now).milliseconds
-        return await store.save([finding])
+        return await store.save([
+            CanaryFinding(of: canary.sent, in: message, receiver: seed.imap?.authservID, at: ledger.now)
+        ])
     }
 
     /// A canary is missing only if a whole pass that began after its deadline has not found it. After a failure it is unknown
@@ -63,6 +59,27 @@ struct SeedWatcher: Sendable {
             return finding
         }
         await store.save(findings)
+    }
+}
+
+extension CanaryFinding {
+    fileprivate init(of canary: SentCanary, in message: MailboxMessage, receiver: String?, at now: WallTime) {
+        let header = message.header
+        // Providers and filters may change any of these, but hardly all.
+        guard
+            header.subject == canary.subject || header.author?.shortDigest == canary.sender
+                || header.messageID?.contains(bytes: canary.id) == true
+        else {
+            self.init(.unknown, of: canary, by: .mailbox)
+            reason = "the mailbox has only another sender's message about it, such as a quarantine notice"
+            return
+        }
+        self.init(message.isSpam ? .spam : .inbox, of: canary, by: .mailbox)
+        arrivedAt = min(message.arrivedAt ?? now, now).milliseconds
+        spf = header.authenticationResult(of: "spf", by: receiver)
+        dkim = header.authenticationResult(of: "dkim", by: receiver)
+        dmarc = header.authenticationResult(of: "dmarc", by: receiver)
+        if dmarc == nil { reason = "it has no DMARC result from \(receiver?.forCanaryRecord ?? "the receiver")" }
     }
 }
 

@@ -79,6 +79,9 @@ extension Configuration {
                 section, host: system.imapHost, user: upstream.login?.user, secret: upstream.login?.secret, directory),
             let origin = readReportOrigin(section, of: system, account)
         else { return }
+        if system == .microsoft365, case .password = account.login.secret {
+            section.addWarning("oauth", "not set: Microsoft 365 accepts no passwords over IMAP")
+        }
         let interval = section.duration("interval", in: .seconds(1)...Duration.hours(1)) ?? .minutes(1)
         bounceMailboxes.append(
             BounceMailbox(upstream: upstream.name, account: account, origin: origin, interval: interval))

@@ -64,7 +64,8 @@ final class IMAPConnection {
             refusal.hasPrefix(bytes: $0)
         }
         throw IMAPError(
-            "the login was refused: \(refusal.replacing(bytes: secret, with: "…"))", isLoginRefusal: !isTemporary)
+            "the login was \(isTemporary ? "deferred" : "refused"): \(refusal.replacing(bytes: secret, with: "…"))",
+            isLoginRefusal: !isTemporary)
     }
 
     func run(_ command: IMAPCommand) async throws(IMAPError) -> [IMAPResponse] {

@@ -18,11 +18,21 @@ package struct DeliveredHeader: Sendable {
     package init(_ bytes: [UInt8]) { fields = HeaderFields(bytes, in: bytes.indices) }
 
     package var subject: String { EncodedWordDecoder.decoded(fields.value("subject") ?? "") }
+    package var messageID: String? { fields.value("message-id") }
     package var inReplyTo: String? { fields.value("in-reply-to") }
     package var hasNullSender: Bool { fields.value("return-path") == "<>" }
 
+    /// The `From` address in lower case; nil unless there is exactly one.
+    package var author: String? {
+        let authors = fields.values("from").flatMap { MailboxList.entries(in: Array($0.utf8)[...]) }
+        return authors.count == 1 ? String(decoding: authors[0].address, as: UTF8.self).lowercased() : nil
+    }
+
     /// Whether the message answers another, whose subject it may repeat.
-    package var isResponse: Bool { isDeclaredReport || hasNullSender || inReplyTo != nil }
+    package var isResponse: Bool {
+        isDeclaredReport || hasNullSender || inReplyTo != nil
+            || fields.value("auto-submitted")?.lowercased() == "auto-replied"
+    }
 
     /// Whether the body may be a delivery report, and so is worth fetching.
     package var mayBeReport: Bool { isDeclaredReport || fields.isFromMailSystem }
@@ -48,16 +58,13 @@ package struct DeliveredHeader: Sendable {
     }
 
     package func isAuthentic(_ origin: ReportOrigin) -> Bool {
-        let authors = fields.values("from").flatMap { MailboxList.entries(in: Array($0.utf8)[...]) }
-        guard authors.count == 1, fields.fields.count < HeaderFields.maximumFieldCount,
-            let (localPart, domain) = String(decoding: authors[0].address, as: UTF8.self).lowercased().split(
-                atLast: "@")
+        guard fields.fields.count < HeaderFields.maximumFieldCount, let (localPart, domain) = author?.split(atLast: "@")
         else { return false }
         switch origin {
-        case .verified(let author, let server):
+        case .verified(let expected, let server):
             // The sender may have written any field below the topmost (RFC 8601 §7.1).
             let results = AuthenticationResults(fields.value("authentication-results") ?? "")
-            return "\(localPart)@\(domain)" == author && results.server == server
+            return author == expected && results.server == server
                 && results.checks.contains { $0.provenDomain == domain }
         case .exchange:
             // Exchange's header firewall removes this field from outside mail.

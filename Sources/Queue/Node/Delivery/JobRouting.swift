@@ -145,6 +145,7 @@ extension Router {
         context.isAuthoritative = monitor.authoritativeUpstreams.has(upstream: source.lane)
         context.deliversOtherMail = monitor.deliversOtherMail(
             source.lane, to: queue.jobs[job].provider, at: now.instant)
+        context.isDiverted = queue.jobs[job].divertedTo == UInt8(source.lane)
         context.softBounce = configuration.softBounce
         context.hasPeers = cluster.journals[queue[key].journal]?.replicas.count ?? 1 > 1
         if let first = queue[key].recipients[Int(recipient)].accessRefusedSince {

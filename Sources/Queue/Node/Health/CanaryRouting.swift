@@ -44,6 +44,7 @@ extension Node {
         if isScheduled, !router.monitor.health[lane].isUsable || checks.hasFailedLogin(lane) {
             return .denied("the upstream is down")
         }
+        guard !outbound.lanes[lane].hasRateLimitedJobs else { return .busy }
         return router.admitCanary(to: seed, by: lane, at: now.instant)
     }
 
@@ -64,7 +65,7 @@ extension Router {
         // A learned provider could change before `finishCanary`.
         let provider = Providers.builtIn.peekProvider(seed.domainKey)
         guard !isQuotaExhausted(upstream: lane, provider: provider, recipients: 1, priority: -1) else {
-            return .denied("what remains of the quota or budget is left to real mail")
+            return .denied("this node has no quota or budget to spare")
         }
         guard !limits.areAllConnectionsInUse(upstream: lane, at: now) else { return .busy }
         return limits.reserve(upstream: lane, provider: provider, recipients: 1, at: now) == .granted ? .granted : .busy
@@ -88,7 +89,9 @@ extension Router {
         for var verdict in verdicts {
             // An upstream that never gets this sender's mail need not be set up for it, so its canaries prove nothing.
             let routed = upstreamMask(route: route(sender: sender, recipient: verdict.seed), isNullSender: false)
-            let alternatives = mask(of: verdict.alternatives) & routed & ~monitor.disabledUpstreams
+            // Mail that an authoritative upstream rejects could not return.
+            let alternatives =
+                mask(of: verdict.alternatives) & routed & ~(monitor.disabledUpstreams | monitor.authoritativeUpstreams)
             guard let lane = upstream(named: verdict.upstream), routed.has(upstream: lane), alternatives != 0,
                 !monitor.authoritativeUpstreams.has(upstream: lane)
             else { continue }

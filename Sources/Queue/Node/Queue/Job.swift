@@ -46,6 +46,8 @@ struct Job: Sendable {
     private(set) var needsFreshConnection = false
     /// No upstream of the route offers SMTPUTF8, so the message may be converted to ASCII, which can break signatures.
     private(set) var mayDowngradeToASCII = false
+    /// The upstream that has the job only because the canaries of its usual one fail.
+    private(set) var divertedTo: UInt8?
     /// The failures that made the job fail over in this try.
     @BoxedOptional private(set) var failures: [TransactionFailure]? = nil
     /// The upstreams that the job has left because they stalled.
@@ -129,6 +131,7 @@ extension Job {
 
     mutating func markTried(_ upstream: Int) { tried |= .only(upstream) }
     mutating func avoid(stalled upstream: Int) { stalledUpstreams |= .only(upstream) }
+    mutating func divert(to upstream: Int) { divertedTo = UInt8(upstream) }
     mutating func forgetFailures() { failures = nil }
 
     /// Leaves an upstream out. It might have accepted the job, which therefore cannot bounce in this try.

@@ -109,7 +109,9 @@ extension Node {
         let withoutQuota = outbound.upstreamsWithoutQuota(for: key, isNullSender: isNullSender, queue, router)
         let request = outbound.prepareRoutingRequest(
             for: key, withoutQuota: withoutQuota, isNullSender: isNullSender, &queue, &router)
-        var choice = router.select(request, idle: outbound.lanes.idleMask, random: &random, at: now.instant)
+        let selected = router.select(request, idle: outbound.lanes.idleMask, random: &random, at: now.instant)
+        var choice = selected.choice
+        if selected.isDiverted, case .upstream(let lane) = choice { queue.jobs[key].divert(to: lane) }
         if withoutQuota != 0, choice == .exhausted || choice == .noneUsable {
             choice = .allAtLimit(until: now.instant + Node.quotaRetryInterval)
             outbound.recordWaitForQuota(key, at: withoutQuota, queue, now)

@@ -13,6 +13,8 @@ package enum FailoverPolicy {
         package var isAuthoritative = false
         /// Whether the upstream still accepts other mail to this provider (`RejectionWatch`).
         package var deliversOtherMail = false
+        /// Whether canaries have taken the mail from another upstream, which might accept it.
+        package var isDiverted = false
         package var softBounce = false
         /// Whether another node could take the mail over.
         package var hasPeers = false
@@ -117,6 +119,10 @@ package enum FailoverPolicy {
             result.objection = .spam
             result.action = .failOver(.spam, isPermanent: isFinal)
         default: result.action = .failOver(.unknown, isPermanent: isFinal)
+        }
+        if context.isDiverted, [.bounce, .bounceUnknownUser, .bounceUnknownDomain, .retryLater].contains(result.action)
+        {
+            result.action = .failOver(.unknown, isPermanent: isFinal)
         }
         // With direct delivery, domains without a known provider share one reputation, so one domain's block must not count.
         if isDirect, !context.hasKnownProvider { result.lowersReputation = false }

@@ -21,7 +21,12 @@ extension Setting {
             Setting(
                 "upstreams", \.canary.upstreams, values: "names of upstreams", "the upstreams to test", default: "all",
                 example: .active(#"["main", "own"]"#),
-                read: { $0.canary.upstreams = $0.upstreamNames($1.section, $1.key) }),
+                read: { $0.canary.upstreams = $0.upstreamNames($1.section, $1.key) }
+            ).withCheck { _, section in
+                guard case .array(let names)? = section.value("upstreams")?.kind, names.isEmpty else { return }
+                section.addError(
+                    "upstreams", "empty: omit the key to test all upstreams, or set seeds: [] to test none")
+            },
             Setting(
                 "interval", \.canary.interval, .duration(from: .seconds(1), to: .days(1)),
                 "the time between rounds; each sends one message for every upstream and seed"),

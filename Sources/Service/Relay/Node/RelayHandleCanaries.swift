@@ -34,7 +34,7 @@ extension RelayHandle {
                     return attempt
                 }
             } while await host.sleepWhileRunning(.milliseconds(250)) && Clock.instant() < deadline
-            return CanaryAttempt(unsent: "real mail used all of the upstream's rate or connections")
+            return CanaryAttempt(unsent: "the upstream's rate or connection limit left no room")
         }
     }
 }

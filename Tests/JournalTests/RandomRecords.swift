@@ -47,6 +47,8 @@ struct RandomRecords {
         case .cancel: return .cancel(command())
         case .discard: return .discard(command())
         case .answered: return .answered(upTo: random.next() >> 2)
+        case .note:
+            return .note(NoteRecord(id: id(), topic: random.chance(0.5) ? .events : .response, payload: bytes(40)))
         case .uncertain: return .uncertain(command())
         case .deferral: return .deferral(command())
         case .resend: return .resend(command(), upstream: text())

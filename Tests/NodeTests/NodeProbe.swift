@@ -425,7 +425,7 @@ final class NodeProbe {
         case .commandAnswer(_, let answer): commandAnswers.append(answer)
         case .writeAnswer(_, let refused): if let refused { refusedRecords.append(refused) }
         case .suppressions(let request): storeRequests.append(request)
-        case .diskForgotten, .asked, .answered: break
+        case .diskForgotten, .asked, .answered, .responseNoted: break
         case .log(let logEvent): logEvents.append(logEvent)
         // No session is in the middle of anything.
         case .drainRequested: diskEvents.append(.drain)

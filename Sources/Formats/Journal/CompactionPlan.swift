@@ -46,6 +46,7 @@ package struct CompactionPlan: Sendable {
             // The owner writes the current cursor again directly before each checkpoint, so older cursors can be dropped.
             case .cursor: isKept = frame.end == checkpoint.lowerBound
             case .answered: lastAnswered = places.count
+            case .note(let note): isKept = retained.contains(note.id)
             case .checkpoint: isKept = frame.end == checkpoint.upperBound
             case .body: if let content = frame.contentRange { bodies[content.lowerBound] = places.count }
             case .accept(let accept):

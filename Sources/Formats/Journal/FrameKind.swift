@@ -15,6 +15,7 @@ package enum FrameKind: UInt8, Hashable, Sendable, CaseIterable {
     case position = 8
     case cursor = 9
     case answered = 10
+    case note = 11
     case body = 16
     case abort = 17
     case accept = 32
@@ -47,6 +48,7 @@ extension Record {
             case .position: .position
             case .cursor: .cursor
             case .answered: .answered
+            case .note: .note
             case .body: .body
             case .abort: .abort
             case .accept(let accept): accept.kind

@@ -19,6 +19,7 @@ package enum Record: Hashable, Sendable {
     indirect case cursor(ProducerCursorRecord)
     /// Each message that begins below this offset has got its `250`, was cancelled, or has an `uncertain` frame.
     case answered(upTo: UInt64)
+    indirect case note(NoteRecord)
     // A chunk of a large message that is still being received, or the abort of such a transfer.
     case body(StreamID, [UInt8])
     case abort(StreamID)
@@ -81,6 +82,30 @@ package struct ProducerCursorRecord: Hashable, Sendable {
     package var isPaused: Bool
 
     package init(_ value: [UInt8] = [], isPaused: Bool = false) { (self.value, self.isPaused) = (value, isPaused) }
+}
+
+/// Data on its way to a store, which the journal keeps durable until it is written there in a batch (`queue.md`, 'Note frames').
+package struct NoteRecord: Hashable, Sendable {
+    /// The numbers are stored. A new topic needs a new cluster version.
+    package enum Topic: UInt8, Sendable {
+        case events = 1
+        /// The response to a request with an idempotency key.
+        case response = 2
+    }
+
+    package static let maximumPayloadSize = 256 << 10
+
+    /// Not the id of any message. A checkpoint lists it to retain the frame.
+    package var id: MessageID
+    package var topic: Topic
+    /// Opaque to the queue.
+    package var payload: [UInt8]
+
+    package init(id: MessageID, topic: Topic, payload: [UInt8]) {
+        self.id = id
+        self.topic = topic
+        self.payload = payload
+    }
 }
 
 /// An accepted message. The client gets its `250` once this frame is committed.

@@ -100,6 +100,7 @@ private struct RecordReader {
             var accept = try readAccept(until: bodyReader.end)
             accept.producerCursor = cursor
             return .accept(accept)
+        case .note: return .note(try readNote())
         case .attempt: return .attempt(try readAttempt())
         case .outcome: return .outcome(try readOutcome())
         case .hold: return .hold(try readCommand())
@@ -223,6 +224,16 @@ private struct RecordReader {
             pieces.append(ContentPiece(offset: offset, byteCount: try narrow(try reader.readVarint())))
         }
         return .pieces(stream, pieces)
+    }
+
+    private mutating func readNote() throws(MalformedBytes) -> NoteRecord {
+        let id = MessageID(try bodyReader.readULID())
+        guard let topic = NoteRecord.Topic(rawValue: try bodyReader.read()) else {
+            throw MalformedBytes("unknown topic of a note")
+        }
+        let note = NoteRecord(id: id, topic: topic, payload: try bodyReader.readBytes())
+        try skipFields()
+        return note
     }
 
     private mutating func readAttempt() throws(MalformedBytes) -> AttemptRecord {

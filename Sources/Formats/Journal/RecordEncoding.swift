@@ -21,6 +21,10 @@ extension Record {
             sink.writeVarint(UInt64(retained.count))
             for id in retained { sink.writeID(id.ulid) }
         case .position(let offset), .answered(let offset): sink.writeVarint(offset)
+        case .note(let note):
+            sink.writeID(note.id.ulid)
+            sink.writeByte(note.topic.rawValue)
+            sink.writeString(note.payload)
         case .cursor(let cursor):
             sink.writeString(cursor.value)
             sink.writeByte(cursor.isPaused ? 1 : 0)

@@ -114,7 +114,7 @@ package struct Salvage: Sendable {
             messages = messages.filter { retained.contains($0.key) }
             recipientsWithoutAccept = recipientsWithoutAccept.filter { retained.contains($0.key) }
         case .open, .takeover, .replicas, .seal, .retire, .abort, .gap, .position, .cursor, .deferral: break
-        case .answered, .uncertain: break
+        case .answered, .uncertain, .note: break
         }
     }
 

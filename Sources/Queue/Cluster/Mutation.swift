@@ -116,6 +116,8 @@ package enum Mutation: String, Hashable, Sendable, CaseIterable {
     case checkpointUnfinalized = "checkpoint-unfinalized"
     /// Frames are dropped before their events are collected.
     case eventsUncollected = "events-uncollected"
+    /// A checkpoint omits the notes that are not collected yet.
+    case notesUnlisted = "notes-unlisted"
 
     // Producers.
     /// A checkpoint omits the producer's cursor.

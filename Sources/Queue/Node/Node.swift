@@ -176,6 +176,7 @@ package struct Node: ~Copyable, Sendable {
         case .streamAborted(let stream): streamAborted(stream)
         case .submitterGone(let id): submitterGone(id)
         case .producer(let ticket, let request): handle(request, ticket)
+        case .note(let ticket, let note, let replicas): append(note, ticket, minimumReplicas: replicas)
         case .connected(let connection, let capabilities, let remote, let tls, let facts):
             connected(connection, capabilities, remote: remote, tls: tls, facts)
         case .connectionFailed(let connection, let failure): connectionFailed(connection, failure)

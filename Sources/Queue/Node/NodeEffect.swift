@@ -15,6 +15,9 @@ package enum NodeEffect: Sendable {
     indirect case suppressions(SuppressionRequest)
     /// The ids of all quarantined items, for the listeners and the readers of journals.
     case quarantineChanged(Set<ULID>)
+    /// This node's copy of the journal has a `response` note at this offset. It is reported before the copy counts towards the
+    /// note's commit, and again after each start.
+    indirect case responseNoted(JournalID, offset: UInt64, NoteRecord)
 
     // Clients.
     case answer(Ticket, SubmissionAnswer)
@@ -40,7 +43,7 @@ package enum NodeEffect: Sendable {
 
     // Operators.
     case commandAnswer(Ticket, CommandAnswer)
-    /// A cluster record or a producer's request is durable on a majority, unless `refused` gives a reason for failure.
+    /// A cluster record, a note or a producer's request is durable on a majority, unless `refused` gives a reason for failure.
     case writeAnswer(Ticket, refused: String?)
     /// An operator has removed this disk from the cluster.
     case diskForgotten(ReplicaID)

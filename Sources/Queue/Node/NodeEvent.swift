@@ -79,6 +79,8 @@ package enum NodeEvent: Sendable {
     /// stays accepted.
     case submitterGone(MessageID)
     indirect case producer(Ticket, ProducerRequest)
+    /// Appends a note to the journal for new mail, if that has at least `minimumReplicas`. Answered by `.writeAnswer`.
+    indirect case note(Ticket, NoteRecord, minimumReplicas: Int)
 
     // Upstreams.
     /// `.connect` succeeded: greeting, EHLO and STARTTLS are done. `remote` is `host[address]:port`.

@@ -24,6 +24,7 @@ extension Simulation {
         case .close(let connection): close(connection, machine)
         case .commandAnswer(let ticket, let answer): commandAnswered(ticket, answer, machine)
         case .writeAnswer(let ticket, let refused): handleRecordResult(ticket, refused, machine)
+        case .responseNoted(_, _, let note): machine.notedResponses.insert(note.id)
         case .diskForgotten, .asked, .answered, .suppressions, .quarantineChanged: break
         case .log(let logEvent): observe(logEvent, machine)
         case .drainRequested: drainRequested(machine)

@@ -11,6 +11,7 @@ extension Simulation {
         let interval = plan.isMultiNode ? Duration.seconds(1) : .minutes(2)
         scheduler.after(random.duration(interval / 10...interval)) { [unowned self] in
             for machine in liveMachines {
+                checkUncollectedNotes(on: machine)
                 let process = machine.processNumber
                 for journal in machine.node?.journalsToCollect() ?? [] where !journal.range.isEmpty {
                     let end = journal.range.upperBound
@@ -41,6 +42,7 @@ extension Simulation {
             return chronicle.uncollectedEventFrames.append((end, accept.id))
         case .outcome(let outcome) where chronicle.messagesWithEvents.contains(outcome.message):
             return chronicle.uncollectedEventFrames.append((end, outcome.message))
+        case .note(let note): return chronicle.uncollectedEventFrames.append((end, note.id))
         case .checkpoint(let ids): retained = ids
         case .retire: break
         default: return
@@ -67,5 +69,6 @@ extension JournalOracle {
     fileprivate func recordCollected(upTo end: UInt64) {
         eventsCollectedOffset = max(eventsCollectedOffset, end)
         uncollectedEventFrames.removeAll { $0.end <= end }
+        uncollectedNotes.removeAll { $0.place.end <= end }
     }
 }

@@ -47,6 +47,7 @@ final class JournalOracle {
     var eventsCollectedOffset: UInt64 = 0
     var messagesWithEvents: Set<MessageID> = []
     var uncollectedEventFrames: [(end: UInt64, id: MessageID)] = []
+    var uncollectedNotes: [(place: SimulatedDisk.FrameExtent, note: NoteRecord)] = []
     /// The number of committed messages from the journal's producer; nil if it has no producer.
     var producedMessageCount: UInt8?
     var isProducing = false
@@ -233,6 +234,7 @@ extension Simulation {
             oracle.apply(frame.record, key, end: placed.end, at: clock)
             checkAgainstCheckpoints(frame.record, at: placed.offset, of: chronicle)
             checkEvents(frame.record, end: placed.end, of: chronicle)
+            recordNote(frame, at: placed, of: chronicle)
             checkProducer(frame.record, of: chronicle)
         }
         if !fresh.isEmpty { changedJournals.insert(id) }

@@ -80,6 +80,9 @@ final class Machine {
     var pendingCommands: [Ticket: Command] = [:]
     var recordTickets: [Ticket: String] = [:]
     var producerTickets: Set<Ticket> = []
+    var noteTickets: [Ticket: MessageID] = [:]
+    /// The `response` notes that the node has reported to this process.
+    var notedResponses: Set<MessageID> = []
     var durableBytesByStream: [StreamID: UInt64] = [:]
     var lateOutcomes: [LateOutcomeKey: LateOutcome] = [:]
     /// The epoch in which this process last began a transaction for each message.
@@ -151,6 +154,8 @@ final class Machine {
         pendingCommands.removeAll()
         recordTickets.removeAll()
         producerTickets.removeAll()
+        noteTickets.removeAll()
+        notedResponses.removeAll()
         durableBytesByStream.removeAll()
         lateOutcomes.removeAll()
         lastTransactionEpochs.removeAll()

@@ -332,6 +332,7 @@ extension Record {
         case .checkpoint(let retained): "checkpoint, retaining \(retained.map(\.abbreviation))"
         case .answered(let offset): "answered up to \(offset)"
         case .uncertain(let command): "uncertain \(command.message.abbreviation) \(command.recipientIndices)"
+        case .note(let note): "note \(note.id.abbreviation) on \(note.topic)"
         case .gap: "gap"
         case .position: "position"
         case .cursor(let cursor): "cursor \(cursor.value)" + (cursor.isPaused ? ", paused" : "")

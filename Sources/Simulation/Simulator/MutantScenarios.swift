@@ -24,7 +24,7 @@ extension Simulation {
         case .noEgressHandover: strandedMessageScenario([.noEgressHandover])
         case .checkpointInStream: streamCompactionScenario([.checkpointInStream])
         case .checkpointIgnored: compactedOutcomeScenario([.checkpointIgnored])
-        case .eventsUncollected:
+        case .eventsUncollected, .notesUnlisted:
             (1...20).lazy.map { eventCollectionScenario(seed: $0, nodes: 3, mutant: mutant) }.first {
                 $0.violation != nil
             }

@@ -89,6 +89,7 @@ extension Simulation {
     func handleRecordResult(_ ticket: Ticket, _ refused: String?, _ machine: Machine) {
         // Ignore the result of a producer's write: the producer rereads its cursor either way.
         if machine.producerTickets.remove(ticket) != nil { return }
+        if let note = machine.noteTickets.removeValue(forKey: ticket) { return noteAnswered(note, refused) }
         guard let key = machine.recordTickets.removeValue(forKey: ticket) else {
             return fail("\(machine.name): a record is answered that nobody wrote")
         }

@@ -35,6 +35,7 @@ package final class Simulation {
     var lastDiskNumber = 0
     var oracle = MailOracle()
     var feedbackReports = PendingFeedbackReports()
+    var committedNotes: Set<MessageID> = []
     var journalOracles: [JournalID: JournalOracle] = [:]
     /// Journals whose copies have changed in this step.
     var changedJournals: Set<JournalID> = []
@@ -121,6 +122,7 @@ package final class Simulation {
         scheduleUpgrades()
         scheduleCompactionRequests()
         scheduleEventCollection()
+        scheduleNotes()
         scheduleProducers()
         for machine in machines {
             if machine.index == 0 { boot(machine) } else { bootSoon(machine, within: .milliseconds(50)) }

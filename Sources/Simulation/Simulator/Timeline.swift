@@ -16,6 +16,7 @@ extension NodeEvent {
         case .eventsCollected(let journal, let end): "events of \(journal.abbreviation) collected up to \(end)"
         case .compacted(let journal, let end, let failure):
             "\(journal.abbreviation) compacted up to \(end) \(failure ?? "")"
+        case .note(let ticket, let note, _): "note \(note.id.abbreviation), ticket \(ticket.number)"
         case .producer(let ticket, .open(let journal, _)):
             "producer opens \(journal.abbreviation) (ticket \(ticket.number))"
         case .producer(let ticket, .append(let journal, let old, let messages, _)):
@@ -112,6 +113,8 @@ extension NodeEffect {
         case .suppressions: "request to the store"
         case .quarantineChanged(let items): "\(items.count) items are quarantined"
         case .asked(let peer, _): "asked by \(peer)"
+        case .responseNoted(let journal, _, let note):
+            "\(journal.abbreviation) has the response \(note.id.abbreviation)"
         case .answered(let peer, _): "answered by \(peer)"
         case .log(let logEvent): "note: \(logEvent.summary)"
         case .drainRequested: "drain requested"
@@ -138,7 +141,7 @@ extension NodeEffect {
         case .close(let connection): 15 ^ connection.number << 8
         case .commandAnswer(let ticket, _): 16 ^ ticket.number << 8
         case .writeAnswer(let ticket, _): 17 ^ ticket.number << 8
-        case .diskForgotten, .asked, .answered, .suppressions, .quarantineChanged, .findHosts: 18
+        case .diskForgotten, .asked, .answered, .suppressions, .quarantineChanged, .findHosts, .responseNoted: 18
         case .log: 19
         case .drainSessions: 20
         case .admitSessions: 21

@@ -16,6 +16,7 @@ enum CommitAction: Sendable {
     indirect case command(MessageKey, Command.Verb, CommandRecord, PendingCommandAnswer?)
     indirect case keptMessageCount(MessageKey, Record, PendingCommandAnswer?)
     case cursor(Ticket)
+    case note(Ticket)
     case nothing
 }
 
@@ -213,6 +214,7 @@ struct HeldJournal: Sendable {
         hasRetireFrame = false
         isTakenOver = false
         usage.resetForRescan()
+        events.forgetNotes()
         clientReplyOffsets.resetJournaledOffset()
     }
 

@@ -76,7 +76,7 @@ extension JournalTable {
         Set(all.filter { isReportedHere($0, at: now, cluster) })
     }
 
-    private func isReportedHere(_ id: JournalID, at now: Now, _ cluster: ClusterNode) -> Bool {
+    func isReportedHere(_ id: JournalID, at now: Now, _ cluster: ClusterNode) -> Bool {
         if isOwned(id) { return true }
         guard let replica = cluster.journals[id] else { return true }
         // A copy outside the replica set may be outdated, since its journal may have retired without this disk.

@@ -273,7 +273,7 @@ struct JournalTable: Sendable {
         held[key].unfinishedMessageCount -= change
     }
 
-    func hasMailWithEvents(_ id: JournalID) -> Bool { held[key(id)].events.hasMailWithEvents }
+    func needsCollection(_ id: JournalID) -> Bool { held[key(id)].events.needsCollection }
 
     func usage(of id: JournalID) -> JournalUsage? { index(id).map { held[keys[$0]].usage } }
 

@@ -112,7 +112,8 @@ extension Node {
             if let pendingAnswer { turn.emit(.commandAnswer(pendingAnswer.ticket, .undecided)) }
         case .command(_, _, _, let pendingAnswer), .keptMessageCount(_, _, let pendingAnswer):
             if let pendingAnswer { turn.emit(.commandAnswer(pendingAnswer.ticket, .undecided)) }
-        case .cursor(let ticket): turn.emit(.writeAnswer(ticket, refused: "The journal has changed its owner"))
+        case .cursor(let ticket), .note(let ticket):
+            turn.emit(.writeAnswer(ticket, refused: "The journal has changed its owner"))
         case .opened, .tookOver, .streamPieceDurable, .attempt, .nothing: break
         }
     }

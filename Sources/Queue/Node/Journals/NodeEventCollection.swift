@@ -10,6 +10,18 @@ extension Node {
         journals.journalsToCollect(cluster, records, turn)
     }
 
+    /// Where the `events` notes of each journal end, except in the journals that a live peer is still filling.
+    package mutating func eventNoteEnds(at now: Now) -> [JournalID: UInt64] { journals.eventNoteEnds(cluster, now) }
+
+    mutating func append(_ note: NoteRecord, _ ticket: Ticket, minimumReplicas: Int) {
+        guard mayWrite(4), admissionRefusal(at: now) == nil, let id = journals.current,
+            cluster.journals[id]?.replicas.count ?? 0 >= minimumReplicas,
+            note.payload.count <= NoteRecord.maximumPayloadSize
+        else { return turn.emit(.writeAnswer(ticket, refused: "No journal can take the note")) }
+        journals.append(note, to: id, ticket, &turn)
+        rollIfFull()
+    }
+
     mutating func eventsCollected(in id: JournalID, upTo end: UInt64) {
         if journals[id]?.events.advance(to: end) == true { retireIfFinished(id) }
     }

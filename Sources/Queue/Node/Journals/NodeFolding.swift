@@ -76,6 +76,7 @@ extension Node {
         case .cursor(let cursor): journals.setCursor(cursor, of: id)
         case .answered(let offset): journals[id]?.clientReplyOffsets.record(upTo: offset)
         case .uncertain(let command): duplicates.fold(uncertain: command.message, &queue)
+        case .note(let note): journals.fold(note, in: frame.offset..<frame.end, of: id)
         case .gap: journals[id]?.usage.recordGap()
         case .body: journals[id]?.usage.adjustUnreferencedBodyCount(1)
         case .abort: journals[id]?.usage.discardStream()

@@ -19,6 +19,7 @@ extension Node {
                         .exitProcess("journal \(id): the frame at \(frame.offset) is complete but cannot be decoded")))
                 return
             }
+            if let effect = NodeEffect(reporting: scanned, of: id) { turn.emit(effect) }
             if journals.isBeingScanned(id) {
                 journals[id]?.applyAfterScan(scanned)
             } else {

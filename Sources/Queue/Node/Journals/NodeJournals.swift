@@ -112,6 +112,7 @@ extension Node {
         case .cursor(let ticket):
             journals[id]?.producer.endRequest()
             turn.emit(.writeAnswer(ticket, refused: nil))
+        case .note(let ticket): turn.emit(.writeAnswer(ticket, refused: nil))
         case .nothing: break
         }
     }

@@ -34,6 +34,7 @@ struct Recovery: Sendable {
 
     /// Returns false for a frame after damage.
     mutating func append(_ frame: ScannedFrame, to id: JournalID) -> Bool {
+        if let effect = NodeEffect(reporting: frame, of: id) { effects.append(effect) }
         guard frame.offset == found[id]?.copy.end else { return false }
         found[id]?.copy.append(frame)
         if case .retire = frame.record { found[id]?.isRetired = true }

@@ -18,7 +18,7 @@ extension JournalTable {
     }
 
     private func awaitsCollection(_ id: JournalID, _ records: ClusterRecords, _ turn: Turn) -> Bool {
-        (hasMailWithEvents(id) || records.has(kind: Node.webhookKind)) && !turn.isMutationEnabled(.eventsUncollected)
+        (needsCollection(id) || records.has(kind: Node.webhookKind)) && !turn.isMutationEnabled(.eventsUncollected)
     }
 
     mutating func recordFinished(

@@ -122,7 +122,7 @@ package final class ErasureSweeper: Sendable {
     private func compactJournals(
         openedBy time: WallTime, _ waitToRetry: () async -> Bool
     ) async throws(DatabaseError) -> Bool {
-        guard try await !services.journalMaintenance.journalFiles(openedBy: time).isEmpty else { return true }
+        // Journals that were opened later count too: they may have notes from before their owner learned of the erasure.
         activity.withLock { $0 = "compacting journals" }
         await services.journalMaintenance.compactJournals()
         var (requestAt, pause) = (Clock.instant(), ErasureSweeper.compactionRetryDelayRange.lowerBound)

@@ -33,7 +33,7 @@ package final class HistoryWriter {
         package mutating func advance(to frame: ScannedFrame) -> Bool {
             let byOffset = ReadPosition.offsetNumberingBase + frame.offset
             switch frame.record {
-            case .body, .abort, .gap, .position, .cursor, .answered, .unknown: return false
+            case .body, .abort, .gap, .position, .cursor, .answered, .note, .unknown: return false
             case .checkpoint:
                 lastFrameNumber = byOffset
                 return false

@@ -46,7 +46,7 @@ extension ScannedFrame {
             return .outcome(outcome)
         // Keep an empty checkpoint, because its position affects frame numbering (`HistoryWriter.ReadPosition.advance`).
         case .checkpoint: return .checkpoint(retained: [])
-        case .body, .abort, .gap, .position, .cursor, .answered, .unknown: return nil
+        case .body, .abort, .gap, .position, .cursor, .answered, .note, .unknown: return nil
         default: return record
         }
     }

@@ -177,6 +177,7 @@ package final class NodeHost: @unchecked Sendable {
         case .versionActive(let versions, let peers): activateVersion(versions, with: peers)
         case .suppressions(let request): storeHost?.suppressions.carryOut(request)
         case .quarantineChanged(let items): quarantine.replace(with: items)
+        case .responseNoted: break
         case .readContent(let ticket, let content, let limit): readContent(ticket, content, limit)
         case .answer(let ticket, let answer):
             submissionWaiters.removeValue(forKey: ticket.number)?.resume(returning: answer)

@@ -1,5 +1,6 @@
 internal import Cluster
 internal import EventLoop
+internal import Journal
 internal import Node
 internal import Primitives
 
@@ -91,6 +92,12 @@ extension NodeHost {
     }
 
     // MARK: Record writes
+
+    /// Returns whether the note was committed promptly. If not, the caller writes to the store itself, although the note may still
+    /// be committed later.
+    func commit(_ note: NoteRecord, minimumReplicas: Int = 1) async -> Bool {
+        await writeRecord(within: .seconds(1)) { .note($0, note, minimumReplicas: minimumReplicas) } == .done
+    }
 
     /// Feeds a record write to the node, and waits up to `timeout` for a majority to confirm it.
     func writeRecord(within timeout: Duration, _ event: (Ticket) -> NodeEvent) async -> RecordOutcome {

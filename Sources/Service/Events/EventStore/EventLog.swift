@@ -37,10 +37,17 @@ package final class EventLog: Sendable {
     package let recentRequests = RecentWebhookRequests()
     let erasures: Erasures
     let quarantine: QuarantinedItems
+    private let commitNote: @Sendable ([UInt8]) async -> Bool
     private let state = Mutex(State())
-    private let writeBatcher = Batcher<MailEvent, Result<Bool, DatabaseError>>()
+    private let writeBatcher = Batcher<MailEvent, Result<Void, DatabaseError>>()
 
-    package init(_ store: Store, directory: String, erasures: Erasures, quarantine: QuarantinedItems) {
+    /// - Parameter commitNote: Writes an encoded `EventBatch` to a journal, from which the collector later passes it to `append`.
+    ///   Returns false if that is not possible now.
+    package init(
+        _ store: Store, directory: String, erasures: Erasures, quarantine: QuarantinedItems,
+        commitNote: @escaping @Sendable ([UInt8]) async -> Bool = { _ in false }
+    ) {
+        self.commitNote = commitNote
         (self.store, self.erasures, self.quarantine) = (store, erasures, quarantine)
         index = EventIndex(path: directory + "/index.db", following: store, quarantine)
     }
@@ -95,10 +102,22 @@ package final class EventLog: Sendable {
         return await store.write(entries, within: timeout)
     }
 
-    /// Stores events that do not come from a journal. Concurrent calls share a transaction.
+    /// Makes upstreams' reports durable. Concurrent calls share a write.
     package func commit(_ events: [MailEvent]) async throws(DatabaseError) {
+        try await writeBatcher.run(events) { [self] in await write($0, within: .seconds(2)) }.get()
+    }
+
+    /// Writes the events as a `note` frame if possible, and otherwise in a transaction of their own.
+    private func write(_ events: [MailEvent], within timeout: Duration) async -> Result<Void, DatabaseError> {
+        // A note keeps its journal on the disk for as long as the store fails.
+        let status = store.status
+        if status.writeFailure == nil, status.readFailure == nil, events.allSatisfy(\.mayWaitForCollector),
+            await commitNote(EventBatch(events.map { $0.redacted(erasures) }).bytes)
+        {
+            return .success(())
+        }
         // A missing majority is not a failure: the events are on this node's disk, and replicate later.
-        _ = try await writeBatcher.run(events) { [self] in await append($0, within: .seconds(2)) }.get()
+        return await append(events, within: timeout).map { _ in }
     }
 
     /// The position up to which a journal's events have been stored, by any of its owners.
@@ -109,7 +128,7 @@ package final class EventLog: Sendable {
         }
     }
 
-    /// Stores an event that does not come from a journal, without waiting. Concurrent events share a transaction.
+    /// Stores an event of the tracking listener, without waiting. Concurrent events share a write.
     package func record(_ event: MailEvent) {
         let isBuffered = state.withLock { state in
             guard state.buffer.count < EventLog.maximumBufferedEvents else { return false }
@@ -129,7 +148,7 @@ package final class EventLog: Sendable {
         guard !events.isEmpty else { return }
         Task(executorPreference: TaskPool.shared) { [self] in
             // The error can be ignored here, because the store logs it and `baton status` shows it.
-            let isStored = if case .success = await append(events, within: .zero) { true } else { false }
+            let isStored = if case .success = await write(events, within: .zero) { true } else { false }
             state.withLock { state in
                 if isStored { state.buffer.removeFirst(events.count) }
                 state.isFlushing = false
@@ -211,6 +230,11 @@ struct UserBatchKeys {
     }
 
     static func time(of key: String) -> WallTime { WallTime(milliseconds: Int64(key.dropFirst(24).prefix(15)) ?? 0) }
+}
+
+extension MailEvent {
+    /// The other kinds are rare, and all nodes must learn of them at once, so that their effects happen only once.
+    fileprivate var mayWaitForCollector: Bool { kind == .delivered || kind == .opened || kind == .clicked }
 }
 
 extension StoreEntry {

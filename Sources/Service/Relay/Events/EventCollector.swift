@@ -18,13 +18,17 @@ final class EventCollector: @unchecked Sendable {
 
     private unowned let host: NodeHost
     private let eventLog: EventLog
+    private let noteWriter: EventNoteWriter
     private let erasures: Erasures
     private let thread = WorkThread("events")
-    private let sleeper = Sleeper("event-timer")
+    private let pollSleeper = Sleeper("event-timer")
     private let isCaughtUp = Atomic(false)
+    /// The offsets that `awaitNotes` has already waited for.
+    private let awaitedNoteEnds = Mutex<[JournalID: UInt64]>([:])
     private var readers: [JournalID: JournalEventReader] = [:]
 
-    init(_ host: NodeHost, _ log: EventLog, erasures: Erasures) {
+    init(_ host: NodeHost, _ log: EventLog, _ noteWriter: EventNoteWriter, erasures: Erasures) {
+        self.noteWriter = noteWriter
         (self.host, self.eventLog, self.erasures) = (host, log, erasures)
     }
 
@@ -33,6 +37,21 @@ final class EventCollector: @unchecked Sendable {
     func setCaughtUp(_ value: Bool) { isCaughtUp.store(value, ordering: .relaxed) }
 
     func stop() { thread.stop() }
+
+    /// Waits until this node's event log has the events that this node, or a failed one, has noted so far. It waits only once for
+    /// each note, so that a journal without an owner does not slow every search.
+    func awaitNotes(within limit: Duration) async {
+        let (host, deadline) = (host, Clock.instant() + limit)
+        let ends = await host.loop.perform { host.withNode { $0.eventNoteEnds(at: Clock.now()) } }
+        let awaited = awaitedNoteEnds.withLock { $0 }
+        for (id, end) in ends where awaited[id] != end {
+            while case .success(let cursor) = await eventLog.cursor(of: id), cursor < end, Clock.instant() < deadline {
+                pollSleeper.wake()
+                guard (try? await Task.sleep(for: .milliseconds(10))) != nil else { return }
+            }
+        }
+        awaitedNoteEnds.withLock { $0 = ends }
+    }
 
     /// Collects events until the task is cancelled.
     func run() async {
@@ -53,11 +72,12 @@ final class EventCollector: @unchecked Sendable {
                 }
                 for (id, epoch, range) in journals where !range.isEmpty && !Task.isCancelled {
                     let end = await collect(id, epoch, range, host, &failingSince)
-                    host.loop.post { _ in host.feed(.eventsCollected(id, upTo: end)) }
+                    let collected = await thread.run { [self] in readers[id]?.unstored?.offset ?? end }
+                    host.loop.post { _ in host.feed(.eventsCollected(id, upTo: collected)) }
                     hasMore = hasMore || end < range.upperBound
                 }
             }
-            if !hasMore { await sleeper.sleep(seconds: EventCollector.pollSeconds) }
+            if !hasMore { await pollSleeper.sleep(seconds: EventCollector.pollSeconds) }
         }
     }
 
@@ -73,7 +93,7 @@ final class EventCollector: @unchecked Sendable {
         }
         let policy = JournalEventReader.Policy(
             webhooks: eventLog.webhooks, reportingUpstreams: host.eventSettings.withLock { $0.reportingUpstreams },
-            quarantine: host.quarantine)
+            quarantine: host.quarantine, abandonedNotes: noteWriter.abandoned)
         let read = await thread.run { [self, cursor, files = host.disk.files] () -> JournalEventReader.CollectedBatch in
             var reader =
                 readers.removeValue(forKey: id) ?? JournalEventReader(id, epoch: epoch, alreadyStoredOffset: cursor)
@@ -86,18 +106,24 @@ final class EventCollector: @unchecked Sendable {
         }
         if let failure = read.failure {
             host.log.log("events-failed", .warning, [.init("reason", failure)])
-            await sleeper.sleep(seconds: 5)
+            // Acknowledged reports must not be skipped if another node can read them.
+            await host.loop.perform {
+                let notesEnd = host.withNode { $0.eventNoteEnds(at: Clock.now())[id] }
+                if notesEnd ?? 0 > read.end { host.feed(.unreadable(id, nil, reason: failure)) }
+            }
+            try? await Task.sleep(for: .seconds(5))
         }
         if read.lostBytes > 0 {
             eventLog.recordLoss(
                 of: max(1, Int(read.lostBytes / 4096)), "journal \(id) is damaged (the number is an estimate)")
         }
-        guard !read.events.isEmpty else { return read.end }
+        guard !read.events.isEmpty || read.noted != nil else { return read.end }
+        let events = read.events + (read.noted?.events ?? [])
         var isStoredHere = false
         while !Task.isCancelled {
             let isOverdue = failingSince.map { Clock.instant() - $0 > EventCollector.retryPeriod } ?? false
             let result = await eventLog.append(
-                isStoredHere ? [] : read.events, cursor: (id, read.end),
+                isStoredHere ? [] : events, cursor: (id, read.end),
                 within: isOverdue ? .milliseconds(100) : .seconds(2))
             switch result {
             case .success(true):
@@ -105,8 +131,10 @@ final class EventCollector: @unchecked Sendable {
                 return read.end
             case .success(false): isStoredHere = true
             case .failure(let error) where isOverdue && !isStoredHere:
-                eventLog.recordLoss(of: read.events.count, error.description)
-            case .failure: if !isOverdue { await sleeper.sleep(seconds: 1) }
+                if !read.events.isEmpty { eventLog.recordLoss(of: read.events.count, error.description) }
+                // Noted events were acknowledged, so their journal stays. No more are noted while the store fails.
+                await thread.run { [self] in readers[id]?.unstored = read.noted }
+            case .failure: if !isOverdue { try? await Task.sleep(for: .seconds(1)) }
             }
             if isOverdue { return read.end }
             failingSince = failingSince ?? Clock.instant()

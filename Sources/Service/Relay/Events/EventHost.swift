@@ -42,8 +42,11 @@ package final class EventHost: @unchecked Sendable {
             let collections = Set(entries.lazy.filter { !$0.value.isEmpty }.map(\.collection))
             loop.post { [weak host] _ in host?.eventHost?.wakeSenders(of: collections) }
         }
-        eventLog = EventLog(storeLink.store, directory: directory, erasures: erasures, quarantine: host.quarantine)
-        collector = EventCollector(host, eventLog, erasures: erasures)
+        let noteWriter = EventNoteWriter(host)
+        eventLog = EventLog(
+            storeLink.store, directory: directory, erasures: erasures, quarantine: host.quarantine,
+            commitNote: { await noteWriter.commit($0) })
+        collector = EventCollector(host, eventLog, noteWriter, erasures: erasures)
     }
 
     func start() {
@@ -59,8 +62,8 @@ package final class EventHost: @unchecked Sendable {
         tasks = [
             Task(executorPreference: TaskPool.shared) { [collector] in await collector.run() },
             Task(executorPreference: TaskPool.shared) { [self, host] in await runUpkeep(host) },
-            Task(executorPreference: TaskPool.shared) { [eventLog, mail = host.historyFollower] in
-                await mail?.follow(eventLog)
+            Task(executorPreference: TaskPool.shared) { [eventLog, collector, mail = host.historyFollower] in
+                await mail?.follow(eventLog, collector)
             },
         ]
     }

@@ -12,10 +12,19 @@ struct JournalEventReader {
         var webhooks: [Webhook]
         var reportingUpstreams: Set<String>
         var quarantine: QuarantinedItems
+        var abandonedNotes: Set<MessageID>
+    }
+
+    /// The events of `note` frames.
+    struct NotedEvents: Sendable {
+        /// The offset of the first frame.
+        let offset: UInt64
+        var events: [MailEvent] = []
     }
 
     struct CollectedBatch: Sendable {
         var events: [MailEvent] = []
+        var noted: NotedEvents?
         var end: UInt64
         /// The error of a failed read, which the next step retries.
         var failure: String?
@@ -31,6 +40,8 @@ struct JournalEventReader {
 
     let epoch: UInt64
     private(set) var position: UInt64 = 0
+    /// Noted events that could not be stored. The next batch has them again.
+    var unstored: NotedEvents?
     private let journal: JournalID
     /// The journal's previous owner stored the events up to this offset. Earlier frames are read only to fill `acceptFrameRanges`.
     private let alreadyStoredOffset: UInt64
@@ -49,7 +60,7 @@ struct JournalEventReader {
 
     mutating func read(_ file: OpenJournal, upTo end: UInt64, _ policy: Policy) -> CollectedBatch {
         (previousBatchMessages, currentBatchMessages) = (currentBatchMessages, [:])
-        var step = CollectedBatch(end: end)
+        var step = CollectedBatch(noted: unstored.take(), end: end)
         // Skip the compacted range, which had no events left to collect.
         if position < file.layout.compactedEndOffset {
             position = file.layout.storedExtents(position..<file.layout.compactedEndOffset + 1)[0].range.lowerBound
@@ -67,8 +78,14 @@ struct JournalEventReader {
                         injectTrap(at: "events", ifNamedIn: frame.acceptedRecipients)
                         step.events += try events(of: frame, in: file, policy)
                     }
+                    if case .note(let note) = frame.record, note.topic == .events, frame.offset >= alreadyStoredOffset {
+                        let events = policy.abandonedNotes.contains(note.id) ? [] : try EventBatch.decode(note.payload)
+                        if step.noted == nil { step.noted = NotedEvents(offset: frame.offset) }
+                        step.noted?.events += events
+                    }
                     position = frame.end
-                    if step.events.count >= JournalEventReader.eventsPerBatch { throw StopScanning() }
+                    let count = step.events.count + (step.noted?.events.count ?? 0)
+                    if count >= JournalEventReader.eventsPerBatch { throw StopScanning() }
                 })
             if scan.intactPrefixEnd < end {
                 step.failure = "journal \(journal): \(scan.damage?.description ?? "its frames end early")"

@@ -36,7 +36,7 @@ package struct RecordingResult: Hashable, Sendable, Codable {
 ///
 /// Each event is matched against the sent messages of all nodes. The node that sent the message records the event, which
 /// deduplicates events that reach several nodes. If that node is down, a node with the message in its history records the event.
-/// Events are acknowledged and passed to the `Node` only after they are in the event log, which feeds every node's history.
+/// Events are acknowledged and passed to the `Node` only after they are durable. The event log takes them to every node's history.
 package final class FeedbackRecorder: Sendable {
     /// Callbacks that send requests to peers. Without a `PeerCallbacks`, events are matched only against this node's messages.
     package struct PeerCallbacks: Sendable {

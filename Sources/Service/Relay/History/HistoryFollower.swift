@@ -42,6 +42,7 @@ package final class HistoryFollower: Sendable {
     let traceDrafts = TraceDrafts()
     let exportThread = WorkThread("history-export")
     let eventLog = Mutex<EventLog?>(nil)
+    let eventCollector = Mutex<EventCollector?>(nil)
     let isCopyingNotes = Atomic(false)
     let hasImportedFeedback = Atomic(false)
     private let feedbackMigrationTask = Mutex<Task<Void, Never>?>(nil)
@@ -99,6 +100,7 @@ package final class HistoryFollower: Sendable {
 
     func stop() {
         feedbackMigrationTask.withLock { $0.take() }?.cancel()
+        eventCollector.withLock { $0 = nil }
         inbox.close()
         thread.withLock { $0.take() }?.join()
         searchThread.stop()
@@ -203,7 +205,8 @@ package final class HistoryFollower: Sendable {
     /// Waits until all committed frames and new notes are read. Returns false if some may be missing.
     @discardableResult
     func catchUp(within limit: Duration = .milliseconds(500)) async -> Bool {
-        await withUnsafeContinuation { continuation in
+        await eventCollector.withLock { $0 }?.awaitNotes(within: limit)
+        return await withUnsafeContinuation { continuation in
             let waiter = CatchUpWaiter(continuation)
             Task(executorPreference: TaskPool.shared) { [self] in
                 let end = Clock.instant() + limit

@@ -22,7 +22,8 @@ extension HistoryFollower {
     }
 
     /// Copies notes from the event log to the history until its task is cancelled.
-    func follow(_ events: EventLog) async {
+    func follow(_ events: EventLog, _ collector: EventCollector) async {
+        eventCollector.withLock { $0 = collector }
         eventLog.withLock { $0 = events }
         let sleeper = Sleeper("note-timer")
         var (quarantines, lastFailure) = (0, "")

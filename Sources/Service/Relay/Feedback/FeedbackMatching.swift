@@ -97,12 +97,12 @@ extension FeedbackRecorder {
         var matches = [(node: localNode, matches: await self.matches(events, batch, searches: searches))]
         var question = batch.peerRequest(.match, events)
         question.searches = searches
-        let answers = await state.withLock { $0.peerCallbacks }?.askAll(PeerFeedback.encode(question))
-        for (node, body) in answers?.answers ?? [] {
-            let theirs = PeerFeedback.decode(body, as: PeerFeedback.Response.self)?.matches ?? []
+        let responses = await askPeers(question)
+        for (node, response) in responses.byNode {
+            let theirs = response.matches ?? []
             if theirs.count == events.count { matches.append((node, theirs)) } else { mayKnow = true }
         }
-        return (matches, mayKnow || answers?.silent.isEmpty == false)
+        return (matches, mayKnow || !responses.isComplete)
     }
 
     /// Passes each new event to the node that sent its message. If no node claims an event, repeats with a search of the history.
@@ -155,10 +155,8 @@ extension FeedbackRecorder {
     }
 
     private func forward(_ events: [ReportedEvent], to node: String, _ batch: BatchContext) async -> RecordingResult {
-        let body = await state.withLock { $0.peerCallbacks }?.ask(
-            node, PeerFeedback.encode(batch.peerRequest(.record, events)))
-        let answer: PeerFeedback.Response? = body.flatMap { PeerFeedback.decode($0) }
-        if let taken = answer?.taken { return taken }
+        let responses = await askPeers(batch.peerRequest(.record, events), only: node)
+        if let taken = responses.byNode[node]?.taken { return taken }
         var taken = RecordingResult()
         taken.tryAgain = "\(node), which knows the message, is not responding"
         return taken
@@ -185,8 +183,7 @@ extension FeedbackRecorder {
     }
 
     /// Answers a peer's feedback request; nil if it is invalid or cannot be answered yet.
-    package func answer(peer what: [UInt8]) async -> [UInt8]? {
-        guard let question: PeerFeedback.Request = PeerFeedback.decode(what) else { return nil }
+    func answer(_ question: PeerFeedback.Request) async -> PeerFeedback.Response? {
         let batch = BatchContext(
             upstream: question.upstream, source: question.source, originalHeader: Array(question.header.utf8),
             bounceText: question.quote)
@@ -197,8 +194,8 @@ extension FeedbackRecorder {
             // Until the index is loaded, this node cannot rule out that it sent the message.
             guard state.withLock({ $0.deliveriesDuringLoad == nil }) else { return nil }
             let matches = await matches(events, batch, searches: question.searches == true)
-            return PeerFeedback.encode(PeerFeedback.Response(matches: matches))
-        case .record: return PeerFeedback.encode(PeerFeedback.Response(taken: await recordLocally(events, batch)))
+            return PeerFeedback.Response(matches: matches)
+        case .record: return PeerFeedback.Response(taken: await recordLocally(events, batch))
         case .settle:
             let reports = zip(events, question.events).compactMap { event, wire in
                 wire.sentDelivery.map {
@@ -206,7 +203,7 @@ extension FeedbackRecorder {
                 }
             }
             guard reports.count == events.count else { return nil }
-            return PeerFeedback.encode(PeerFeedback.Response(verdicts: await applyToLocalKeptMail(reports)))
+            return PeerFeedback.Response(verdicts: await applyToLocalKeptMail(reports))
         }
     }
 }

@@ -38,7 +38,7 @@ package struct RecordingResult: Hashable, Sendable, Codable {
 /// deduplicates events that reach several nodes. If that node is down, a node with the message in its history records the event.
 /// Events are acknowledged and passed to the `Node` only after they are durable. The event log takes them to every node's history.
 package final class FeedbackRecorder: Sendable {
-    /// Callbacks that send requests to peers. Without a `PeerCallbacks`, events are matched only against this node's messages.
+    /// Callbacks that send requests to peers before cluster version 4.
     package struct PeerCallbacks: Sendable {
         package var askAll: @Sendable ([UInt8]) async -> (answers: [(node: String, body: [UInt8])], silent: [String])
         package var ask: @Sendable (_ node: String, [UInt8]) async -> [UInt8]?
@@ -62,6 +62,8 @@ package final class FeedbackRecorder: Sendable {
         var applyToKeptMail: @Sendable ([RecipientReport]) async -> [KeptVerdict]
         /// False while any node may run an older release, which does not replicate all of its reports.
         var areReportsReplicated: @Sendable () async -> Bool
+        /// Sends a request to one peer, or to all. Nil before cluster version 4.
+        var askPeers: @Sendable (PeerFeedback.Request, _ node: String?) async -> PeerFeedback.Responses?
     }
 
     struct State: Sendable {

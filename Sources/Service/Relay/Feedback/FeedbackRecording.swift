@@ -257,7 +257,6 @@ extension FeedbackRecorder {
             return verdicts[index] == .notKept && reports[index].keptRecipientIndex != nil
                 && reports[index].sentDelivery?.isSentByThisNode != true
         }
-        guard let peers = state.withLock({ $0.peerCallbacks }) else { return verdicts }
         var rest = elsewhere[...]
         for part in batch.requestBatches(of: elsewhere.map { reports[$0].event }) {
             let positions = rest.prefix(part.count)
@@ -266,9 +265,8 @@ extension FeedbackRecorder {
             for (offset, position) in positions.enumerated() {
                 question.events[offset].setDeliveryIdentifiers(reports[position])
             }
-            for (_, body) in await peers.askAll(PeerFeedback.encode(question)).answers {
-                let answer: PeerFeedback.Response? = PeerFeedback.decode(body)
-                for (position, verdict) in zip(positions, answer?.verdicts ?? [])
+            for response in await askPeers(question).byNode.values {
+                for (position, verdict) in zip(positions, response.verdicts ?? [])
                 where verdict.precedence > verdicts[position].precedence {
                     verdicts[position] = verdict
                 }

@@ -7,7 +7,19 @@ internal import SMTP
 /// The feedback protocol between nodes. `match` asks whether a peer knows the message or the event. `record` asks the peer to store
 /// events. `settle` asks the peer to act on events whose messages it still keeps for resending.
 enum PeerFeedback {
-    enum Verb: String, Codable { case match, record, settle }
+    enum Verb: String, Codable {
+        case match, record, settle
+
+        /// How long to wait for the response. Recording waits for disks.
+        var timeout: Duration { self == .record ? .seconds(25) : .seconds(5) }
+    }
+
+    /// The peers' responses to one request.
+    struct Responses: Sendable {
+        var byNode: [String: Response] = [:]
+        /// False if a node did not respond, or may not be known yet.
+        var isComplete = true
+    }
 
     struct Request: Codable {
         var verb: Verb
@@ -53,6 +65,7 @@ enum PeerFeedback {
     /// The maximum size of an encoded question, leaving room for the request's header and for `WireEvent.setDeliveryIdentifiers`.
     static let maximumRequestBytes = PeerRequests.maximumPartSize - 1024 - maximumEventsPerRequest * 448
 
+    /// The encoding before cluster version 4. `PeerFeedbackCoding.swift` has the later one, which is shorter.
     static func encode(_ value: some Encodable) -> [UInt8] {
         (try? JSONEncoder().encode(value)).map { Array($0) } ?? []
     }

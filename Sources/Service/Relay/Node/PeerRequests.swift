@@ -151,6 +151,7 @@ final class PeerRequests {
                 await self.host.requestClaims.answer(ask.payload, from: peer)
                 ?? self.host.hourlyLimits?.answer(peer: ask.payload)
             if known == nil { known = RecordsBarrier.answer(ask.payload, from: peer, self.host) }
+            if known == nil { known = await self.host.answerFeedback(ask.payload) }
             if known == nil {
                 known = await PeerSuppressionLookup.answer(ask.payload, from: self.host.storeHost?.suppressions)
             }

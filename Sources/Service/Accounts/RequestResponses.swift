@@ -17,6 +17,8 @@ extension SendingBackend {
         return await work(claim.earlierResponse)
     }
 
+    package func note(_ entry: StoredResponse) async -> Bool { await services.storage.note(entry) }
+
     package func replicate(_ entry: StoredResponse) async {
         guard let store = services.storage.requestStore else { return await sendToPeers(entry) }
         // Ignore a timeout: the mail is already accepted, and replication continues in the background.
@@ -24,6 +26,7 @@ extension SendingBackend {
     }
 
     package func findStoredResponse(_ name: String) async -> StoredResponse? {
+        if let entry = services.storage.notedResponse(name) { return entry }
         if let entry = await services.idempotencyLog.find(name) { return entry }
         return services.storage.requestStore == nil ? await findAtHomeNodes(name) : nil
     }

@@ -42,6 +42,11 @@ package protocol NodeStorage: Sendable {
     func store() async -> Store?
     func isStoreCaughtUp() async -> Bool
     func catchUpStore() async -> Bool
+    /// Commits the response as a `note` frame. Returns false if it must be written to `requestStore` instead.
+    func note(_ response: StoredResponse) async -> Bool
+    /// A response that is in a journal, but may not be in `requestStore` yet.
+    func notedResponse(_ name: String) -> StoredResponse?
+    func storeNotedResponses() async throws(DatabaseError)
 }
 
 /// What an erasure needs to remove an address from journals and traces.

@@ -9,6 +9,8 @@ package protocol SendingCluster: Sendable {
     /// Runs `work` while no other request in the cluster holds this idempotency key, and passes it any response that a peer has.
     /// Nil if another request did not finish in time.
     func withIdempotencyKeyClaim<Value>(on name: String, _ work: (StoredResponse?) async -> Value) async -> Value?
+    /// Commits the entry to a journal, from which all nodes add it to their idempotency logs. Returns whether it could.
+    func note(_ entry: StoredResponse) async -> Bool
     /// Waits until the other nodes have the entry, so that any of them answers a retry the same way.
     func replicate(_ entry: StoredResponse) async
     /// Looks up an entry of the idempotency log, on this node or on the nodes that store it.

@@ -54,6 +54,7 @@ extension HistoryService {
         // Compact now: messages moved from a damaged journal may be in a newer one, which `ErasureSweeper` would skip.
         await services.journalMaintenance.compactOwnedJournals()
         do throws(DatabaseError) {
+            try await services.storage.storeNotedResponses()
             for spelling in spellings(of: address) { try await services.idempotencyLog.erase(spelling) }
         } catch {
             answer.remains.append(

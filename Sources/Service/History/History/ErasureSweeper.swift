@@ -57,6 +57,7 @@ package final class ErasureSweeper: Sendable {
         activity.withLock { $0 = "rewriting trace and feedback files" }
         try await services.journalMaintenance.redactTracesAndFeedback()
         activity.withLock { $0 = "rewriting the responses to idempotent requests" }
+        try await services.storage.storeNotedResponses()
         try await services.idempotencyLog.apply(history.erasures)
         try await SenderActivityLog(services).applyErasures()
         // Before version 2 journals cannot be compacted, which `baton erase` reports.

@@ -72,7 +72,8 @@ final class EventCollector: @unchecked Sendable {
                 }
                 for (id, epoch, range) in journals where !range.isEmpty && !Task.isCancelled {
                     let end = await collect(id, epoch, range, host, &failingSince)
-                    let collected = await thread.run { [self] in readers[id]?.unstored?.offset ?? end }
+                    let stored = await thread.run { [self] in readers[id]?.unstored?.offset ?? end }
+                    let collected = min(stored, host.notedResponses.firstNeededOffset(in: id))
                     host.loop.post { _ in host.feed(.eventsCollected(id, upTo: collected)) }
                     hasMore = hasMore || end < range.upperBound
                 }

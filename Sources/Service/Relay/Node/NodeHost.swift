@@ -56,6 +56,7 @@ package final class NodeHost: @unchecked Sendable {
     var eventHost: EventHost?
     /// Nil until cluster version 3 is active.
     var expiringStores: ExpiringStores?
+    let notedResponses = NotedResponseHost()
     /// The open stores. Any thread may access them.
     let stores = Mutex<[StoreChannel: Store]>([:])
     let dataPath: String
@@ -177,7 +178,8 @@ package final class NodeHost: @unchecked Sendable {
         case .versionActive(let versions, let peers): activateVersion(versions, with: peers)
         case .suppressions(let request): storeHost?.suppressions.carryOut(request)
         case .quarantineChanged(let items): quarantine.replace(with: items)
-        case .responseNoted: break
+        case .responseNoted(let journal, let offset, let note):
+            notedResponses.add(note, in: journal, at: offset, log: log)
         case .readContent(let ticket, let content, let limit): readContent(ticket, content, limit)
         case .answer(let ticket, let answer):
             submissionWaiters.removeValue(forKey: ticket.number)?.resume(returning: answer)

@@ -22,6 +22,7 @@ final class ExpiringStores {
 
     func start() {
         let host = host
+        host.loop.spawnLocal { await host.notedResponses.run(self.requestsLink.store, on: host) }
         for link in [auditLink, requestsLink] {
             host.loop.spawnLocal {
                 var nextDeletion = Clock.instant()

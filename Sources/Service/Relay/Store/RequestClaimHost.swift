@@ -39,7 +39,10 @@ final class RequestClaimHost: PeerLiveness {
             return RequestClaimMessage.releaseResponse
         }
         let isGranted = requestClaims.grant(message, to: peer, self, at: Clock.instant())
-        // Read only after granting: the previous holder stored its response on a majority before it released the claim.
+        // Read only after granting: the previous holder wrote its response to a majority before it released the claim.
+        if let noted = host.notedResponses.entry(message.name) {
+            return RequestClaimVote(isGranted: isGranted, storedResponse: noted).encoded
+        }
         let stored = await host.stores.withLock { $0[.requests] }?.read { file throws(DatabaseError) in
             try file.entries([message.name], in: StoredResponse.collection).filter { $0.isVisible(at: Clock.wall()) }
         }

@@ -44,6 +44,8 @@ private final class Simulation {
     var claims: [RequestClaims] = []
     var stored: [[String: StoreEntry]]
     var requests: [Request] = []
+    var voteRequests = 0
+    private var reminderDelays: [UInt64: Duration] = [:]
     var replays = 0
 
     init(seed: UInt64) {
@@ -72,16 +74,23 @@ private final class Simulation {
         for action in actions {
             switch action {
             case .requestVote(let message, let voter):
+                voteRequests += 1
                 cluster.ask(voter.index, from: node) { [self] in
                     let peers = Liveness(cluster: cluster, node: voter.index)
                     let isGranted = claims[voter.index].grant(message, to: replica(node), peers, at: cluster.now)
                     return RequestClaimVote(isGranted: isGranted, storedResponse: stored[voter.index][message.name])
                         .encoded
                 } receive: { [self] (response: [UInt8]?) in
-                    perform(claims[node].recordVote(response.map(RequestClaimVote.init), on: message), at: node)
+                    perform(
+                        claims[node].recordVote(response.map(RequestClaimVote.init), of: voter, on: message), at: node)
                 }
             case .sendRelease(let message, let voter):
                 cluster.send(to: voter.index) { [self] in claims[voter.index].revoke(message) }
+            case .remind(let token, let delay):
+                reminderDelays[token] = delay
+                cluster.after(delay, on: node) { [self] in
+                    if reminderDelays[token] == delay { perform(claims[node].askRemainingVoters(token), at: node) }
+                }
             case .retry(let request, let delay): cluster.after(delay, on: node) { [self] in acquire(request, at: node) }
             case .finish(let request, let claim):
                 #expect(requests[request.id].state == .waiting, "seed \(seed)")
@@ -152,6 +161,28 @@ struct RequestClaimsTests {
             }
         }
         #expect(replays > 0)
+    }
+
+    @Test("a short request asks one of two peers, and a long one both", arguments: [(100, 1), (400, 2)])
+    func voters(milliseconds: Int, expected: Int) {
+        let simulation = Simulation(seed: 0)
+        for name in ["first", "second"] {
+            simulation.voteRequests = 0
+            simulation.request(name, at: 0, working: .milliseconds(milliseconds))
+            simulation.cluster.run(for: .seconds(1))
+        }
+        #expect(simulation.voteRequests == expected)
+    }
+
+    @Test("a voter that does not respond delays a claim only briefly", arguments: [1, 2])
+    func silentVoter(node: Int) {
+        let simulation = Simulation(seed: 0)
+        simulation.request("first", at: 0, working: .zero)
+        simulation.cluster.run(for: .seconds(1))
+        simulation.request("second", at: 0, working: .zero)
+        simulation.cluster.crash(node, for: .seconds(10), simulation.restart)
+        simulation.cluster.run(for: .milliseconds(60))
+        #expect(simulation.requests[1].state == .released)
     }
 
     @Test("a loser tries for 10 s, and a name is free once its holder has died or restarted", arguments: [0, 30])

@@ -11,6 +11,7 @@ final class RequestClaimHost: PeerLiveness {
     private unowned let host: NodeHost
     private var requestClaims = RequestClaims(seed: .random(in: 0 ... .max))
     private var waiters: [Int: CheckedContinuation<RequestClaim?, Never>] = [:]
+    private var reminders: [UInt64: TimerToken] = [:]
     private var lastRequestID = 0
 
     init(_ host: NodeHost) { self.host = host }
@@ -29,7 +30,14 @@ final class RequestClaimHost: PeerLiveness {
         }
     }
 
-    func release(_ claim: RequestClaim) { perform(requestClaims.release(claim)) }
+    func release(_ claim: RequestClaim) {
+        cancelReminder(claim.token)
+        perform(requestClaims.release(claim))
+    }
+
+    private func cancelReminder(_ token: UInt64) {
+        if let timer = reminders.removeValue(forKey: token) { host.loop.cancel(timer) }
+    }
 
     /// Responds to a claim message. Returns nil for any other request.
     func answer(_ request: [UInt8], from peer: ReplicaID) async -> [UInt8]? {
@@ -59,10 +67,18 @@ final class RequestClaimHost: PeerLiveness {
             case .requestVote(let message, let voter):
                 host.loop.spawnLocal {
                     let response = await host.peerRequests.ask(voter, message.encoded, timeout: timeout)
-                    self.perform(self.requestClaims.recordVote(response.map(RequestClaimVote.init), on: message))
+                    self.perform(
+                        self.requestClaims.recordVote(response.map(RequestClaimVote.init), of: voter, on: message))
                 }
             case .sendRelease(let message, let voter):
                 host.loop.spawnLocal { _ = await host.peerRequests.ask(voter, message.encoded, timeout: timeout) }
+            case .remind(let token, let delay):
+                cancelReminder(token)
+                reminders[token] = host.loop.scheduleTimer(at: Clock.instant() + delay) { [weak self] in
+                    guard let self else { return }
+                    reminders[token] = nil
+                    perform(requestClaims.askRemainingVoters(token))
+                }
             case .retry(let request, let delay):
                 host.loop.spawnLocal {
                     guard await host.sleepWhileRunning(delay) else { return self.perform([.finish(request, nil)]) }

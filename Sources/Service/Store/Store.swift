@@ -58,6 +58,7 @@ package final class Store: @unchecked Sendable {
 
     private let directory: String
     private let usesSecureDelete: Bool
+    private let pageSize: Int
     private let environment: Environment
     private let thread = WorkThread("store")
     private let snapshotThread = WorkThread("store-snapshot")
@@ -68,6 +69,7 @@ package final class Store: @unchecked Sendable {
     private var waiters: [MajorityWaiter] = []
     private var salvageReader: DamagedStoreReader?
     private var nextMaintenance = Instant(nanoseconds: .min)
+    private var headAtLastTick = ChangeLogCursor()
     private var lastReportedFailure = ""
     private let oldestChangeTime = Mutex<WallTime?>(nil)
     /// Only for the collections that `revision(of:)` was called with.
@@ -75,7 +77,12 @@ package final class Store: @unchecked Sendable {
 
     /// - Parameter peers: The names of the other known nodes, alive or not.
     /// - Parameter usesSecureDelete: Whether replaced and discarded values are overwritten in the file.
-    package init(directory: String, peers: Set<String>, usesSecureDelete: Bool = false, _ environment: Environment) {
+    /// - Parameter pageSize: The size in bytes of the pages of a new file.
+    package init(
+        directory: String, peers: Set<String>, usesSecureDelete: Bool = false, pageSize: Int = 4096,
+        _ environment: Environment
+    ) {
+        self.pageSize = pageSize
         self.usesSecureDelete = usesSecureDelete
         self.directory = directory
         self.peers = peers
@@ -262,7 +269,10 @@ package final class Store: @unchecked Sendable {
         await thread.run { [self] in
             peers = names
             let now = environment.now()
-            if replica?.file.hasUnsavedCursors == true {
+            // A busy store saves its cursors with its next change.
+            let head = replica?.file.logState.head ?? ChangeLogCursor()
+            defer { headAtLastTick = head }
+            if replica?.file.hasUnsavedCursors == true, head == headAtLastTick {
                 withReplica(writing: true) { replica throws(DatabaseError) in try replica.file.saveCursors() }
             }
             withReplica { replica throws(DatabaseError) in
@@ -330,7 +340,8 @@ package final class Store: @unchecked Sendable {
         try mappingFileErrors { () throws(FileError) in try makeDirectory(directory) }
         let session = Int64(truncatingIfNeeded: randomBits()) | 1
         var replica = StoreReplica(
-            try StoreFile(directory + "/" + Store.fileName, overwrites: usesSecureDelete), session: session)
+            try StoreFile(directory + "/" + Store.fileName, overwrites: usesSecureDelete, pageSize: pageSize),
+            session: session)
         let now = environment.now()
         try replica.tick(peers: peers, at: now)
         try runMaintenance(replica, at: now)

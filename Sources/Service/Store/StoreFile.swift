@@ -27,11 +27,13 @@ package final class StoreFile {
     private(set) var countsAtLastChange: [String: Int] = [:]
 
     /// - Parameter overwrites: Whether deleted content is overwritten in the file.
-    init(_ path: String, overwrites: Bool = false) throws(DatabaseError) {
+    /// - Parameter pageSize: In bytes. An existing file keeps its own.
+    init(_ path: String, overwrites: Bool = false, pageSize: Int = 4096) throws(DatabaseError) {
         self.path = path
         database = try Database(path, .create)
         try database.execute(
             """
+            PRAGMA page_size = \(pageSize);
             PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL; PRAGMA cache_size = -6000;
             PRAGMA journal_size_limit = 16777216; PRAGMA cell_size_check = ON;
             \(overwrites ? "PRAGMA secure_delete = ON;" : "")
@@ -235,9 +237,10 @@ package final class StoreFile {
             try writeCursors(new.cursorsByPeer)
             new.lastPositionBySession[session] = new.head.position
             try database.run("REPLACE INTO sessions VALUES (?, ?)", [.integer(session), .integer(new.head.position)])
+            // Unlike REPLACE, an update does not rewrite the page of the index.
             for collection in Set(changed.lazy.map(\.collection)) {
                 try database.run(
-                    "REPLACE INTO counts VALUES (?, ?, ?)",
+                    "INSERT INTO counts VALUES (?1, ?2, ?3) ON CONFLICT DO UPDATE SET count = ?2, time = ?3",
                     [.text(collection), .integer(Int64(counts[collection] ?? 0)), .integer(now.milliseconds)])
             }
         }
@@ -257,7 +260,7 @@ package final class StoreFile {
     private func writeCursors(_ cursors: [String: ChangeLogCursor]) throws(DatabaseError) {
         for (name, cursor) in cursors where cursor != savedPeerCursors[name] {
             try database.run(
-                "REPLACE INTO cursors VALUES (?, ?, ?)",
+                "INSERT INTO cursors VALUES (?1, ?2, ?3) ON CONFLICT DO UPDATE SET session = ?2, position = ?3",
                 [.text(name), .integer(cursor.session), .integer(cursor.position)])
         }
     }

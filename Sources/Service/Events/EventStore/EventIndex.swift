@@ -15,7 +15,7 @@ internal import Store
 package final class EventIndex: @unchecked Sendable {
     /// Older releases use different tables, so the index is rebuilt from the log after an upgrade or a downgrade.
     private static let schema = """
-        PRAGMA journal_mode = WAL; PRAGMA synchronous = NORMAL; PRAGMA secure_delete = ON;
+        PRAGMA page_size = 1024; PRAGMA journal_mode = WAL; PRAGMA synchronous = NORMAL; PRAGMA secure_delete = ON;
         CREATE TABLE IF NOT EXISTS progress (key INTEGER PRIMARY KEY, session INTEGER NOT NULL, position INTEGER NOT NULL);
         CREATE TABLE IF NOT EXISTS messages (message BLOB PRIMARY KEY, batch TEXT NOT NULL) WITHOUT ROWID;
         CREATE TABLE IF NOT EXISTS unforwarded (batch TEXT NOT NULL UNIQUE);

@@ -96,4 +96,5 @@ struct JournalFile {
     }
 }
 
-let zeros = [UInt8](repeating: 0, count: 1 << 20)
+/// Linux may cache the data of one write as one folio, and then accounts the whole folio to each small write into it.
+let zeros = [UInt8](repeating: 0, count: 64 << 10)

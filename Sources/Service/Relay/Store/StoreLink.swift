@@ -13,6 +13,9 @@ enum StoreChannel: UInt8 {
 
     /// The first cluster version with this store. Older releases would mistake its messages for those of the main store.
     var minimumClusterVersion: UInt32 { self == .store || self == .events ? 2 : 3 }
+
+    /// A transaction writes about ten pages, however little it changes. The stores with many small transactions have small pages.
+    var pageSize: Int { self == .events || self == .requests ? 1024 : 4096 }
 }
 
 /// Connects one store to the node's peers, log and status. Confined to the loop.
@@ -35,7 +38,8 @@ final class StoreLink {
             },
             onChange: changed, onFailure: { log.log(failureEvent, .error, [.init("reason", $0)]) })
         store = Store(
-            directory: "\(host.dataPath)/\(channel)", peers: host.peerNames, usesSecureDelete: true, environment)
+            directory: "\(host.dataPath)/\(channel)", peers: host.peerNames, usesSecureDelete: true,
+            pageSize: channel.pageSize, environment)
         host.stores.withLock { [store] in $0[channel] = store }
     }
 

@@ -41,12 +41,13 @@ def links_in(text):
 
 
 class Service:
-    """One node or three, with the API key `shop`."""
+    """One node or a cluster, with the API key `shop`."""
 
     def __init__(self, stage, count=1, feedback=False, tracking=None, upstream=None, lease=None, **settings):
         self.upstream = upstream or Upstream(stage, lambda _, step, to: REPLIES.get(to) if step == "RCPT" else None)
         ports = [self.upstream.port]
-        self.nodes = stage.cluster(ports, 3, lease, **settings).nodes if count > 1 else [stage.node(ports, **settings)]
+        self.nodes = (
+            stage.cluster(ports, count, lease, **settings).nodes if count > 1 else [stage.node(ports, **settings)])
         self.node = self.nodes[0]
         self.feedback = enable_feedback(stage, self.nodes) if feedback else None
         for node in self.nodes:

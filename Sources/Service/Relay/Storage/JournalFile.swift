@@ -1,3 +1,4 @@
+internal import EventLoop
 internal import Journal
 internal import Platform
 internal import Primitives
@@ -10,12 +11,15 @@ struct JournalFile {
     private static let blockSize: UInt64 = 4096
     /// Writes of about this size or more skip zero-filling: writing every byte twice would cost more than syncing the metadata.
     private static let largeWriteThreshold: UInt64 = 48 << 10
+    /// The threshold for a file whose last chunk took over a second to fill. There a slightly slower sync costs no throughput.
+    private static let quietLargeWriteThreshold: UInt64 = 24 << 10
 
     let file: OpenJournal
     /// The offset up to which the file is zero-filled or written.
     private(set) var allocatedLength: UInt64
     /// The offset where compacted data ends; 0 if there is none.
     private var compactedEnd: UInt64
+    private var grownAt = Clock.instant()
 
     init(_ file: OpenJournal, allocatedLength: UInt64) {
         self.file = file
@@ -59,7 +63,9 @@ struct JournalFile {
         // Grow a compacted journal in smaller steps: there may be thousands, and most get few further frames.
         let chunk = compactedEnd == 0 ? chunk : min(chunk, allocatedLength - compactedEnd)
         let wanted = max(allocatedLength + chunk, JournalFile.roundedUpToBlock(end))
-        if size >= JournalFile.largeWriteThreshold,
+        let isQuiet = Clock.instant() - grownAt > .seconds(1)
+        grownAt = Clock.instant()
+        if size >= (isQuiet ? JournalFile.quietLargeWriteThreshold : JournalFile.largeWriteThreshold),
             file.file.allocate(wanted - allocatedLength, at: file.layout.position(of: allocatedLength))
         {
             allocatedLength = wanted

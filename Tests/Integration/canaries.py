@@ -7,14 +7,18 @@ import subprocess
 import time
 from pathlib import Path
 
+import small_disks
 from canary_support import FALLBACK, SEED, SENDER, await_problem, await_rounds, carriers, reload, results, tested
 from dovecot import PASSWORD, Dovecot
 from event_support import Endpoint, Service
 from hosted_provider import FORMS, Provider
+from machines import Clock
 from nameserver import NameServer
+from releases import released_program, start_released
 from support import BATON, Stage, Upstream, check, command, equal, free_port, main, submit, until, write_file
 from tiers import declare
 
+FREQUENT = {"from": SENDER, "seeds": [SEED], "interval": "2s", "timeout": "5s"}
 DELIVERIES = {"ses": "Delivery", "postmark": "Delivery", "resend": "email.delivered"}
 
 
@@ -255,4 +259,47 @@ def waiting_mail():
         equal([mail.sender for mail in upstream.mail].index(SENDER), 10, "messages before the canary")
 
 
-main(once, settings, webhooks, changes, restraint, unreadable, second_chance, lookalikes, waiting_mail)
+def await_sender(node, name):
+    def senders():
+        time.sleep(0.2)
+        recent = json.loads(node.get("/api/v1/upstreams/up1/canaries")[1])["canaries"]
+        return [one["node"] for one in recent if one["passed"]][:3]
+
+    until(lambda: senders() == [name] * 3, f"{name} has sent three rounds", 90)
+
+
+@declare("all", needs="root e2fsprogs")
+def bad_machines():
+    """the next node sends while the first has a full disk, even if its own clock is a year ahead"""
+    with Stage() as stage:
+        a, b, c = stage.cluster([Upstream(stage).port], canary=FREQUENT).nodes
+        disk, clock = small_disks.SmallDisk(stage, a.data, 128 << 20), Clock(b)
+        for node in (a.launch(), clock.launch(), c.launch()):
+            node.await_ready()
+        await_sender(c, "a")
+        clock.set(365 * 86400)
+        disk.fill()
+        await_sender(c, "b")
+        Path(a.data, "ballast").unlink()
+        await_sender(c, "a")
+
+
+@declare("all", needs="released")
+def beside_release():
+    """an upgraded node sends the canaries, although older nodes come first by name"""
+    with Stage() as stage:
+        upstream = Upstream(stage)
+        a, _, c = nodes = stage.cluster([upstream.port]).nodes
+        start_released(nodes, released_program(stage))
+        c.stop()
+        c.configuration["canary"] = FREQUENT
+        c.write()
+        await_sender(c.start(), "c")
+        equal(a.status()["silent"], [], "nodes whose status the older one cannot read")
+        submit(a, "Subject: real\r\n\r\n")
+        upstream.find(b"Subject: real")
+
+
+small_disks.isolate()
+main(once, settings, webhooks, changes, restraint, unreadable, second_chance, lookalikes, waiting_mail, bad_machines,
+     beside_release)

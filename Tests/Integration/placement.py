@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Routing by canaries, end to end: three nodes, two Postfix upstreams, and a receiver of Postfix, rspamd and Dovecot."""
+"""Canaries, end to end: three nodes, two Postfix upstreams, and a receiver of Postfix, rspamd and Dovecot."""
 
 import base64
 import json

@@ -78,6 +78,9 @@ package final class ErasureSweeper: Sendable {
             activity.withLock { $0 = "rewriting the event log" }
             try await services.state.eventServices()?.log.applyErasures()
             guard try await sweepStore(history.erasures, waitToRetry) else { return }
+            // A lagging node has received more responses during the waits above, in journals and from other stores.
+            try await services.storage.storeNotedResponses()
+            try await services.idempotencyLog.applyToReplicatedResponses(history.erasures)
         }
         try await history.markErasuresSwept(due).get()
         services.process.log.log("erasure-applied", .info, [.init("count", "\(due.count)")])

@@ -415,7 +415,7 @@ def restored_rows():
             "totals": [
                 {
                     "journal": message,
-                    "position": {"frames": 1, "nodes": "a", "events": 1},
+                    "position": {"frames": 1, "nodes": "a", "events": 1, "hasRows": True},
                     "sums": [line],
                     "complaints": [],
                 }

@@ -137,9 +137,11 @@ def erased():
         service.run("erase", ANN, "--yes", "--wait")
         click(service, service.nodes[2], link)
         for node in service.nodes:
+            equal(occurrences(node, ANN, "(first)"), [], f"remains on {node.name}")
+        # Retries come last: each submits the address again, so it is stored as a new refusal.
+        for node in service.nodes:
             retry = post_batch(node)
             equal((retry.status, ANN.encode() in retry.body), (207, False), f"the retry on {node.name}")
-            equal(occurrences(node, ANN, "(first)"), [], f"remains on {node.name}")
 
 
 @declare("all")

@@ -175,11 +175,12 @@ def message_fields(rig, change):
 
 
 def part_fields(kind, rig, change):
+    position = {"frames": 1, "nodes": "a", "events": 1, "hasRows": True}
     bodies = {
         "records": [{"key": "rule/suspend/user/x", "value": "BQRob2xk", "time": 1, "expiry": 2**42}],
         "erasures": [{"hash": "00", "time": 1, "key": "k"}],
         "audit": [audit_entry(rig)],
-        "totals": [{"journal": ulid(rig), "position": {"frames": 1, "nodes": "a"}, "sums": [], "complaints": []}],
+        "totals": [{"journal": ulid(rig), "position": position, "sums": [], "complaints": []}],
         "auditedMessages": [{"entry": ulid(rig), "ids": [ulid(rig, 1)]}],
     }
     each_field(partial(restore_body, kind), bodies[kind], rig, change)

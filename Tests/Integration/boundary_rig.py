@@ -56,9 +56,9 @@ class Application(Client):
 
     def __init__(self, rig):
         self.rig, self.port = rig, rig.ports["api"]
-        added = json.loads(
-            rig.admin("keys", {"name": "shop", "senders": ["example.com", "signed.example.com"], "ses": True}).text
-        )
+        # Without bounceMail, the rig's webhook would replace the bounce messages that the cases check.
+        key = {"name": "shop", "senders": ["example.com", "signed.example.com"], "ses": True, "bounceMail": "on"}
+        added = json.loads(rig.admin("keys", key).text)
         self.key, self.key_id = added["key"], added["accessKeyId"]
 
     def request(self, method, target, body, headers):

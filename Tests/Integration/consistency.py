@@ -4,7 +4,6 @@
 import json
 import random
 import shutil
-import signal
 import subprocess
 import threading
 from pathlib import Path
@@ -36,8 +35,9 @@ def sequential_changes():
         for number in range(120 if IS_THOROUGH else 60):
             # The next change goes to a node that is paused during this one, and resumes with both waiting.
             following = chance.choice([other for other in service.nodes if other is not node])
-            following.process.send_signal(signal.SIGSTOP)
-            threading.Timer(0.01, node.process.send_signal, [signal.SIGCONT]).start()
+            following.pause()
+            resumption = threading.Timer(0.01, node.resume)
+            resumption.start()
             address = f"contact{number // 3}@example.net"
             if chance.random() < 0.3:
                 post(service, node, f"{CONTACTS}/remove", {"emails": [address]})
@@ -46,8 +46,9 @@ def sequential_changes():
                 attributes = {f"field{number % 3}": str(number)}
                 post(service, node, CONTACTS, {"contacts": [{"email": address, "attributes": attributes}]})
                 model.setdefault(address, {}).update(attributes)
+            resumption.join()
             last, node = node, following
-        node.process.send_signal(signal.SIGCONT)
+        node.resume()
         contacts = json.loads(service.call("GET", f"{CONTACTS}?limit=1000", node=last).body)["contacts"]
         equal({contact["email"]: contact["attributes"] for contact in contacts}, model, "contacts")
 

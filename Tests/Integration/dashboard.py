@@ -9,7 +9,6 @@ import base64
 import functools
 import json
 import os
-import signal
 import subprocess
 import tempfile
 from datetime import UTC, datetime, timedelta
@@ -966,10 +965,10 @@ def outage(page):
 
     # The results of a search do not refresh themselves.
     page.open(f"mail?to={ANN}")
-    page.node.process.send_signal(signal.SIGSTOP)
+    page.node.pause()
     expect_stale()
     equal(page.column("results", "To"), [ANN], "the stale results")
-    page.node.process.send_signal(signal.SIGCONT)
+    page.node.resume()
     expect_recovery()
 
     page.open("overview")

@@ -1,7 +1,6 @@
 """Faults of whole machines: wrong clocks, and disks that go back to a snapshot."""
 
 import shutil
-import signal
 import struct
 import subprocess
 from contextlib import contextmanager
@@ -42,12 +41,12 @@ class Clock:
 @contextmanager
 def paused(*nodes):
     for node in nodes:
-        node.process.send_signal(signal.SIGSTOP)
+        node.pause()
     try:
         yield
     finally:
         for node in nodes:
-            node.process.send_signal(signal.SIGCONT)
+            node.resume()
 
 
 def take_snapshot(node, is_cluster_whole=True):

@@ -3,7 +3,6 @@
 
 import json
 import shutil
-import signal
 import threading
 from collections import Counter
 
@@ -141,10 +140,10 @@ def minority():
         partner = next(copy["node"] for copy in journal["copies"] if copy["node"] != "a")
         others = [node for node in nodes[1:] if node.name != partner]
         for node in others:
-            node.process.send_signal(signal.SIGSTOP)
+            node.pause()
         until(lambda: a.get("/readyz")[0] == 503 and "no-majority" in a.problems(), "a stops accepting")
         check("of any age" in " ".join(command(a, "journal", "salvage").stdout.split()), "salvage hides a loss")
-        others[0].process.send_signal(signal.SIGCONT)
+        others[0].resume()
         a.await_ready()
 
 

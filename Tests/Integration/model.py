@@ -4,7 +4,6 @@
 import json
 import os
 import random
-import signal
 from collections import Counter
 
 from broadcasts import await_sent, recipients
@@ -102,10 +101,10 @@ class Run:
 
     def isolation(self, node):
         self.reachable.remove(node)
-        node.process.send_signal(signal.SIGSTOP)
+        node.pause()
         until(lambda: "node-down" in self.reachable[0].problems(), f"{node.name} is missed")
         yield
-        node.process.send_signal(signal.SIGCONT)
+        node.resume()
         self.reachable.append(node)
 
     def wrong_clock(self, node):

@@ -289,6 +289,15 @@ class Node:
         self.process.kill()
         self.process.wait()
 
+    def pause(self):
+        """Returns once all threads have stopped: after SIGSTOP they run on until one of them has received it."""
+        self.process.send_signal(signal.SIGSTOP)
+        change = os.waitid(os.P_PID, self.process.pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
+        check(change.si_code == os.CLD_STOPPED, f"node {self.name} ended instead of pausing")
+
+    def resume(self):
+        self.process.send_signal(signal.SIGCONT)
+
     def stop(self):
         self.process.send_signal(signal.SIGTERM)
         try:

@@ -99,4 +99,18 @@ struct NotedResponsesTests {
             #expect(!simulation.acknowledged.isEmpty && simulation.copies.joined().isEmpty, "seed \(seed)")
         }
     }
+
+    @Test("while the store fails, responses and their notes are kept up to the limit")
+    func limit() {
+        let journal = JournalID(ULID(high: 0, low: 1))
+        var noted = NotedResponses()
+        for offset in 1...NotedResponses.maximumUnstored {
+            noted.add(StoreEntry(collection: "c", key: "\(offset)", value: [1]), in: journal, at: UInt64(offset))
+        }
+        #expect(noted.dropIfFull() == nil)
+        #expect(noted.entry("1", at: .epoch) != nil && noted.firstNeededOffset(in: journal) == 1)
+        noted.add(StoreEntry(collection: "c", key: "last", value: [1]), in: journal, at: 1 << 20)
+        #expect(noted.dropIfFull() == NotedResponses.maximumUnstored + 1)
+        #expect(noted.unstored.isEmpty && noted.firstNeededOffset(in: journal) == .max)
+    }
 }

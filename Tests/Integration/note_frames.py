@@ -3,6 +3,7 @@
 
 import errno
 import json
+import time
 from collections import Counter
 from pathlib import Path
 
@@ -146,19 +147,45 @@ def erased():
 
 @declare("all")
 def failing_store():
-    """An acknowledged report outlasts an event log that fails for so long that other events are dropped"""
+    """An acknowledged report and a key outlast stores that fail for so long that other events are dropped"""
     with Stage() as stage:
         service = start(stage, 1)
         node = service.node
         sent, _ = send_tracked(service, "news")
         service.await_events("accepted")
         hinder_stores(stage, [node], "write", errno.ENOSPC)
+        first = keyed(service, node, "order")
         equal(confirm(service, node, sent), "new", "the report")
         later, _ = send_tracked(service, "later")
         until(lambda: "events-lost" in node.problems(), "events are dropped", 90)
         equal(post_report(service, node, later, ANN).status, 503, "status of a report while the log fails")
+        # By then more than six batches of responses have failed too.
+        time.sleep(10)
+        check_key(service, [node], "order", first)
         hinder_stores(stage, [])
         equal([event["id"] for event in service.await_events("delivered")], [sent["id"]], "delivered events")
+        until(lambda: "database-failed" not in node.problems(), "the stores work again")
+        restart_all([node])
+        check_key(service, [node], "order", first)
+
+
+def late_note():
+    """A click whose note commits after its node has given up on it counts once"""
+    with Stage() as stage:
+        service = start(stage, 1)
+        node = service.node
+        _, link = send_tracked(service, "news")
+        write_file(stage, "faults", f"delay {node.data}/journals 0 {2**62} 600000\n")
+        click(service, node, link, "Mozilla/5.0 (late)")
+        service.await_events("clicked")
+        hinder_stores(stage, [])
+        await_in_journals([node], "(late)")
+        node.await_ready()
+        # Frames are collected in order, so this message's event shows that the note has been read.
+        service.send("later")
+        service.await_events("accepted", 2)
+        events = json.loads(service.call("GET", "/api/v1/events").body)["events"]
+        equal(Counter(event["type"] for event in events)["email.clicked"], 1, "clicks in the feed")
 
 
 def check_cluster_of(count):
@@ -220,4 +247,4 @@ def upgrade():
 
 
 if __name__ == "__main__":
-    main(only_in_journals, without_journal, erased, failing_store, five_nodes, ten_nodes, upgrade)
+    main(only_in_journals, without_journal, erased, failing_store, late_note, five_nodes, ten_nodes, upgrade)

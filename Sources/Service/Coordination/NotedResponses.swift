@@ -6,6 +6,8 @@ package import Store
 ///
 /// A batch takes these steps: `beginBatch`, write `unstored`, `recordStored`, wait until a majority has the write, `endBatch`.
 package struct NotedResponses: Sendable {
+    package static let maximumUnstored = 50_000
+
     private var entries: [String: StoreEntry] = [:]
     /// The offset of each journal's first note in the current batch, and since that began.
     private var batchOffsets: [JournalID: UInt64] = [:]
@@ -45,4 +47,11 @@ package struct NotedResponses: Sendable {
     }
 
     package mutating func endBatch() { batchOffsets = [:] }
+
+    /// Bounds the memory while the store fails, and returns how many responses were dropped, if any. Only nodes with a working
+    /// store write notes, and each stores them all, so a node has this many only if another has them too.
+    package mutating func dropIfFull() -> Int? {
+        guard entries.count > NotedResponses.maximumUnstored else { return nil }
+        return exchange(&self, with: NotedResponses()).entries.count
+    }
 }

@@ -13,8 +13,9 @@ internal import Synchronization
 final class NotedResponseHost: Sendable {
     private static let batchInterval = Duration.seconds(5)
     private static let entriesPerTransaction = 500
-    /// After this many failed batches in a row their notes are given up, because their journals would fill the disk.
-    private static let maximumFailures = 6
+    /// After this many batches in a row that no majority confirms, this node's store suffices, because their journals would fill
+    /// the disk.
+    private static let maximumUnconfirmedBatches = 6
 
     private let responses = Mutex(NotedResponses())
 
@@ -34,19 +35,27 @@ final class NotedResponseHost: Sendable {
 
     /// Stores batches until the node stops. Call it on the loop.
     func run(_ store: Store, on host: NodeHost) async {
-        var failures = 0
+        var unconfirmed = 0
         repeat {
             guard responses.withLock({ $0.beginBatch() }) else { continue }
             // The error can be dropped here, because the store logs it and `baton status` reports it.
             let write = Task(executorPreference: TaskPool.shared) { try await self.write(to: store) }
-            let isStoredHere = (try? await write.value) != nil
-            let isReplicated = isStoredHere ? await store.waitForMajority(within: Self.batchInterval) : false
+            guard (try? await write.value) != nil else {
+                dropExcess(log: host.log)
+                continue
+            }
+            let isReplicated = await store.waitForMajority(within: Self.batchInterval)
             // Without a live majority no notes are added, so waiting costs nothing.
-            if !isReplicated, host.hasLiveMajority { failures += 1 }
-            guard isReplicated || failures >= Self.maximumFailures else { continue }
-            responses.withLock { if isStoredHere { $0.endBatch() } else { $0 = NotedResponses() } }
-            failures = 0
+            if !isReplicated, host.hasLiveMajority { unconfirmed += 1 }
+            guard isReplicated || unconfirmed >= Self.maximumUnconfirmedBatches else { continue }
+            responses.withLock { $0.endBatch() }
+            unconfirmed = 0
         } while await host.sleepWhileRunning(Self.batchInterval)
+    }
+
+    private func dropExcess(log: LogWriter) {
+        guard let count = responses.withLock({ $0.dropIfFull() }) else { return }
+        log.log("requests-failed", .error, [.init("reason", "\(count) responses are left to the other nodes' stores")])
     }
 
     /// Writes all responses to this node's store. Every replica does so, which is harmless, because entries keep their times.
@@ -63,7 +72,8 @@ final class NotedResponseHost: Sendable {
 extension RelayHandle {
     /// Commits the response as a `note` frame. Returns false if the caller must write it to the store instead.
     package func note(_ response: StoredResponse) async -> Bool {
-        guard let entry = response.storeEntry else { return false }
+        // A note keeps its journal on the disk for as long as the store fails.
+        guard requestStore?.status.writeFailure == nil, let entry = response.storeEntry else { return false }
         let payload = StoreExport.encode([entry])
         return await onLoopAsync { host in
             // Only if every node is a replica does each majority of voters include one that has the note.

@@ -21,6 +21,8 @@ package enum FuzzTarget: String, CaseIterable, Sendable {
     case senders
     /// A replication message from another node's store.
     case store
+    /// Upstreams' reports as nodes pass them to each other, and the responses.
+    case feedback
     /// The message history that another node sends.
     case history
     /// The scan of a journal after a crash, and the salvage of a damaged one.
@@ -64,6 +66,7 @@ package enum FuzzTarget: String, CaseIterable, Sendable {
         case .egress: try fuzzEgressReport(bytes)
         case .senders: try fuzzSenders(bytes)
         case .store: try fuzzStoreMessage(bytes)
+        case .feedback: try fuzzPeerFeedback(bytes)
         case .history: try fuzzHistoryCopy(bytes)
         case .journal: try fuzzJournal(bytes)
         case .configuration: try fuzzConfiguration(bytes)

@@ -6,8 +6,8 @@ internal import SMTP
 
 /// The feedback protocol between nodes. `match` asks whether a peer knows the message or the event. `record` asks the peer to store
 /// events. `settle` asks the peer to act on events whose messages it still keeps for resending.
-enum PeerFeedback {
-    enum Verb: String, Codable {
+package enum PeerFeedback {
+    package enum Verb: String, CaseIterable, Codable, Sendable {
         case match, record, settle
 
         /// How long to wait for the response. Recording waits for disks.
@@ -21,7 +21,7 @@ enum PeerFeedback {
         var isComplete = true
     }
 
-    struct Request: Codable {
+    package struct Request: Codable, Sendable {
         var verb: Verb
         var upstream: String
         var source: String
@@ -54,7 +54,7 @@ enum PeerFeedback {
         var isInFlight: Bool?
     }
 
-    struct Response: Codable {
+    package struct Response: Codable, Sendable {
         /// The response to `match`, with one entry per event.
         var matches: [Match]?
         var taken: RecordingResult?

@@ -9,7 +9,7 @@ extension PeerFeedback {
 }
 
 extension PeerFeedback.Request {
-    var encoded: [UInt8] {
+    package var encoded: [UInt8] {
         var writer = ByteWriter(reserving: 256)
         writer.write(PeerFeedback.typeByte)
         for text in [verb.rawValue, upstream, source, header] { writer.writeString(text) }
@@ -19,7 +19,7 @@ extension PeerFeedback.Request {
         return writer.bytes
     }
 
-    init(decoding bytes: [UInt8]) throws {
+    package init(decoding bytes: [UInt8]) throws {
         var reader = try ByteReader(feedback: bytes)
         verb = try reader.readCase()
         upstream = try reader.readText()
@@ -33,7 +33,7 @@ extension PeerFeedback.Request {
 }
 
 extension PeerFeedback.Response {
-    var encoded: [UInt8] {
+    package var encoded: [UInt8] {
         var writer = ByteWriter(reserving: 64)
         writer.write(PeerFeedback.typeByte)
         for match in matches ?? [] {
@@ -49,7 +49,7 @@ extension PeerFeedback.Response {
         return writer.bytes
     }
 
-    init(decoding bytes: [UInt8], to verb: PeerFeedback.Verb) throws {
+    package init(decoding bytes: [UInt8], to verb: PeerFeedback.Verb) throws {
         var reader = try ByteReader(feedback: bytes)
         switch verb {
         case .match:

@@ -1,4 +1,6 @@
 internal import MailAPI
+internal import SMTP
+internal import Submission
 internal import Synchronization
 
 /// The idempotency keys of requests that are still being processed. A second request with the same key waits for the first
@@ -37,7 +39,19 @@ final class InFlightIdempotencyKeys: Sendable {
     }
 
     func end(_ key: String, _ outcome: Outcome) {
-        let waiting = entriesByKey.withLock { $0.removeValue(forKey: key)?.waiters ?? [] }
-        for continuation in waiting { continuation.resume(returning: .duplicate(outcome)) }
+        // A request that was dropped because its client had left says nothing about its retry, which takes its place.
+        let isAbandoned = Self.isAbandoned(outcome)
+        entriesByKey.withLock { keys in
+            if isAbandoned, let latest = keys[key]?.waiters.popLast() { return latest.resume(returning: .first) }
+            for waiter in keys.removeValue(forKey: key)?.waiters ?? [] { waiter.resume(returning: .duplicate(outcome)) }
+        }
+    }
+
+    private static func isAbandoned(_ outcome: Outcome) -> Bool {
+        let clientGone = RequestError(Reply.clientGone)
+        switch outcome {
+        case .failure(let error): return error == clientGone
+        case .success(let results): return results.contains { $0.failure == clientGone }
+        }
     }
 }

@@ -336,7 +336,7 @@ extension Result<AcceptedMail, RequestError> {
 }
 
 extension Result where Failure == RequestError {
-    fileprivate var failure: RequestError? { if case .failure(let error) = self { error } else { nil } }
+    var failure: RequestError? { if case .failure(let error) = self { error } else { nil } }
 }
 
 extension RequestError {

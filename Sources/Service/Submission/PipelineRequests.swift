@@ -341,5 +341,5 @@ extension Suppression {
 
 extension Reply {
     fileprivate static let suppressed = Reply(550, 5, 1, 1, "This address is on the suppression list")
-    fileprivate static let clientGone = Reply(421, 4, 4, 2, "The client disconnected")
+    package static let clientGone = Reply(421, 4, 4, 2, "The client disconnected")
 }

@@ -17,15 +17,14 @@ package final class HTTPClientPool: @unchecked Sendable {
     package typealias Outcome = Result<Response, HTTPClient.Failure>
 
     private let multi = curl_multi_init()
-    private let timeout: Duration
     private let isAddressAllowed: @Sendable (IPAddress) -> Bool
     /// The requests that the thread has not picked up yet; nil once the pool has stopped.
     private let queuedRequests = Mutex<[PostRequest]?>([])
     private let keptConnectionCount = Atomic(1)
 
     /// - Parameter isAddressAllowed: Whether an IP address is allowed. It is checked after DNS resolution, so host names cannot bypass it.
-    package init(timeout: Duration, isAddressAllowed: @escaping @Sendable (IPAddress) -> Bool) {
-        (self.timeout, self.isAddressAllowed) = (timeout, isAddressAllowed)
+    package init(isAddressAllowed: @escaping @Sendable (IPAddress) -> Bool) {
+        self.isAddressAllowed = isAddressAllowed
         _ = SystemThread("http-client") {
             // Nobody joins the thread, so its stack would otherwise never be freed.
             pthread_detach(pthread_self())
@@ -36,7 +35,7 @@ package final class HTTPClientPool: @unchecked Sendable {
     deinit { curl_multi_cleanup(multi) }
 
     /// Sends a POST request. The response's body is discarded.
-    package func post(to url: String, headers: [String], body: [UInt8]) async -> Outcome {
+    package func post(to url: String, headers: [String], body: [UInt8], timeout: Duration) async -> Outcome {
         await withCheckedContinuation { continuation in
             let post = PostRequest(
                 url, headers, body, timeout: timeout, isAddressAllowed: isAddressAllowed, continuation)

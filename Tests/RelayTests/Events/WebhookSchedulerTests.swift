@@ -43,7 +43,10 @@ private struct SimulatedWebhook {
             let now = Instant(nanoseconds: 0) + .hours(1) + .milliseconds(milliseconds)
             func start() {
                 for request in scheduler.startRequests(at: now, prepare: { events, _ in events }) {
-                    let response = respond(request.events[0].position, inFlight.count + 1, milliseconds)
+                    var response = respond(request.events[0].position, inFlight.count + 1, milliseconds)
+                    if .milliseconds(response.milliseconds) > request.timeout {
+                        response = (.unavailable("timeout", retryAfter: .zero), Int(request.timeout.milliseconds))
+                    }
                     inFlight.append((request, response.outcome, milliseconds + response.milliseconds))
                 }
                 peak = max(peak, inFlight.count)
@@ -104,6 +107,36 @@ struct WebhookSchedulerTests {
         }
         #expect(webhook.peak == (work == 200 ? 16 : 8))
         #expect(crowdedCount < webhook.delivered.count / 4 && webhook.delivered.count > 398_000 / work)
+    }
+
+    @Test(
+        "an endpoint that begins to queue gets no event twice, and soon only 8 requests", arguments: [400, 1000, 1800])
+    func suddenQueueing(_ work: Int) {
+        var webhook = SimulatedWebhook(backlog: 2000)
+        webhook.run(seconds: 3) { _, _, _ in (.delivered, 200) }
+        #expect(webhook.scheduler.window.size == 64)
+        var (freeAt, crowdedCount) = (0, 0)
+        webhook.run(seconds: 200) { _, load, now in
+            freeAt = max(freeAt, now) + work
+            if load > 8 { crowdedCount += 1 }
+            return (.delivered, freeAt - now)
+        }
+        #expect(webhook.failureCount == 0 && crowdedCount < 100 && webhook.scheduler.window.size == 8)
+    }
+
+    @Test("a few very slow requests do not narrow the window")
+    func slowMinority() {
+        var webhook = SimulatedWebhook(backlog: 4000)
+        webhook.run(seconds: 2) { _, _, _ in (.delivered, 200) }
+        webhook.run(seconds: 10) { position, _, _ in (.delivered, position % 100 == 0 ? 5000 : 200) }
+        #expect(webhook.scheduler.window.size == 64)
+    }
+
+    @Test("without growth, a silent endpoint times out after 15 s")
+    func silence() {
+        var webhook = SimulatedWebhook(backlog: 100)
+        webhook.run(seconds: 16) { _, _, _ in (.delivered, 1_000_000) }
+        #expect(webhook.failureCount == 8)
     }
 
     @Test("an endpoint that fails above ten requests at once is seldom sent more", arguments: [false, true])

@@ -13,6 +13,8 @@ package struct WebhookClient: Sendable {
         case unavailable(String, retryAfter: Duration)
     }
 
+    package static let timeout = Duration.seconds(15)
+
     private let webhook: Webhook
     private let pool: HTTPClientPool
     private let recentRequests: RecentWebhookRequests?
@@ -20,24 +22,24 @@ package struct WebhookClient: Sendable {
     package init(_ webhook: Webhook, recordingIn recent: RecentWebhookRequests? = nil) {
         self.recentRequests = recent
         self.webhook = webhook
-        pool = HTTPClientPool(timeout: .seconds(15)) { webhook.allowsPrivate || $0.isPublic }
+        pool = HTTPClientPool { webhook.allowsPrivate || $0.isPublic }
     }
 
     package func stop() { pool.stop() }
 
     func keepConnections(_ count: Int) { pool.keepConnections(count) }
 
-    package func post(_ events: [MailEvent], isTest: Bool = false) async -> Outcome {
+    package func post(_ events: [MailEvent], isTest: Bool = false, timeout: Duration = timeout) async -> Outcome {
         let (now, began) = (Clock.wall(), Clock.instant())
-        let outcome = await post(WebhookRequest(events, for: webhook, at: now))
+        let outcome = await post(WebhookRequest(events, for: webhook, at: now), timeout: timeout)
         let request = RecentWebhookRequests.Request(
             events, outcome, at: now, took: Clock.instant() - began, isTest: isTest)
         recentRequests?.add(request, toWebhook: webhook.id)
         return outcome
     }
 
-    package func post(_ request: WebhookRequest) async -> Outcome {
-        switch await pool.post(to: webhook.url, headers: request.headers, body: request.body) {
+    package func post(_ request: WebhookRequest, timeout: Duration = timeout) async -> Outcome {
+        switch await pool.post(to: webhook.url, headers: request.headers, body: request.body, timeout: timeout) {
         case .failure(let failure): return .unavailable(failure.text, retryAfter: .zero)
         case .success(let response):
             let text = "HTTP status \(response.status)"

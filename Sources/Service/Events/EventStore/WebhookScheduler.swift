@@ -4,6 +4,7 @@ internal import Primitives
 struct WebhookScheduler: Sendable {
     struct Request: Sendable {
         let events: [QueuedEvent]
+        let timeout: Duration
         fileprivate let startedAt: Instant
         fileprivate let ticket: WebhookWindow.Ticket
         fileprivate let setbackCount: Int
@@ -66,10 +67,12 @@ struct WebhookScheduler: Sendable {
             let events = prepare(queue.nextRequest(), &progress)
             guard !events.isEmpty else { continue }
             inFlightCount += 1
+            // The endpoint may queue the request behind the others. That must not time out only because the window has grown.
+            let timeout = WebhookClient.timeout * max(1, Double(inFlightCount) / Double(WebhookWindow.initialSize))
             requests.append(
                 Request(
-                    events: events, startedAt: now, ticket: window.recordStart(), setbackCount: setbackCount,
-                    isInGrownWindow: window.hasGrown))
+                    events: events, timeout: timeout, startedAt: now, ticket: window.recordStart(),
+                    setbackCount: setbackCount, isInGrownWindow: window.hasGrown))
         }
         if inFlightCount < window.size { window.recordSpareSlot(at: now) }
         if inFlightCount == 0 { lastDeliveryAt = nil }

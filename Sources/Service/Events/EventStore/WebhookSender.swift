@@ -144,7 +144,7 @@ package final class WebhookSender: Sendable {
         if isIdle { passSleeper.wake() }
         for request in requests {
             Task(executorPreference: TaskPool.shared) { [self] in
-                let outcome = await client.post(request.events.map(\.event))
+                let outcome = await client.post(request.events.map(\.event), timeout: request.timeout)
                 scheduler.withLock { $0.finish(request, outcome, at: Clock.instant()) }
                 startRequests(through: client)
             }

@@ -37,6 +37,8 @@ struct WebhookWindow: Sendable {
     /// The lower quartile of the durations at the smallest size.
     private var baseline = Duration.zero
     private var slowSince: Instant?
+    /// The latest consecutive responses that were both slower than the baseline and too slow for growth.
+    private var lateCount = 0
     private var growthDelay = Duration.zero
     private var nextGrowthAt = Instant(nanoseconds: 0)
 
@@ -53,6 +55,13 @@ struct WebhookWindow: Sendable {
     }
 
     mutating func recordResponse(to ticket: Ticket, isRefusal: Bool, took duration: Duration, at now: Instant) {
+        let isLate = hasGrown && duration > max(baseline * Self.toleratedSlowdown, Self.slowestGrowingDuration)
+        lateCount = isLate ? lateCount + 1 : 0
+        // An endpoint that has become this slow would take minutes for the sample.
+        if lateCount >= Self.initialSize {
+            shrink(at: now)
+            return resize(to: sizes.lowerBound)
+        }
         guard ticket.sample == sample.number, ticket.position <= 2 * size else { return }
         sample.finishedCount += 1
         if isRefusal { sample.refusedCount += 1 }

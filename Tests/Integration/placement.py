@@ -18,7 +18,7 @@ from tiers import declare
 NEEDS = "root postfix dovecot rspamd knot"
 RSPAMD = """\
 options {{ filters = "dkim"; dns {{ nameserver = ["127.0.0.1:{dns}"]; }} disable_hyperscan = true;
-  disable_monitoring = true; url_tld = "$SHAREDIR/effective_tld_names.dat"; }}
+  disable_monitoring = true; url_tld = "$DBDIR/suffixes"; }}
 logging {{ type = "console"; level = "warning"; }}
 actions {{ reject = 1000; }}
 modules {{ path = "$PLUGINSDIR/spf.lua"; path = "$PLUGINSDIR/dmarc.lua"; path = "$PLUGINSDIR/milter_headers.lua"; }}
@@ -37,6 +37,8 @@ def start_receiver(stage, mailbox, public_key):
     dns, port, folder = NameServer(stage, {"example.com": zone}), free_port(), mailbox.directory / "rspamd"
     folder.mkdir()
     shutil.chown(folder, "nobody")
+    # rspamd compiles this list at each start, which takes over 20 s of CPU time for the real one.
+    (folder / "suffixes").write_text("com\nnet\n")
     (folder / "conf").write_text(RSPAMD.format(dns=dns.port, port=port))
     stage.spawn(["rspamd", "-f", "-u", "nobody", "-g", "nogroup", "-c", folder / "conf", f"--var=DBDIR={folder}"],
                 f"{stage.directory}/rspamd.log")

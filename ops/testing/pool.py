@@ -81,6 +81,11 @@ class Pool:
 
     # Below the kernel's ephemeral ports, and below those that the released data uses.
     PORTS = range(10_000, 27_000)
+    # A new namespace queues only 10 datagrams for a Unix socket; systemd sets 512. Postfix's postlogd logs to its own
+    # socket, and hangs if other processes have filled that.
+    IN_NAMESPACE = (
+        "limit=/proc/sys/net/unix/max_dgram_qlen; [ ! -w $limit ] || echo 512 >$limit; "
+        'ip link set lo up && exec "$@"')
 
     def __init__(self, size: int) -> None:
         self.size = size
@@ -125,7 +130,7 @@ class Pool:
     def start(self, job: Job) -> None:
         command, environment, slot = job.command, os.environ | job.environment, -1
         if job.kind is not Kind.HOST_NETWORK and self.has_namespaces:
-            command = ["unshare", "-n", "sh", "-c", 'ip link set lo up && exec "$@"', "sh", *command]
+            command = ["unshare", "-n", "sh", "-c", self.IN_NAMESPACE, "sh", *command]
         elif job.kind in (Kind.SOCKETS, Kind.FIXED_PORTS):
             slot = min(set(range(self.size)) - {running.slot for running in self.running.values()})
             share = len(self.PORTS) // self.size

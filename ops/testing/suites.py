@@ -205,16 +205,17 @@ def instructions() -> Iterator[Test]:
 def drill() -> Iterator[Test]:
     """Faults under load. The directory of a failed drill is kept."""
 
-    def command(options: str) -> list[str]:
+    def command(options: str, port: int = 4525) -> list[str]:
         run = f"cluster/drill {options} --messages 3000 --books-only"
-        return ["sh", "-c", f'd=$(mktemp -d) && {run} --base-port 4525 --directory "$d/drill" && rm -r "$d"']
+        return ["sh", "-c", f'd=$(mktemp -d) && {run} --base-port {port} --directory "$d/drill" && rm -r "$d"']
 
     for mode in ("resend", "hold"):
         few, many = (command(f"--nodes 1 --kills {kills} --uncertain {mode}") for kills in (8, 50))
         yield Test("drill", mode, Tier.ALL, few, kind=Kind.FIXED_PORTS, thorough=many)
-    for how in ("loss", "zone"):
+    # A cluster's namespaces are named after its port, and all tests share those names.
+    for how, port in (("loss", 4525), ("zone", 4725)):
         needs = frozenset({"root", "optimised"})
-        yield Test("drill", how, Tier.ALL, command(f"--how {how} --kills 3"), needs=needs, kind=Kind.FIXED_PORTS)
+        yield Test("drill", how, Tier.ALL, command(f"--how {how} --kills 3", port), needs=needs, kind=Kind.FIXED_PORTS)
 
 
 def races() -> Iterator[Test]:

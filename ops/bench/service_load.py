@@ -1,5 +1,7 @@
-"""Applications, a provider and a webhook endpoint, which send one signed 30 kB message along four paths.
+"""Applications, a provider and a webhook endpoint, which send one signed 30 kB message along several paths.
 
+Each path adds a stage to the one before: an idempotency `key`, a `template`, tracked `links`, the provider's `report`,
+and in `service` the webhook.
 `https` is `service` as users meet it: HTTPS in both directions, clients 30 ms away, and an endpoint that takes 100 ms.
 """
 
@@ -20,7 +22,7 @@ sys.path.insert(0, os.path.abspath(f"{__file__}/../../../Tests/Integration"))
 support = importlib.import_module("support")
 events = importlib.import_module("event_support")
 
-PATHS = ("smtp", "http", "service", "https")
+PATHS = ("smtp", "http", "key", "template", "links", "report", "service", "https")
 SENDER = "shop@example.com"
 PARAGRAPH = '<p style="margin:0">Thank you for your order. It leaves our warehouse today.</p>\r\n'
 TEMPLATE = "<html><body><p>Hello {{name}}</p>\r\n" + "".join(
@@ -49,7 +51,7 @@ class Load:
     def __init__(self, stage: Any, path: str, node_count: int, sessions: int) -> None:
         self.stage, self.path, self.sessions = stage, path, sessions
         self.sent = self.arrived = 0
-        self.is_whole = path in ("service", "https")
+        self.stages = PATHS[:PATHS.index(path) + 1]
         self.reports: asyncio.Queue[dict[str, str]] = asyncio.Queue()
         self.network = Network(stage)
         self.loop, self.port = self.network.loop, self.network.listen(self.provide)
@@ -59,7 +61,8 @@ class Load:
         key = f"{stage.directory}/dkim.key"
         subprocess.run(["openssl", "genrsa", "-out", key, "2048"], check=True, capture_output=True)
         self.service = events.Service(
-            stage, node_count, feedback=self.is_whole, tracking={"clicks": ["*"]} if self.is_whole else False,
+            stage, node_count, feedback="report" in self.stages,
+            tracking={"clicks": ["*"]} if "links" in self.stages else False,
             upstream=self, dkim=[{"domain": "example.com", "selector": "bench", "keyFile": key}])
         self.nodes: list[Any] = self.service.nodes
         self.api_ports = [node.api for node in self.nodes]
@@ -69,9 +72,10 @@ class Load:
         for node in self.nodes:
             node.await_ready(180)
         self.service.prepare()
-        if self.is_whole:
+        if "template" in self.stages:
             html = support.write_file(self.stage, "order.html", TEMPLATE)
             self.service.run("template", "add", "order", "--subject", "Your order, {{name}}", "--html", html)
+        if "service" in self.stages:
             self.service.add_webhook("app", self.endpoint.url)
         if self.tls:
             self.switch_to_https()
@@ -91,7 +95,7 @@ class Load:
         self.interval = 1 / rate if rate else 0
         asyncio.run_coroutine_threadsafe(self.send_all(count), self.loop).result(900)
         support.until(lambda: self.arrived >= self.sent, "all messages arrive", 300)
-        if self.is_whole:
+        if "service" in self.stages:
             self.endpoint.await_count(2 * self.sent)
 
     async def await_turn(self) -> None:
@@ -109,7 +113,7 @@ class Load:
             for session in range(sessions):
                 index = session % len(self.nodes)
                 tasks.create_task(send(ports[index], numbers))
-                if self.is_whole:
+                if "report" in self.stages:
                     tasks.create_task(self.report(self.feedback_ports[index], reports))
 
     async def send_smtp(self, port: int, numbers: Iterator[int]) -> None:
@@ -138,10 +142,9 @@ class Load:
             for number in numbers:
                 await self.await_turn()
                 message: dict[str, object] = {"from": SENDER, "to": f"customer{number}@example.net"}
-                headers = ""
-                if self.is_whole:
+                headers = f"Idempotency-Key: {uuid.uuid4()}\r\n" if "key" in self.stages else ""
+                if "template" in self.stages:
                     message |= {"template": "order", "data": {"name": f"Customer {number}"}}
-                    headers = f"Idempotency-Key: {uuid.uuid4()}\r\n"
                 else:
                     message |= {"subject": f"Your order, {number}", "html": TEMPLATE}
                 await post(reader, writer, "/api/v1/messages", events.KEY, message, headers)
@@ -170,8 +173,9 @@ class Load:
     def accept(self, content: bytes, recipient: str) -> str:
         support.check(b"DKIM-Signature" in content, "the message is not signed")
         remote_id = os.urandom(11).hex().upper()
-        if self.is_whole:
+        if "links" in self.stages:
             support.equal(content.replace(b"=\r\n", b"").count(b"http://127.0.0.1:"), 20, "tracked links")
+        if "report" in self.stages:
             report = {"event": "delivered", "remoteId": remote_id, "recipient": recipient}
             self.loop.call_later(1, self.reports.put_nowait, report)
         self.arrived += 1

@@ -102,9 +102,10 @@ package final class MailHistory: Sendable {
         for (day, ids) in Dictionary(grouping: ids, by: { RowKey.day(of: $0.time) }) {
             let rows = try read(day) { file, database throws(DatabaseError) -> [MailRow] in
                 guard file.hasMessages else { return [] }
-                database.limitRunTime(to: MailHistory.searchTimeout)
                 var rows: [MailRow] = []
                 for id in ids {
+                    // The limit is for each message, because a busy machine needs longer for thousands of them.
+                    database.limitRunTime(to: MailHistory.searchTimeout)
                     var query = MailQuery()
                     (query.ids, query.recipientIndices) = (id...id, recipients[id] ?? [])
                     rows += try DaySearch(day: day, database: database).find(query, limit: 10_000)

@@ -379,7 +379,7 @@ let testTargets: [Target] = [
     .testTarget(
         name: "FeedbackTests", dependencies: ["Feedback", "SMTP", "Primitives", "TestSupport"], swiftSettings: testing),
     .testTarget(
-        name: "EventLoopTests", dependencies: ["EventLoop", "Primitives", "CLinux", "TestSupport"],
+        name: "EventLoopTests", dependencies: ["EventLoop", "Primitives", "Crashes", "CLinux", "TestSupport"],
         swiftSettings: testing),
     .testTarget(
         name: "DNSTests", dependencies: ["DNS", "EventLoop", "Primitives", "TestSupport"], swiftSettings: testing),

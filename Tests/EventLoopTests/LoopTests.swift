@@ -1,3 +1,4 @@
+import Crashes
 import Foundation
 import Glibc
 import Primitives
@@ -28,6 +29,14 @@ struct LoopTests {
         await loop.spawn { _ in }.value
         #expect(seen.value.allSatisfy { $0 == Array(0..<5000) })
         loop.stop()
+    }
+
+    @Test("work in an activity scope stays on the loop's actor, where a suspension costs one job")
+    func activityScopeKeepsActor() async throws {
+        try await onLoop { loop in
+            let actor = await actorInScope()
+            #expect(actor === loop)
+        }
     }
 
     @Test("a task stays on the loop's thread over suspensions")
@@ -249,3 +258,8 @@ struct LoopTests {
         }
     }
 }
+
+private func currentActor() async -> (any Actor)? { #isolation }
+
+/// Not isolated itself, like an SMTP session.
+private func actorInScope() async -> (any Actor)? { await ActivityScope().run { await currentActor() } }

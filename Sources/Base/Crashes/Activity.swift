@@ -112,9 +112,16 @@ package final class ActivityScope: @unchecked Sendable {
         lock.withLock { _ in _ = strncpy(clientNameBuffer, name, ActivityScope.clientNameCapacity - 1) }
     }
 
-    package func run<Result>(_ work: () async -> Result) async -> Result {
+    package func run<Result>(
+        isolation: isolated (any Actor)? = #isolation, _ work: () async -> Result
+    ) async -> Result {
         // Clear the activity afterwards, so that a crash in a task that outlives `work` is not blamed on this item.
         defer { activity = Activity() }
-        return await ActivityScope.$current.withValue(self, operation: work)
+        return await ActivityScope.$current.withValue(self) {
+            // The closure stays on the caller's actor only if it captures it (SE-0420). Elsewhere, each suspension of `work`
+            // would cost three jobs instead of one.
+            _ = isolation
+            return await work()
+        }
     }
 }

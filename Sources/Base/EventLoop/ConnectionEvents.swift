@@ -92,11 +92,13 @@ extension Connection {
     enum WaitKind { case notifyReader, write }
 
     /// Suspends the task until the socket is ready, the deadline passes or the connection closes.
-    func suspend(to wait: WaitKind) async -> WakeReason {
+    func suspend(to wait: WaitKind, isolation: isolated (any Actor)? = #isolation) async -> WakeReason {
         guard honoursCancellation else { return await withUnsafeContinuation { registerWaiter(wait, $0) } }
         let (loop, token) = (loop, epollToken)
         return await withTaskCancellationHandler {
-            await withUnsafeContinuation { registerWaiter(wait, $0) }
+            // Capturing the actor keeps the closure on it (SE-0420), which saves jobs.
+            _ = isolation
+            return await withUnsafeContinuation { registerWaiter(wait, $0) }
         } onCancel: {
             loop.post { $0.core.connection(token)?.tearDown(.cancelled) }
         }

@@ -13,6 +13,13 @@ struct ByteClassesTests {
                 #expect(text.withUnsafeBytes { $0.isASCII } == (byte < 0x80))
                 #expect(text.withUnsafeBytes { $0.hasControlCharacter } == (byte < 0x20 || byte == 0x7f))
                 #expect(String(lowercasing: text[...]) == String(decoding: text, as: UTF8.self).lowercased())
+
+                let string = String(decoding: text, as: UTF8.self)
+                #expect(string.inLowerCase == string.lowercased())
+                #expect(string.hasNonASCII == (byte >= 0x80))
+                #expect(string.contains(bytes: "@") == (byte == 0x40))
+                #expect(string.split(atFirst: "@")?.before.utf8.count == (byte == 0x40 ? position : nil))
+                #expect(string.split(atLast: "\0")?.before.utf8.count == (byte == 0 ? position : nil))
             }
         }
     }

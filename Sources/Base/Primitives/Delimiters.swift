@@ -8,8 +8,9 @@ extension String {
     package func firstRange(bytes pattern: String, from start: Index) -> Range<Index>? {
         guard let first = pattern.utf8.first else { return nil }
         var index = start
-        while index < endIndex {
-            if utf8[index] == first, utf8[index...].starts(with: pattern.utf8) {
+        while let offset = withBytes({ $0[utf8.distance(from: startIndex, to: index)...].firstIndex(of: first) }) {
+            index = utf8.index(startIndex, offsetBy: offset)
+            if utf8[index...].starts(with: pattern.utf8) {
                 return index..<utf8.index(index, offsetBy: pattern.utf8.count)
             }
             index = utf8.index(after: index)
@@ -47,11 +48,11 @@ extension String {
     }
 
     package func split(atFirst delimiter: Unicode.Scalar) -> (before: String, after: String)? {
-        unicodeScalars.firstIndex(of: delimiter).map(halves)
+        mayContain(delimiter) ? unicodeScalars.firstIndex(of: delimiter).map(halves) : nil
     }
 
     package func split(atLast delimiter: Unicode.Scalar) -> (before: String, after: String)? {
-        unicodeScalars.lastIndex(of: delimiter).map(halves)
+        mayContain(delimiter) ? unicodeScalars.lastIndex(of: delimiter).map(halves) : nil
     }
 
     package func replacing(bytes pattern: String, with replacement: String) -> String {
@@ -59,8 +60,16 @@ extension String {
     }
 
     package func trimmingScalars(where matches: (Unicode.Scalar) -> Bool) -> String {
+        guard let first = unicodeScalars.first, let last = unicodeScalars.last, matches(first) || matches(last) else {
+            return self
+        }
         let rest = unicodeScalars.drop(while: matches)
         return rest.lastIndex { !matches($0) }.map { String(rest[...$0]) } ?? ""
+    }
+
+    /// Rules out an ASCII delimiter without decoding the text.
+    private func mayContain(_ delimiter: Unicode.Scalar) -> Bool {
+        !delimiter.isASCII || withBytes { $0.hasByte { $0.maskOfBytes(equalTo: UInt8(delimiter.value)) } }
     }
 
     private func halves(around index: Index) -> (before: String, after: String) {

@@ -1,3 +1,5 @@
+internal import Primitives
+
 /// A row of `suppressions import`.
 package struct SuppressionEntry: Equatable, Sendable {
     package var line: Int
@@ -18,6 +20,6 @@ package struct SuppressionEntry: Equatable, Sendable {
     /// Sorts by address, so that consecutive entries go to the same page of the store's index; in random order, each would rewrite
     /// a different page. Repeated addresses keep their order.
     package static func sorted(_ entries: [SuppressionEntry]) -> [SuppressionEntry] {
-        entries.enumerated().map { ($1.address.lowercased(), $0) }.sorted(by: <).map { entries[$0.1] }
+        entries.enumerated().map { ($1.address.inLowerCase, $0) }.sorted(by: <).map { entries[$0.1] }
     }
 }

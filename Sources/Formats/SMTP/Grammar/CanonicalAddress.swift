@@ -12,7 +12,7 @@ package func canonicalAddress(_ bytes: some Collection<UInt8>) -> String {
 
 /// The canonical form, but with any invisible characters. Releases up to 0.3.0 stored it.
 package func legacyCanonicalForm(of address: String) -> String {
-    let address = address.lowercased()
+    let address = address.inLowerCase
     guard address.hasNonASCII, let (local, domain) = address.split(atLast: "@"), domain.hasNonASCII,
         let ascii = asciiDomain(domain)
     else { return address }
@@ -34,8 +34,6 @@ package func spellings(of address: String) -> [String] {
 }
 
 extension String {
-    fileprivate var hasNonASCII: Bool { utf8.contains { $0 >= 0x80 } }
-
     /// Without the invisible characters that come with text from a web page or a spreadsheet. Joiners between letters stay,
     /// because they are part of the spelling in Persian and in Indic scripts (RFC 5892, appendix A).
     package var withoutInvisibles: String {

@@ -192,14 +192,16 @@ private func importList(_ arguments: Arguments) async throws -> Int32 {
     return try batches.report(arguments, withLines: true)
 }
 
-/// Sends the rows in sorted runs, and reads the next run meanwhile.
+/// Sends the rows in sorted runs, and reads the next run meanwhile. The first runs are short, so that the node starts early.
 private func sendRows(of file: ImportFile, through batches: inout SuppressionBatchSender) throws {
     var run: [SuppressionEntry] = []
+    var runSize = SuppressionText.firstSortChunkSize
     var skipped: [SuppressionTotals.RejectedRow] = []
     var sending: BackgroundJob<SuppressionBatchSender>?
     func sendRun() throws {
         let sorted = SuppressionEntry.sorted(run)
         run = []
+        runSize = min(3 * runSize, SuppressionText.sortChunkSize)
         let previous = try sending?.value() ?? batches
         sending = BackgroundJob {
             var sender = previous
@@ -213,7 +215,7 @@ private func sendRows(of file: ImportFile, through batches: inout SuppressionBat
         } else if let entry = SuppressionEntry(row) {
             run.append(entry)
         }
-        if run.count >= SuppressionText.sortChunkSize { try sendRun() }
+        if run.count >= runSize { try sendRun() }
     }
     try sendRun()
     batches = try sending?.value() ?? batches
@@ -245,7 +247,8 @@ private func confirmChange(_ verb: String, _ count: Int, _ samples: [String], _ 
 enum SuppressionText {
     /// The maximum number of addresses per request.
     static let maximumBatchSize = 5000
-    /// An import sorts this many entries at a time in memory.
+    static let firstSortChunkSize = 20_000
+    /// An import sorts at most this many entries at a time in memory.
     static let sortChunkSize = 500_000
 
     static func list(_ answer: SuppressionsAnswer) -> String {

@@ -69,7 +69,7 @@ package struct UnsubscribeService: Service {
         guard await services.state.eventServices() != nil else { return answer }
         let part = canonicalAddress(match)
         // Part of an international domain is not part of its punycode, which the store has.
-        let storedPart = part.utf8.contains { $0 >= 0x80 } ? "" : part
+        let storedPart = part.hasNonASCII ? "" : part
         let prefix = user.map { "\($0)\t" + (list.map { "\($0)\t" } ?? "") } ?? ""
         answer.next = after ?? prefix
         // Each step examines a bounded number of entries, so a sparse filter may give a short page.

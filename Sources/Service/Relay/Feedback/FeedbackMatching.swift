@@ -54,7 +54,7 @@ extension FeedbackRecorder {
             -> FeedbackRecord
         {
             // A delivery without a `spelling` went to an ASCII address.
-            let isRespelled = sent != nil && event.recipient.utf8.contains { $0 >= 0x80 }
+            let isRespelled = sent != nil && event.recipient.hasNonASCII
             let reported = isRespelled ? canonicalAddress(event.recipient) : event.recipient
             return FeedbackRecord(
                 message: message, recipient: sent?.submittedAddress ?? Array(reported.utf8), upstream: upstream,

@@ -41,8 +41,8 @@ package struct QuotedReply: Hashable, Sendable {
     /// | a UUID alone | Resend |
     package static func remoteID(ofAccepting reply: ArraySlice<UInt8>) -> [UInt8]? {
         // Fast path for the most common reply, that of Postfix and SendGrid.
-        let rest = reply.prefix(512).dropFirst(14)
-        if reply.starts(with: "Ok: queued as ".utf8), rest.allSatisfy({ $0 > 0x20 }) { return trimmedID(rest) }
+        let rest = reply.prefix(512).dropFirst(queuedAs.count)
+        if reply.starts(with: queuedAs), rest.allSatisfy({ $0 > 0x20 }) { return trimmedID(rest) }
         let words = reply.prefix(512).split { $0 == 0x20 || $0 == 0x0a || $0 == 0x09 }
         func has(_ index: Int, prefix text: StaticString) -> Bool {
             guard words.indices.contains(index), words[index].count >= text.utf8CodeUnitCount else { return false }
@@ -70,6 +70,8 @@ package struct QuotedReply: Hashable, Sendable {
         }
         return has(1, "message") && has(2, "accepted") && has(3, "for") ? trimmedID(words[0]) : nil
     }
+
+    private static let queuedAs = Array("Ok: queued as ".utf8)
 
     /// The id in this word, without brackets and punctuation.
     private static func trimmedID(_ word: ArraySlice<UInt8>) -> [UInt8]? {

@@ -405,7 +405,10 @@ extension Message {
 
 extension Address {
     /// A hash of the domain, which identifies it in `FairKey` and `DestinationBackOffs`.
-    var domainHash: UInt64 { caseInsensitiveHash(domain) }
+    var domainHash: UInt64 {
+        // The buffer does not escape. It is cheaper than a slice, and each message needs this hash eight times.
+        bytes.withUnsafeBufferPointer { caseInsensitiveHash($0.dropFirst(atSignPosition + 1)) }
+    }
 
     /// A hash of a user and this sender's address. It leaves out any `+extension`, with which VERP makes each address unique.
     func senderKey(user: String) -> UInt64 {

@@ -14,9 +14,10 @@ extension SenderWatch {
     {
         var sketch: ContentSketch?
         if case .streamed(let stream) = submission.content { sketch = arrivals.streams[stream]?.sketch }
+        // Capturing the whole configuration would copy it for each message.
+        let (recipients, reputation) = (configuration.recipients, configuration.senderReputation)
         let repetition = findRepetition(in: submission, streamed: sketch) { address in
-            configuration.recipients.isArchive(address) || address == configuration.recipients.redirect
-                || configuration.senderReputation.exempts(address)
+            recipients.isArchive(address) || address == recipients.redirect || reputation.exempts(address)
         }
         guard repetition != nil, !submission.user.isEmpty else { return repetition }
         // Imported and restored mail has its user, but a word in place of the client's address.

@@ -110,7 +110,9 @@ struct SenderWatch: Sendable {
 
     /// The fast path of each transaction. Returns false if the key is new; the caller then uses `count(_:key:at:)`.
     mutating func count(tried: Int, first: Int, key: UInt64) -> Bool {
-        unflushedEntries[key]?.counts.add(SendTimeCohorts.Counts(tried: tried, firstTries: first)) != nil
+        guard let index = unflushedEntries.index(forKey: key) else { return false }
+        unflushedEntries.values[index].counts.add(SendTimeCohorts.Counts(tried: tried, firstTries: first))
+        return true
     }
 
     mutating func count(_ entry: Entry, key: UInt64, at now: Now) {

@@ -65,7 +65,8 @@ final class TraceDrafts: Sendable {
                     contents: TraceFileContents(journal: journal), hasSubjects: subject != nil,
                     oldestMessageTime: journal.ulid.time)
             }
-            let added = state.drafts[journal]?.add(frame, subject: subject) ?? 0
+            guard let index = state.drafts.index(forKey: journal) else { return }
+            let added = state.drafts.values[index].add(frame, subject: subject)
             state.size += added
         }
     }

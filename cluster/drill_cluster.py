@@ -19,6 +19,8 @@ BUILDS = [f"{os.path.dirname(HERE)}/.build/{kind}/baton" for kind in ("release",
 BATON = os.environ.get("BATON_BINARY") or next(filter(os.path.exists, BUILDS), BUILDS[0])
 NEED_NAMESPACES = ("partition", "egress", "loss", "zone")
 ZONES = 3
+# Rows for each search of the history: few enough for a busy node to respond in time.
+PAGE = 2000
 
 
 def run(*command):
@@ -159,9 +161,15 @@ class Cluster:
 
     def uncertain(self):
         """The numbers of the messages that `baton find --uncertain` lists. A recipient's address has the number."""
-        answer = self.ask(self.names[0], "/api/v1/mail?uncertain=1&limit=10000") or {"mail": []}
-        return {f"drill{self.given.seed}-{found[1]}" for mail in answer["mail"]
-                if (found := re.match(r"recipient(\d+)@", mail["recipient"]))}
+        numbers, until = set(), ""
+        while True:
+            page = (self.ask(self.names[0], f"/api/v1/mail?uncertain=1&limit={PAGE}{until}") or {"mail": []})["mail"]
+            numbers.update(f"drill{self.given.seed}-{found[1]}" for mail in page
+                           if (found := re.match(r"recipient(\d+)@", mail["recipient"])))
+            if len(page) < PAGE:
+                return numbers
+            # The newest come first. Pages overlap, because messages share times.
+            until = f"&until={page[-100]['accepted']}"
 
 
 class Tail:

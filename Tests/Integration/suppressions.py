@@ -110,5 +110,16 @@ def overlapping_import():
             check(response.status == 400 and text in response.body.decode(), f"{field}: {response.body}")
 
 
+def dry_run_with_repeats():
+    """A dry run counts an address once, although it is repeated after the first sorted run"""
+    with Stage() as stage:
+        node = stage.node([Upstream(stage).port]).start()
+        node.await_finalized(60)
+        path = write_file(stage, "list", "".join(f"a{number}@example.net\n" for number in [*range(20_500), 0]))
+        for option in "--dry-run", "--yes":
+            result = json.loads(command(node, "suppressions", "import", path, option, "--json").stdout)
+            equal(result["added"], 20_500, f"added with {option}")
+
+
 if __name__ == "__main__":
-    main(smtp_and_http, released_takeover, overlapping_import)
+    main(smtp_and_http, released_takeover, overlapping_import, dry_run_with_repeats)

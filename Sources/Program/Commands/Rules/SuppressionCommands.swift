@@ -195,7 +195,8 @@ private func importList(_ arguments: Arguments) async throws -> Int32 {
 /// Sends the rows in sorted runs, and reads the next run meanwhile. The first runs are short, so that the node starts early.
 private func sendRows(of file: ImportFile, through batches: inout SuppressionBatchSender) throws {
     var run: [SuppressionEntry] = []
-    var runSize = SuppressionText.firstSortChunkSize
+    // A dry run stores nothing, so it would count an address that is repeated in another run as added twice.
+    var runSize = batches.result.dryRun ? SuppressionText.sortChunkSize : SuppressionText.firstSortChunkSize
     var skipped: [SuppressionTotals.RejectedRow] = []
     var sending: BackgroundJob<SuppressionBatchSender>?
     func sendRun() throws {

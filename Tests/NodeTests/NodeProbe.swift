@@ -107,6 +107,14 @@ final class NodeProbe {
         while !diskEvents.isEmpty { feedDisk() }
     }
 
+    /// Lets the disk answer everything, and calls `look` before each answer.
+    func answerDisk(stepByStep look: () -> Void) {
+        while !diskEvents.isEmpty {
+            look()
+            feedDisk()
+        }
+    }
+
     private func feedDisk() {
         let event = diskEvents.removeFirst()
         if case .cluster(.stored(let journal, let mark)) = event, let end = ends[journal]?[mark] {

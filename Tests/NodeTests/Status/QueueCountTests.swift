@@ -1,3 +1,4 @@
+import Journal
 import Node
 import Testing
 
@@ -14,6 +15,20 @@ struct QueueCountTests {
         #expect(probe.status.queue.messages == 1)
         probe.answerDisk()
         #expect(probe.status.queue.messages == 1)
+    }
+
+    @Test("the queue is not empty while a message moves out of a damaged journal")
+    func salvage() throws {
+        let first = NodeProbe("up").started()
+        let journal = try #require(first.files.keys.first)
+        let damagedAt = try #require(first.files[journal]?.count) + FrameHeader.size
+        first.submit()
+        first.submit()
+        let second = try first.restarted(answers: .onDemand, damage: { $0[journal]?[damagedAt] ^= 1 })
+        #expect(second.setAside.isEmpty)
+        second.answerDisk(stepByStep: { #expect(second.status.queue.messages == 1) })
+        #expect(second.setAside == [journal])
+        #expect(second.status.queue.messages == 1)
     }
 
     @Test("a submission does not count before its commit")

@@ -118,8 +118,8 @@ extension Node {
                 let overdue = Dictionary(uniqueKeysWithValues: router.overdueUpstreams(of: message).map { ($0, 1) })
                 status.addKept(1, bytes: message.size, overdue: overdue)
             }
-            // A bounce counts before its commit, because the message that it replaces has stopped counting.
-            let isQueued = message.isCommitted || message.originalMessageID != nil
+            // Only a client's submission waits for its commit. A bounce or a salvaged message replaces one that counted.
+            let isQueued = message.isCommitted || message.submissionTicket == nil
             guard message.unfinishedRecipientCount > 0, isQueued, listed.contains(message.journal) else { return }
             guard !message.isCancelled else {
                 cancelled += 1

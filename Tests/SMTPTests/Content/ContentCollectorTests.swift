@@ -175,6 +175,17 @@ struct ContentCollectorTests {
         #expect(collector.result.refusal?.code == 552)
     }
 
+    @Test("a wanted field is collected with its own continuation lines only")
+    func wantedFields() {
+        let long = "x-" + String(repeating: "l", count: 68)
+        var collector = ContentCollector(maximumSize: 1000, headerFields: ["x-tag", long].map { Array($0.utf8) })
+        var content: [UInt8] = []
+        let text = "X-Tag: a\r\n b\r\nTo: c\r\n d\r\nX-Tab: e\r\n f\r\n\(long): g\r\nSender: h\r\n i\r\n\r\n.\r\n"
+        _ = Array(text.utf8).withUnsafeBytes { collector.feed($0, into: &content) }
+        let fields = collector.result.headerFields.map { String(decoding: $0, as: UTF8.self) }
+        #expect(fields == ["x-tag:a b", long + ":g"])
+    }
+
     @Test("eight-bit bytes and NUL are noticed wherever they are")
     func bytes() {
         for length in 0..<70 {

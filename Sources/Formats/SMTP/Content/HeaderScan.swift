@@ -16,6 +16,8 @@ struct HeaderScan {
     private var partialLine: [UInt8] = []
     /// The lower-case names of the fields whose values are collected.
     private let wantedFieldNames: [[UInt8]]
+    /// A bit for the length of each of them, modulo 64. This rules out most fields.
+    private let wantedLengths: UInt64
     /// The current field is being collected, so its continuation lines are too.
     private var isCollectingField = false
     /// Set while the current field is an address field.
@@ -24,7 +26,10 @@ struct HeaderScan {
     private var authorHasher: FromAddressHasher?
     private var hasFault = false
 
-    init(wantedFieldNames: [[UInt8]]) { self.wantedFieldNames = wantedFieldNames }
+    init(wantedFieldNames: [[UInt8]]) {
+        self.wantedFieldNames = wantedFieldNames
+        wantedLengths = wantedFieldNames.reduce(0) { $0 | (1 &<< UInt64($1.count)) }
+    }
 
     /// Whether the header has a defect that SMTP permits, but that receivers reject or misread.
     var isMalformed: Bool { hasFault || missingDomainScan?.mayLackDomain == true }
@@ -73,7 +78,10 @@ struct HeaderScan {
     private mutating func recordField(
         _ bytes: UnsafeRawBufferPointer, name: Range<Int>, body: Range<Int>, _ summary: inout ContentSummary
     ) {
-        if !wantedFieldNames.isEmpty { collectFieldIfWanted(bytes, name: name, body: body, &summary) }
+        isCollectingField = false
+        if wantedLengths & (1 &<< UInt64(name.count)) != 0 {
+            collectFieldIfWanted(bytes, name: name, body: body, &summary)
+        }
         switch name.count {
         case 3: if hasWord("BCC", in: bytes, at: name.lowerBound) { summary.hasBccOrReturnPath = true }
         case 4:

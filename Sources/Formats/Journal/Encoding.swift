@@ -23,6 +23,10 @@ package enum Frame {
         // Fast paths for the most frequent kinds.
         case .attempt(let attempt): try append(attempt, at: place, to: &bytes)
         case .outcome(let outcome): try append(outcome, at: place, to: &bytes)
+        case .accept(let accept):
+            let limit = FrameHeader.maximumBody(ofKind: place.kind)
+            let length = encodedLength { accept.write(to: &$0) }
+            try append(at: place, length, limit: limit, to: &bytes) { accept.write(to: &$0) }
         default:
             let limit = FrameHeader.maximumBody(ofKind: place.kind)
             try append(at: place, bodyLength(of: record), limit: limit, to: &bytes) { record.write(to: &$0) }

@@ -76,16 +76,16 @@ package struct ClusterNode: Sendable {
 
     /// Whether this node owns the journal and its lease stays valid for at least `margin`.
     package func holdsLease(_ journal: JournalID, for margin: Duration, at now: Instant) -> Bool {
-        journals[journal]?.owner?.holdsLease(for: margin, at: now) ?? false
+        journals.owner(of: journal)?.holdsLease(for: margin, at: now) ?? false
     }
 
     /// Nil unless this node owns the journal.
-    package func phase(of journal: JournalID) -> JournalOwner.Phase? { journals[journal]?.owner?.phase }
+    package func phase(of journal: JournalID) -> JournalOwner.Phase? { journals.owner(of: journal)?.phase }
 
     /// The offset up to which an owned journal is synced on this node's disk; 0 if it is not owned. The commit offset
     /// may be higher, because other replicas can form a majority.
     package func storedEnd(of journal: JournalID) -> UInt64 {
-        journals[journal]?.owner?.offsetAcknowledged(by: me) ?? 0
+        journals.owner(of: journal)?.offsetAcknowledged(by: me) ?? 0
     }
 
     /// The epoch that this disk has promised, or 0. It is called for every message; `mutating` avoids copying the

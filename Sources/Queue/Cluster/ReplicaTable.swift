@@ -18,6 +18,15 @@ package struct ReplicaTable: Sendable {
         }
     }
 
+    /// Like `self[journal]?.owner`, which copies the whole replica. Each message needs this several times.
+    @inline(__always)
+    func owner(of journal: JournalID) -> JournalOwner? {
+        guard let index = index(of: journal) else { return nil }
+        // A listed box is never empty, and an optional stores its value at its own address.
+        let replica = UnsafeRawPointer(boxes[index].address).assumingMemoryBound(to: Replica.self)
+        return if case .owning(let ownership) = replica.pointee.role { ownership.owner } else { nil }
+    }
+
     package subscript(journal: JournalID) -> Replica? {
         unsafeAddress { UnsafePointer((index(of: journal).map { boxes[$0] } ?? emptyBox).address) }
         // Keep a single `yield`: an accessor with two is never inlined, and allocates its coroutine frame on each call.

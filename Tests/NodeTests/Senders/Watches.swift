@@ -38,6 +38,7 @@ struct SampleMail {
 /// Three detectors that gossip four times a second, and the holds that they ask for.
 struct Watches {
     var nodes: [SenderWatch]
+    private let configuration = NodeProbe("up").configuration
     var now = Now(instant: Instant(nanoseconds: 0), wall: WallTime(milliseconds: 1_800_000_000_000))
     var random: SeededRandom
     var scope = SenderScope(user: "shop")
@@ -114,7 +115,7 @@ struct Watches {
         guard let sender = scope else { return 0 }
         let (node, count) = (anyNode(), nodes.count)
         nodes[node].recordCategoryNames(mail.names)
-        let repetition = nodes[node].findRepetition(in: mail.submission(at: now.wall), streamed: nil) { _ in false }
+        let repetition = nodes[node].findRepetition(in: mail.submission(at: now.wall), streamed: nil, configuration)
         if let repetition { nodes[node].count(repetition, origin: 1, sender: { sender }, nodes: count, at: now) }
         applyHolds()
         let tried = mail.recipients.filter { address in

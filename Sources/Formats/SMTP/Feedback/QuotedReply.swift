@@ -76,6 +76,13 @@ package struct QuotedReply: Hashable, Sendable {
     /// The id in this word, without brackets and punctuation.
     private static func trimmedID(_ word: ArraySlice<UInt8>) -> [UInt8]? {
         let bare = word.drop { $0 == 0x3c }
-        return bare.lastIndex { !">].,;".utf8.contains($0) }.map { Array(bare[...$0]) }
+        return bare.lastIndex { !isClosingPunctuation($0) }.map { Array(bare[...$0]) }
+    }
+
+    private static func isClosingPunctuation(_ byte: UInt8) -> Bool {
+        switch Unicode.Scalar(byte) {
+        case ">", "]", ".", ",", ";": true
+        default: false
+        }
     }
 }

@@ -81,21 +81,24 @@ extension Node {
         if let refusal = admissionRefusalAfterMAIL() ?? rules.suspensionReply(for: submission, now)
             ?? submission.tooManyRecipientsReply
         {
-            if case .streamed(let stream) = submission.content { streamAborted(stream) }
-            turn.emit(.answer(ticket, .refused(refusal)))
-            return
+            return refuse(ticket, submission, with: refusal)
         }
         if duplicates.beginKeyLookup(ticket, submission, &turn) { return }
         if !interceptResubmission(ticket, submission) { accept(ticket, submission) }
     }
 
-    mutating func accept(_ ticket: Ticket, _ submission: Submission) {
-        // Check again, because the node may have lost its journal while the submission waited.
-        if let refusal = admissionRefusalAfterMAIL() {
-            if case .streamed(let stream) = submission.content { streamAborted(stream) }
-            turn.emit(.answer(ticket, .refused(refusal)))
-            return
-        }
+    /// Checks the admission again, because the node may have lost its journal while the submission waited.
+    mutating func acceptAfterWaiting(_ ticket: Ticket, _ submission: Submission) {
+        if let refusal = admissionRefusalAfterMAIL() { return refuse(ticket, submission, with: refusal) }
+        accept(ticket, submission)
+    }
+
+    private mutating func refuse(_ ticket: Ticket, _ submission: Submission, with reply: Reply) {
+        if case .streamed(let stream) = submission.content { streamAborted(stream) }
+        turn.emit(.answer(ticket, .refused(reply)))
+    }
+
+    private mutating func accept(_ ticket: Ticket, _ submission: Submission) {
         var record = AcceptRecord(submission, at: now.wall)
         let key: MessageKey
         let repetition = watchesSenders ? senders.findRepetition(in: submission, arrivals, configuration) : nil

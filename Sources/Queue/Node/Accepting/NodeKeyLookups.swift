@@ -19,7 +19,7 @@ extension Node {
     mutating func endKeyLookup(_ key: MessageFingerprint) {
         for (ticket, submission) in duplicates.idempotencyKeyLookups.end(key)
         where !interceptResubmission(ticket, submission) {
-            accept(ticket, submission)
+            acceptAfterWaiting(ticket, submission)
         }
     }
 

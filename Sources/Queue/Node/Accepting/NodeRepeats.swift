@@ -45,7 +45,7 @@ extension Node {
             {
                 duplicates.waitingResubmissions.putBack(repeated)
             } else {
-                accept(repeated.ticket, repeated.submission)
+                acceptAfterWaiting(repeated.ticket, repeated.submission)
             }
         }
     }

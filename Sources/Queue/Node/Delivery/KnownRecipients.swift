@@ -29,8 +29,8 @@ struct KnownRecipients: Sendable {
     private static let slotsPerBucket = 4
     private static let pageSize = 256
 
-    /// Allocated on first use.
-    private var pages = [[Entry]](repeating: [], count: capacity / pageSize)
+    /// The pages share one buffer until each is first written.
+    private var pages = [[Entry]](repeating: Array(repeating: Entry(), count: pageSize), count: capacity / pageSize)
 
     /// Records a delivery. Returns true if the address had been rejected since its last one.
     @discardableResult
@@ -78,8 +78,7 @@ struct KnownRecipients: Sendable {
     }
 
     private func find(_ place: BucketLocation) -> Int? {
-        guard !pages[place.page].isEmpty else { return nil }
-        return place.slots.first { pages[place.page][$0].fingerprint == place.fingerprint }
+        place.slots.first { pages[place.page][$0].fingerprint == place.fingerprint }
     }
 
     private mutating func insert(_ place: BucketLocation, at time: WallTime) -> (page: Int, slot: Int) {
@@ -90,7 +89,6 @@ struct KnownRecipients: Sendable {
             pages[page][slot].lastAcceptedUnixDay = max(pages[page][slot].lastAcceptedUnixDay, time.daysSince1970)
             return (page, slot)
         }
-        if pages[page].isEmpty { pages[page] = Array(repeating: Entry(), count: KnownRecipients.pageSize) }
         var oldest = place.slots.lowerBound
         for slot in place.slots where pages[page][slot].lastAcceptedUnixDay < pages[page][oldest].lastAcceptedUnixDay {
             oldest = slot

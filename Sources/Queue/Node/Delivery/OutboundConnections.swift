@@ -177,6 +177,7 @@ extension Outbound {
         var since = connection.isReady ? nil : connection.idleSince
         if let assignment = connection.currentAssignment {
             since = waitingSince(assignment, lastProgress: connection.lastProgress)
+            guard let since, now.instant - since >= limit else { return nil }
             limit += Self.stallAllowancePerRecipient * assignment.recipients.count
             if assignment.isDotSent, queue.jobs.contains(assignment.job) {
                 limit +=

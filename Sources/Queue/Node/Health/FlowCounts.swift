@@ -116,7 +116,9 @@ struct SenderFlows: Sendable {
 
     mutating func update(_ sender: UInt64, named name: @autoclosure () -> String, _ change: (inout FlowCounts) -> Void)
     {
-        if entries.count < SenderFlows.maximumSenders || entries[sender] != nil {
+        if let known = entries.index(forKey: sender) {
+            change(&entries.values[known].counts)
+        } else if entries.count < SenderFlows.maximumSenders {
             change(&entries[sender, default: Entry(name: name())].counts)
         } else {
             change(&entries[0, default: Entry()].counts)

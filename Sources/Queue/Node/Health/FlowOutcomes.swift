@@ -9,8 +9,7 @@ extension RecentFlow {
         of key: MessageKey, _ queue: borrowing MessageQueue, _ now: Now, _ change: (inout FlowCounts) -> Void
     ) {
         guard queue[key].originalMessageID == nil else { return }
-        let sender = queue[key].flowSender
-        update(sender, at: now.instant, change)
+        update(queue[key].flowSender.key, named: queue[key].flowSender.name, at: now.instant, change)
     }
 
     mutating func countDeparture(

@@ -12,7 +12,8 @@ extension Node {
     ) {
         // A drain sends clients to other nodes on purpose.
         guard state != .draining, state != .drained else { return }
-        flow.update(FlowSender(user: user, address: sender, client: client), at: now.instant) {
+        let sender = FlowSender(user: user, address: sender, client: client)
+        flow.update(sender.key, named: sender.name, at: now.instant) {
             $0.deferred += 1
             $0.deferrals.add(.init(text: reply.truncated(toBytes: 256)))
         }

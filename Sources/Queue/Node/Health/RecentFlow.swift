@@ -54,13 +54,13 @@ struct RecentFlow: Sendable {
     }
 
     mutating func update(
-        _ sender: FlowSender, at now: Instant, _ change: (inout FlowCounts) -> Void
+        _ sender: UInt64, named name: @autoclosure () -> String, at now: Instant, _ change: (inout FlowCounts) -> Void
     ) {
         if slots.isEmpty || now - slots[slots.count - 1].start >= RecentFlow.slotDuration {
             slots.removeAll { now - $0.start >= RecentFlow.window }
             slots.append((now, SenderFlows()))
         }
-        slots[slots.count - 1].flows.update(sender.key, named: sender.name, change)
+        slots[slots.count - 1].flows.update(sender, named: name(), change)
     }
 
     /// Combines what has happened with what still waits.

@@ -33,6 +33,11 @@ struct FairQueue<Element: Sendable>: Sendable {
         var key = FairKey(user: 0, destination: 0)
         var level = Level.user
 
+        /// The parts are hashes already, so one word is enough.
+        func hash(into hasher: inout Hasher) {
+            hasher.combine(key.user &+ 31 &* key.destination &+ UInt64(key.author) << 2 &+ UInt64(level.rawValue))
+        }
+
         var parent: GroupKey? {
             switch level {
             case .user: nil

@@ -196,12 +196,12 @@ struct Message: ~Copyable, Sendable {
 
     /// A hash of the user, or else of the client's address without its port. It is much cheaper than `clientIP`.
     var userOrClientHash: UInt64 {
-        var (hash, withoutPort) = (UInt64(hasUser ? 1 : 2), UInt64?.none)
-        for byte in userOrClientAddress.utf8 {
-            if byte == UInt8(ascii: ":"), !hasUser { withoutPort = hash }
-            hash = (hash ^ UInt64(byte)) &* 1_099_511_628_211
+        let hasPort = !hasUser
+        var text = userOrClientAddress
+        return text.withUTF8 { bytes in
+            let end = hasPort ? bytes.lastIndex(of: UInt8(ascii: ":")) : nil
+            return bytes[..<(end ?? bytes.count)].reduce(hasPort ? 2 : 1) { ($0 ^ UInt64($1)) &* 1_099_511_628_211 }
         }
-        return withoutPort ?? hash
     }
 
     /// The `FairKey.user`: a hash of the authenticated user, or else the sender's domain, or else the client.
@@ -412,8 +412,11 @@ extension Address {
 
     /// A hash of a user and this sender's address. It leaves out any `+extension`, with which VERP makes each address unique.
     func senderKey(user: String) -> UInt64 {
-        caseInsensitiveHash(localPart.prefix { $0 != UInt8(ascii: "+") }, kind: 4) ^ domainHash
-            ^ caseInsensitiveHash(user.utf8, kind: 5)
+        // The buffer does not escape.
+        let mailbox = bytes.withUnsafeBufferPointer {
+            caseInsensitiveHash($0[..<atSignPosition].prefix { $0 != UInt8(ascii: "+") }, kind: 4)
+        }
+        return mailbox ^ domainHash ^ caseInsensitiveHash(user.utf8, kind: 5)
     }
 }
 

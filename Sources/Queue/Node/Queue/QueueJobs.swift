@@ -43,7 +43,7 @@ extension MessageQueue {
 
     mutating func mailKey(of job: JobKey) -> SenderDestinationKey {
         let key = jobs[job].message
-        let domain = self[key].recipients.read(Int(jobs[job].recipients[0])) { $0.address.domainHash }
+        let domain = self[key].recipients.domainHash(at: Int(jobs[job].recipients[0]))
         return SenderDestinationKey(senderHash: self[key].senderKey, domainHash: domain, provider: jobs[job].provider)
     }
 

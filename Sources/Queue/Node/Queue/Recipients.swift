@@ -37,6 +37,9 @@ struct Recipients: MutableCollection, RandomAccessCollection, Sendable {
         return count == 1 && isDue(0) ? [0] : indices.filter(isDue)
     }
 
+    /// It is `mutating` for the same reason.
+    mutating func domainHash(at index: Int) -> UInt64 { read(index) { $0.address.domainHash } }
+
     /// Reads a part of one recipient, without the copy that the subscript makes.
     @inline(__always)
     func read<Value>(_ index: Int, _ part: (Recipient) -> Value) -> Value {

@@ -28,7 +28,8 @@ struct RepeatedContent {
 
     /// Tests for a recently seen recipient, then header, then body: the cheaper tests rule out most mail.
     init?(
-        _ submission: Submission, streamed: ContentSketch?, _ seen: inout MailLoopDetector, isExempt: (Address) -> Bool
+        _ submission: Submission, streamed: ContentSketch?, _ seen: inout MailLoopDetector,
+        _ configuration: NodeConfiguration
     ) {
         let part = submission.requestPart
         var sketch = part?.sketchBeforeTracking ?? streamed
@@ -40,7 +41,7 @@ struct RepeatedContent {
             let recipient = caseInsensitiveHash(address.bytes)
             others += 1
             guard seen.recordSighting(recipient) else { continue }
-            if isExempt(address) {
+            if configuration.allowsRepeats(to: address) {
                 others -= 1
                 continue
             }

@@ -14,11 +14,7 @@ extension SenderWatch {
     {
         var sketch: ContentSketch?
         if case .streamed(let stream) = submission.content { sketch = arrivals.streams[stream]?.sketch }
-        // Capturing the whole configuration would copy it for each message.
-        let (recipients, reputation) = (configuration.recipients, configuration.senderReputation)
-        let repetition = findRepetition(in: submission, streamed: sketch) { address in
-            recipients.isArchive(address) || address == recipients.redirect || reputation.exempts(address)
-        }
+        let repetition = findRepetition(in: submission, streamed: sketch, configuration)
         guard repetition != nil, !submission.user.isEmpty else { return repetition }
         // Imported and restored mail has its user, but a word in place of the client's address.
         let hasClient = submission.clientAddress.utf8.contains { $0 == UInt8(ascii: ".") || $0 == UInt8(ascii: ":") }
@@ -133,6 +129,11 @@ extension SenderWatch {
 
 extension NodeConfiguration {
     var watchesSenders: Bool { senderReputation.policy != .off }
+
+    /// Whether this recipient may get the same message any number of times.
+    func allowsRepeats(to address: Address) -> Bool {
+        recipients.isArchive(address) || address == recipients.redirect || senderReputation.exempts(address)
+    }
 }
 
 extension SenderReputationSettings {

@@ -66,10 +66,10 @@ struct SenderWatch: Sendable {
         return loopDetector.recordSighting(sketch.headerHash) ? sketch : nil
     }
 
-    mutating func findRepetition(in submission: Submission, streamed: ContentSketch?, isExempt: (Address) -> Bool)
-        -> RepeatedContent?
-    {
-        RepeatedContent(submission, streamed: streamed, &loopDetector, isExempt: isExempt)
+    mutating func findRepetition(
+        in submission: Submission, streamed: ContentSketch?, _ configuration: NodeConfiguration
+    ) -> RepeatedContent? {
+        RepeatedContent(submission, streamed: streamed, &loopDetector, configuration)
     }
 
     /// - Parameters:

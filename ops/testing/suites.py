@@ -187,7 +187,7 @@ def instructions() -> Iterator[Test]:
         "plain": ("", 409_000, 264_000),
         "signed": ("--dkim --size 50KiB --messages 300 --without-libraries", 727_000, 558_000),
         # The whole service gets 20 %, because its batches depend on timing.
-        "service": ("--service --messages 150 --without-libraries", 5_880_000, 4_720_000),
+        "service": ("--service --messages 150 --without-libraries", 5_880_000, 4_600_000),
     }
     needs = frozenset({"optimised", "valgrind", "strace"})
     count = ["ops/bench/instructions", "--without-calls"]

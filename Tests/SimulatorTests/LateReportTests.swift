@@ -7,6 +7,7 @@ struct LateReportTests {
     @Test(
         "seeds that once failed",
         arguments: [
+            ("the other upstream cannot carry the resent message", 4, 3),
             ("the only reachable upstream has blocked the recipient", 24, 3),
             ("a replica gets a report before it has activated cluster version 3", 27, 5),
         ] as [(String, UInt64, Int)])

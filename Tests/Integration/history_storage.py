@@ -3,6 +3,7 @@
 
 import datetime
 import json
+import os
 import shutil
 import sqlite3
 import subprocess
@@ -11,6 +12,7 @@ import urllib.request
 from contextlib import closing
 from email.header import Header
 from pathlib import Path
+from unittest.mock import patch
 
 from api_client import API, MESSAGE
 from machines import restart_all
@@ -581,6 +583,21 @@ def released_nodes():
             equal(json.loads(done.stdout)["total"]["accepted"], 10, f"the report of {node.name}")
 
 
+def no_temporary_files():
+    """recording mail to many domains writes no temporary file"""
+    with Stage() as stage:
+        temporary = Path(stage.directory, "temporary")
+        temporary.mkdir()
+        with patch.dict(os.environ, SQLITE_TMPDIR=str(temporary)):
+            node = stage.node([stage.sink().port], **SETTINGS).start()
+        # SQLite unlinks such a file at once, so only the directory's time shows it.
+        before = temporary.stat().st_mtime_ns
+        for number in range(40):
+            submit(node, "Subject: News\r\n\r\nHello\r\n", to=[f"reader{number}@d{one}.example" for one in range(100)])
+        until(lambda: "delivered" in command(node, "find", "--to", "reader39@d99.example").stdout, "all is recorded")
+        equal(temporary.stat().st_mtime_ns, before, "the last change to the temporary directory")
+
+
 if __name__ == "__main__":
     main(
         disk_pressure,
@@ -596,4 +613,5 @@ if __name__ == "__main__":
         interrupted_copy,
         restarted_source,
         released_nodes,
+        no_temporary_files,
     )

@@ -71,6 +71,9 @@ final class DayFile {
         try database.transaction { [database] () throws(DatabaseError) in
             try DayFile.createTables(in: database, withMessages: true)
         }
+        // Inserting a batch of rows saves the pages that it changes in a statement journal, which would otherwise spill to a
+        // temporary file at 64 KiB. Set it only now, because an upgrade may sort a whole day's rows for a new index.
+        try database.execute("PRAGMA temp_store = MEMORY")
         selectRowStatement = try database.statement("SELECT \(MailRow.columns) FROM mail WHERE key = ?")
         writer = try RowWriter(database)
         noteWriter = try NoteWriter(database, classifier)

@@ -78,6 +78,27 @@ def stalled_disk():
         return f"delivered after {moved:.1f} s"
 
 
+def newly_stalled_copy():
+    """`wait --for can-lose-one` notices a copy that stalled a moment ago, and succeeds once it has caught up"""
+    with Stage() as stage:
+        upstream = Upstream(stage)
+        with preloading(stage, "faults"):
+            a, b, c = stage.cluster([upstream.port]).start().nodes
+        wait = ("wait", "--for", "can-lose-one")
+        equal(command(a, *wait).returncode, 0, "the exit status with healthy disks")
+        # First a replica's disk, then the owner's.
+        for stalled in (c, a):
+            delay_syncs(stage, [stalled], FOREVER_MS)
+            submit(a, message("on two disks"))
+            done = command(b, *wait, "--timeout", "1s")
+            equal(done.returncode, 1, f"the exit status with a stalled disk on {stalled.name} ({done.stdout})")
+            delay_syncs(stage, [], 0)
+            equal(command(b, *wait).returncode, 0, "the exit status after the stall")
+        b.kill()
+        submit(a, message("without b"))
+        upstream.find(b"Subject: without b")
+
+
 @declare("basic")
 def rejected_reload():
     """status, metrics and baton check agree after a rejected reload"""
@@ -222,4 +243,4 @@ def blocked_log():
 
 if __name__ == "__main__":
     main(stalled_disk, rejected_reload, damaged_databases, wrong_clock, slow_disks, exhausted_descriptors, packet_loss,
-         large_packets_lost, blocked_log)
+         large_packets_lost, blocked_log, newly_stalled_copy)

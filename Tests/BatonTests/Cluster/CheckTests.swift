@@ -100,6 +100,31 @@ struct CheckTests {
             WaitGoal.canLoseOne.unmetReason(empty) == "every message is on at least 3 of 3 disks, and 0 nodes may fail")
     }
 
+    @Test("wait tells a stalled copy from one that keeps up under load")
+    func laggingCopies() throws {
+        func status(committed: Int, acknowledged: [Int]) throws -> StatusAnswer {
+            var status: StatusAnswer = try Answers.decode(Answers.healthy)
+            let copies = zip("abcde", acknowledged).map {
+                #"{"node": "\#($0)", "disk": "", "alive": true, "lost": false, "acknowledged": \#($1)}"#
+            }
+            let journal = """
+                {"id": "01JD8Z1KAAAAAAAAAAAAAA8V3K", "epoch": 1, "state": "open", "owner": "a", "bytes": \(committed),
+                "committed": \(committed), "unfinished": 1, "whole": true, "copies": [\(copies.joined(separator: ","))]}
+                """
+            status.journals = [try Answers.decode(journal)]
+            return status
+        }
+        let earlier = try status(committed: 200, acknowledged: [200, 200, 100])
+        let stalled = try status(committed: 300, acknowledged: [300, 300, 100])
+        #expect(WaitGoal.canLoseOne.lagReason(stalled, since: earlier) == "recent mail is not yet stored on c")
+        #expect(WaitGoal.ready.lagReason(stalled, since: earlier) == nil)
+        let following = try status(committed: 300, acknowledged: [300, 300, 200])
+        #expect(WaitGoal.canLoseOne.lagReason(following, since: earlier) == nil)
+        let five = try status(committed: 300, acknowledged: [300, 300, 300, 300, 100])
+        #expect(WaitGoal.canLoseOne.lagReason(five, since: earlier) == nil)
+        #expect(WaitGoal.canLoseZone.lagReason(five, since: earlier) == "recent mail is not yet stored on e")
+    }
+
     @Test("the doctor's lines are in columns, and long ones are folded")
     func doctor() throws {
         let long = String(repeating: "word ", count: 40)

@@ -121,6 +121,21 @@ enum WaitGoal: String, CaseIterable {
             return status.silent.count <= most ? nil : "\(formatList(status.silent)) did not respond"
         }
     }
+
+    /// Describes the copies that the goal needs, but that still lack what was committed at an earlier status; nil if there are
+    /// none. In a single status, a copy that has just stalled looks like one that keeps up under load.
+    func lagReason(_ status: StatusAnswer, since earlier: StatusAnswer) -> String? {
+        guard self == .canLoseOne || self == .canLoseZone else { return nil }
+        let committed = Dictionary(earlier.journals.map { ($0.id, $0.committed) }, uniquingKeysWith: max)
+        var nodes: Set<String> = []
+        for journal in status.journals where journal.holdsMail || journal.state == "open" {
+            let copies = journal.copies.filter { !$0.lost }
+            let lagging = copies.filter { $0.acknowledged ?? .max < committed[journal.id] ?? 0 }
+            let hasSpareCopy = copies.count - lagging.count > journal.copies.count / 2 + 1
+            if self == .canLoseZone || !hasSpareCopy { nodes.formUnion(lagging.map(\.node)) }
+        }
+        return nodes.isEmpty ? nil : "recent mail is not yet stored on \(formatList(nodes.sorted()))"
+    }
 }
 
 private func wait(_ arguments: Arguments) async throws -> Int32 {
@@ -134,13 +149,16 @@ private func wait(_ arguments: Arguments) async throws -> Int32 {
     let began = Clock.instant()
     let end = began + (try arguments.duration("timeout") ?? .seconds(60))
     var last = ""
+    var firstMet: StatusAnswer?
     while true {
         var text = ""
         var isSilent = false
         let asked = Clock.instant()
         do {
             let status = try client.call(Endpoints.status)
-            guard let missing = goal.unmetReason(status) else {
+            let unmet = goal.unmetReason(status)
+            if unmet == nil { firstMet = firstMet ?? status }
+            guard let missing = unmet ?? goal.lagReason(status, since: firstMet ?? status) else {
                 return try printWaitResult(arguments, reached: true, "\(name): \(status.summary)", since: began)
             }
             text = missing

@@ -8,18 +8,21 @@ extension NodeStatus.JournalStatus {
     ) {
         let replica = cluster.journals[held.id]
         let owner = replica?.owner
+        let isTakingOver = cluster.phase(of: held.id) == .takingOver
+        // The owner's own disk can lag too. It acknowledges nothing before its first write, which a takeover has yet to make.
+        let ownAcknowledged = isTakingOver ? nil : owner?.offsetAcknowledged(by: cluster.settings.me)
         let copies = (replica?.replicas ?? [cluster.settings.me]).map { member in
             Copy(
                 replica: member,
                 acknowledgedOffset: member == cluster.settings.me
-                    ? replica?.copy.end ?? held.end : owner?.offsetAcknowledged(by: member),
+                    ? ownAcknowledged ?? replica?.copy.end ?? held.end : owner?.offsetAcknowledged(by: member),
                 isAlive: live.contains(member), isBehind: owner.map { pastCommits.isBehind(member, $0) })
         }
         let joining = owner?.joining.map {
             Copy(replica: $0.replica, acknowledgedOffset: $0.durableOffset, isAlive: live.contains($0.replica))
         }
         self.init(
-            id: held.id, role: Self.role(of: held, replica, isTakingOver: cluster.phase(of: held.id) == .takingOver),
+            id: held.id, role: Self.role(of: held, replica, isTakingOver: isTakingOver),
             isSealed: held.isSealed,
             epoch: held.isOwned ? held.epoch : replica?.promisedEpoch ?? 0, owner: replica?.promise?.owner,
             leaseLeft: replica?.leaseLeft(at: now.instant), bytes: ByteCount(bytes: replica?.copy.end ?? held.end),

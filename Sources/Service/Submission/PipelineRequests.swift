@@ -59,26 +59,7 @@ extension Pipeline {
 
     /// Processes a producer's messages without enqueuing them, and stops after the first temporary rejection.
     package func prepare(_ mails: [RequestedMail]) async -> [RequestedMailAnswer] {
-        var answers = await loop.perform {
-            var answers: [RequestedMailAnswer] = []
-            for mail in mails {
-                answers.append(await self.receive(mail, startingWith: mail.nextChunk() ?? []))
-                if case .refused(let reply) = answers.last?.answer, reply.isTransient { break }
-            }
-            return answers
-        }
-        guard answers.contains(where: { $0.dkimDigest != nil }) else { return answers }
-        // Limit the pending signatures to two per core: that keeps every core busy, and other mail has few to wait behind.
-        await withTaskGroup(of: (Int, Submission?).self) { group in
-            for (index, answer) in answers.enumerated() {
-                if index >= 2 * processorCount, let (done, signed) = await group.next() {
-                    answers[done].preparedSubmission = signed
-                }
-                group.addTask { (index, await self.loop.perform { await self.signed(answer) }) }
-            }
-            for await (done, signed) in group { answers[done].preparedSubmission = signed }
-        }
-        return answers
+        await loop.perform { await self.receiveAndSign(mails) }
     }
 
     package func allotMessageIDs(_ count: Int) async -> [MessageID] {
@@ -116,6 +97,30 @@ extension Pipeline {
     }
 
     // MARK: On the loop
+
+    /// Each message is signed while the next ones are received, so that the signers do not wait for the loop.
+    private func receiveAndSign(_ mails: [RequestedMail]) async -> [RequestedMailAnswer] {
+        await withTaskGroup(of: (Int, Submission?).self) { group in
+            var answers: [RequestedMailAnswer] = []
+            var pendingCount = 0
+            for (index, mail) in mails.enumerated() {
+                let answer = await receive(mail, startingWith: mail.nextChunk() ?? [])
+                answers.append(answer)
+                if case .refused(let reply) = answer.answer, reply.isTransient { break }
+                guard answer.dkimDigest != nil else { continue }
+                // Limit the pending signatures to two per core: that keeps every core busy, and other mail has few to wait behind.
+                if pendingCount >= 2 * processorCount, let (done, signed) = await group.next() {
+                    answers[done].preparedSubmission = signed
+                    pendingCount -= 1
+                }
+                // The child task inherits this task's executor preference, and so runs on the loop.
+                group.addTask { (index, await self.signed(answer)) }
+                pendingCount += 1
+            }
+            for await (done, signed) in group { answers[done].preparedSubmission = signed }
+            return answers
+        }
+    }
 
     private func signed(_ answer: RequestedMailAnswer) async -> Submission? {
         guard let mail = answer.preparedSubmission, let digest = answer.dkimDigest else {

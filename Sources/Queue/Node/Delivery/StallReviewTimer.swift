@@ -11,7 +11,9 @@ struct StallReviewTimer: Sendable {
     private var nextCongestionPass = Instant(nanoseconds: 0)
 
     var nextReview: Instant {
-        lastReview + min(max(.milliseconds(500), (lastReview - lastActivity) / 32), .seconds(10))
+        // Every turn of the loop asks for this, and dividing a `Duration` takes 128-bit arithmetic.
+        let interval = Duration.nanoseconds((lastReview.nanoseconds - lastActivity.nanoseconds) / 32)
+        return lastReview + min(max(.milliseconds(500), interval), .seconds(10))
     }
 
     mutating func recordActivity(at now: Instant) { lastActivity = now }

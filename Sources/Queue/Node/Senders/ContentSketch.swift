@@ -22,7 +22,7 @@ package struct ContentSketch: Sendable {
                     || line.hasCaseInsensitivePrefix("cc:") || line.hasCaseInsensitivePrefix("from:")
                     || line.hasCaseInsensitivePrefix("reply-to:")
             }
-            if isVisible { header.update(line) }
+            if isVisible { header.update(line.span.bytes) }
             if line.hasCaseInsensitivePrefix("date:") {
                 dateHeaderSecondOfDay = ContentSketch.timeOfDay(line.dropFirst(5))
             }

@@ -29,7 +29,7 @@ struct RepeatedContent {
     /// Tests for a recently seen recipient, then header, then body: the cheaper tests rule out most mail.
     init?(
         _ submission: Submission, streamed: ContentSketch?, _ seen: inout MailLoopDetector,
-        _ configuration: NodeConfiguration
+        _ configuration: borrowing NodeConfiguration
     ) {
         let part = submission.requestPart
         var sketch = part?.sketchBeforeTracking ?? streamed

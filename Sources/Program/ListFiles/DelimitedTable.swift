@@ -181,7 +181,7 @@ package struct DelimitedTable {
         }
         func endField() {
             fields.append(trimmed(String(decoding: field, as: UTF8.self)))
-            field = []
+            field.removeAll(keepingCapacity: true)
         }
         func endRow() {
             endField()

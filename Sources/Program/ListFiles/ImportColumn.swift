@@ -39,6 +39,7 @@ struct ImportColumn {
     }
 
     var isIgnored: Bool { if case .ignore = declaredUse { consentRule == nil } else { false } }
+    var hasDates: Bool { isDate || consentRule?.kind == .optOut }
     var hasNonOptOutValues: Bool { consentCache.contains { !$0.isEmpty && $1 < .unsubscribed } }
 
     // MARK: Choosing
@@ -159,9 +160,7 @@ struct ImportColumn {
 
     /// The cell in ISO 8601, if it is a date.
     func date(_ cell: String) -> String? {
-        guard isDate || consentRule?.kind == .optOut, let date = FreeFormDate(cell, allowingNumbers: true) else {
-            return nil
-        }
+        guard hasDates, let date = FreeFormDate(cell, allowingNumbers: true) else { return nil }
         if let dateOrder { return date.isoDatesByOrder[dateOrder] }
         return Set(date.isoDatesByOrder.values).count == 1 ? date.isoDatesByOrder.values.first : nil
     }

@@ -12,6 +12,16 @@ package struct ImportFile {
     /// A column with a fixed meaning.
     package enum Field: String { case address, user, list, at, origin, cause, reason, upstream, until }
 
+    /// A row has so few of these that searching them is faster than hashing.
+    package struct FieldValues {
+        private var pairs: [(field: Field, value: String?)] = []
+
+        package fileprivate(set) subscript(field: Field) -> String? {
+            get { pairs.last { $0.field == field }?.value }
+            set { pairs.append((field, newValue)) }
+        }
+    }
+
     package struct Row {
         package let line: Int
         /// Why the row must be skipped.
@@ -19,7 +29,7 @@ package struct ImportFile {
         /// The row's consent; nil if the file has no consent column.
         package fileprivate(set) var consent: Consent?
         /// The values of the columns with a fixed meaning. Times are in RFC 3339 format, and an unreadable `at` is omitted.
-        package fileprivate(set) var fields: [Field: String] = [:]
+        package fileprivate(set) var fields = FieldValues()
         /// All cells of the row, with dates converted to ISO 8601, and numbers to the form that segments read.
         var cells: [String]
         /// Whether one of the row's cells is an explicit no, which withdraws an earlier opt-in.
@@ -290,15 +300,16 @@ package struct ImportFile {
             if hasOptOut(misaligned: source.fields) { row.skipReason?.append(Self.skippedOptOutWarning) }
         }
         var optedOutAt: String?
+        // Swift copies the whole column to call `date` or `consent`, so call them only where they apply.
         for (index, cell) in zip(columns.indices, source.fields) {
-            let date = columns[index].date(cell)
+            let date = columns[index].hasDates ? columns[index].date(cell) : nil
             var time: String? { date.flatMap { WallTime(date: Array($0.utf8)) }?.rfc3339 }
             if let converted = date ?? columns[index].number(cell) { row.cells[index] = converted }
             if let field = columns[index].field, !cell.isEmpty {
                 row.fields[field] =
                     field == .address ? columns[index].address(cell) : field == .at ? time : time ?? cell
             }
-            guard let consent = columns[index].consent(cell) else { continue }
+            guard columns[index].consentRule != nil, let consent = columns[index].consent(cell) else { continue }
             if consent == .unsubscribed, resubscriptionEvidenceCount(after: index, in: source.fields) == 2 { continue }
             row.consent = max(row.consent ?? consent, consent)
             if consent == .neverSubscribed, columns[index].consentRule?.isExplicitNo(cell) == true {

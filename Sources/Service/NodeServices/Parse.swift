@@ -4,11 +4,13 @@ internal import SMTP
 /// Parses values that occur in the requests of several features. `name` is the field name to use in error messages.
 package enum Parse {
     /// `*@example.org` is a valid address, but whoever writes it means more than one.
-    package static func rejectWildcardAddress(_ address: String, remedy: String) throws(ServiceError) {
-        guard let local = address.split(atLast: "@")?.before,
+    package static func rejectWildcardAddress(_ address: String, remedy: @autoclosure () -> String) throws(ServiceError)
+    {
+        guard address.utf8.contains(where: { $0 == UInt8(ascii: "*") || $0 == UInt8(ascii: "%") }),
+            let local = address.split(atLast: "@")?.before,
             local.hasPrefix("*") || local.hasSuffix("*") || local == "%"
         else { return }
-        throw ServiceError("address: \(address.prefix(300)) is a pattern, which would stop no mail; \(remedy)")
+        throw ServiceError("address: \(address.prefix(300)) is a pattern, which would stop no mail; \(remedy())")
     }
 
     package static func mailbox(_ text: String, _ name: String) throws(ServiceError) -> String {

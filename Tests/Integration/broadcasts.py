@@ -5,7 +5,9 @@ import json
 import os
 import re
 import shutil
+import sqlite3
 from collections import Counter
+from contextlib import closing
 from types import SimpleNamespace
 
 import small_disks
@@ -147,8 +149,14 @@ def failures():
         service.run("key", "add", "shop", "--sender", "example.com", "--messages-per-hour", "10")
         found = await_broadcast(service, identifier, lambda found: found["progress"]["queued"] == 10, "the limit")
         check("10 messages per hour" in found["waitingFor"], f"what it waits for: {found}")
+        service.run("broadcast", "pause", identifier)
+        # No route shows what a paused broadcast last waited for.
+        with closing(sqlite3.connect(f"file:{service.node.data}/store/store.db?mode=ro", uri=True)) as store:
+            query = "SELECT key FROM entries WHERE collection = 'broadcast-parts' AND instr(value, ?)"
+            until(lambda: not store.execute(query, [b"per hour"]).fetchall(), "it no longer waits for the limit")
         service.run("key", "remove", "shop")
         service.run("key", "add", "shop", "--sender", "example.com")
+        equal(service.json("broadcast", "resume", identifier).get("waitingFor"), None, "the obstacle after the pause")
         found = await_sent(service, identifier)
         equal(found["failures"], [{"email": BOB, "reason": "template: the template issue needs a value for name"}], "")
         equal(set(recipients(service).values()), {1}, "messages per recipient")

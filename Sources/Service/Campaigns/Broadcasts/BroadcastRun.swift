@@ -81,6 +81,8 @@ struct BroadcastRun {
         } else if isExpanded {
             (progress.waitingFor, progress.isBlocked) = (nil, false)
         } else if broadcast.isPaused || broadcast.state == .scheduled {
+            // The obstacle may be gone by the time that the broadcast is resumed.
+            (progress.waitingFor, progress.isBlocked) = (nil, false)
             idleUntil = Clock.instant() + BroadcastRun.idleInterval
         } else if !broadcast.awaitsClusterClockAgreement, now >= retryAt ?? now {
             hasChanged = await enqueueNextContacts(broadcast, status, &progress, at: now)

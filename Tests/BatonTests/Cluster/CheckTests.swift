@@ -170,6 +170,11 @@ struct ClusterTextTests {
                 8V3K        13  a      sealed  50 MiB     1,388  2 of 3  a · b 4.0 KiB behind · c lost its disk
 
                 """)
+        var takenOver = journal
+        takenOver.copies[1].alive = false
+        takenOver.copies[2] = try Answers.decode(
+            #"{"node":"c","disk":"3","acknowledged":0,"lagBytes":52428800,"alive":false,"lost":false}"#)
+        #expect(JournalsText.table([takenOver], wanted: 3).hasSuffix("a · b down 4.0 KiB behind · c down\n"))
         let lease: LeasesAnswer = try Answers.decode(
             """
             {"time":"","from":"a","silent":[],"leases":[{"journal":"01JD8Z1KAAAAAAAAAAAAAA8V3K","epoch":13,"owner":"a",

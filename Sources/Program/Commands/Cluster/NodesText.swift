@@ -120,6 +120,8 @@ enum JournalsText {
 
     private static func replicaDescription(_ copy: StatusAnswer.JournalAnswer.Copy) -> String {
         if copy.lost { return "\(copy.node) lost its disk" }
+        // A node that has been down since before a takeover has not told the new owner how much it has.
+        if !copy.alive, copy.acknowledged == 0 { return "\(copy.node) down" }
         let lag = copy.lagBytes.map { $0 > 0 ? " \(ByteCount(bytes: $0)) behind" : "" } ?? ""
         return copy.node + (copy.alive ? "" : " down") + lag
     }

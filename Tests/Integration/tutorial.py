@@ -112,6 +112,7 @@ def three_hosts():
             site.machine(host).install()
         with Page("start/three-hosts.md", site) as page:
             page.follow("curl")
+            site.machine().run("baton wait --for can-lose-one --timeout 2m")
             await_links(site.machine())
         site.ses.find(b"My first message")
 

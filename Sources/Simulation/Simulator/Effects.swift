@@ -89,7 +89,8 @@ extension Simulation {
     }
 
     private func recordReleases(_ epochs: [JournalEpoch], _ machine: Machine) {
-        for item in epochs where journalOracles[item.journal]?.ownersByEpoch[item.epoch]?.node == machine.name {
+        // After a revert of its disk, a node may claim and release an epoch that its dead process owned.
+        for item in epochs where journalOracles[item.journal]?.ownersByEpoch[item.epoch] == machine.ownerIdentity {
             guard journalReleases[item] == nil else { continue }
             journalReleases[item] = (scheduler.now, machine.index, machine.processNumber)
         }

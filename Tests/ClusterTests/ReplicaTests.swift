@@ -196,6 +196,23 @@ struct ReplicaTests {
         }
     }
 
+    @Test("an owner's release outlasts a claim that is given up, but not the owner's death", arguments: [false, true])
+    func releaseBeforeAbandonedClaim(ownerDies: Bool) {
+        var bench = Bench(2, promise: Self.other, frames: 2, epoch: 3)
+        for peer in Bench.ids.prefix(2) { _ = bench.handle(.peerConnected(peer, incarnation: 1)) }
+        _ = bench.receive(.release([JournalEpoch(Bench.journal, 3)]), from: 1)
+        for epoch: UInt64 in 4...5 {
+            let isGranted = bench.claim(epoch, from: 0).isGranted
+            #expect(isGranted)
+            _ = bench.receive(.release([JournalEpoch(Bench.journal, epoch)]), from: 0)
+        }
+        if ownerDies {
+            _ = bench.handle(.disconnected(Bench.ids[1], .reset))
+            _ = bench.handle(.portProbed(Bench.ids[1], .refused))
+        }
+        #expect(bench.node.journals[Bench.journal]?.releases.owner(of: 3) == (ownerDies ? nil : Bench.ids[1]))
+    }
+
     @Test("an end and a refused knock free what was promised when the knock began, and not what came after")
     func death() {
         var bench = Bench(2, promise: Self.other, frames: 2, epoch: 3)

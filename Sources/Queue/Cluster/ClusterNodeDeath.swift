@@ -47,6 +47,8 @@ extension ClusterNode {
                     journals[journal]?.handleProcessDeath(peer, incarnation: incarnation, epoch: nil, &turn)
                 } else if let epoch = promised[journal] {
                     journals[journal]?.handleProcessDeath(peer, incarnation: incarnation, epoch: epoch, &turn)
+                } else {
+                    journals[journal]?.releases.forget(peer)
                 }
             }
         }

@@ -155,7 +155,7 @@ extension ClusterNode {
         }
         let delay = ClaimOrder.delay(of: me, among: candidates, for: replica.journal)
         guard let (epoch, successor) = replica.nominatedSuccessor, epoch == replica.promisedEpoch,
-            owner == me || replica.lastRelease?.epoch == epoch, candidates.contains(successor)
+            owner == me || replica.releases.lastPromisedEpoch == epoch, candidates.contains(successor)
         else { return delay }
         // The successor gets a head start of one lease, because it may need grants from replicas that got no `Release`.
         return successor == me ? .zero : settings.lease + delay

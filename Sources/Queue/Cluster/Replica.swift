@@ -70,11 +70,7 @@ package struct Replica: Sendable {
     var supportedOtherClaimAt: Instant?
     /// The highest epoch that any replica is known to have promised.
     var highestSeenEpoch: UInt64 = 0
-    /// The last release that this process received. It is cleared when the releasing owner is proved dead.
-    var lastRelease: (epoch: UInt64, owner: ReplicaID)?
-    /// A `Release` of an epoch that this node never promised, because this node was down. If this node takes the journal over, it
-    /// must still wait for the former owner's late outcomes.
-    var unpromisedRelease: (epoch: UInt64, owner: ReplicaID)?
+    var releases = ReceivedReleases()
     /// The replica that should claim first when this epoch is released.
     var nominatedSuccessor: (epoch: UInt64, successor: ReplicaID)?
 

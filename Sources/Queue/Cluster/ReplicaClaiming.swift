@@ -296,8 +296,7 @@ extension Replica {
     /// How the epoch of the copy's last frame ended. The release of any other epoch is ignored: it came from a claimant
     /// that wrote nothing.
     private var previousOwnerExit: PreviousOwnerExit {
-        let release = [lastRelease, unpromisedRelease].compactMap(\.self).first { $0.epoch == copy.lastEpoch }
-        return release.map { .released($0.owner) } ?? .gone
+        releases.owner(of: copy.lastEpoch).map { .released($0) } ?? .gone
     }
 
     // MARK: Failure

@@ -110,10 +110,12 @@ extension Replica {
 
     /// Handles `Release`, which ends a promise only if it comes from the promised owner of that epoch.
     mutating func handleRelease(_ epoch: UInt64, by sender: ReplicaID, _ turn: inout ClusterEventContext) {
-        if epoch > promise?.epoch ?? 0 { unpromisedRelease = (epoch, sender) }
+        if epoch > promise?.epoch ?? 0 {
+            releases.record(epoch, by: sender, wasPromised: false, lastWrittenEpoch: copy.lastEpoch)
+        }
         guard let promise, promise.epoch == epoch, promise.owner != me else { return }
         guard promise.owner == sender || turn.settings.has(.releaseAnySender) else { return }
-        lastRelease = (epoch, sender)
+        releases.record(epoch, by: sender, wasPromised: true, lastWrittenEpoch: copy.lastEpoch)
         endPromise(turn)
     }
 
@@ -122,8 +124,7 @@ extension Replica {
     mutating func handleProcessDeath(
         _ node: ReplicaID, incarnation: UInt64, epoch: UInt64?, _ turn: inout ClusterEventContext
     ) {
-        if lastRelease?.owner == node { lastRelease = nil }
-        if unpromisedRelease?.owner == node { unpromisedRelease = nil }
+        releases.forget(node)
         guard let promise, promise.owner == node, node != me, ownerIncarnation <= incarnation else { return }
         guard epoch == nil || epoch == promise.epoch || turn.settings.has(.knockUntied) else { return }
         endPromise(turn)

@@ -16,6 +16,12 @@ struct IncidentRunTests {
     func slowFirstTransaction() { #expect(IncidentRun.run(seed: 699, RefusalTests.refusals).violation == nil) }
 }
 
+@Suite("an upstream begins to call all mail spam", .timeLimited, .fullOnly)
+struct SpamIncidentTests {
+    @Test("a node ejects it although its peers have used up the client's second opinions")
+    func sharedLimit() { #expect(IncidentRun.run(seed: 1701, RefusalTests.refusals).violation == nil) }
+}
+
 @Suite("a busy upstream stops replying", .timeLimited, .fullOnly)
 struct HangTests {
     // Nodes check for stalls every 500 ms. Varying `earlier` starts the hang at each 50 ms step of that interval.

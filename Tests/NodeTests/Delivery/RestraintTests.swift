@@ -86,6 +86,60 @@ struct RestraintTests: TwoTiers {
         #expect(probe.status.upstreams[1].sent == 40)
     }
 
+    @Test("it is found at fault although spam has used up the limit", arguments: ["gmail.com", "firm.example"])
+    func allIsSpamAfterLimit(domain: String) throws {
+        let probe = tiers()
+        try send(probe, to: "ann@\(domain)", main: .delivered)
+        for _ in 0..<10 { try send(probe, from: "offers@b.example", to: "ann@\(domain)", main: spam) }
+        for _ in 0..<30 { try send(probe, to: "ann@\(domain)", main: spam) }
+        try answerRetries(probe, forSeconds: 15)
+        #expect(probe.status.upstreams[1].sent == 40)
+    }
+
+    @Test("an ejection for one sender does not use up the second opinions for the next")
+    func sendersInTurn() throws {
+        let probe = tiers()
+        for number in 0..<40 { try send(probe, from: "s\(number / 8)@a.example", to: "ann@firm.example", main: spam) }
+        #expect(probe.status.upstreams[1].sent == 40)
+    }
+
+    @Test("spam keeps its cap without other mail, while the second upstream accepts none of it")
+    func spamAlone() throws {
+        let probe = tiers()
+        let unknown = upstreamResult(550, "5.1.1", "User unknown", at: .rcpt)
+        let tried = try (0..<18).flatMap { try send(probe, to: "r\($0)@firm.example", main: spam, spare: unknown) }
+        #expect(tried.count { $0 == "spare" } == 10)
+    }
+
+    @Test("deferred spam stays at the filter when ordinary mail pauses")
+    func retriedSpam() throws {
+        let probe = tiers()
+        for _ in 0..<20 {
+            try send(probe, to: "ann@firm.example", main: spam)
+            probe.advance(.milliseconds(10))
+            try send(probe, to: "ann@firm.example", main: .delivered)
+        }
+        try answerRetries(probe, forSeconds: 600)
+        #expect(try Set(answerRetries(probe, forSeconds: 900)) == ["main"])
+        #expect(probe.status.upstreams[1].sent == 10)
+    }
+
+    /// Lets time pass, while `main` calls all mail spam and `spare` accepts it. Returns the upstreams that were tried.
+    @discardableResult
+    private func answerRetries(_ probe: NodeProbe, forSeconds seconds: Int) throws -> [String] {
+        var tried: [String] = []
+        for _ in 0..<seconds {
+            probe.advance(.seconds(1))
+            while true {
+                while let wanted = probe.wanted.first { try probe.connect(wanted) }
+                guard let transaction = probe.runningTransactions.first else { break }
+                tried.append(probe.upstream(of: transaction))
+                probe.end(transaction, tried.last == "main" ? spam : .delivered)
+            }
+        }
+        return tried
+    }
+
     @Test(
         "one sender's or domain's rejections move only that mail",
         arguments: [

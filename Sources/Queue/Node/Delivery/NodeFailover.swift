@@ -60,7 +60,7 @@ extension Node {
             after: failure, remaining: router.remainingUpstreams(for: job, queue, now),
             wereAllPermanent: queue.jobs[job].isRefusedPermanently)
         return decision == .secondOpinion
-            ? clients.decideSecondOpinion(for: job, after: failure.upstream, &queue, router, now) : decision
+            ? clients.decideSecondOpinion(for: job, after: failure.upstream, &queue, &router, now) : decision
     }
 
     /// The verdict for a permanent rejection that does not clearly concern the recipient. During a bounce storm the mail is held

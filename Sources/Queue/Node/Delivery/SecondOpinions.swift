@@ -27,13 +27,18 @@ extension ClientUsage {
     }
 
     /// Decides whether a job that was rejected as spam may try a second upstream. Once the sender has reached the limit on second
-    /// opinions, the job bounces if the second upstream rejected all of those messages too, and is otherwise deferred.
+    /// opinions, the job bounces if the second upstream rejected all of those messages too. Otherwise it is deferred, unless
+    /// the node needs it to check the first upstream (`FaultCheckAllowance`).
     mutating func decideSecondOpinion(
-        for job: JobKey, after lane: Int, _ queue: inout MessageQueue, _ router: Router, _ now: Now
+        for job: JobKey, after lane: Int, _ queue: inout MessageQueue, _ router: inout Router, _ now: Now
     ) -> FailoverPolicy.Decision {
         let mail = queue.mailKey(of: job)
         if router.monitor.rejectsGoodMail(lane, like: mail, at: now.instant) { return .failOver }
         let sender = secondOpinionKey(job, rejectedBy: lane, queue, router)
+        // Retries prove nothing: deferred spam is all that a filter sees while ordinary mail pauses.
+        let isFirstTry = queue[queue.jobs[job].message].recipients[Int(queue.jobs[job].recipients[0])].tries <= 1
+        // Reserve it even within the sender's limit, so that a burst of spam does not get both in turn.
+        let isFaultCheck = isFirstTry && router.monitor.reserveFaultCheck(of: lane, for: mail.provider, at: now.instant)
         if reserve(.secondOpinions, of: .rejectedSender(sender), within: [Self.secondOpinionLimit], at: now.wall) == nil
         {
             return .failOver
@@ -42,7 +47,10 @@ extension ClientUsage {
             .confirmations, of: .rejectedSender(sender), per: Self.secondOpinionLimit.period, at: now.wall)
         let asked = used(
             .secondOpinions, of: .rejectedSender(sender), per: Self.secondOpinionLimit.period, at: now.wall)
-        return confirmed >= asked ? .bounce : .retryLater
+        if confirmed >= asked { return .bounce }
+        guard isFaultCheck else { return .retryLater }
+        add(.secondOpinions, of: .rejectedSender(sender), within: [Self.secondOpinionLimit], at: now.wall)
+        return .failOver
     }
 
     /// Whose second opinions the job uses. A relay host judges the mail to all small domains itself, so those share one limit.

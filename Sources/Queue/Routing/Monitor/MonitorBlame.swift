@@ -65,6 +65,8 @@ extension UpstreamMonitor {
                 && outliers[$0].failureShare(in: scope) * 2 <= share
         }
         guard hasBetter else { return nil }
+        // The ejection may cover only some of the mail, and a wider one needs new failures.
+        if failure.cause == .spam { faultChecks[mail.provider] = nil }
         let from = scope.sender == 0 ? "" : " from \(names.sender)"
         let to = scope.destination == 0 ? "" : " to \(names.destination)"
         let label = scope == .all ? "all mail" : "mail\(from)\(to)"
@@ -89,6 +91,13 @@ extension UpstreamMonitor {
         guard !deliversOtherMail(upstream, to: mail.provider, at: now) else { return false }
         return reputation.trust(upstream: upstream, provider: mail.provider, at: now).state != .open
             || outliers[upstream].wasRecentlyEjected(for: mail.outlierScope)
+    }
+
+    /// Reserves a second opinion that could show that the upstream calls all mail spam. Returns false if it is known not to, or if
+    /// this node has asked for enough of them.
+    package mutating func reserveFaultCheck(of upstream: Int, for provider: ProviderID, at now: Instant) -> Bool {
+        guard !deliversOtherMail(upstream, to: provider, at: now) else { return false }
+        return faultChecks[provider, default: FaultCheckAllowance()].reserve(at: now)
     }
 
     package func deliversOtherMail(_ upstream: Int, to provider: ProviderID, at now: Instant) -> Bool {

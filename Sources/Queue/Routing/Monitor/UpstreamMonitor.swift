@@ -19,6 +19,8 @@ package struct UpstreamMonitor: Sendable {
     package internal(set) var sourceAddressMonitors: [SourceAddressMonitor] = []
     /// By upstream and provider number, up to the highest provider in use.
     var rejections: [[RejectionWatch]] = []
+    /// All upstreams share a provider's allowance, so that having more of them does not spread more spam.
+    var faultChecks: [ProviderID: FaultCheckAllowance] = [:]
     package internal(set) var reputation: Reputation
     /// Has only the upstreams that are restricted.
     package internal(set) var placementRestrictions: [Int: [PlacementRestriction]] = [:]
@@ -94,6 +96,7 @@ package struct UpstreamMonitor: Sendable {
     private mutating func forgetFailures(of upstream: Int) {
         results[upstream].forgetFailures()
         outliers[upstream].reset()
+        faultChecks = [:]
         rejectedSenders[upstream] = RejectedSenders()
         sourceAddressMonitors[upstream].reset()
         reroutedMail[upstream].recentTargets = nil

@@ -124,6 +124,30 @@ struct RestraintTests: TwoTiers {
         #expect(probe.status.upstreams[1].sent == 10)
     }
 
+    @Test("delivered bounces do not hide a bounce storm, and delivered mail prevents one", arguments: [false, true])
+    func stormWithBounces(deliversOtherMail: Bool) throws {
+        let probe = NodeProbe("main").started()
+        for _ in 0..<80 {
+            try send(probe, to: "ann@firm.example", main: spam)
+            probe.advance(.milliseconds(10))
+            while let wanted = probe.wanted.first { try probe.connect(wanted) }
+            while let bounce = probe.runningTransactions.first { probe.end(bounce, .delivered) }
+            if deliversOtherMail { try send(probe, from: "app@b.example", to: "ann@firm.example", main: .delivered) }
+        }
+        #expect(probe.notices.count == (deliversOtherMail ? 80 : 50))
+        #expect(probe.status.queue.held == (deliversOtherMail ? 0 : 30))
+    }
+
+    @Test("mail that is deferred as spam counts as waiting, unlike greylisted mail", arguments: [false, true])
+    func waitingSpam(isGreylisted: Bool) throws {
+        let probe = tiers()
+        let reply = isGreylisted ? upstreamResult(450, "4.2.0", "Greylisted, try again later", at: .rcpt) : spam
+        try send(probe, from: "app@b.example", to: "ann@firm.example", main: .delivered)
+        for _ in 0..<14 { try send(probe, to: "ann@firm.example", main: reply) }
+        probe.advance(.seconds(40))
+        #expect(probe.status.flow.all.waiting == (isGreylisted ? 0 : 4))
+    }
+
     /// Lets time pass, while `main` calls all mail spam and `spare` accepts it. Returns the upstreams that were tried.
     @discardableResult
     private func answerRetries(_ probe: NodeProbe, forSeconds seconds: Int) throws -> [String] {

@@ -71,7 +71,11 @@ extension Node {
                 if queue[key].recipients.read(Int(recipient), { $0.accessRefusedSince != nil }) {
                     found.hasAccessAgain = true
                 }
-                router.monitor.record(.recipientResult(isUnexplained: false), of: lane, at: now.instant)
+                // Each rejection causes a bounce, so delivered bounces would keep a storm at half of the results.
+                found.evidence.deliveredOwnReport = queue[key].isOwnReport
+                if !found.evidence.deliveredOwnReport {
+                    router.monitor.record(.recipientResult(isUnexplained: false), of: lane, at: now.instant)
+                }
                 settlement.verdicts.append((recipient, .delivered(reply)))
             case _ where limited?.contains(recipient) == true:
                 settlement.verdicts.append((recipient, .notSent(result.reply, "too many connections")))

@@ -142,7 +142,9 @@ struct OverdueClassifier {
             if deferral.hasRecipientStatus { delay = .recipient }
         case .waiting, .busy, .parked, .held, .finished: break
         }
-        if recipient.greylisting != nil, age < OverdueClassifier.longestGreylisting { delay = .recipient }
+        // Mail that was rejected as spam is tied to its upstream like greylisted mail, but its wait is not the recipient's doing.
+        let isGreylisted = recipient.greylisting != nil && reply.first != "5"
+        if isGreylisted, age < OverdueClassifier.longestGreylisting { delay = .recipient }
         guard !reply.isEmpty else { return .overdue(.init(text: "no node has tried it")) }
         let lane =
             lanes.first { $0.name == recipient.upstream } ?? firstLane(of: message.awaitedUpstreams)

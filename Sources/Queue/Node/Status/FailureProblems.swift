@@ -100,7 +100,7 @@ extension UpstreamSnapshot {
                 switch sender.objection {
                 case .sender: "tries the route's other upstreams, if any"
                 case .spam where !isAuthoritative:
-                    "limits how much of it another upstream gets, while \(name) accepts other mail"
+                    "limits how much of it any other upstream gets, unless \(name) rejects its usual senders too"
                 case .spam, .forbiddenContent, .policy: "tries no other upstream"
                 }
             return Problem(

@@ -65,7 +65,9 @@ extension UpstreamMonitor {
         }
         if evidence.deliveredRecipientCount > 0 {
             if results[upstream].recordDelivery(at: now.instant) { changes.insert(.stoppedDeferring) }
-            rejections[upstream][provider].recordAccepted(from: mail.senderHash, began: evidence.began)
+            if !evidence.deliveredOwnReport {
+                rejections[upstream][provider].recordAccepted(from: mail.senderHash, began: evidence.began)
+            }
             rejectedSenders[upstream].recordAccepted(mail.senderHash)
             // The sender's new mail no longer queues behind the retries.
             refusedSenders.remove(mail.senderHash, at: .upstream(upstream))

@@ -68,6 +68,8 @@ package struct TransactionEvidence {
     package var isMessageRejected = false
     /// Whether a refusal concerns mail that has not been deferred before.
     package var isFirstTry = false
+    /// Whether the delivered message is one of Baton's own reports, which does not show that clients' mail is accepted.
+    package var deliveredOwnReport = false
 
     package init() {}
 }

@@ -48,7 +48,7 @@ async def post(reader: Reader, writer: Writer, path: str, token: str, value: obj
 class Load:
     """Configures the nodes. The caller launches them, and then calls `prepare`."""
 
-    def __init__(self, stage: Any, path: str, node_count: int, sessions: int) -> None:
+    def __init__(self, stage: Any, path: str, node_count: int, sessions: int, lease: str | None = None) -> None:
         self.stage, self.path, self.sessions = stage, path, sessions
         self.sent = self.arrived = 0
         self.stages = PATHS[:PATHS.index(path) + 1]
@@ -61,7 +61,7 @@ class Load:
         key = f"{stage.directory}/dkim.key"
         subprocess.run(["openssl", "genrsa", "-out", key, "2048"], check=True, capture_output=True)
         self.service = events.Service(
-            stage, node_count, feedback="report" in self.stages,
+            stage, node_count, lease=lease, feedback="report" in self.stages,
             tracking={"clicks": ["*"]} if "links" in self.stages else False,
             upstream=self, dkim=[{"domain": "example.com", "selector": "bench", "keyFile": key}])
         self.nodes: list[Any] = self.service.nodes

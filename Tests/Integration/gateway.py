@@ -1,11 +1,15 @@
 #!/usr/bin/env python3
 """Tests/Integration/gateway.py: mail that a filtering Postfix rejects does not leave by the fallback."""
 
+import json
+
 import postfix
-from support import Stage, Upstream, check, equal, main, submit, until
+from support import Stage, Upstream, check, command, equal, main, submit, until
 
 NEEDS = "root postfix"
-CHECKS = "body_checks = regexp:{{ {{/^SAMPLE/ REJECT Virus found: Test.Sample}}, {{/^PAYROLL/ REJECT}} }}"
+CHECKS = (
+    "body_checks = regexp:{{ {{/^SAMPLE/ REJECT Virus found: Test.Sample}}, {{/^PAYROLL/ REJECT}}, "
+    "{{/^OFFER/ REJECT Message rejected as spam}} }}")
 
 
 def start(stage, authoritative):
@@ -20,8 +24,18 @@ def start(stage, authoritative):
     return node, gateway, mailboxes, spare
 
 
-def send(node, body, number=0):
-    submit(node, f"Subject: {number}\r\n\r\n{body}\r\n", to=[f"ann@firm{number}.example"], options=["RET=FULL"])
+def send(node, body, number=0, sender="app@example.com"):
+    submit(node, f"Subject: {number}\r\n\r\n{body}\r\n", sender, [f"ann@firm{number}.example"], options=["RET=FULL"])
+
+
+def run(node, *words):
+    done = command(node, *words)
+    check(done.returncode == 0, f"baton {' '.join(words)}: {done.stdout}{done.stderr}")
+    return done.stdout
+
+
+def queued(node, state):
+    return json.loads(run(node, "queue", "list", "--state", state, "--json"))["matched"]
 
 
 def check_final(node, mailboxes, spare, body):
@@ -54,5 +68,29 @@ def policy():
         spare.find(b"during the outage")
 
 
+def false_positives():
+    """the runbook's steps for sender-rejected move good mail to the fallback, and leave the spam in the queue"""
+    with Stage() as stage:
+        node, _, mailboxes, spare = start(stage, authoritative=False)
+        for number in range(10):
+            send(node, "clean", number)
+        until(lambda: len(mailboxes.mail) == 10, "clean mail passes the gateway")
+        for number in range(15):
+            send(node, "OFFER of pills", number, "stolen@example.com")
+        until(lambda: (len(spare.mail), queued(node, "deferred")) == (10, 5), "the ten second opinions are used up")
+        for number in range(3):
+            send(node, "OFFER that you requested", number, "sales@example.com")
+        until(lambda: queued(node, "deferred") == 8, "the good mail waits too")
+        check("sender-rejected" in node.problems(), "status does not lead to the runbook's steps")
+
+        run(node, "queue", "hold", "--from", "stolen@example.com", "--yes")
+        run(node, "upstreams", "disable", "gateway")
+        run(node, "queue", "retry", "--upstream", "gateway", "--state", "deferred", "--yes")
+        # Less than the time until the first automatic retry.
+        until(lambda: node.queued() <= 5, "the good mail leaves", 20)
+        equal([mail.sender for mail in spare.mail[10:]], ["sales@example.com"] * 3, "further mail of the fallback")
+        equal(queued(node, "held"), 5, "held messages")
+
+
 if __name__ == "__main__":
-    main(virus, policy)
+    main(virus, policy, false_positives)

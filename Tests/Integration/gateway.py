@@ -91,6 +91,12 @@ def false_positives():
         equal([mail.sender for mail in spare.mail[10:]], ["sales@example.com"] * 3, "further mail of the fallback")
         equal(queued(node, "held"), 5, "held messages")
 
+        send(node, "while it is disabled")
+        spare.find(b"while it is disabled")
+        run(node, "upstreams", "enable", "gateway")
+        send(node, "after the repair")
+        mailboxes.find(b"after the repair")
+
 
 if __name__ == "__main__":
     main(virus, policy, false_positives)

@@ -552,7 +552,7 @@ def run_all(cases, nodes):
                 if len(cases) == 1:
                     print(rig.node.stage.ends_of_logs(), end="")
                 for node in rig.nodes:
-                    for line in re.findall(r".*(?:ownership-lost|peer-down|peer-lost|disk-).*", node.log())[-5:]:
+                    for line in re.findall(r"(?m)^.*(?:ownership-lost|peer-down|peer-lost|disk-).*", node.log())[-5:]:
                         print(f"      {line:.250}")
                 if not rig.recover():
                     stack.close()

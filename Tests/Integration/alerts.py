@@ -8,19 +8,13 @@ import small_disks
 from event_support import ANN, Endpoint, request
 from reputation import HOLD, invoice, send_all
 from stage import can_connect
-from support import Stage, Upstream, certificate, check, command, equal, free_port, main, until, write_file
+from support import Stage, Upstream, certificate, check, command, equal, free_port, main, succeed, until, write_file
 from tiers import declare
-
-
-def run(node, *words):
-    done = command(node, *words)
-    equal(done.returncode, 0, done.stdout + done.stderr)
-    return done.stdout
 
 
 def add(node, kind, url):
     until(lambda: node.status()["version"]["active"] >= 3, "the cluster is finalized")
-    run(node, "alert", "add", kind, "--url", url, "--format", kind, "--allow-private")
+    succeed(node, "alert", "add", kind, "--url", url, "--format", kind, "--allow-private")
 
 
 def notices(endpoint, name):
@@ -74,7 +68,7 @@ def alertmanager():
         a.launch()
         b.start()
         a.await_ready()
-        run(c, "upstreams", "reset", "up")
+        succeed(c, "upstreams", "reset", "up")
         release = ("reputation", "release", "--client", "127.0.0.1", "--yes")
         until(lambda: command(c, *release) and "sender-held" not in c.problems(), "the release")
         until(lambda: not names & set(manager.remedies()), "all are resolved", 90)
@@ -90,8 +84,8 @@ def channels():
         node = stage.node([upstream.port]).start()
         add(node, "slack", f"{endpoint.url}/secret")
         add(node, "heartbeat", f"{endpoint.url}/beat")
-        run(node, "alert", "add", "team", "--to", "ops@example.com", "--from", "baton@example.com")
-        check("secret" not in run(node, "alert", "list", "--json"), "a URL's path is shown")
+        succeed(node, "alert", "add", "team", "--to", "ops@example.com", "--from", "baton@example.com")
+        check("secret" not in succeed(node, "alert", "list", "--json"), "a URL's path is shown")
         for options, text in [
             (["--url", endpoint.url], "--allow-private"),
             (["--url", endpoint.url, "--allow-private", "--format", "alertmanager"], "/api/v2/alerts"),
@@ -103,7 +97,7 @@ def channels():
         remedy = "baton alert test heartbeat"
         until(lambda: any(remedy in mail.parsed().get_content() for mail in upstream.mail), "the mail", 60)
         until(lambda: any(remedy in json.loads(post.body).get("text", "") for post in endpoint.posts), "the post")
-        run(node, "alert", "remove", "heartbeat")
+        succeed(node, "alert", "remove", "heartbeat")
         until(lambda: "alert-failing" not in node.problems(), "the problem ends")
 
 
@@ -128,10 +122,10 @@ def maintenance():
         add(a, "json", endpoint.url)
         c.stop()
         until(lambda: "node-down" in a.problems(), "the node is down")
-        run(a, "reputation", "hold", "--user", "shop")
+        succeed(a, "reputation", "hold", "--user", "shop")
         until(lambda: notices(endpoint, "sender-held"), "a later problem is sent", 60)
         equal(notices(endpoint, "node-down"), [], "notices of the stop")
-        run(a, "reputation", "release", "--user", "shop", "--yes")
+        succeed(a, "reputation", "release", "--user", "shop", "--yes")
         a.kill()
         b.kill()
         cluster.start()

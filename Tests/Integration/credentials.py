@@ -14,16 +14,24 @@ from machines import restart_all
 from nameserver import NameServer
 from releases import NEWEST, released_program, start_released
 from store import finalize
-from support import BATON, Stage, Upstream, check, command, connect, equal, free_port, main, submit, until, write_file
+from support import (
+    BATON,
+    Stage,
+    Upstream,
+    check,
+    command,
+    connect,
+    equal,
+    free_port,
+    main,
+    submit,
+    succeed,
+    until,
+    write_file,
+)
 from tiers import declare
 
 MESSAGE = b"From: app@example.com\r\nSubject: %s\r\n\r\nHello\r\n"
-
-
-def succeed(node, *words, stdin=""):
-    done = command(node, *words, stdin=stdin)
-    equal(done.returncode, 0, f"exit status of {words} ({done.stdout}{done.stderr})")
-    return done.stdout
 
 
 def fail(node, text, *words, stdin=""):

@@ -4,7 +4,7 @@
 import json
 
 import postfix
-from support import Stage, Upstream, check, command, equal, main, submit, until
+from support import Stage, Upstream, check, equal, main, submit, succeed, until
 
 NEEDS = "root postfix"
 CHECKS = (
@@ -28,14 +28,8 @@ def send(node, body, number=0, sender="app@example.com"):
     submit(node, f"Subject: {number}\r\n\r\n{body}\r\n", sender, [f"ann@firm{number}.example"], options=["RET=FULL"])
 
 
-def run(node, *words):
-    done = command(node, *words)
-    check(done.returncode == 0, f"baton {' '.join(words)}: {done.stdout}{done.stderr}")
-    return done.stdout
-
-
 def queued(node, state):
-    return json.loads(run(node, "queue", "list", "--state", state, "--json"))["matched"]
+    return json.loads(succeed(node, "queue", "list", "--state", state, "--json"))["matched"]
 
 
 def check_final(node, mailboxes, spare, body):
@@ -83,9 +77,9 @@ def false_positives():
         until(lambda: queued(node, "deferred") == 8, "the good mail waits too")
         check("sender-rejected" in node.problems(), "status does not lead to the runbook's steps")
 
-        run(node, "queue", "hold", "--from", "stolen@example.com", "--yes")
-        run(node, "upstreams", "disable", "gateway")
-        run(node, "queue", "retry", "--upstream", "gateway", "--state", "deferred", "--yes")
+        succeed(node, "queue", "hold", "--from", "stolen@example.com", "--yes")
+        succeed(node, "upstreams", "disable", "gateway")
+        succeed(node, "queue", "retry", "--upstream", "gateway", "--state", "deferred", "--yes")
         # Less than the time until the first automatic retry.
         until(lambda: node.queued() <= 5, "the good mail leaves", 20)
         equal([mail.sender for mail in spare.mail[10:]], ["sales@example.com"] * 3, "further mail of the fallback")
@@ -93,7 +87,7 @@ def false_positives():
 
         send(node, "while it is disabled")
         spare.find(b"while it is disabled")
-        run(node, "upstreams", "enable", "gateway")
+        succeed(node, "upstreams", "enable", "gateway")
         send(node, "after the repair")
         mailboxes.find(b"after the repair")
 

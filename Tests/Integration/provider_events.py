@@ -10,9 +10,9 @@ from event_support import Endpoint, Service
 from hosted_provider import Provider
 from machines import Clock
 from releases import released_program, start_released
-from resending import BLOCK, ROUTES, await_kept, run, send, start
+from resending import BLOCK, ROUTES, await_kept, send, start
 from stage import ROOT, Stage, check, free_port, main, until
-from support import Upstream, command, connect, equal, submit
+from support import Upstream, command, connect, equal, submit, succeed
 from tiers import declare
 
 UNKNOWN_USER = "550 5.1.1 User unknown"
@@ -223,7 +223,7 @@ def keeping():
             await_kept(node, count)
         node.configuration["feedback"]["keepFor"] = "70h"
         node.write()
-        run(node, "reload")
+        succeed(node, "reload")
         await_kept(node, 0)
 
 
@@ -265,7 +265,7 @@ def spellings():
             check(is_rejected(node, spelling), f"{spelling!a} is not suppressed")
         check(not is_rejected(node, "bob@bucher.example"), "another domain is suppressed")
         equal(len(listed(node, "suppressions")), 1, "entries")
-        run(node, "erase", SPELLINGS[2], "--yes", "--wait")
+        succeed(node, "erase", SPELLINGS[2], "--yes", "--wait")
         check("bob" not in command(node, "find", "--since", "1h").stdout, "the history still has the address")
 
 
@@ -276,12 +276,12 @@ def stored_spellings():
         node = stage.node([Upstream(stage).port])
         start_released([node], released_program(stage))
         hidden = "ann\u200b@example.net"
-        run(node, "suppressions", "add", SPELLINGS[0], hidden, "@müll.example")
+        succeed(node, "suppressions", "add", SPELLINGS[0], hidden, "@müll.example")
         node.stop()
         node.start()
         addresses = (*SPELLINGS, hidden, "x@xn--mll-hoa.example")
         check(all(is_rejected(node, address) for address in addresses), "an entry has no effect")
-        run(node, "suppressions", "remove", SPELLINGS[1], hidden, "@xn--mll-hoa.example")
+        succeed(node, "suppressions", "remove", SPELLINGS[1], hidden, "@xn--mll-hoa.example")
         check(not any(is_rejected(node, address) for address in addresses), "an entry remains")
 
 

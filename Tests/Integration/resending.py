@@ -13,7 +13,7 @@ from event_support import Service
 from hosted_provider import FORMS, Provider
 from machines import paused
 from stage import BATON, Stage, can_connect, check, free_port, main, until
-from support import Upstream, command, equal, submit, write_file
+from support import Upstream, command, equal, submit, succeed, write_file
 from tiers import declare
 
 BLOCK = "550 5.7.1 Messages from [192.0.2.1] weren't sent, since part of their network is on our block list (S3140)"
@@ -32,14 +32,8 @@ def start(stage, count=1, form="plain", admin=None, **feedback):
         node.launch()
     for node in nodes:
         node.await_ready()
-    run(nodes[0], "wait", "--for", "can-lose-one" if count > 1 else "ready")
+    succeed(nodes[0], "wait", "--for", "can-lose-one" if count > 1 else "ready")
     return nodes, *providers
-
-
-def run(node, *words):
-    done = command(node, *words)
-    check(done.returncode == 0, f"{' '.join(words)}: {done.stdout}{done.stderr}")
-    return done.stdout
 
 
 def send(node, *recipients, body="words"):
@@ -101,7 +95,7 @@ def finished_mail():
         await_kept(nodes[0], 1)
         nodes[0].stop()
         nodes[0].start()
-        run(nodes[0], "wait", "--for", "can-lose-one")
+        succeed(nodes[0], "wait", "--for", "can-lose-one")
         for node in nodes:
             answer = first.report(node, f"{node.name}@example.net", "bounced", "550 5.1.1 User unknown")
             equal(answer["new"], 1, f"new reports on {node.name}")
@@ -137,9 +131,10 @@ def cancellation():
             service.send("Offer", address)
         first.report(node, addresses[1], "deferred", "451 4.7.650 Rate limited")
         await_kept(node, 3)
-        run(node, "queue", "cancel", "--state", "unconfirmed", "--to", addresses[0], "--yes")
+        succeed(node, "queue", "cancel", "--state", "unconfirmed", "--to", addresses[0], "--yes")
         await_kept(node, 2)
-        check("will not be resent: 2" in run(node, "key", "remove", "shop", "--hold"), "the kept mail is not reported")
+        output = succeed(node, "key", "remove", "shop", "--hold")
+        check("will not be resent: 2" in output, "the kept mail is not reported")
         for address in addresses:
             first.report(node, address, "bounced", BLOCK)
         await_kept(node, 0)
@@ -178,8 +173,8 @@ def rules():
         for recipient in ("ann@example.net", "bob@example.org"):
             send(node, recipient)
         await_kept(node, 2)
-        run(node, "suppressions", "add", "ann@example.net")
-        run(node, "queue", "hold", "--to-domain", "example.org", "--yes")
+        succeed(node, "suppressions", "add", "ann@example.net")
+        succeed(node, "queue", "hold", "--to-domain", "example.org", "--yes")
         throttled = "421 4.7.0 [TSS04] Messages from 192.0.2.1 temporarily deferred due to unexpected volume"
         first.report(node, "ann@example.net", "bounced", BLOCK)
         first.report(node, "bob@example.org", "bounced", throttled)
@@ -198,7 +193,7 @@ def limits():
             nodes[0].await_empty()
         await_kept(nodes[0], 3)
         check(b"baton_kept_dropped_total 2" in nodes[0].get("/metrics")[1], "the dropped mail is not counted")
-        run(nodes[1], "erase", "user4@example.net", "--yes", "--wait")
+        succeed(nodes[1], "erase", "user4@example.net", "--yes", "--wait")
         for path in Path(stage.directory).glob("?/journals/*"):
             check(b"private words 4" not in path.read_bytes(), f"{path} has the erased message")
         for number in (0, 3, 4):
@@ -208,7 +203,7 @@ def limits():
         for node in nodes:
             node.configuration["feedback"]["keepFor"] = "off"
             node.write()
-            run(node, "reload")
+            succeed(node, "reload")
         send(nodes[0], "last@example.net")
         await_kept(nodes[0], 0)
 
@@ -244,7 +239,7 @@ def group_member():
             for name, host in (("first", first), ("second", second))]
         node.write()
         node.start()
-        run(node, "wait", "--for", "ready")
+        succeed(node, "wait", "--for", "ready")
         unknown = "550 5.1.1 User unknown"
         for to, final, reply in (("team", "carl", BLOCK), ("sales", "dora", unknown),
                                  ("ann", "Ann", BLOCK), ("bob", "bob", unknown)):
@@ -259,7 +254,7 @@ def group_member():
             submit(node, "\r\n".join(report), "", [first.find(f"for {to}".encode()).sender])
         until(lambda: "bob@" in command(node, "suppressions", "list").stdout, "the unknown recipient is suppressed")
         node.await_empty()
-        check("sales@" not in run(node, "suppressions", "list"), "the group is suppressed")
+        check("sales@" not in succeed(node, "suppressions", "list"), "the group is suppressed")
         equal([mail.recipients for mail in second.mail], [["ann@example.net"]], "resent")
         for member in (b"carl@example.net", b"dora@example.net"):
             first.find(member, bounce=True)
@@ -294,20 +289,20 @@ def silence():
         await_kept(node, 6)
         equal(second.recipients(), ["new@example.net"], "mail of the other upstream")
         resend = ("queue", "resend", "--unconfirmed", "--upstream", "first")
-        preview = json.loads(run(node, *resend, "--to", lost[0], "--dry-run", "--json"))
+        preview = json.loads(succeed(node, *resend, "--to", lost[0], "--dry-run", "--json"))
         equal(preview["matched"], 1, "matches of the filter")
-        run(node, "queue", "resend", preview["samples"][0]["id"])
-        check("5 done" in run(node, *resend, "--yes"), "the others are not resent")
+        succeed(node, "queue", "resend", preview["samples"][0]["id"])
+        check("5 done" in succeed(node, *resend, "--yes"), "the others are not resent")
         await_kept(node, 0)
         equal(second.recipients(), [*lost, "new@example.net"], "mail of the other upstream")
-        run(node, "upstreams", "reset", "first")
+        succeed(node, "upstreams", "reset", "first")
         until(lambda: "upstream-silent" not in node.problems(), "the problem ends")
         for number in range(6):
             send(node, f"again{number}@example.net")
         until(lambda: "upstream-silent" in node.problems(), "a silence that outlasts the reset is noticed", 60)
         del node.configuration["upstreams"][0]["feedback"]
         node.write()
-        run(node, "reload")
+        succeed(node, "reload")
         until(lambda: "upstream-silent" not in node.problems(), "the problem ends without the webhook")
         node.configuration["upstreams"][0] = first.settings()
         node.write()
@@ -322,8 +317,8 @@ def late_confirmation():
         (node,), first, second = start(stage)
         send(node, "ann@example.net")
         await_kept(node, 1)
-        run(node, "upstreams", "disable", "second", "--reason", "test")
-        run(node, "queue", "resend", "--unconfirmed", "--upstream", "first", "--yes")
+        succeed(node, "upstreams", "disable", "second", "--reason", "test")
+        succeed(node, "queue", "resend", "--unconfirmed", "--upstream", "first", "--yes")
         first.report(node, "ann@example.net", "delivered")
         await_kept(node, 0)
         until(lambda: "confirmed" in command(node, "find", "--state", "delivered").stdout, "the history agrees")
@@ -347,7 +342,7 @@ def by_mail():
         checked = subprocess.run([BATON, "config", "check", node.path], capture_output=True, text=True, check=True)
         check("set maximumRecipients to 1" in checked.stdout + checked.stderr, f"no warning: {checked}")
         node.start()
-        run(node, "wait", "--for", "ready")
+        succeed(node, "wait", "--for", "ready")
         recipients = sorted(f"user{number}@hotmail.com" for number in range(30))
         for recipient in recipients:
             send(node, recipient)

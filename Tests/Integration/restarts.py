@@ -15,7 +15,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from stage import BATON, can_connect
-from support import ROOT, Stage, Upstream, certificate, check, command, connect, equal, free_port, main, until
+from support import ROOT, Stage, Upstream, certificate, check, command, connect, equal, free_port, main, succeed, until
 from tiers import declare
 
 HAPROXY = shutil.which("haproxy", path="/usr/sbin:/usr/local/sbin:/usr/bin")
@@ -112,12 +112,6 @@ CLIENTS = {
     "http": (0.1, "/usr/bin/python3", "-c", KEEP_ALIVE),
     "http-slow": (2, "/usr/bin/python3", "-c", KEEP_ALIVE),
 }
-
-
-def succeed(node, *words):
-    done = command(node, *words)
-    equal(done.returncode, 0, f"exit status of {' '.join(words)} ({done.stdout}{done.stderr})")
-    return done.stdout
 
 
 def listen(node, *sections):

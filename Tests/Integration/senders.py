@@ -11,10 +11,10 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from pathlib import Path
 
-from credentials import MESSAGE, await_login, fail, login, succeed
+from credentials import MESSAGE, await_login, fail, login
 from signed_client import Client
 from stage import can_connect
-from support import Stage, Upstream, check, command, connect, equal, free_port, main, until, write_file
+from support import Stage, Upstream, check, command, connect, equal, free_port, main, succeed, until, write_file
 from tiers import declare
 
 TOKEN = "the-admin-token-0123456789abcdefghij"

@@ -114,6 +114,13 @@ def command(node, *words, stdin=""):
         [BATON, *words, "--config", node.path], input=stdin, capture_output=True, text=True, timeout=60, check=False)
 
 
+def succeed(node, *words, stdin=""):
+    """Runs an admin command that must exit with 0, and returns its output."""
+    done = command(node, *words, stdin=stdin)
+    equal(done.returncode, 0, f"exit status of {' '.join(words)} ({done.stdout}{done.stderr})")
+    return done.stdout
+
+
 def connect(node, port=None):
     return smtplib.SMTP("127.0.0.1", port or node.port, local_hostname="app.example.com", timeout=60)
 

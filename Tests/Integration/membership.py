@@ -7,7 +7,7 @@ import threading
 from collections import Counter
 
 from event_support import ANN, Service, links
-from support import Stage, Upstream, check, command, connect, equal, main, submit, until, write_file
+from support import Stage, Upstream, check, command, connect, equal, free_port, main, submit, until, write_file
 from tiers import declare
 
 ZONES = {"a": "east", "b": "east", "c": "west", "d": "west", "e": "north"}
@@ -255,4 +255,27 @@ def links_on_new_machine():
         until(lambda: service.visit("/c/AAAAAAAA" + link[11:], node=c).status == 404, "a wrong link is invalid")
 
 
-main(removal, forgetting, zones, minority, duplicates, new_secret, missed_password, links_on_new_machine)
+@declare("all")
+def names():
+    """A restarted node accepts a peer whose disk was replaced, and refuses a second node of that name"""
+    with Stage() as stage:
+        a, b, c = stage.cluster([Upstream(stage).port]).start().nodes
+        c.kill()
+        shutil.rmtree(c.data)
+        c.start()
+        run(a, "wait --for can-lose-one")
+        a.stop()
+        c.stop()
+        earlier = len(a.log())
+        a.start()
+        until(lambda: a.log()[earlier:].count("peer-up peer=c") == 2, "b has told a about both disks of c")
+        c.start()
+        until(lambda: "peer-connected peer=c" in a.log()[earlier:], "a has accepted c")
+        check("are named c" not in a.log()[earlier:], "the former disk counts as a second node")
+
+        cluster = c.configuration["cluster"] | {"listen": f"127.0.0.1:{free_port()}"}
+        stage.node([free_port()], "double", node={"name": "c"}, cluster=cluster).launch()
+        until(lambda: "are named c" in a.log()[earlier:], "a refuses the second c")
+
+
+main(removal, forgetting, zones, minority, duplicates, new_secret, missed_password, links_on_new_machine, names)

@@ -23,6 +23,9 @@ extension ClusterNode {
         return journals[id]?.replicas.contains { !known.contains($0) } ?? false
     }
 
+    /// Whether the peer has connected to this process, or its gossip has changed. The first gossip about a disk may be of any age.
+    func hasSeenRunning(_ peer: ReplicaID) -> Bool { incarnation(of: peer) != nil || gossip.hasVersionChanged(peer) }
+
     func mayBeTakenOver(_ id: JournalID, _ now: Now) -> Bool {
         let replicas = journals[id]?.replicas ?? []
         let live = replicas.filter(Set(liveNodes(at: now.instant)).contains)

@@ -51,10 +51,7 @@ struct Members: Sendable {
     }
 
     mutating func recountMajority(_ cluster: ClusterNode, _ peers: SeenPeers) {
-        let alive =
-            peers.alive.filter { cluster.incarnation(of: $0) != nil || cluster.gossip.hasVersionChanged($0) } + [
-                cluster.settings.me
-            ]
+        let alive = peers.alive.filter(cluster.hasSeenRunning) + [cluster.settings.me]
         updateMajority(
             alive: Set(alive.map(\.node)),
             announced: Set(alive.compactMap { cluster.gossip.value(Members.gossipKey, of: $0) }))

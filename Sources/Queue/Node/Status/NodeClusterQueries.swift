@@ -18,6 +18,9 @@ extension Node {
         return cluster.storedEnd(of: content.journal) >= end
     }
 
+    /// The peers whose names no other disk may take. After a restart, `live` also has replaced disks for one lease.
+    package func confirmedLivePeers(at now: Now) -> [ReplicaID] { live(at: now).filter(cluster.hasSeenRunning) }
+
     package func peerStatuses(at now: Now) -> [NodeStatus.PeerStatus] {
         cluster.peerStatuses(at: now, records, peers)
     }

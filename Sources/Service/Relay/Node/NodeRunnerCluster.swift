@@ -25,7 +25,7 @@ func makePeers(
         loop: host.loop, settings: settings, secrets: secrets, resolver: resolver, seed: randomBits(),
         logHandler: { [weak host] event, level, fields in host?.log(event, level, fields) },
         feed: { [weak host] event in host?.feed(fromPeers: event) },
-        live: { [weak host] in host?.withNode { $0.live(at: Clock.now()) } ?? [] },
+        live: { [weak host] in host?.withNode { $0.confirmedLivePeers(at: Clock.now()) } ?? [] },
         isForgotten: { [weak host] disk in host?.withNode { $0.isForgotten(disk, at: Clock.now()) } ?? false })
     peers.isNewCluster = { [weak host] in host?.withNode { $0.isNewCluster } ?? false }
     return peers

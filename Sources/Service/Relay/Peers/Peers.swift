@@ -43,7 +43,7 @@ package final class Peers {
     private var random: SeededRandom
     private(set) var isStopped = false
 
-    /// `liveReplicas` returns the peers that gossip considers alive. `isForgotten` tests for `baton node forget`.
+    /// `liveReplicas` returns the peers that are confirmed to be alive. `isForgotten` tests for `baton node forget`.
     package init(
         loop: Loop, settings: Settings, secrets: ClusterSecrets, resolver: Resolver, seed: UInt64,
         logHandler: @escaping LogHandler,

@@ -133,7 +133,7 @@ private final class Simulation {
         knowErasures.remove(node)
         damaged.remove(node)
         cluster.gather(live, from: node, needing: live.count) { peer -> ClusterHistoryOverview.NodeOverview? in
-            (self.files[peer].mapValues { "\($0.stamp)" }, [:])
+            (self.files[peer].mapValues { "\($0.stamp)" }, [:], [:])
         } receive: { [self] overviews in
             guard let overviews else { return scheduleRound(at: node) }
             let survey = ClusterHistoryOverview(
@@ -180,6 +180,7 @@ private final class Simulation {
         case .storeTotals(let segments, let day, _):
             for totals in segments where !damaged.contains(node) { store(totals, day: day, at: node) }
             then(.done)
+        case .alignTotals, .markGapsFilled: Issue.record("seed \(seed): \(step), although no node has a gap")
         case .markReplaced(let file):
             // In a larger cluster, other nodes may be chosen to make up for the lost copies.
             if cluster.nodes.count == Simulation.replicas, !damaged.contains(node), let day = file.day {
@@ -192,8 +193,9 @@ private final class Simulation {
 
     private func totals(of transfer: HistoryCopying.Transfer) -> HistoryCopying.Outcome? {
         let segments = files[index(transfer.source)][transfer.day]?.segments ?? [:]
+        let lastRowKey = files[index(transfer.source)][transfer.day]?.rows.map(\.key).max()
         let totals = transfer.journals.compactMap { journal in
-            segments[journal].map { SegmentTotals(journal: journal, position: $0) }
+            segments[journal].map { SegmentTotals(journal: journal, position: $0, lastRowKey: lastRowKey) }
         }
         return totals.isEmpty ? nil : .totals(Array(totals.prefix(Simulation.totalsPerResponse)))
     }

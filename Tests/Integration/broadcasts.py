@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 """Broadcasts: the guide, personal messages, pacing, the commands, and failures of nodes."""
 
+import glob
 import json
 import os
 import re
@@ -248,6 +249,56 @@ def failover():
         return f"killed {' '.join(killed)}; {len(uncertain)} uncertain, {len(repeated)} repeated"
 
 
+def stored_history(node):
+    """The keys of the node's own rows, and how many recipients its totals count."""
+    keys, counted = set(), 0
+    for path in glob.glob(f"{node.data}/history/mail-*.db"):
+        with closing(sqlite3.connect(f"file:{path}?mode=ro", uri=True)) as database:
+            database.execute("BEGIN")
+            keys.update(database.execute("SELECT id FROM mail"))
+            counted += database.execute("SELECT total(accepted) FROM sums").fetchone()[0]
+            surplus = "SELECT total(notes) - (SELECT count(*) FROM notes WHERE kind <> 'tag') FROM note_sums"
+            check(database.execute(surplus).fetchone()[0] <= 0, f"{node.name} counts notes that it does not have")
+    return keys, counted
+
+
+@declare("all", needs="optimised", minutes=10)
+def history():
+    """During a broadcast, can-lose-one waits for a new disk's history, and nodes that missed nothing copy nothing"""
+    with Stage() as stage:
+        service = Service(stage, 3, upstream=stage.sink(), lease="2s")
+        for node in service.nodes:
+            node.configuration["upstreams"][0]["rate"] = "200/s"
+            node.write()
+        service.start()
+        prepare(service, 100_000)
+        identifier = start(service)
+        parts = f"{service.node.data}/history/{identifier}.*.journal"
+        until(lambda: len(glob.glob(parts)) >= 2, "the broadcast's journal is compacted twice", 120)
+
+        def replace(node):
+            earlier, _ = stored_history(node)
+            others = {other: other.log().count("history-copied") for other in service.nodes if other is not node}
+            node.kill()
+            shutil.rmtree(node.data)
+            node.start()
+            service.run("wait", "--for", "can-lose-one", "--timeout", "50s", node=node)
+            keys, counted = stored_history(node)
+            equal(len(earlier - keys), 0, f"rows that {node.name} lacks")
+            equal(counted, len(keys), f"recipients in the totals of {node.name}")
+            for other, copies in others.items():
+                equal(other.log().count("history-copied"), copies, f"copies by {other.name}")
+
+        for node in service.nodes:
+            replace(node)
+        equal(service.json("broadcast", "show", identifier)["state"], "sending", "the state")
+        service.run("broadcast", "pause", identifier)
+        replace(service.nodes[1])
+        queued = service.json("broadcast", "show", identifier)["progress"]["queued"]
+        equal(service.json("report")["total"]["accepted"], queued, "accepted recipients")
+        return f"{queued} messages"
+
+
 @declare("all")
 def reports():
     """Every node reports the same figures, and warns while another does not respond"""
@@ -305,4 +356,4 @@ def machines():
 
 if __name__ == "__main__":
     small_disks.isolate()
-    main(guide, messages, dialects, failures, pacing, long_export, failover, reports, machines)
+    main(guide, messages, dialects, failures, pacing, long_export, failover, history, reports, machines)

@@ -72,6 +72,29 @@ struct CopyTests {
         #expect(try page()?.count == 3)
     }
 
+    @Test("a gap is stored until it is filled, and totals fit only a reader at their own frame")
+    func gaps() throws {
+        let (source, target) = (try bench(), try bench())
+        source.cut(to: 5)
+        try source.read()
+        let (day, journal) = (RowKey.day(of: source.start), source.journal)
+        let totals = try #require(try source.history.totals(of: [journal.ulid], day: day).first)
+        let writer = try HistoryWriter(target.history, classifier: .standard)
+        writer.gaps.add(in: journal, before: 4)
+        for (number, expected) in [(4, MailHistory.Alignment.behind), (5, .aligned), (6, .ahead)] {
+            var position = HistoryWriter.ReadPosition()
+            position.lastFrameNumber = UInt64(number)
+            try writer.applyFrame(target.frames[number - 1], UInt64(number), of: journal, nodes: []) { _ in "" }
+            try writer.commit([journal: position])
+            #expect(try target.history.alignment(with: totals, day: day, gap: 4) == expected)
+        }
+        #expect(try target.history.alignment(with: totals, day: day, gap: 2) == .obsolete)
+        try writer.gaps.markFilled([totals.journal: 2])
+        #expect(try MailHistory(directory: target.path, node: "a").gaps() == [totals.journal: 4])
+        try writer.gaps.markFilled([totals.journal: 4])
+        #expect(try target.history.gaps().isEmpty)
+    }
+
     @Test("a copy omits what the receiver has erased, and keeps the totals")
     func erased() throws {
         let (source, target) = (try bench(), try Bench())

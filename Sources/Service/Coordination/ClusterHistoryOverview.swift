@@ -2,8 +2,8 @@ internal import MailHistory
 
 /// The nodes that take part in one round of `HistoryCopying`, and the days that they have.
 package struct ClusterHistoryOverview: Sendable {
-    /// A change stamp for each day's file, and `CopyPlan.Inventory.framesReadByJournal`.
-    package typealias NodeOverview = (stamps: [Int: String], reading: [String: Int])
+    /// A change stamp for each day's file, `CopyPlan.Inventory.framesReadByJournal`, and the node's `JournalGaps`.
+    package typealias NodeOverview = (stamps: [Int: String], reading: [String: Int], gaps: [String: Int])
 
     /// Everything that decides whether a day has enough copies.
     struct DayReplicationState: Equatable {

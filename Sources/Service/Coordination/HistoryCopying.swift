@@ -9,7 +9,8 @@ package struct HistoryCopying: Sendable {
     package struct Transfer: Sendable {
         package let day: Int
         package let source: String
-        package fileprivate(set) var journals: [String]
+        package var journals: [String]
+        var fillsGaps = false
     }
 
     package enum Step: Sendable {
@@ -21,6 +22,9 @@ package struct HistoryCopying: Sendable {
         /// Fetch one page and store it. The outcome is `rows` or `rowsUnwanted`.
         case copyRows(Transfer, after: Int64)
         case storeTotals([SegmentTotals], day: Int, hasRows: Bool)
+        /// Fetch each segment's totals again, and store them once the local reader is at the same frame.
+        case alignTotals(Transfer, gaps: [String: Int])
+        case markGapsFilled([String: Int])
         case markReplaced(QuarantinedFile)
     }
 
@@ -46,11 +50,14 @@ package struct HistoryCopying: Sendable {
     /// Each day's `CopyPlan.highestNoteCounts` from an earlier plan, and when that plan was made.
     private var earlierNoteCountsByDay: [Int: (counts: [String: Int], since: Instant)] = [:]
 
+    private var gapFilling = GapFilling()
+
     private var clusterOverview: ClusterHistoryOverview?
     private var uncomparedDays: ArraySlice<Int> = []
     private var transfers: [Transfer] = []
     /// The totals of the segments whose rows are being copied.
     private var pendingTotals: [SegmentTotals] = []
+    private var unmarkedGaps: [String: Int]?
     private var replaceableFiles: ArraySlice<QuarantinedFile> = []
 
     /// Nil once the round has ended.
@@ -63,6 +70,12 @@ package struct HistoryCopying: Sendable {
     /// The number of days of which this round has yet to request segments.
     package var daysLeftToCopy: Int { Set(transfers.map(\.day)).count }
 
+    /// Whether the history may be incomplete although this round finds nothing to copy.
+    package var awaitsReader: Bool { gapFilling.awaitsReader }
+
+    /// Call this before a round if the node may have missed frames, as after any change of the cluster.
+    package mutating func expectGaps() { gapFilling = GapFilling() }
+
     package mutating func beginRound(_ survey: ClusterHistoryOverview, quarantined: [QuarantinedFile], today: Int) {
         let days = survey.days(today: today)
         let unchanged = fullyReplicatedDays[survey.hasAllNodes, default: [:]].filter { day, state in
@@ -70,8 +83,10 @@ package struct HistoryCopying: Sendable {
         }
         self.clusterOverview = survey
         fullyReplicatedDays[survey.hasAllNodes] = unchanged
+        gapFilling.beginRound(survey)
+        unmarkedGaps = gapFilling.fillableGaps.isEmpty ? nil : gapFilling.fillableGaps
         uncomparedDays = days.filter { unchanged[$0] == nil }[...]
-        replaceableFiles = quarantined.filter(survey.canMarkReplaced)[...]
+        replaceableFiles = awaitsReader ? [] : quarantined.filter(survey.canMarkReplaced)[...]
         transfers = []
         hasCopiedThisRound = false
         // One peer may still have rows that another peer has erased.
@@ -91,16 +106,21 @@ package struct HistoryCopying: Sendable {
             let rest = transfers[0].journals.drop { $0 != totals.last?.journal }.dropFirst()
             if rest.isEmpty { transfers.removeFirst() } else { transfers[0].journals = Array(rest) }
             step = .copyRows(transfer, after: -1)
-        case (.copyRows(let transfer, _), .rows(let next?)): step = .copyRows(transfer, after: next)
-        case (.copyRows(let transfer, _), .rows(nil)):
+        // Without this bound, a copy would not end while rows are added faster than they are copied.
+        case (.copyRows(let transfer, _), .rows(let next?)) where next < pendingTotals.first?.lastRowKey ?? .max:
+            step = .copyRows(transfer, after: next)
+        case (.copyRows(let transfer, _), .rows) where transfer.fillsGaps:
+            step = .alignTotals(transfer, gaps: gapFilling.fillableGaps.filter { transfer.journals.contains($0.key) })
+        case (.copyRows(let transfer, _), .rows):
             step = .storeTotals(pendingTotals, day: transfer.day, hasRows: true)
         case (.copyRows(let transfer, _), .rowsUnwanted):
             step = .storeTotals(pendingTotals, day: transfer.day, hasRows: false)
-        case (.storeTotals, .done):
+        case (.storeTotals, .done), (.alignTotals, .done):
             pendingTotals = []
             hasCopiedThisRound = true
             step = takeNextStep(clusterOverview)
-        case (.exchangeErasures, .done), (.markReplaced, .done): step = takeNextStep(clusterOverview)
+        case (.exchangeErasures, .done), (.markGapsFilled, .done), (.markReplaced, .done):
+            step = takeNextStep(clusterOverview)
         default: preconditionFailure("\(outcome) is no outcome of \(completed)")
         }
     }
@@ -113,6 +133,7 @@ package struct HistoryCopying: Sendable {
             transfer.journals = Array(transfer.journals.prefix(HistoryCopying.segmentsPerRequest))
             return .fetchTotals(transfer)
         }
+        if let gaps = unmarkedGaps.take() { return .markGapsFilled(gaps) }
         return hasCopiedThisRound ? nil : replaceableFiles.popFirst().map(Step.markReplaced)
     }
 
@@ -133,8 +154,10 @@ package struct HistoryCopying: Sendable {
             earlierNoteCountsByDay[day] = (plan.highestNoteCounts, now)
         }
         if plan.isFullyReplicated { fullyReplicatedDays[survey.hasAllNodes]?[day] = survey.state(of: day) }
-        transfers += plan.journalsToCopyBySource.sorted { $0.key < $1.key }.map {
-            Transfer(day: day, source: $0.key, journals: $0.value)
+        for (source, planned) in plan.journalsToCopyBySource.sorted(by: { $0.key < $1.key }) {
+            let journals = planned.filter { !gapFilling.handles($0) }
+            if !journals.isEmpty { transfers.append(Transfer(day: day, source: source, journals: journals)) }
         }
+        transfers += gapFilling.transfers(of: day, segments, me: survey.localNode)
     }
 }

@@ -12,6 +12,8 @@ internal import SQLiteDatabase
 /// The requests and writes of one round of `HistoryCopying`.
 struct HistoryCopyRound: Sendable {
     private static let maximumRowsPerSecond = 10_000.0
+    /// The longest time for which the local reader and the source's wait for each other.
+    private static let alignmentTimeout = Duration.minutes(1)
 
     private let services: NodeServices
     private let history: HistoryFollower
@@ -40,8 +42,8 @@ struct HistoryCopyRound: Sendable {
                 "no overview of the history from \(responses.unresponsiveNodes.joined(separator: ", "))", .unavailable)
         }
         clusterOverview = ClusterHistoryOverview(
-            me: me, overviews: overviews.mapValues { ($0.stamps, $0.reading) }, absent: members.count - peers.count,
-            replicas: replicas)
+            me: me, overviews: overviews.mapValues { ($0.stamps, $0.reading, $0.gaps ?? [:]) },
+            absent: members.count - peers.count, replicas: replicas)
     }
 
     typealias Segments = [String: MailHistory.SegmentPosition]
@@ -102,6 +104,26 @@ struct HistoryCopyRound: Sendable {
     func store(_ totals: [SegmentTotals], day: Int, hasRows: Bool) async throws(ServiceError) {
         try await history.store(totals, day: day, hasRows: hasRows, quarantines: condition.quarantineCount)
             .unwrapHistoryWrite()
+    }
+
+    /// - Parameter transfer: Has one journal.
+    func alignTotals(of transfer: HistoryCopying.Transfer, gap: Int, _ sleeper: Sleeper) async throws(ServiceError) {
+        defer { history.resumeReading() }
+        let deadline = Clock.instant() + HistoryCopyRound.alignmentTimeout
+        var latest = try await totals(of: transfer)[0]
+        while Clock.instant() < deadline, !Task.isCancelled {
+            let alignment = try await history.storeIfAligned(
+                latest, day: transfer.day, gap: gap, quarantines: condition.quarantineCount
+            ).unwrapHistoryWrite()
+            if alignment == .aligned || alignment == .obsolete { return }
+            await sleeper.sleep(seconds: 0.25)
+            if alignment == .ahead { latest = try await totals(of: transfer)[0] }
+        }
+        throw ServiceError("the history lags behind the queue, here or on \(transfer.source)", .unavailable)
+    }
+
+    func markGapsFilled(_ gaps: [String: Int]) async throws(ServiceError) {
+        try await history.markGapsFilled(gaps, quarantines: condition.quarantineCount).unwrapHistoryWrite()
     }
 
     func markReplaced(_ file: QuarantinedFile) async throws(ServiceError) {

@@ -28,6 +28,8 @@ package final class HistoryReplicator: Sendable {
         var progress = HistoryProgress()
         /// The situation in which the last completed round ran.
         var lastInputs: RoundInputs?
+        /// The situation in which the last round began.
+        var startedInputs: RoundInputs?
     }
 
     private let services: NodeServices
@@ -106,6 +108,7 @@ package final class HistoryReplicator: Sendable {
             if state.progress.state == .complete { state.progress = HistoryProgress() }
             return true
         }
+        if state.withLock({ exchange(&$0.startedInputs, with: situation) }) != situation { copying.expectGaps() }
         do throws(ServiceError) {
             var hasCopied = false
             if !members.isEmpty {
@@ -122,6 +125,10 @@ package final class HistoryReplicator: Sendable {
             // Another round has to confirm that nothing is missing.
             if hasCopied {
                 sleeper.wake()
+                return true
+            }
+            if copying.awaitsReader {
+                state.withLock { if $0.progress.state == .complete { $0.progress = HistoryProgress() } }
                 return true
             }
             let last = state.withLock { state in
@@ -165,6 +172,12 @@ package final class HistoryReplicator: Sendable {
                 }
             }
         case .storeTotals(let totals, let day, let hasRows): try await round.store(totals, day: day, hasRows: hasRows)
+        case .alignTotals(var transfer, let gaps):
+            for (journal, gap) in gaps {
+                transfer.journals = [journal]
+                try await round.alignTotals(of: transfer, gap: gap, sleeper)
+            }
+        case .markGapsFilled(let gaps): try await round.markGapsFilled(gaps)
         case .markReplaced(let file): try await round.markReplaced(file)
         }
         return .done

@@ -25,13 +25,18 @@ package final class HistoryWriter {
 
         package init() {}
 
+        /// The number of the frame at this offset, from the journal's first checkpoint on.
+        package static func frameNumber(at offset: UInt64) -> UInt64 { offsetNumberingBase + offset }
+
+        package static func followsCheckpoint(_ frameNumber: Int) -> Bool { frameNumber >= offsetNumberingBase }
+
         /// Numbers the next frame. Returns false if the history ignores this kind of frame.
         ///
         /// Nodes compare and copy segments by these numbers, so all nodes must give a frame the same number. The number is a
         /// running count that skips content-only frames, because a retired journal's trace file keeps neither those frames nor the
         /// offsets. After a checkpoint a copy may have gaps, which make counting impossible, so the offset is used instead.
         package mutating func advance(to frame: ScannedFrame) -> Bool {
-            let byOffset = ReadPosition.offsetNumberingBase + frame.offset
+            let byOffset = ReadPosition.frameNumber(at: frame.offset)
             switch frame.record {
             case .body, .abort, .gap, .position, .cursor, .answered, .note, .unknown: return false
             case .checkpoint:
@@ -57,6 +62,7 @@ package final class HistoryWriter {
     private let classifier: RowClassifier
     private let erasures: Erasures
     private let positionDatabase: Database
+    package let gaps: JournalGaps
     private var openDayFiles: [Int: DayFile] = [:]
     /// The first day that is kept. Earlier days are deleted or about to be.
     package var firstRetainedDay = 0
@@ -75,6 +81,7 @@ package final class HistoryWriter {
                 nodes TEXT NOT NULL, is_done INTEGER NOT NULL) WITHOUT ROWID;
             CREATE TABLE IF NOT EXISTS facts (name TEXT PRIMARY KEY, value INTEGER NOT NULL) WITHOUT ROWID;
             """)
+        gaps = try JournalGaps(positionDatabase)
     }
 
     // MARK: Positions
@@ -106,6 +113,7 @@ package final class HistoryWriter {
         }
         guard !read.isEmpty else { return }
         try positionDatabase.transaction { () throws(DatabaseError) in
+            try gaps.write()
             for (journal, position) in read {
                 try positionDatabase.run(
                     "INSERT OR REPLACE INTO journals VALUES (?, ?, ?, ?, ?, ?)",
@@ -129,11 +137,12 @@ package final class HistoryWriter {
         guard !gone.isEmpty else { return }
         try positionDatabase.transaction { () throws(DatabaseError) in
             for id in gone { try positionDatabase.run("DELETE FROM journals WHERE id = ?", [.blob(id)]) }
+            try gaps.dropForgottenJournals()
         }
     }
 
     /// Opens the positions database. Returns nil until a writer has created it.
-    private static func openPositions(in directory: String, _ mode: Database.Mode) throws(DatabaseError) -> Database? {
+    static func openPositions(in directory: String, _ mode: Database.Mode) throws(DatabaseError) -> Database? {
         guard access("\(directory)/\(fileName)", F_OK) == 0 else { return nil }
         let database = try Database("\(directory)/\(fileName)", mode)
         return try database.has(table: "journals") ? database : nil

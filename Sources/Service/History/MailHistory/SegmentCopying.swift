@@ -21,6 +21,8 @@ package struct SegmentTotals: Codable, Hashable, Sendable {
     var complaints: [Line] = []
     /// The note totals. Older releases omit them.
     var notes: [Line]?
+    /// The totals count no row with a higher key. Older releases omit it.
+    package var lastRowKey: Int64?
 }
 
 /// A page of segment rows, as sent to another node.
@@ -59,11 +61,12 @@ extension MailHistory {
             // Read positions and totals from one snapshot. Closing the connection ends the transaction.
             try database.run("BEGIN")
             let positions = try database.segmentPositions(of: file)
+            let lastRowKey = file.hasMessages ? try database.queryInteger("SELECT max(key) FROM mail") : nil
             var (all, lines) = ([SegmentTotals](), 0)
             for journal in journals where lines < MailHistory.totalsLinesPerResponse {
                 guard let position = positions[journal.description], let key = try database.key(ofSegment: journal)
                 else { continue }
-                var totals = SegmentTotals(journal: journal.description, position: position)
+                var totals = SegmentTotals(journal: journal.description, position: position, lastRowKey: lastRowKey)
                 try totals.read(key, from: database)
                 lines += totals.sums.count + totals.complaints.count + (totals.notes?.count ?? 0)
                 all.append(totals)

@@ -2,6 +2,7 @@ internal import EventLoop
 package import MailHistory
 internal import Platform
 internal import Primitives
+internal import Synchronization
 
 /// A summary of a node's history, which peers fetch before they compare the history day by day.
 package struct HistoryOverview: Codable, Sendable {
@@ -9,15 +10,21 @@ package struct HistoryOverview: Codable, Sendable {
     package var stamps: [Int: String]
     /// The number of frames read from each journal that this node is still following. See `CopyPlan.Inventory.framesReadByJournal`.
     package var reading: [String: Int]
+    /// See `JournalGaps`. Nil from 0.3.0.
+    package var gaps: [String: Int]?
 }
 
 /// This node's side of copying history between nodes, which `HistoryReplicator.swift` directs.
 extension HistoryFollower {
     package func overview() async -> Result<HistoryOverview, DatabaseError> {
         await runOnExportThread { [self] history throws(DatabaseError) in
-            var reading: [String: Int] = [:]
-            if writerFailure == nil, !upkeep.isDiskFull { reading = try history.lastFrameNumbers(of: journalsOnDisk()) }
-            return HistoryOverview(stamps: try history.changeStampsByDay, reading: reading)
+            var (reading, gaps) = ([String: Int](), [String: Int]())
+            if writerFailure == nil, !upkeep.isDiskFull {
+                // In this order, no gap before a reported position is missing.
+                reading = try history.lastFrameNumbers(of: journalsOnDisk())
+                gaps = try history.gaps()
+            }
+            return HistoryOverview(stamps: try history.changeStampsByDay, reading: reading, gaps: gaps)
         }
     }
 
@@ -48,11 +55,43 @@ extension HistoryFollower {
         await runOnWriterThread { [self] writer throws(DatabaseError) in
             // If a damaged file was set aside meanwhile, the rows may be gone. Skip the totals, so that they are copied again.
             guard condition.quarantineCount == quarantines else { return }
-            try requireWriter(writer).close(day: day)
-            try history.store(totals, day: day, isExpired: day < firstRetainedDay, hasRows: hasRows)
-            if !hasRows, day >= firstRetainedDay {
-                upkeep.recordDroppedFile("mail-\(MailHistory.date(of: day)).db", .disk)
-            }
+            try replace(totals, day: day, hasRows: hasRows, writer)
+        }
+    }
+
+    /// Reads the journal no further than these totals count, and stores them if the reader stands exactly there. The limit holds
+    /// until `resumeReading`.
+    package func storeIfAligned(
+        _ totals: SegmentTotals, day: Int, gap: Int, quarantines: Int
+    ) async -> Result<MailHistory.Alignment, DatabaseError> {
+        let journal = ULID(text: totals.journal).map(JournalID.init)
+        readLimit.withLock { $0 = journal.map { .init(journal: $0, frameNumber: totals.position.frames) } }
+        return await runOnWriterThread { [self] writer throws(DatabaseError) in
+            guard condition.quarantineCount == quarantines else { return .obsolete }
+            // The peer may have counted notes that have yet to arrive here, and would then count twice.
+            var totals = totals
+            totals.position.notes = nil
+            let alignment = try history.alignment(with: totals, day: day, gap: gap)
+            if alignment == .aligned { try replace([totals], day: day, hasRows: true, writer) }
+            return alignment
+        }
+    }
+
+    package func resumeReading() { readLimit.withLock { $0 = nil } }
+
+    package func markGapsFilled(_ gaps: [String: Int], quarantines: Int) async -> Result<Void, DatabaseError> {
+        await runOnWriterThread { [self] writer throws(DatabaseError) in
+            if condition.quarantineCount == quarantines { try requireWriter(writer).gaps.markFilled(gaps) }
+        }
+    }
+
+    private func replace(_ totals: [SegmentTotals], day: Int, hasRows: Bool, _ writer: HistoryWriter?)
+        throws(DatabaseError)
+    {
+        try requireWriter(writer).close(day: day)
+        try history.store(totals, day: day, isExpired: day < firstRetainedDay, hasRows: hasRows)
+        if !hasRows, day >= firstRetainedDay {
+            upkeep.recordDroppedFile("mail-\(MailHistory.date(of: day)).db", .disk)
         }
     }
 

@@ -41,6 +41,7 @@ package final class HistoryFollower: Sendable {
     let upkeep: HistoryUpkeep
     let traceDrafts = TraceDrafts()
     let exportThread = WorkThread("history-export")
+    let readLimit = Mutex<HistoryReader.Limit?>(nil)
     let eventLog = Mutex<EventLog?>(nil)
     let eventCollector = Mutex<EventCollector?>(nil)
     let isCopyingNotes = Atomic(false)
@@ -256,6 +257,7 @@ package final class HistoryFollower: Sendable {
                         }
                         reader?.writer.firstRetainedDay = firstRetainedDay
                         reader?.keepsSubjects = keepsSubjects
+                        reader?.limit = readLimit.withLock { $0 }
                         try reader?.readNewFrames(of: journals())
                     }.get()
                 }

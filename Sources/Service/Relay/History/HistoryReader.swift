@@ -14,11 +14,20 @@ final class HistoryReader {
     typealias JournalCommitOffsets = [(id: JournalID, committed: UInt64)]
     private typealias Position = HistoryWriter.ReadPosition
 
+    /// The last frame of a journal that may be read for now.
+    struct Limit {
+        let journal: JournalID
+        let frameNumber: Int
+    }
+
+    private struct LimitReached: Error {}
+
     private static let readBufferSize = 1 << 20
     private static let rowsPerTransaction = 4000
 
     let writer: HistoryWriter
     var keepsSubjects = false
+    var limit: Limit?
 
     private let history: MailHistory
     private let directory: DataDirectory
@@ -66,12 +75,17 @@ final class HistoryReader {
             if position.offset < file.layout.compactedEndOffset {
                 guard try !hasUnreadPart(journal, after: position.offset) else { return }
                 // The `TracePart` with these compacted frames has expired. Skip to the next frame that is still in the journal.
-                position.offset =
+                let stored =
                     file.layout.storedExtents(position.offset..<file.layout.compactedEndOffset + 1)[0].range.lowerBound
+                if stored > position.offset { writer.gaps.add(in: journal, before: Position.frameNumber(at: stored)) }
+                position.offset = stored
             }
+            let lastFrame = limit.flatMap { $0.journal == journal ? UInt64(clamping: $0.frameNumber) : nil } ?? .max
             let length = min(try file.size, committed)
             try scan(journal, file, from: position, length: length, afterDamage: .stop) { frame, next in
                 let isCounted = next.advance(to: frame)
+                guard next.lastFrameNumber <= lastFrame else { throw LimitReached() }
+                if frame.header.isGap { writer.gaps.add(in: journal, before: Position.frameNumber(at: frame.end)) }
                 try unlessQuarantined(frame) {
                     let subject = keepsSubjects ? try file.subject(of: frame) : nil
                     drafts.add(frame, subject: subject, of: journal)
@@ -113,10 +127,13 @@ final class HistoryReader {
         var position = try position(of: part.journal)
         guard part.end > position.offset else { return }
         drafts.discard(part.journal)
+        var hasGap = false
         do {
             try scanTraceFrames(of: part.journal, in: try OpenFile.openWaitingForDescriptor(part.path, .read)) {
                 frame in
-                guard frame.offset >= position.offset, position.advance(to: frame) else { return }
+                guard frame.offset >= position.offset else { return }
+                if frame.header.isGap { hasGap = true }
+                guard position.advance(to: frame) else { return }
                 try unlessQuarantined(frame) {
                     try writer.applyFrame(
                         frame, position.lastFrameNumber, of: part.journal, nodes: position.replicaNodes,
@@ -129,6 +146,7 @@ final class HistoryReader {
         } catch {
             log.logHistoryFailure(error)
         }
+        if hasGap { writer.gaps.add(in: part.journal, before: position.lastFrameNumber) }
         position.offset = part.end
         setPosition(part.journal, to: position)
         try commit()
@@ -161,6 +179,8 @@ final class HistoryReader {
         do {
             // If the journal has just been deleted, the next pass reads its trace file.
             if let file = try TraceFiles.open(path) { try read(OpenJournal(journal, file)) }
+        } catch is LimitReached {
+            // `scan` has saved the position, from which a later pass continues.
         } catch let error as DatabaseError {
             throw error
         } catch {

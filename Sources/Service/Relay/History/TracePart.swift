@@ -45,6 +45,11 @@ struct TracePart: Sendable {
             nextOffset = try frame.offset + append(record, epoch: frame.header.epoch)
         }
 
+        /// Marks a gap that came from another node, so that the history learns that no part has its frames.
+        mutating func addGap(_ frame: ScannedFrame) throws(EncodingTooLong) {
+            if frame.offset >= previousEnd { try add(.gap, of: frame) }
+        }
+
         /// Truncates the part. No frame may be added afterwards.
         mutating func truncate(to size: Int) { bytes.removeLast(bytes.count - size) }
 

@@ -48,7 +48,9 @@ extension DiskThread {
             let plan = try CompactionPlan(
                 journal, checkpoint: compaction.checkpointRange, read: { try source.read(at: $0, count: $1) },
                 visit: { frame, isRetained in
-                    if let record = try filter.record(of: frame) {
+                    if case .gap = frame.record {
+                        try part.addGap(frame)
+                    } else if let record = try filter.record(of: frame) {
                         try part.add(record, of: frame, isRetained: isRetained)
                     }
                 })

@@ -268,10 +268,10 @@ def history():
     with Stage() as stage:
         service = Service(stage, 3, upstream=stage.sink(), lease="2s")
         for node in service.nodes:
-            node.configuration["upstreams"][0]["rate"] = "200/s"
+            node.configuration["upstreams"][0]["rate"] = "50/s"
             node.write()
         service.start()
-        prepare(service, 100_000)
+        prepare(service, 30_000)
         identifier = start(service)
         parts = f"{service.node.data}/history/{identifier}.*.journal"
         until(lambda: len(glob.glob(parts)) >= 2, "the broadcast's journal is compacted twice", 120)

@@ -1,13 +1,14 @@
 #!/usr/bin/env python3
-"""An idempotency key that is reused on another route, in another API or for part of a batch gets a true response."""
+"""An idempotency key that is reused on another route or node, in another API or for part of a batch is recognised."""
 
 import json
+import shutil
 from concurrent.futures import ThreadPoolExecutor
 from urllib.parse import urlencode
 
 from api_client import API, KEY, APIClient
 from releases import LATEST, released_program
-from support import Stage, Upstream, check, command, equal, main, settle, until
+from support import Stage, Upstream, check, command, equal, main, settle, submit, succeed, until
 from tiers import declare
 
 SHOP, FOREIGN = "shop@example.com", "shop@other.example.org"
@@ -127,5 +128,27 @@ def simultaneous():
         equal(len(upstream.mail), 50, "messages")
 
 
+def returning_node():
+    """a restarted or replaced node recognises SMTP mail whose journal the others have retired"""
+    with Stage() as stage:
+        upstream = Upstream(stage)
+        cluster = stage.cluster([upstream.port], lease="2s").start()
+        node, peer = cluster.nodes[:2]
+        for count, is_replaced in enumerate((False, True), 1):
+            settle(*cluster.nodes)
+            message = f"Idempotency-Key: {count}\r\nSubject: x\r\n\r\nhello\r\n"
+            submit(node, message)
+            cluster.await_empty()
+            owned = {journal["id"] for journal in node.status()["journals"] if journal.get("owner") == node.name}
+            node.kill()
+            until(lambda ids=owned: ids.isdisjoint(one["id"] for one in peer.status()["journals"]), "they are retired")
+            if is_replaced:
+                shutil.rmtree(node.data)
+            node.start()
+            submit(node, message)
+            succeed(peer, "wait", "--for", "empty", "--timeout", "50s")
+            equal(len(upstream.mail), count, "delivered messages")
+
+
 if __name__ == "__main__":
-    main(reused, released, simultaneous)
+    main(reused, released, simultaneous, returning_node)

@@ -147,6 +147,9 @@ package struct Node: ~Copyable, Sendable {
             duplicates.lostPeerReports.recordReturn(of: peer)
             // Redivide the sending limits at the next tick, so that this peer gets its share.
             sharing.schedule(at: now.instant)
+            if !cluster.isConnected(peer) || cluster.isRestart(peer, incarnation) {
+                duplicates.confirmAccepts(to: peer, journals, cluster, &turn)
+            }
             run(.peerConnected(peer, incarnation: incarnation))
         case .cluster(let event):
             if case .stored = event { diskWatch.recordWrite() }

@@ -56,6 +56,25 @@ extension Deduplicator {
         send(messages, takenIn: id, to: acceptReportPeers(cluster), cluster, &turn)
     }
 
+    /// Tells a new or returning peer the accepts that it has missed or forgotten, such as those of retired journals.
+    func confirmAccepts(to peer: ReplicaID, _ journals: JournalTable, _ cluster: ClusterNode, _ turn: inout Turn) {
+        let entries = accepts.deduplicationEntriesWithin(RecentAccepts.retention, at: turn.now.instant) { entry in
+            // With lookups, keys go to their homes instead.
+            !(idempotencyKeyLookups.isEnabled && entry.fingerprint.kind == .key)
+        }
+        let settled = entries.filter { isSettled($0, journals, cluster) }.suffix(Node.maximumReportedAccepts)
+        for (journal, entries) in Dictionary(grouping: settled, by: \.journal).sorted(by: { $0.key < $1.key }) {
+            turn.send(.taken(journal, entries.map { ConfirmedAccept($0, at: turn.now.instant) }), to: peer)
+        }
+    }
+
+    /// Whether the accept is committed, and was not cancelled as too slow. A replica may not have that `cancel` frame yet, and a
+    /// peer that it told would drop the client's retry.
+    private func isSettled(_ entry: RecentAccepts.Entry, _ journals: JournalTable, _ cluster: ClusterNode) -> Bool {
+        guard !entry.isKnownCommitted, let held = journals[entry.journal], !held.hasRetireFrame else { return true }
+        return held.isOwned && (held.epoch == 1 || held.isTakenOver) && isCommitted(entry, journals, cluster)
+    }
+
     /// Sends confirmed accepts to the nodes without a copy of the journal. The others read them from their copies.
     func send(
         _ messages: [ConfirmedAccept], takenIn id: JournalID, to others: [ReplicaID], _ cluster: ClusterNode,

@@ -280,6 +280,25 @@ def changes():
         equal(bodies, ["()", "third"], "a batch with only one of its templates cached")
 
 
+def retry_after_change():
+    """A retry gets a conflict if its template is gone or now fails, and a new request gets the template's error"""
+    with Stage() as stage:
+        service = Service(stage).start()
+
+        def status(key, name):
+            message = {"from": "shop@example.com", "to": "ann@example.net", "subject": name, "template": name,
+                       "data": {"a": [0] * 1000}}
+            return service.call("POST", "/api/v1/messages", message, headers={"Idempotency-Key": key}).status
+
+        for name in ("gone", "costly"):
+            save(service.node, name, text="hello")
+            equal(status(name, name), 202, "the first request")
+        service.run("template", "remove", "gone")
+        save(service.node, "costly", text="{{#each @root.a}}" * 3 + "x" + "{{/each}}" * 3)
+        equal([status(name, name) for name in ("gone", "costly")], [409, 409], "the retries")
+        equal([status("unused", name) for name in ("gone", "costly")], [422, 413], "new requests")
+
+
 def provider_requests():
     """Resend's variables, Mailgun's versions, SendGrid's legacy tags, unsubscribe links, and hostile values"""
     with Stage() as stage:
@@ -400,4 +419,4 @@ def upgrade():
 
 if __name__ == "__main__":
     small_disks.isolate()
-    main(anymail, ses_calls, versions_and_owners, changes, provider_requests, machines, upgrade)
+    main(anymail, ses_calls, versions_and_owners, changes, retry_after_change, provider_requests, machines, upgrade)

@@ -108,8 +108,19 @@ struct MailSender: Sendable {
         await pipeline.reportLostResponse(for: outcome.queuedIDs)
     }
 
+    /// Throws a conflict if a request with this idempotency key has sent mail.
+    func requireUnused(_ idempotencyKey: String, of key: SendingKey) async throws(RequestError) {
+        if await cluster.findStoredResponse(MailSender.storedName(of: idempotencyKey, key)) != nil {
+            throw MailSender.idempotencyConflictError
+        }
+    }
+
+    private static func storedName(of idempotencyKey: String, _ key: SendingKey) -> String {
+        hexadecimal(SHA256.hash(Array("\(key.name)\n\(idempotencyKey)".utf8)))
+    }
+
     private func submit(_ order: SendRequest, key: String, digest: String) async throws(RequestError) -> Results {
-        let name = hexadecimal(SHA256.hash(Array("\(order.key.name)\n\(key)".utf8)))
+        let name = MailSender.storedName(of: key, order.key)
         switch await inFlightKeys.begin(name, digest) {
         case .conflict: throw MailSender.idempotencyConflictError
         case .duplicate(let outcome): return try replay(outcome.get(), to: order)

@@ -193,7 +193,14 @@ struct SendingAPI: HTTPService {
         }
         let account = sender.cluster.account(of: key, client: request.clientAddress)
         let templates = isPublic ? nil : TemplateLibrary(of: account, key: key.name, cache: templateCache)
-        return try await sender.threads.run(for: key.name) { parse(templates) }.get()
+        let result = await sender.threads.run(for: key.name) { parse(templates) }
+        // The template may have been changed or removed since the first request. Its error would imply that nothing was sent.
+        if result.failure?.isTransient == false, templates?.isUsed == true,
+            let idempotencyKey = try request.idempotencyKey(credentials)
+        {
+            try await sender.requireUnused(idempotencyKey, of: key)
+        }
+        return try result.get()
     }
 
     private func status(_ request: MailAPIRequest, _ key: SendingKey) async throws(RequestError) -> DeliveryStatus {

@@ -45,6 +45,9 @@ package final class TemplateLibrary: Sendable {
     /// Whether a template was not cached or was too costly. The request's results are then void: read it again with a loader.
     package var needsOwnThread: Bool { hasGivenUp.load(ordering: .relaxed) }
 
+    /// Whether the request has named a stored template.
+    package var isUsed: Bool { loadedTemplates.withLock { !$0.isEmpty } }
+
     var isOnSharedThread: Bool { loader == nil }
 
     /// Gives up on a shared thread, and otherwise does nothing.

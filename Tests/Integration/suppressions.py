@@ -6,7 +6,7 @@ import json
 from api_client import API
 from event_support import request
 from releases import released_program
-from support import Stage, Upstream, check, command, connect, equal, free_port, main, submit, until, write_file
+from support import Stage, Upstream, check, command, connect, equal, free_port, main, submit, succeed, until, write_file
 from tiers import declare
 
 GONE, ANN = "gone@example.net", "ann@example.net"
@@ -121,5 +121,27 @@ def dry_run_with_repeats():
             equal(result["added"], 20_500, f"added with {option}")
 
 
+def imported_domains():
+    """An address without a name in a provider's table suppresses no domain; a plain list and an export do"""
+    with Stage() as stage:
+        node = stage.node([Upstream(stage).port]).start()
+        node.await_finalized(60)
+
+        def load(text):
+            return command(node, "suppressions", "import", write_file(stage, "list", text), "--yes")
+
+        done = load(f"email,reason\n{GONE},Unknown user\n@example.net,Invalid address\n<@example.org>,Invalid\n")
+        check(done.returncode == 1 and "suppressions add" in done.stderr, done.stderr)
+        equal(succeed(node, "suppressions", "list", "--count"), "1\n", "entries")
+        submit(node, b"Subject: ordinary\r\n\r\nHello\r\n", to=[ANN])
+
+        done = load(f"{GONE}\n@example.org\n")
+        check(done.returncode == 0 and "1 whole domain, such as @example.org" in done.stderr, done.stderr)
+        export = succeed(node, "suppressions", "export")
+        succeed(node, "suppressions", "remove", "@example.org")
+        equal(load(export).returncode, 0, "exit status for an export")
+        equal(succeed(node, "suppressions", "list", "--count"), "2\n", "entries")
+
+
 if __name__ == "__main__":
-    main(smtp_and_http, released_takeover, overlapping_import, dry_run_with_repeats)
+    main(smtp_and_http, released_takeover, overlapping_import, dry_run_with_repeats, imported_domains)

@@ -23,3 +23,18 @@ package struct SuppressionEntry: Equatable, Sendable {
         entries.enumerated().map { ($1.address.inLowerCase, $0) }.sorted(by: <).map { entries[$0.1] }
     }
 }
+
+extension ImportFile {
+    /// Why `suppressions import` skips the row. A provider's table of invalid addresses may well have `@gmail.com`, which would
+    /// stop all mail to that domain. So a table must say that an operator chose the entry, as Baton's export does.
+    package func suppressionSkipReason(of row: Row) -> String? {
+        guard row.skipReason == nil, row.isWholeDomain, columns.count > 1, row.fields[.cause]?.lowercased() != "hand"
+        else { return row.skipReason }
+        return "expected a name before the @ of \(row.address.prefix(100)); "
+            + "to suppress the whole domain, use baton suppressions add"
+    }
+}
+
+extension ImportFile.Row {
+    package var isWholeDomain: Bool { address.hasPrefix(bytes: "@") }
+}

@@ -172,14 +172,20 @@ private func importList(_ arguments: Arguments) async throws -> Int32 {
         ImportFile.warn("--\(field) applies only where the column \(heading) is empty; for all rows, add \(hint)")
     }
     var (total, leftOut, samples, hasComplaints) = (0, 0, [String](), false)
+    var domains: [String] = []
     try file.forEachRow { row in
-        guard row.skipReason == nil else { return }
+        guard file.suppressionSkipReason(of: row) == nil else { return }
         guard let entry = SuppressionEntry(row) else { return leftOut += 1 }
         if entry.cause == "complaint" { hasComplaints = true }
+        if row.isWholeDomain { domains.append(row.address) }
         total += 1
         if samples.count < 3 { samples.append(row.address) }
     }
     ImportFile.warn(ofSubscribers: leftOut)
+    if !domains.isEmpty {
+        let names = domains.prefix(10).joined(separator: ", ")
+        ImportFile.warn("this stops all mail to \(countWithNoun(domains.count, "whole domain")), such as \(names)")
+    }
     if file.isAboutConsent || hasComplaints {
         ImportFile.warn(
             "a suppression also stops password resets; to stop only list mail, use baton unsubscribes import")
@@ -211,7 +217,7 @@ private func sendRows(of file: ImportFile, through batches: inout SuppressionBat
         }
     }
     try file.forEachRow { row in
-        if let defect = row.skipReason {
+        if let defect = file.suppressionSkipReason(of: row) {
             skipped.append(.init(line: row.line, address: row.address, text: defect))
         } else if let entry = SuppressionEntry(row) {
             run.append(entry)

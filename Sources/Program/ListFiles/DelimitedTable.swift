@@ -203,7 +203,9 @@ package struct DelimitedTable {
                 index += 1
             case 0x22 where isQuoted:
                 // A quote followed by text on a later line probably opens another field, so report the earlier quote as unclosed.
-                if line > quotedSince, !isEnd(index), text[index] != 0x20 { return (rows, begun) }
+                if line > quotedSince, !isEnd(text[index...].firstIndex { $0 != 0x20 } ?? text.count) {
+                    return (rows, begun)
+                }
                 isQuoted = false
             case 0x22 where field.isEmpty && beginsQuotation(index): (isQuoted, quotedSince) = (true, line)
             case separator where !isQuoted: endField()

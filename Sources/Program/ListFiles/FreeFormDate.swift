@@ -42,6 +42,13 @@ struct FreeFormDate {
             }
             return
         }
+        // Version 1 of the AWS CLI prints Unix times with a fraction.
+        if allowingNumbers, let dot = text.firstIndex(of: "."), (9...10).contains(text[..<dot].utf8.count),
+            text[dot...].utf8.dropFirst().allSatisfy(\.isDigit), Int64(text[..<dot]) != nil
+        {
+            self.init(String(text[..<dot]), allowingNumbers: true)
+            return
+        }
         // Fast path for most cells: a date contains at least two numbers.
         guard text.utf8.drop(while: { !$0.isDigit }).drop(while: \.isDigit).contains(where: \.isDigit) else {
             return nil

@@ -65,6 +65,8 @@ struct DelimitedTableTests {
             """
         let entry = try #require(try SuppressionList(Array(ses.utf8)).entries.first)
         #expect(entry.address == "ann@example.net" && entry.cause == "complaint" && entry.reason == nil)
+        let withFraction = ses.replacing("\"2026-04-10T21:03:05.366000+00:00\"", with: "1764504007.077")
+        #expect(try SuppressionList(Array(withFraction.utf8)).entries.first?.at == "2025-11-30T12:00:07.000Z")
     }
 
     @Test("no exported field begins a formula, and it comes back as it was")
@@ -75,6 +77,19 @@ struct DelimitedTableTests {
             let list = try SuppressionList(Array("address,reason\na@b,\(field)\n".utf8))
             #expect(list.entries.first?.reason == text)
         }
+    }
+
+    @Test("a stray quotation mark does not hide the rows up to the next one", arguments: ["5\" disk", "\"gone\""])
+    func strayQuote(next: String) throws {
+        let rows = "address,reason\nann@example.net,\"open\nbob@example.net,x\neve@example.net,\(next)\n"
+        let error = #expect(throws: ImportFile.Malformed.self) { try SuppressionList(Array(rows.utf8)) }
+        #expect(error?.line == 2)
+    }
+
+    @Test("spaces may follow a quoted field of several lines", arguments: [" ,x\n", "  \n", " "])
+    func spacesAfterQuote(end: String) throws {
+        let list = try SuppressionList(Array("address,reason,note\nann@example.net,\"a\nb\"\(end)".utf8))
+        #expect(list.entries.map(\.reason) == ["a\nb"])
     }
 
     @Test("a quotation mark within text between tabs is text")

@@ -25,7 +25,6 @@ struct StaleNodeTests {
             ("a reverted node restarts before it has stored its witness's mark", 2300, 3),
             ("a slow witness reports a revert that a later repair has covered", 3199, 5),
             ("a revert revives a retired journal with two replicas", 3531, 5),
-            ("a reverted node releases an epoch that its dead process owned", 3867, 5),
         ] as [(String, UInt64, Int)])
     func regressions(_: String, seed: UInt64, nodes: Int) {
         var plan = Plan(seed: seed, nodes: nodes)

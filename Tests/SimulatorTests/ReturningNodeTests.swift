@@ -34,6 +34,17 @@ struct ReturningNodeTests {
         expect(deliveries: 1, recognised: 1, in: simulation)
     }
 
+    @Test("identical mail is a repeat only if the node died within 10 s of the first", arguments: [8, 15])
+    func idleNode(seconds: Int64) throws {
+        let simulation = FailoverTests.simulation()
+        let id = try #require(simulation.send(to: ["r@example.net"]))
+        simulation.run(for: .seconds(seconds))
+        restart(0, in: simulation)
+        for node in 0..<3 { simulation.sendAgain(id, at: node) }
+        let repeats = seconds < 10 ? 3 : 0
+        expect(deliveries: 4 - repeats, recognised: repeats, in: simulation)
+    }
+
     @Test("a key outlasts a restart of every node in turn", .fullOnly, arguments: [3, 5])
     func rollingRestart(nodes: Int) throws {
         let simulation = FailoverTests.simulation(nodes: nodes)

@@ -137,7 +137,7 @@ package struct Node: ~Copyable, Sendable {
         case .cluster(.received(.unknownKey(let key), from: let peer, _)): keyNotFound(key, at: peer)
         case .cluster(.versionActive(let version)): recordPeerVersion(version)
         case .cluster(.disconnected(let peer, let end)):
-            duplicates.accepts.expectResubmission(peer)
+            duplicates.expectResubmissions(toFailed: peer, cluster, at: now.instant)
             run(.disconnected(peer, end))
             duplicates.lostConnection(to: peer, end, journals, cluster, &turn)
             reviewKeyDirectory()

@@ -43,7 +43,7 @@ struct Deduplicator: Sendable {
         let age = min(max(.zero, turn.now.wall - record.time), RecentAccepts.retention)
         let entry = RecentAccepts.Entry(
             fingerprint: fingerprint, id: record.id, journal: id, endOffset: end, at: turn.now.instant + (.zero - age))
-        accepts.record(entry, by: accepter, isDoubted: isDoubted)
+        accepts.record(entry, by: accepter, isDoubted: isDoubted, at: turn.now.instant)
         guard age < RecentAccepts.retention, versions.mayWrite(4), !turn.isMutationEnabled(.twinUnlisted) else {
             return false
         }
@@ -57,6 +57,12 @@ struct Deduplicator: Sendable {
         accepts.truncate(id, to: end)
     }
 
+    /// Doubts what a peer accepted shortly before its last gossip.
+    mutating func expectResubmissions(toFailed peer: ReplicaID, _ cluster: ClusterNode, at now: Instant) {
+        let silence = cluster.gossip.timeSinceLastUpdate(of: peer, at: now)
+        accepts.expectResubmission(peer, lastAlive: silence.map { now + (.zero - $0) })
+    }
+
     /// Prepares for resubmissions of the mail that silent peers accepted. Such a peer may be dead, and its clients may have been
     /// redirected to other nodes.
     mutating func tick(_ journals: JournalTable, _ cluster: ClusterNode, _ turn: inout Turn) {
@@ -65,7 +71,7 @@ struct Deduplicator: Sendable {
             guard silence.map({ $0 > cluster.settings.lease / 8 * Self.silenceThresholdInLeaseEighths }) ?? true else {
                 continue
             }
-            accepts.expectResubmission(peer)
+            expectResubmissions(toFailed: peer, cluster, at: turn.now.instant)
             reportAcceptsOfSilent(peer, journals, cluster, &turn)
         }
         lostPeerReports.tick(at: turn.now.instant)

@@ -29,6 +29,8 @@ struct RecentAccepts: Sendable {
     private struct AcceptingNode: Sendable {
         let node: ReplicaID
         var presumedAnsweredAccepts = Deque<Entry>()
+        /// How long after its `at` the newest accept was recorded here. This includes the error of the node's clock.
+        var recordingDelay = Duration.zero
     }
 
     private var accepters: [AcceptingNode] = []
@@ -46,7 +48,7 @@ struct RecentAccepts: Sendable {
         return accepters.count - 1
     }
 
-    mutating func record(_ entry: Entry, by accepter: Int, isDoubted: Bool) {
+    mutating func record(_ entry: Entry, by accepter: Int, isDoubted: Bool, at now: Instant) {
         if isDoubted || entry.fingerprint.kind == .key || isReportedByPeer(entry.fingerprint, at: entry.at) {
             return addDeduplicationEntry(entry)
         }
@@ -57,6 +59,7 @@ struct RecentAccepts: Sendable {
             _ = accepters[accepter].presumedAnsweredAccepts.popFirst()
         }
         accepters[accepter].presumedAnsweredAccepts.append(entry)
+        accepters[accepter].recordingDelay = now - entry.at
     }
 
     /// The original accept with this fingerprint, if it still counts.
@@ -124,9 +127,17 @@ struct RecentAccepts: Sendable {
 
     // MARK: Replies that may have been lost
 
-    mutating func expectResubmission(_ node: ReplicaID) {
+    /// Doubts the node's last accepts, except those that it had the time to answer. An idle node's last accept may be minutes
+    /// old, and an identical message would be dropped as its repeat.
+    ///
+    /// - Parameter lastAlive: When the node was last known to work; nil if that is unknown.
+    mutating func expectResubmission(_ node: ReplicaID, lastAlive: Instant? = nil) {
         guard let number = accepters.firstIndex(where: { $0.node == node }) else { return }
-        for entry in accepters[number].presumedAnsweredAccepts.drain() { addDeduplicationEntry(entry) }
+        let answeredAfter = RecentAccepts.maximumReplyDelay + accepters[number].recordingDelay
+        for entry in accepters[number].presumedAnsweredAccepts.drain() {
+            if let lastAlive, lastAlive - entry.at > answeredAfter { continue }
+            addDeduplicationEntry(entry)
+        }
     }
 
     /// Doubts a single accept, searching from the newest. Returns nil if it is not among the undoubted ones.

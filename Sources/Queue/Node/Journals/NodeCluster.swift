@@ -85,7 +85,8 @@ extension Node {
         let isTransferred = transfers.end(id) != nil && reason == .released
         // Expect resubmissions, unless the journal was retired (`buried`) or transferred, in which case no client awaits a reply.
         if reason != .buried, !isTransferred {
-            duplicates.accepts.expectResubmission(configuration.replica)
+            let lastAlive = reason == .released ? now.instant : nil
+            duplicates.accepts.expectResubmission(configuration.replica, lastAlive: lastAlive)
             if reason != .released { duplicates.reportLastAccepts(in: id, cluster, &turn) }
         }
         journals[id]?.discardUnwritten()

@@ -3,6 +3,7 @@
 
 import json
 import shutil
+import time
 from concurrent.futures import ThreadPoolExecutor
 from urllib.parse import urlencode
 
@@ -150,5 +151,32 @@ def returning_node():
             equal(len(upstream.mail), count, "delivered messages")
 
 
+@declare("all")
+def identical_after_restart():
+    """after a crash, a single node drops the repeat of a recent keyless request, but not that of an old one"""
+    with Stage() as stage:
+        upstream = Upstream(stage)
+        cluster = stage.cluster([upstream.port], 1)
+        node, api = cluster.nodes[0], APIClient(cluster.nodes[0])
+        cluster.start()
+        succeed(node, "key", "add", "shop", "--sender", "example.com", "--take-over", stdin=KEY)
+
+        def send(name):
+            status, text = api.post("/api/v1/messages", mail(name))
+            equal(status, 202, text)
+            return json.loads(text)["id"]
+
+        old = send("old")
+        # The rule under test is one of time: the first request must be over 10 s old.
+        time.sleep(11)
+        node.kill()
+        node.start()
+        check(send("old") != old, "the later request was dropped")
+        recent = send("recent")
+        node.kill()
+        node.start()
+        equal(send("recent"), recent, "the id of the retry")
+
+
 if __name__ == "__main__":
-    main(reused, released, simultaneous, returning_node)
+    main(reused, released, simultaneous, returning_node, identical_after_restart)

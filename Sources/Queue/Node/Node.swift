@@ -137,13 +137,15 @@ package struct Node: ~Copyable, Sendable {
         case .cluster(.received(.unknownKey(let key), from: let peer, _)): keyNotFound(key, at: peer)
         case .cluster(.versionActive(let version)): recordPeerVersion(version)
         case .cluster(.disconnected(let peer, let end)):
-            duplicates.expectResubmissions(toFailed: peer, cluster, at: now.instant)
+            duplicates.expectResubmissions(toFailed: peer, journals, cluster, at: now.instant)
             run(.disconnected(peer, end))
             duplicates.lostConnection(to: peer, end, journals, cluster, &turn)
             reviewKeyDirectory()
         case .cluster(.peerConnected(let peer, let incarnation)):
             // The peer's previous process may have died without closing its connection.
-            if cluster.isRestart(peer, incarnation) { duplicates.accepts.expectResubmission(peer) }
+            if cluster.isRestart(peer, incarnation) {
+                duplicates.accepts.expectResubmission(peer, journals, at: now.instant)
+            }
             duplicates.lostPeerReports.recordReturn(of: peer)
             // Redivide the sending limits at the next tick, so that this peer gets its share.
             sharing.schedule(at: now.instant)

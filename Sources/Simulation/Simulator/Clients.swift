@@ -18,6 +18,8 @@ final class ClientMessage {
     var hasMessageIDAndDate = false
     /// Whether the message has an idempotency key, by which nodes always recognise a repeat.
     var hasIdempotencyKey = false
+    /// Whether the message comes over HTTP, and so without a greeting.
+    var isRequest = false
     /// Whether the message may be streamed in pieces, like a large message, even if it is small.
     var mayStream = true
     /// The message id that each submission was given.
@@ -151,7 +153,8 @@ extension Simulation {
             id: id, envelope: envelope, addedHeaders: prefix, content: .inline(content), size: size,
             hasEightBit: letter.isEightBit,
             headerFields: plan.collectsEvents ? [StoredField.events.encodedField("")] : [],
-            fingerprint: fingerprint, clientAddress: "192.0.2.7", helo: Array("client.example".utf8))
+            fingerprint: fingerprint, clientAddress: "192.0.2.7",
+            helo: letter.isRequest ? [] : Array("client.example".utf8))
         if letter.assignedIDs.isEmpty { submittedMessages.append(letter) }
         letter.assignedIDs.append(id)
         oracle.add(

@@ -40,7 +40,7 @@ extension Simulation {
     @discardableResult
     package func send(
         from sender: String? = "s@example.com", to recipients: [String], at node: Int = 0, hasKey: Bool = false,
-        mayStream: Bool = true
+        mayStream: Bool = true, isRequest: Bool = false
     ) -> MessageID? {
         nextMessageSerialNumber += 1
         let letter = ClientMessage(
@@ -50,6 +50,7 @@ extension Simulation {
         letter.hasMessageIDAndDate = true
         letter.hasIdempotencyKey = hasKey
         letter.mayStream = mayStream
+        letter.isRequest = isRequest
         let id = submit(letter, to: machines[node])
         if let id { clientMessages[id] = letter }
         processInbox(machines[node])

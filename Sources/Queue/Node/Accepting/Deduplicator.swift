@@ -31,18 +31,24 @@ struct Deduplicator: Sendable {
 
     /// Adds an accept frame to the recent accepts. A frame that is seen again, as in a rescan, is ignored.
     ///
-    /// - Parameter isDoubted: Whether the client may have missed its 250.
+    /// - Parameter isOfFormerOwner: Whether the journal has been claimed since. The owner may have died before it sent the 250.
     /// - Returns: Whether the message is the twin of another.
     mutating func recordAccept(
-        _ record: AcceptRecord, endingAt end: UInt64, in id: JournalID, isDoubted: Bool = false,
-        _ journals: inout JournalTable, _ versions: ClusterVersionNegotiator, _ turn: Turn
+        _ record: AcceptRecord, endingAt end: UInt64, in id: JournalID, isOfFormerOwner: Bool = false,
+        _ queue: borrowing MessageQueue, _ journals: inout JournalTable, _ versions: ClusterVersionNegotiator,
+        _ turn: Turn
     ) -> Bool {
         guard let fingerprint = record.fingerprint, let accepter = journals.recordAccept(endingAt: end, in: id) else {
             return false
         }
         let age = min(max(.zero, turn.now.wall - record.time), RecentAccepts.retention)
+        // Only SMTP clients greet.
+        let isKeylessRequest = fingerprint.kind == .content && record.helo.isEmpty
         let entry = RecentAccepts.Entry(
-            fingerprint: fingerprint, id: record.id, journal: id, endOffset: end, at: turn.now.instant + (.zero - age))
+            fingerprint: fingerprint, id: record.id, journal: id, endOffset: end, at: turn.now.instant + (.zero - age),
+            keylessRequestOffset: isKeylessRequest ? queue.key(of: record.id).map { queue[$0].offset } : nil)
+        // For an old request, the frames up to the takeover show whether it was answered.
+        let isDoubted = isOfFormerOwner && !entry.isKeylessRequest(pastReplyDelayAt: turn.now.instant)
         accepts.record(entry, by: accepter, isDoubted: isDoubted, at: turn.now.instant)
         guard age < RecentAccepts.retention, versions.mayWrite(4), !turn.isMutationEnabled(.twinUnlisted) else {
             return false
@@ -58,9 +64,11 @@ struct Deduplicator: Sendable {
     }
 
     /// Doubts what a peer accepted shortly before its last gossip.
-    mutating func expectResubmissions(toFailed peer: ReplicaID, _ cluster: ClusterNode, at now: Instant) {
+    mutating func expectResubmissions(
+        toFailed peer: ReplicaID, _ journals: JournalTable, _ cluster: ClusterNode, at now: Instant
+    ) {
         let silence = cluster.gossip.timeSinceLastUpdate(of: peer, at: now)
-        accepts.expectResubmission(peer, lastAlive: silence.map { now + (.zero - $0) })
+        accepts.expectResubmission(peer, lastAlive: silence.map { now + (.zero - $0) }, journals, at: now)
     }
 
     /// Prepares for resubmissions of the mail that silent peers accepted. Such a peer may be dead, and its clients may have been
@@ -71,7 +79,7 @@ struct Deduplicator: Sendable {
             guard silence.map({ $0 > cluster.settings.lease / 8 * Self.silenceThresholdInLeaseEighths }) ?? true else {
                 continue
             }
-            expectResubmissions(toFailed: peer, cluster, at: turn.now.instant)
+            expectResubmissions(toFailed: peer, journals, cluster, at: turn.now.instant)
             reportAcceptsOfSilent(peer, journals, cluster, &turn)
         }
         lostPeerReports.tick(at: turn.now.instant)

@@ -125,8 +125,8 @@ extension Node {
         }
         queue[key].awaitCommit(for: ticket)
         let journal = queue[key].journal
-        if duplicates.recordAccept(record, endingAt: journals.end(of: journal), in: journal, &journals, versions, turn)
-        {
+        let end = journals.end(of: journal)
+        if duplicates.recordAccept(record, endingAt: end, in: journal, queue, &journals, versions, turn) {
             markPossibleDuplicate(record.id, in: journal, .twin)
         }
         if duplicates.possibleDuplicates.take(abandoned: record.id) { submitterGone(record.id) }

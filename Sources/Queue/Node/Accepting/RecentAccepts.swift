@@ -15,8 +15,21 @@ struct RecentAccepts: Sendable {
         let journal: JournalID
         let endOffset: UInt64
         let at: Instant
+        /// The message's offset, if it is an HTTP request without an idempotency key. Clients repeat those on purpose, so one
+        /// that is doubted wrongly costs mail.
+        var keylessRequestOffset: UInt64?
         /// The accept is known to be committed, whatever this node's copy of the journal says.
         var isKnownCommitted = false
+
+        func isKeylessRequest(pastReplyDelayAt now: Instant) -> Bool {
+            keylessRequestOffset != nil && now - at > RecentAccepts.maximumReplyDelay
+        }
+
+        /// Whether this is a keyless request whose response was sent. A journal is gone once all its messages are finished.
+        func isAnsweredRequest(_ journals: JournalTable) -> Bool {
+            guard let offset = keylessRequestOffset else { return false }
+            return journals[journal].map { offset < $0.clientReplyOffsets.end } ?? true
+        }
     }
 
     /// A client receives its 250 within this time of the accept, or never.
@@ -130,13 +143,31 @@ struct RecentAccepts: Sendable {
     /// Doubts the node's last accepts, except those that it had the time to answer. An idle node's last accept may be minutes
     /// old, and an identical message would be dropped as its repeat.
     ///
-    /// - Parameter lastAlive: When the node was last known to work; nil if that is unknown.
-    mutating func expectResubmission(_ node: ReplicaID, lastAlive: Instant? = nil) {
+    /// - Parameter lastAlive: When the node was last known to work. If that is unknown, only old requests that were answered
+    ///   are left out.
+    mutating func expectResubmission(
+        _ node: ReplicaID, lastAlive: Instant? = nil, _ journals: JournalTable, at now: Instant
+    ) {
         guard let number = accepters.firstIndex(where: { $0.node == node }) else { return }
         let answeredAfter = RecentAccepts.maximumReplyDelay + accepters[number].recordingDelay
         for entry in accepters[number].presumedAnsweredAccepts.drain() {
             if let lastAlive, lastAlive - entry.at > answeredAfter { continue }
+            if entry.isKeylessRequest(pastReplyDelayAt: lastAlive ?? now), entry.isAnsweredRequest(journals) {
+                continue
+            }
             addDeduplicationEntry(entry)
+        }
+    }
+
+    /// Doubts the old requests that a journal's former owner did not answer. Call it at the takeover, because the next owner's
+    /// frames make every message look answered.
+    mutating func expectResubmissionOfUnanswered(in journal: JournalID, _ journals: JournalTable, at now: Instant) {
+        for accepts in accepters.map(\.presumedAnsweredAccepts) {
+            for position in 0..<accepts.count {
+                let entry = accepts[position]
+                guard entry.journal == journal, entry.isKeylessRequest(pastReplyDelayAt: now) else { continue }
+                if !entry.isAnsweredRequest(journals) { addDeduplicationEntry(entry) }
+            }
         }
     }
 
@@ -154,8 +185,8 @@ struct RecentAccepts: Sendable {
         return nil
     }
 
-    mutating func expectResubmissionOfAll() {
-        for node in accepters.map(\.node) { expectResubmission(node) }
+    mutating func expectResubmissionOfAll(_ journals: JournalTable, at now: Instant) {
+        for node in accepters.map(\.node) { expectResubmission(node, journals, at: now) }
     }
 
     /// The nodes that have recent accepts which are not doubted.

@@ -63,6 +63,7 @@ extension Node {
             if replica.copy.lastEpoch == 1 {
                 journals[id]?.clientReplyOffsets.observe(upTo: replica.committedWhenCaughtUp)
             }
+            duplicates.accepts.expectResubmissionOfUnanswered(in: id, journals, at: now.instant)
             // A takeover seals the journal.
             journals[id]?.seal()
             if let set = replica.owner?.replicas, set != replica.replicas {
@@ -86,7 +87,8 @@ extension Node {
         // Expect resubmissions, unless the journal was retired (`buried`) or transferred, in which case no client awaits a reply.
         if reason != .buried, !isTransferred {
             let lastAlive = reason == .released ? now.instant : nil
-            duplicates.accepts.expectResubmission(configuration.replica, lastAlive: lastAlive)
+            duplicates.accepts.expectResubmission(
+                configuration.replica, lastAlive: lastAlive, journals, at: now.instant)
             if reason != .released { duplicates.reportLastAccepts(in: id, cluster, &turn) }
         }
         journals[id]?.discardUnwritten()

@@ -15,10 +15,9 @@ extension Node {
             if !accept.producerCursor.isEmpty {
                 journals.setCursor(ProducerCursorRecord(accept.producerCursor), of: id)
             }
-            // A former owner may have died before it sent the 250.
             let isFormer = frame.header.epoch < cluster.promisedEpoch(of: id)
             if duplicates.recordAccept(
-                accept, endingAt: frame.end, in: id, isDoubted: isFormer, &journals, versions, turn)
+                accept, endingAt: frame.end, in: id, isOfFormerOwner: isFormer, queue, &journals, versions, turn)
             {
                 duplicates.possibleDuplicates.add(twin: accept.id, in: id)
             }
@@ -54,6 +53,7 @@ extension Node {
             transfers.recordTakeover(of: id, from: journals[id]?.lastWriter ?? "", at: now.instant)
             journals[id]?.recordWriter(takeover.owner.node)
             journals[id]?.usage.discardUnreferencedBodies()
+            duplicates.accepts.expectResubmissionOfUnanswered(in: id, journals, at: now.instant)
             // A takeover seals the journal.
             journals[id]?.seal()
             for key in journals.unfinished(in: id, queue) where queue.hasOpenAttempt(key) {

@@ -63,7 +63,7 @@ extension Node {
             }
         }
         // This process has restarted, and other nodes may have too, so any recent 250 reply may have been lost.
-        duplicates.accepts.expectResubmissionOfAll()
+        duplicates.accepts.expectResubmissionOfAll(journals, at: now.instant)
         state = .serving
         publishState()
         applyRecords()

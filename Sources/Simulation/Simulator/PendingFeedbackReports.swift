@@ -84,11 +84,8 @@ extension Simulation {
         scheduler.after(reportDelay) { [unowned self] in
             if feedbackReports.inFlight.removeValue(forKey: ticket) != nil { submitFeedbackReport(report) }
         }
-        // A node that has missed the finalization of version 3 cannot know that mail is kept (`queue.md`, 'Kept mail').
-        let mayKeepMail = machines.contains { $0.disk.clusterVersion >= 3 }
         let holders = liveMachines.filter {
-            ($0.disk.clusterVersion >= 3 || !mayKeepMail)
-                && $0.node?.committedJournals.contains { $0.journal == journal && $0.committed > 0 } == true
+            $0.node?.committedJournals.contains { $0.journal == journal && $0.committed > 0 } == true
         }
         guard !holders.isEmpty else { return }
         let matched = RecipientReport(report.event, message: id, recipient: position, journal: journal, mayResend: true)

@@ -2,7 +2,7 @@ internal import Cluster
 
 /// The cluster version, and what prevents a newer one (`VersionGate`).
 package struct VersionAnswer: Codable, Hashable, Sendable {
-    /// The version that all nodes write.
+    /// The version that all responding nodes write.
     package var active: UInt32
     /// The highest version that any node supports.
     package var newest: UInt32

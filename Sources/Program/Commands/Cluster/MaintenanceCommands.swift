@@ -212,7 +212,7 @@ private func showVersion(_ client: AdminClient, _ arguments: Arguments) throws -
 
 enum VersionText {
     static func describe(_ version: VersionAnswer) -> String {
-        var lines = ["active: version \(version.active), which all nodes write"]
+        var lines = ["active: version \(version.active), which all responding nodes write"]
         if version.newest == version.active {
             lines.append("no node supports a newer version")
         } else if version.automatic == true {

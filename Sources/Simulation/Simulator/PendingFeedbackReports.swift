@@ -36,7 +36,7 @@ extension Plan {
 extension Simulation {
     private var reportDelay: Duration { (plan.configuration.keep.duration ?? .zero) / 10 }
 
-    var areReportsSettled: Bool {
+    package var areReportsSettled: Bool {
         feedbackReports.unacknowledgedCount == 0
             && oracle.messages.values.allSatisfy { message in
                 // If a wall clock stepped back, sent mail may be kept for longer.

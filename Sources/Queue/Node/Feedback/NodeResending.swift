@@ -60,10 +60,23 @@ extension Node {
         guard versions.gate.diskVersion >= 3 else { return nil }
         if let key = queue.key(of: report.message) { return queue[key].journal }
         // Leave the decision to the owner: this copy may be lagging, and recording a bounce by mistake would lose the mail.
-        guard report.event.kind == .bounced, configuration.keep.duration != nil, outbound.lanes.count > 1 else {
-            return nil
-        }
+        guard report.event.kind == .bounced, isResendingConfigured else { return nil }
         return report.journal.flatMap { journals.contains($0) ? $0 : nil }
+    }
+
+    private var isResendingConfigured: Bool { configuration.keep.duration != nil && outbound.lanes.count > 1 }
+
+    /// Whether nodes that are out of reach may have activated version 3 without this one, and would resend the message.
+    private mutating func mayBeResentByUnreachableOwner(_ report: RecipientReport) -> Bool {
+        guard versions.gate.diskVersion < 3, isResendingConfigured, report.mayResend, report.event.kind == .bounced,
+            report.event.isExpiry || router.deservesResend(report.event),
+            let journal = queue.key(of: report.message).map({ queue[$0].journal }) ?? report.journal,
+            let replica = cluster.journals[journal]
+        else { return false }
+        let live = cluster.liveNodes(at: now.instant)
+        guard let owner = replica.promise?.owner, live.contains(owner) else { return true }
+        // A majority of the replicas can have chosen another owner.
+        return 2 * replica.replicas.count(where: live.contains) <= replica.replicas.count
     }
 
     mutating func decide(_ report: RecipientReport, _ ticket: Ticket) {
@@ -71,7 +84,7 @@ extension Node {
         guard let journal = journal(deciding: report) else {
             let isUnsure =
                 report.journal.map(journals.isBeingScanned) ?? journals.all.contains(where: journals.isBeingScanned)
-            return respond(isUnsure ? .tryAgain : .notFound)
+            return respond(isUnsure || mayBeResentByUnreachableOwner(report) ? .tryAgain : .notFound)
         }
         guard mayChangeKeptMail(in: journal) else { return respond(.tryAgain) }
         let position = report.recipient

@@ -138,6 +138,30 @@ struct UpstreamHealthTests {
         #expect(ended && health.problem(at: at) == nil, "the login succeeded")
     }
 
+    @Test("a refused login is repeated out of turn only if a peer has recovered", arguments: [true, false])
+    func loginBesidePeers(wasPeerDown: Bool) throws {
+        var (health, refused, working) = (
+            UpstreamHealth(maximumConnections: 20, me: "c"), UpstreamHealth(maximumConnections: 20, me: "a"),
+            UpstreamHealth(maximumConnections: 20, me: "b")
+        )
+        func hear(_ report: [UInt8]?, from node: String, at time: Instant) throws {
+            health.applyGossip(from: node, value: try #require(report), at: time)
+        }
+        _ = health.recordLoginRefusal("535 no", stage: .login, at: now)
+        _ = refused.recordLoginRefusal("535 no", stage: .login, at: now)
+        try hear(refused.publish(at: now), from: "a", at: now)
+        if wasPeerDown {
+            _ = working.recordLoginRefusal("535 no", stage: .login, at: now)
+            try hear(working.publish(at: now), from: "b", at: now)
+        }
+        working.isWatchedByPeer = true
+        for time in [now + .seconds(5), now + .seconds(10)] {
+            _ = working.recordConnection(at: time)
+            try hear(working.publish(at: time), from: "b", at: time)
+        }
+        #expect(down(health)?.nextProbe == now + .minutes(wasPeerDown ? 1 : 2))
+    }
+
     @Test("a refusing upstream stays usable over one connection, and gets more once it accepts a message")
     func refusing() {
         var health = UpstreamHealth(maximumConnections: 20)

@@ -41,6 +41,9 @@ struct StatusTests {
     @Test("one domain's hanging MX host is no illness after a failover either", .fullOnly)
     func failoverToHangingDomain() { #expect(StatusCheckRun.run(seed: 1307, RefusalTests.refusals).violation == nil) }
 
+    @Test("nodes whose logins were refused recover within a minute of their peers", .fullOnly)
+    func refusedLogins() { #expect(StatusCheckRun.run(seed: 847, RefusalTests.refusals).violation == nil) }
+
     @Test("a busy mailbox counts the same before and after a restart", .fullOnly)
     func busyMailbox() { #expect(StatusCheckRun.run(seed: 135, RefusalTests.refusals).violation == nil) }
 }

@@ -6,7 +6,7 @@ package import SMTP
 /// Only this node's own failures before MAIL mark the upstream down. Peers' reports only decide whose turn it is to
 /// probe. The nodes that see the upstream down take turns, with one probe every 1.1 s in the whole cluster
 /// (`UpstreamProbes.swift`). When one node succeeds, the others retry at once. After a rejected login, a node probes
-/// once a minute.
+/// at most once a minute.
 ///
 /// A reply to MAIL or a later command never marks the upstream down, because it may concern only one message. An
 /// upstream that refuses many consecutive transactions is limited to one connection until it accepts a message.
@@ -288,14 +288,23 @@ package struct UpstreamHealth: Hashable, Sendable {
 
     /// Applies a peer's gossip record about this upstream. Call this once per version. A malformed value is ignored.
     package mutating func applyGossip(from node: String, value: [UInt8], at now: Instant) {
+        let wasPeerDown = probes.peerReports[node]?.downSince != nil
         guard let view = probes.applyGossip(from: node, value: value, at: now) else { return }
         rescheduleProbe(at: now)
-        // A peer reached the upstream after this node's last failure, so probe out of turn, but at most once a second.
-        guard case .down(let since, let probe) = condition, view.downSince == nil, loginRefusal == nil,
-            failedRecoveryCount == 0,
+        // A peer reached the upstream after this node's last failure, so probe out of turn.
+        guard case .down(let since, let probe) = condition, view.downSince == nil,
             let contact = view.lastContact, contact > probes.lastProbeAt ?? since
         else { return }
-        probes.outOfTurnProbeAt = max(now, (probes.lastProbeAt ?? since) + .seconds(1))
+        let lastAttempt = probes.lastProbeAt ?? since
+        if loginRefusal == nil {
+            guard failedRecoveryCount == 0 else { return }
+            probes.outOfTurnProbeAt = max(now, lastAttempt + .seconds(1))
+        } else {
+            // A peer that has worked all along says nothing new about this node's password or address.
+            guard wasPeerDown else { return }
+            let earliest = probes.earliestProbeAt ?? lastAttempt + UpstreamHealth.loginRetryInterval
+            probes.outOfTurnProbeAt = max(now, earliest)
+        }
         condition = .down(since: since, nextProbe: min(probe, probes.nextProbeTime(at: now)))
     }
 

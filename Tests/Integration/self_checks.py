@@ -272,4 +272,25 @@ def trickle():
         equal([upstream["untested"] for upstream in nodes[0].status()["upstreams"]], [[], ["delivery"]], "untested")
 
 
-main(outage, deferred_clients, fallback, shared_account, tls_mistakes, feedback, domains, spool, trickle)
+def absent_peer():
+    """an address in cluster.peers without a node is reported until a reload removes it"""
+    with Stage() as stage:
+        cluster = stage.cluster([Upstream(stage).port], delivery=OFTEN)
+        cluster.start()
+        node, absent = cluster.nodes[0], f"127.0.0.1:{free_port()}"
+        peers = node.configuration["cluster"]["peers"]
+
+        def reload(addresses):
+            node.configuration["cluster"]["peers"] = addresses
+            node.write()
+            equal(command(node, "reload").returncode, 0, "the status of reload")
+
+        reload([*peers, absent])
+        check(absent in await_problem(node, "check-failed")["summary"], "the address is not named")
+        reload([*peers, absent])
+        check("check-failed" in node.problems(), "a reload without a change ended the problem")
+        reload(peers)
+        check("check-failed" not in node.problems(), "the removed address is still reported")
+
+
+main(outage, deferred_clients, fallback, shared_account, tls_mistakes, feedback, domains, spool, trickle, absent_peer)

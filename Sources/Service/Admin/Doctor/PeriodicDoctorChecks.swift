@@ -14,6 +14,8 @@ final class PeriodicDoctorChecks: Sendable {
     private struct State {
         var isRunning = false
         var machineFindings: [ExaminationAnswer.Line] = []
+        /// They hold only while `cluster.peers` is what it was at the check.
+        var peerFindings: (lines: [ExaminationAnswer.Line], peers: [HostPort]) = ([], [])
         var findingsByDomain: [String: (line: ExaminationAnswer.Line, at: Instant)] = [:]
         var findingsBySourceAddress: [String: (lines: [ExaminationAnswer.Line], at: Instant)] = [:]
         /// When the last finished round began.
@@ -37,9 +39,11 @@ final class PeriodicDoctorChecks: Sendable {
         guard state.withLock({ $0.isRunning }), relay.currentConfiguration.delivery.checkInterval != nil else {
             return []
         }
-        let (machine, domains) = state.withLock {
-            ($0.machineFindings, $0.findingsByDomain.filter { $0.value.line.result == .fail })
+        let peers = relay.currentConfiguration.cluster.peers
+        let machine = state.withLock {
+            $0.machineFindings + ($0.peerFindings.peers == peers ? $0.peerFindings.lines : [])
         }
+        let domains = state.withLock { $0.findingsByDomain.filter { $0.value.line.result == .fail } }
         let sources = state.withLock { $0.findingsBySourceAddress }.sorted { $0.key < $1.key }.compactMap {
             address, found in
             found.lines.last { $0.result == .fail }.map { problem($0, subject: address, remedy: "baton doctor") }
@@ -106,12 +110,15 @@ final class PeriodicDoctorChecks: Sendable {
         let began = Clock.instant()
         // While a node of the cluster is down, its address can be among the silent ones.
         let isComplete = await services.otherNodes().allSatisfy(\.status.isAlive)
-        var machine = await relay.spoolFindings() + relay.resolverFindings()
-        if isComplete, await relay.isReady() { machine += await relay.peerFindings(onlyStrangers: true) }
+        let machine = await relay.spoolFindings() + relay.resolverFindings()
+        let peers = relay.currentConfiguration.cluster.peers
+        var strangers: [ExaminationAnswer.Line] = []
+        if isComplete, await relay.isReady() { strangers = await relay.peerFindings(onlyStrangers: true) }
         let domains = await DomainExamination.all(of: relay)
         let names = Set(domains.map(\.domain))
         let ages = state.withLock { state in
             state.machineFindings = machine
+            state.peerFindings = (strangers, peers)
             state.findingsByDomain = state.findingsByDomain.filter { names.contains($0.key) }
             return state.findingsByDomain.mapValues { began - $0.at }
         }

@@ -151,7 +151,7 @@ enum SeedRunner {
                 progress.totals.add(simulation.totals)
                 if let violation = simulation.violation {
                     progress.failures.append((seed, violation))
-                    printAndFlush("FAIL  seed \(seed), \(nodes) nodes: \(violation)")
+                    printAndFlush("FAIL  seed \(seed), \(simulation.nodeCount) nodes: \(violation)")
                     let shortest =
                         options.minimumSimulatedTime > .zero
                         ? " --shortest \(options.minimumSimulatedTime.components.seconds)" : ""

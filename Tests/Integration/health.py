@@ -14,7 +14,7 @@ from pathlib import Path
 
 from clusters import Scripts
 from stage import send
-from support import BATON, ROOT, Stage, Upstream, check, command, equal, main, preloading, submit, until
+from support import BATON, ROOT, Stage, Upstream, check, command, equal, main, preloading, submit, succeed, until
 from tiers import declare
 
 FOREVER_MS = 2_000_000_000
@@ -226,6 +226,27 @@ def large_packets_lost():
 
 
 @declare("all")
+def silent_nodes():
+    """nodes that are frozen but not yet down: nothing is called safe or healthy on their behalf, and nobody is paged"""
+    with Stage() as stage:
+        a, b, c = stage.cluster([Upstream(stage).port], lease="60s").start().nodes
+        succeed(a, "wait", "--for", "can-lose-one")
+        c.pause()
+        equal(a.status()["copies"]["mayFail"], 0, "the nodes that may fail")
+        check("c did not respond" in command(a, "drain", "--check", "b").stdout, "b may be drained while c is frozen")
+        until(lambda: a.status()["summary"] == "healthy, 1 warning: accepting and delivering · no response from c",
+              "the headline names c")
+        b.pause()
+        status = command(a, "status")
+        check(status.returncode == 1 and "the state of most mail is unknown" in status.stdout, status.stdout)
+        equal(json.loads(succeed(a, "check", "delivery", "problems", "--json"))["state"], "warning", "baton check")
+        b.resume()
+        c.resume()
+        until(lambda: command(a, "drain", "--check", "b").returncode == 0, "b may be drained again")
+        await_healthy(a)
+
+
+@declare("all")
 def blocked_log():
     """a log reader that stops reading is reported and delays no mail"""
     with Stage() as stage:
@@ -243,4 +264,4 @@ def blocked_log():
 
 if __name__ == "__main__":
     main(stalled_disk, rejected_reload, damaged_databases, wrong_clock, slow_disks, exhausted_descriptors, packet_loss,
-         large_packets_lost, blocked_log, newly_stalled_copy)
+         large_packets_lost, silent_nodes, blocked_log, newly_stalled_copy)

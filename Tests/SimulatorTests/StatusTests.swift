@@ -1,6 +1,7 @@
 import ClusterStatus
 import Node
 import Primitives
+import SMTP
 import TestSupport
 import Testing
 
@@ -22,6 +23,39 @@ struct StatusTests {
         let problems = try #require(simulation.clusterStatus()).problems.filter(\.isDegraded)
         #expect(problems.map(\.name) == ["no-majority"])
         #expect(problems.first?.remedy.contains("systemctl start") == !isCutOff)
+    }
+
+    @Test("a node that has just been cut off does not call its peers' overdue mail healthy")
+    func justCutOff() throws {
+        let simulation = cluster()
+        simulation.upstreams[0].senderRefusal = Refusal(stage: .mail, reply: Reply(451, 4, 3, 0, "Not now"))
+        simulation.upstreams[0].refusedSenders = [Array("app@small.example".utf8)]
+        for number in 0..<5 { simulation.send(from: "app@small.example", to: ["r\(number)@example.org"], at: 1) }
+        simulation.run(for: Simulation.maximumStatusLag)
+        #expect(simulation.clusterStatus()?.outcome?.delivery == .stopped)
+        simulation.cutOff([0])
+        let status = try #require(simulation.clusterStatus())
+        #expect(status.summary == "degraded: the state of most mail is unknown · no response from b and c")
+    }
+
+    @Test(
+        "nodes that only pause cause no degraded problem, and one of them leaves the cluster healthy", arguments: 1...2)
+    func briefPause(count: Int) throws {
+        let simulation = cluster()
+        for node in 1...count { simulation.pause(node, for: .seconds(1)) }
+        simulation.run(for: .milliseconds(700))
+        let status = try #require(simulation.clusterStatus())
+        #expect(status.problems.contains { $0.kind == .noAnswer } && !status.problems.contains(where: \.isDegraded))
+        #expect(status.verdict == (count == 1 ? .healthy : .degraded) && status.copies.mayFail == 0)
+        simulation.run(for: .seconds(1))
+        #expect(simulation.clusterStatus()?.summary.hasSuffix("1 node may fail") == true)
+        simulation.checkHealthy("after a brief pause")
+        #expect(simulation.violation == nil)
+    }
+
+    @Test("overdue mail is not hidden by links that have just been cut", .fullOnly, arguments: [1641, 1785])
+    func freshPartition(seed: UInt64) {
+        #expect(StatusCheckRun.run(seed: seed, RefusalTests.refusals).violation == nil)
     }
 
     @Test("no node may fail if only one is in service", arguments: [["b"], ["b", "c"]])

@@ -142,13 +142,13 @@ package struct ClusterProblems {
     // MARK: Connectivity
 
     private var unresponsiveNodes: ProblemAnswer? {
-        let names = liveNodes.map(\.name).filter(status.silent.contains)
+        let names = status.silentLiveNodes
         guard !names.isEmpty else { return nil }
         return problem(
             .noAnswer, .warning,
             "\(joinedWithConjunction(names, "and")) \(names.count == 1 ? "is" : "are") alive but did not respond in time",
-            effect: "these figures omit the journals that \(names.count == 1 ? "it owns" : "they own")",
-            automaticAction: "still counts \(names.count == 1 ? "it" : "them") as working",
+            effect: "these figures omit \(names.count == 1 ? "its" : "their") mail, which may be delayed",
+            automaticAction: "counts a node as down only when its heartbeats have stopped",
             remedy: "try again; if this persists: baton doctor", nodes: names)
     }
 

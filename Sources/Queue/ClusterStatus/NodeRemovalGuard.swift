@@ -8,9 +8,10 @@ package struct NodeRemovalGuard {
 
     package init(_ status: StatusAnswer) { self.status = status }
 
-    /// The cluster without this node and the drained ones, which may be stopped at any time.
+    /// The cluster without this node, the drained ones, which may be stopped at any time, and the silent ones.
     package func forecast(draining name: String) -> NodeLossForecast {
-        NodeLossForecast(status, without: Set(status.drainedNodes.filter { node($0)?.alive == true } + [name]))
+        let drained = status.drainedNodes.filter { node($0)?.alive == true }
+        return NodeLossForecast(status, without: Set(drained + status.silentLiveNodes + [name]))
     }
 
     package func isLeaving(_ name: String) -> Bool { status.leavingNodes?.contains(name) == true }
@@ -87,10 +88,9 @@ package struct NodeRemovalGuard {
     }
 
     private var noMajorityObjection: String? {
-        let responding = status.nodes.count { $0.alive && !status.silent.contains($0.name) }
-        guard responding < max(status.nodes.count / 2 + 1, status.copies.quorum) else { return nil }
-        return
-            "only \(responding) of \(status.nodes.count) nodes respond; start the others, or ask a node on their side"
+        guard !status.hasRespondingMajority else { return nil }
+        return "only \(status.respondingNodeCount) of \(status.nodes.count) nodes respond; "
+            + "start the others, or ask a node on their side"
     }
 
     /// Why mail needs this node, which is down.

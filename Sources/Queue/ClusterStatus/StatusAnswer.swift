@@ -93,6 +93,17 @@ package struct StatusAnswer: Codable, Hashable, Sendable {
             && !allProblems.contains { [.journalDamaged, .diskReverted].contains($0.kind) }
     }
 
+    /// The nodes that count as alive, but did not respond. Each may be busy, or may have failed less than a lease ago.
+    package var silentLiveNodes: [String] { nodes.filter(\.alive).map(\.name).filter(silent.contains) }
+
+    var respondingNodeCount: Int { nodes.count { $0.alive && !silent.contains($0.name) } }
+
+    /// Without it, the node that was asked may be cut off, and know nothing of most mail.
+    var hasRespondingMajority: Bool { respondingNodeCount >= max(nodes.count / 2 + 1, copies.quorum) }
+
+    /// Whether silent nodes leave too little in sight to call the cluster healthy.
+    package var isMostlyUnknown: Bool { !silentLiveNodes.isEmpty && !hasRespondingMajority }
+
     /// Also the problems that are folded into their causes.
     package var allProblems: [ProblemAnswer] { problems.flatMap { [$0] + ($0.includes ?? []) } }
 }

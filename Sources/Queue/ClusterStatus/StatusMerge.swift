@@ -43,7 +43,7 @@ package struct StatusMerge {
         all.flow = flow
         let outcome = MailFlowHealthAnswer(all)
         all.outcome = outcome
-        // Under load the slowest copy often lags for a moment, which is no problem.
+        // Under load the slowest copy often lags for a moment, or a node responds late, which is no problem.
         var lasting = all
         if all.copies.mayFail == 0 {
             lasting.copies = replicationStatus(all, ignoringBriefLag: true)
@@ -155,6 +155,11 @@ package struct StatusMerge {
         }
         for (most, reason) in otherFaultToleranceLimits(all, storing: storing) where max(0, most) < copies.mayFail {
             (copies.mayFail, copies.limitedBy) = (most, reason)
+        }
+        let silent = all.silentLiveNodes.filter(storing.contains)
+        if !ignoringBriefLag, !silent.isEmpty, copies.mayFail > 0 {
+            copies.mayFail -= silent.count
+            copies.limitedBy = "\(silent.joinedAsList()) did not respond"
         }
         copies.mayFail = max(0, copies.mayFail)
         copies.lackingJournals = all.journals.count { $0.hasLostCopy }
@@ -292,32 +297,8 @@ package struct StatusMerge {
         let isOne = all.nodes.count == 1
         if isOne, reports[0].verdict != .healthy { return reports[0].verdict }
         if all.problems.contains(where: { $0.severity == "degraded" }) { return .degraded }
-        if all.ready { return .healthy }
+        // `no-answer` stays a warning, so that slow responses page nobody. If the nodes have failed, `no-majority` follows.
+        if all.ready { return all.isMostlyUnknown ? .degraded : .healthy }
         return reports.allSatisfy { $0.verdict == .starting } ? .starting : .degraded
-    }
-}
-
-/// The first line of `baton status` without its time.
-struct StatusSummary {
-    let status: StatusAnswer
-
-    init(_ status: StatusAnswer) { self.status = status }
-
-    var text: String {
-        let isWarned = status.verdict == .healthy && status.warnings > 0
-        let count = isWarned ? ", \(status.warnings) warning\(status.warnings == 1 ? "" : "s")" : ""
-        return
-            "\(status.verdict.rawValue)\(count): \(MailFlowHealthAnswer(status).summary) · \(faultToleranceText(isWarned))"
-    }
-
-    private func faultToleranceText(_ isWarned: Bool) -> String {
-        let copies = status.copies
-        if copies.nodes < copies.wanted, !status.ready { return "\(copies.nodes) of \(copies.wanted) nodes known" }
-        guard copies.majority else {
-            return "\(copies.liveNodes) of \(copies.nodes) nodes alive, \(copies.needed) needed"
-        }
-        let disks = "\(copies.fewest) disk\(copies.fewest == 1 ? "" : "s")"
-        let nodes = "\(copies.mayFail) node\(copies.mayFail == 1 ? "" : "s")"
-        return "\(isWarned ? "all" : "every message") on \(disks) · \(nodes) may fail"
     }
 }

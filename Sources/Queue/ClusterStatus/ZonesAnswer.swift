@@ -27,7 +27,7 @@ package struct ZonesAnswer: Codable, Hashable, Sendable {
         }
         isByDesign = reason != nil
         for (zone, names) in zones where reason == nil {
-            let outlook = NodeLossForecast(status, without: Set(names + status.drainedNodes))
+            let outlook = NodeLossForecast(status, without: Set(names + status.drainedNodes + status.silentLiveNodes))
             reason = outlook.disruptionReasons.first.map { "without \(zone), \($0)" }
         }
         if reason == nil, copies.mayFail == 0 { reason = copies.limitedBy ?? "some copies are not up to date" }

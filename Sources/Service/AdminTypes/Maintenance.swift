@@ -41,6 +41,9 @@ extension DrainCheckAnswer {
                 "\(other) is drained, and counts as stopped: first run baton resume \(other), or to give hosts up, "
                     + "baton node remove")
         }
+        if !reasons.isEmpty, let other = status.silentLiveNodes.first(where: { $0 != name }) {
+            reasons.append("\(other) did not respond, and counts as stopped: try again, or run baton doctor")
+        }
         // Draining is unsafe while another node is copying the history, because the drained node may be its source.
         let copying = status.nodes.filter { $0.name != name && $0.history?.state == .copying }.map(\.name)
         if !copying.isEmpty {

@@ -159,7 +159,19 @@ struct ClusterStatusTests {
         #expect(status.nodes[1].state == "no answer" && status.nodes[1].seenBy == ["a", "c"])
         #expect(status.problems.map(\.name) == ["no-answer"])
         #expect(status.verdict == .healthy && status.warnings == 1)
-        #expect(status.summary.hasPrefix("healthy, 1 warning: accepting and delivering · all on 3 disks"))
+        #expect(status.summary == "healthy, 1 warning: accepting and delivering · no response from b")
+    }
+
+    @Test("while a node is silent no other may stop, but that node itself may")
+    func silentCountsAsStopped() async throws {
+        let cluster = FixedCluster()
+        cluster["a"].state.withLock { $0.peers["b"] = nil }
+        let status = try await status(cluster)
+        #expect(status.copies.mayFail == 0 && status.copies.limitedBy == "b did not respond")
+        #expect(DrainCheckAnswer(status.nodes[1], status).safe)
+        let other = DrainCheckAnswer(status.nodes[2], status)
+        #expect(!other.safe && other.needsConfirmation == false)
+        #expect(other.reasons.last == "b did not respond, and counts as stopped: try again, or run baton doctor")
     }
 
     @Test("two nodes without a connection are a partition, and no node may fail, although gossip still reaches both")

@@ -36,6 +36,16 @@ struct CheckTests {
                 "BATON WARNING - process: a runs version 0.1.0, up for 9d 03h; c DOWN 8s"))
     }
 
+    @Test("the delivery check names silent nodes, and warns only if they are most", arguments: [["c"], ["a", "c"]])
+    func silent(names: [String]) throws {
+        var status: StatusAnswer = try Answers.decode(Answers.healthy)
+        (status.silent, status.flow) = (names, .init())
+        status.outcome = MailFlowHealthAnswer(status)
+        let result = MonitoringChecks(status: status, limits: .init()).result("delivery")
+        #expect(result.text == "no mail is overdue; no response from \(names.joined(separator: " and "))")
+        #expect(result.state == (names.count == 1 ? .ok : .warning))
+    }
+
     @Test("what is critical")
     func critical() throws {
         var status: StatusAnswer = try Answers.decode(Answers.healthy)

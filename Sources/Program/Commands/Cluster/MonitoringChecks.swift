@@ -77,8 +77,9 @@ struct MonitoringChecks {
             ? "no mail is overdue"
             : "\(groupedDigits(flow.inTime)) of \(countWithNoun(flow.dueMessageCount, "message")) left in time"
         let reply = flow.reasons.commonest.map { ": \($0.text)" } ?? ""
+        let omitted = status.silentLiveNodes.isEmpty ? "" : "; no response from \(formatList(status.silentLiveNodes))"
         return switch outcome.delivery {
-        case .normal: (.ok, words, share)
+        case .normal: (status.isMostlyUnknown ? .warning : .ok, words + omitted, share)
         case .impaired: (.warning, "mail is late or fails; \(words)\(reply)", share)
         case .stopped: (.critical, "not delivering; \(words)\(reply)", share)
         }

@@ -1,0 +1,32 @@
+internal import Primitives
+
+/// The first line of `baton status` without its time.
+struct StatusSummary {
+    let status: StatusAnswer
+
+    init(_ status: StatusAnswer) { self.status = status }
+
+    var text: String {
+        let isWarned = status.verdict == .healthy && status.warnings > 0
+        let count = isWarned ? ", \(status.warnings) warning\(status.warnings == 1 ? "" : "s")" : ""
+        return "\(status.verdict.rawValue)\(count): \(mailText) · \(faultToleranceText(isWarned))"
+    }
+
+    private var mailText: String {
+        let outcome = MailFlowHealthAnswer(status)
+        let isNormal = outcome.acceptance == .normal && outcome.delivery == .normal
+        return isNormal && status.isMostlyUnknown ? "the state of most mail is unknown" : outcome.summary
+    }
+
+    private func faultToleranceText(_ isWarned: Bool) -> String {
+        let copies = status.copies
+        if copies.nodes < copies.wanted, !status.ready { return "\(copies.nodes) of \(copies.wanted) nodes known" }
+        guard copies.majority else {
+            return "\(copies.liveNodes) of \(copies.nodes) nodes alive, \(copies.needed) needed"
+        }
+        guard status.silentLiveNodes.isEmpty else { return "no response from \(status.silentLiveNodes.joinedAsList())" }
+        let disks = "\(copies.fewest) disk\(copies.fewest == 1 ? "" : "s")"
+        let nodes = "\(copies.mayFail) node\(copies.mayFail == 1 ? "" : "s")"
+        return "\(isWarned ? "all" : "every message") on \(disks) · \(nodes) may fail"
+    }
+}

@@ -806,6 +806,7 @@ def drained_node(page):
         equal(len(page.api(f"audit?text={message}")["entries"]), 1, "audit entries")
     finally:
         page.run("resume", "a")
+        page.node.await_ready()
 
 
 @declare("all")

@@ -240,6 +240,7 @@ def silent_nodes():
         status = command(a, "status")
         check(status.returncode == 1 and "the state of most mail is unknown" in status.stdout, status.stdout)
         equal(json.loads(succeed(a, "check", "delivery", "problems", "--json"))["state"], "warning", "baton check")
+        equal(command(a, "wait", "--for", "ready", "--timeout", "1s").returncode, 1, "the exit status of wait")
         b.resume()
         c.resume()
         until(lambda: command(a, "drain", "--check", "b").returncode == 0, "b may be drained again")

@@ -46,6 +46,38 @@ struct CheckTests {
         #expect(result.state == (names.count == 1 ? .ok : .warning))
     }
 
+    @Test("mail counts as accepted only while a majority responds", arguments: [["c"], ["a", "c"]])
+    func silentReadiness(names: [String]) throws {
+        var status: StatusAnswer = try Answers.decode(Answers.healthy)
+        status.silent = names
+        let checks = MonitoringChecks(status: status, limits: .init())
+        #expect(checks.result("ready").text.hasPrefix("mail is accepted") == (names.count == 1))
+        #expect(checks.result("queue-age").text.contains("no response from"))
+        #expect(WaitGoal.ready.unmetReason(status) == (names.count == 1 ? nil : "a and c did not respond"))
+    }
+
+    @Test(
+        "only a node that has just started without a majority is asked again",
+        arguments: [(0.1, false, 2), (0.1, true, 1), (3, false, 1)])
+    func justStarted(upSeconds: Double, hasMajority: Bool, requests: Int) throws {
+        let healthy: StatusAnswer = try Answers.decode(Answers.healthy)
+        var first = healthy
+        (first.nodes[1].upSeconds, first.copies.majority) = (upSeconds, hasMajority)
+        var count = 0
+        let status = SettledStatus {
+            count += 1
+            return ([], count == 1 ? first : healthy)
+        }
+        #expect(count == requests && status.answer == (requests == 1 ? first : healthy))
+    }
+
+    @Test("a majority that is really lost is reported soon after a start")
+    func startedWithoutMajority() throws {
+        var lost: StatusAnswer = try Answers.decode(Answers.healthy)
+        (lost.nodes[1].upSeconds, lost.copies.majority) = (2.8, false)
+        #expect(SettledStatus { ([], lost) }.answer == lost)
+    }
+
     @Test("what is critical")
     func critical() throws {
         var status: StatusAnswer = try Answers.decode(Answers.healthy)

@@ -55,7 +55,9 @@ struct HelpTests {
             let text = Help.text(of: command)
             for markup in ["`", "](", "**", "| ---", "<!--"] { #expect(!text.contains(markup), "\(command.name)") }
         }
-        #expect(try help("wait").contains("\n\n  ready: the cluster accepts mail\n  can-lose-one: "))
+        #expect(
+            try help("wait").contains(
+                "\n\n  ready: the cluster accepts mail, and a majority of the nodes responds\n  can-lose-one: "))
         #expect(try help("queue hold").contains("Exit 1: nothing matched"))
         #expect(try !help("status").contains("COPY LAG"))
         #expect(try help("bans").contains("\n  baton bans lift "))

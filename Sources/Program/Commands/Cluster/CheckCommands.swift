@@ -44,7 +44,7 @@ private func check(_ arguments: Arguments) async throws -> Int32 {
     if let critical = try arguments.duration("critical") { limits.queueAgeCriticalSeconds = critical.inSeconds }
     let status: StatusAnswer
     do {
-        status = try AdminClient(arguments).call(Endpoints.status)
+        status = try SettledStatus(AdminClient(arguments)).answer
     } catch let failure as CommandFailure where format == "nagios" && failure.exitStatus == 3 {
         Output.writeLine("BATON CRITICAL - \(failure.text)")
         return 2
@@ -85,7 +85,9 @@ enum WaitGoal: String, CaseIterable {
                 "the new cluster is not finalized yet; it finalizes itself once all nodes of cluster.peers have started"
         }
         switch self {
-        case .ready: return status.ready ? nil : "the cluster does not accept mail: \(status.summary)"
+        case .ready:
+            guard status.ready else { return "the cluster does not accept mail: \(status.summary)" }
+            return status.isMostlyUnknown ? "\(formatList(status.silentLiveNodes)) did not respond" : nil
         case .canLoseOne:
             let copies = status.copies
             let absent = status.nodes.filter { !$0.alive || $0.state == "no answer" }.map(\.name)

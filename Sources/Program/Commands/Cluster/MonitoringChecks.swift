@@ -54,6 +54,11 @@ struct MonitoringChecks {
 
     private typealias Finding = (CheckResult.State, String, Double?)
 
+    /// For figures that omit the mail of silent nodes.
+    private var silentNodesSuffix: String {
+        status.silentLiveNodes.isEmpty ? "" : "; no response from \(formatList(status.silentLiveNodes))"
+    }
+
     /// Keeps `baton check` from passing while `baton status` shows a problem. Lost redundancy is only a warning, as in the
     /// `quorumFinding` check, because mail still flows.
     private var problemsFinding: Finding {
@@ -77,9 +82,8 @@ struct MonitoringChecks {
             ? "no mail is overdue"
             : "\(groupedDigits(flow.inTime)) of \(countWithNoun(flow.dueMessageCount, "message")) left in time"
         let reply = flow.reasons.commonest.map { ": \($0.text)" } ?? ""
-        let omitted = status.silentLiveNodes.isEmpty ? "" : "; no response from \(formatList(status.silentLiveNodes))"
         return switch outcome.delivery {
-        case .normal: (status.isMostlyUnknown ? .warning : .ok, words + omitted, share)
+        case .normal: (status.isMostlyUnknown ? .warning : .ok, words + silentNodesSuffix, share)
         case .impaired: (.warning, "mail is late or fails; \(words)\(reply)", share)
         case .stopped: (.critical, "not delivering; \(words)\(reply)", share)
         }
@@ -100,6 +104,9 @@ struct MonitoringChecks {
         let serving = status.nodes.filter { $0.state == "serving" }
         let words = "\(serving.count) of \(status.nodes.count) nodes are serving"
         guard status.ready else { return (.critical, "no mail is accepted; \(words)", 0) }
+        guard !status.isMostlyUnknown else {
+            return (.warning, "no majority responds, so mail may not be accepted; \(words)", nil)
+        }
         return (serving.count == status.nodes.count ? .ok : .warning, "mail is accepted; \(words)", 1)
     }
 
@@ -125,7 +132,7 @@ struct MonitoringChecks {
         let words = "\(countWithNoun(status.queue.messages, "message")), oldest due for \(formatSeconds(age))"
         return (
             age > limits.queueAgeCriticalSeconds ? .critical : age > limits.queueAgeWarningSeconds ? .warning : .ok,
-            words, age
+            words + silentNodesSuffix, age
         )
     }
 

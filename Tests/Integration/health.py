@@ -229,7 +229,7 @@ def large_packets_lost():
 def silent_nodes():
     """nodes that are frozen but not yet down: nothing is called safe or healthy on their behalf, and nobody is paged"""
     with Stage() as stage:
-        a, b, c = stage.cluster([Upstream(stage).port], lease="60s").start().nodes
+        a, b, c = stage.cluster([Upstream(stage).port], lease="30s").start().nodes
         succeed(a, "wait", "--for", "can-lose-one")
         c.pause()
         equal(a.status()["copies"]["mayFail"], 0, "the nodes that may fail")

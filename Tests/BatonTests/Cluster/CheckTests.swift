@@ -52,6 +52,7 @@ struct CheckTests {
         status.silent = names
         let checks = MonitoringChecks(status: status, limits: .init())
         #expect(checks.result("ready").text.hasPrefix("mail is accepted") == (names.count == 1))
+        #expect(checks.result("ready").value == 1)
         #expect(checks.result("queue-age").text.contains("no response from"))
         #expect(WaitGoal.ready.unmetReason(status) == (names.count == 1 ? nil : "a and c did not respond"))
     }

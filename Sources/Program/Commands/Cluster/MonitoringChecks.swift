@@ -105,7 +105,7 @@ struct MonitoringChecks {
         let words = "\(serving.count) of \(status.nodes.count) nodes are serving"
         guard status.ready else { return (.critical, "no mail is accepted; \(words)", 0) }
         guard !status.isMostlyUnknown else {
-            return (.warning, "no majority responds, so mail may not be accepted; \(words)", nil)
+            return (.warning, "no majority responds, so mail may not be accepted; \(words)", 1)
         }
         return (serving.count == status.nodes.count ? .ok : .warning, "mail is accepted; \(words)", 1)
     }

@@ -148,7 +148,7 @@ package struct ClusterProblems {
             .noAnswer, .warning,
             "\(joinedWithConjunction(names, "and")) \(names.count == 1 ? "is" : "are") alive but did not respond in time",
             effect: "these figures omit \(names.count == 1 ? "its" : "their") mail, which may be delayed",
-            automaticAction: "counts a node as down only when its heartbeats have stopped",
+            automaticAction: "counts a node as down if its heartbeats stop or its port closes",
             remedy: "try again; if this persists: baton doctor", nodes: names)
     }
 

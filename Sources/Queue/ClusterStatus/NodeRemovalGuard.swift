@@ -65,10 +65,8 @@ package struct NodeRemovalGuard {
         if leaving.alive, leaving.state != "drained" { return "\(name) is handing over its clients and journals" }
         let left = journals(on: name).count { $0.holdsMail || $0.owner != nil }
         if left > 0 { return "\(left == 1 ? "1 journal has" : "\(left) journals have") a copy on \(name)" }
+        if let silent = status.silentLiveNodes.first(where: { $0 != name }) { return "\(silent) does not respond" }
         let others = status.nodes.filter { $0.alive && $0.name != name }
-        if let silent = others.first(where: { status.silent.contains($0.name) }) {
-            return "\(silent.name) does not respond"
-        }
         let behind = others.filter { $0.storeCurrent == false || $0.history?.state ?? .complete != .complete }
         return behind.isEmpty
             ? nil : "the history and the store are being copied to \(behind.map(\.name).joinedAsList())"

@@ -174,6 +174,14 @@ struct ClusterStatusTests {
         #expect(other.reasons.last == "b did not respond, and counts as stopped: try again, or run baton doctor")
     }
 
+    @Test("no zone may fail while a node of another zone is silent", arguments: [[], ["b"]])
+    func silentZone(silent: [String]) async throws {
+        var status = try await status(FixedCluster())
+        for index in status.nodes.indices { status.nodes[index].zone = "zone\(index)" }
+        status.silent = silent
+        #expect(ZonesAnswer(status)?.mayFail == silent.isEmpty)
+    }
+
     @Test("two nodes without a connection are a partition, and no node may fail, although gossip still reaches both")
     func partialPartition() async throws {
         let cluster = FixedCluster()

@@ -25,11 +25,13 @@ enum MutantSearch {
         }
         guard names.contains(name) else { Options.exitWithUsage("unknown mutant \(name); --mutants lists them") }
         RunningSeeds.installCrashHandler()
-        if let seed = options.seed {
-            let nodes = options.nodes(of: seed)
-            let simulation = SeedRunner.run(seed, nodes: nodes, options, mutant: name)
-            printAndFlush("seed \(seed): \(simulation.violation ?? "no invariant was violated")")
-            return simulation.violation == nil ? 1 : 0
+        if !options.listedSeeds.isEmpty {
+            let detections = options.listedSeeds.count { seed in
+                let simulation = SeedRunner.run(seed, nodes: options.nodes(of: seed), options, mutant: name)
+                printAndFlush("seed \(seed): \(simulation.violation ?? "no invariant was violated")")
+                return simulation.violation != nil
+            }
+            return detections == 0 ? 1 : 0
         }
         if let violation = Simulation.scenario(without: name)?.violation {
             printAndFlush("| \(name) | \(violation) | by a scenario |")

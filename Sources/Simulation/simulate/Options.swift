@@ -15,10 +15,12 @@ struct Options: Sendable {
         case status = "--status"
     }
 
-    var seed: UInt64?
+    /// If not empty, only these seeds run.
+    var listedSeeds: [UInt64] = []
     var seedCount = 1000
     var timeLimitMinutes: Double?
-    var firstSeed: UInt64 = 1
+    /// Random, so that each search tries new cases.
+    var firstSeed = UInt64.random(in: 1...1_000_000_000)
     var nodes = NodeCountChoice.variedBySeed
     var parallelJobCount = 2
     var minimumSimulatedTime = Duration.zero
@@ -55,17 +57,17 @@ struct Options: Sendable {
             """
             usage: ops/simulate [--seeds N] [--nodes 1|3|5|mix] [--from S] [--minutes M] [--jobs J]
                                 [--shortest S] [--go-on] [--events] [--producers] [--keys] [--stale] [--reports]
-                   ops/simulate --seed S [--nodes N] [--shortest S] [--trace] [--mutant NAME]
+                   ops/simulate --seed S[,S…] [--nodes N] [--shortest S] [--trace] [--mutant NAME]
                    ops/simulate --scaling
 
             Runs nodes under simulated faults, one seed after another, until an invariant is violated.
 
               --seeds N     the number of seeds to run (default 1000)
               --nodes N     nodes per run, or 'mix': three in half of the runs, one and five in a quarter each
-              --from S      the first seed (default 1)
+              --from S      the first seed (default: a random one, which is printed)
               --minutes M   runs as many seeds as fit into this many minutes
               --jobs J      the number of parallel runs (default 2)
-              --seed S      runs only this seed
+              --seed S      runs only this seed, or several with commas between them
               --trace       prints the run's whole timeline
               --shortest S  the minimum length of a run, in simulated seconds
               --go-on       continues after a seed fails
@@ -95,7 +97,11 @@ struct Options: Sendable {
         }
         while let word = words.popFirst() {
             switch word {
-            case "--seed": options.seed = value(word) { UInt64($0) }
+            case "--seed":
+                options.listedSeeds = value(word) { list in
+                    let seeds = list.split(separator: ",", omittingEmptySubsequences: false).map { UInt64($0) }
+                    return seeds.contains(nil) ? nil : seeds.compactMap { $0 }
+                }
             case "--seeds": options.seedCount = value(word) { Int($0) }
             case "--from": options.firstSeed = value(word) { UInt64($0) }
             case "--minutes": options.timeLimitMinutes = value(word) { Double($0) }

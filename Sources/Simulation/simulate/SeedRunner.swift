@@ -93,12 +93,20 @@ enum SeedRunner {
         return simulation
     }
 
-    static func runSingleSeed(_ seed: UInt64, _ options: Options) -> Int32 {
+    static func runListedSeeds(_ options: Options) -> Int32 {
         RunningSeeds.installCrashHandler()
-        let simulation = run(seed, nodes: options.nodes(of: seed), options)
-        if let violation = simulation.violation { printAndFlush("seed \(seed): \(violation)") }
-        print(simulation.totals.report)
-        return simulation.violation == nil ? 0 : 1
+        var totals = RunStatistics()
+        var status: Int32 = 0
+        for seed in options.listedSeeds {
+            let simulation = run(seed, nodes: options.nodes(of: seed), options)
+            totals.add(simulation.totals)
+            if let violation = simulation.violation {
+                printAndFlush("FAIL  seed \(seed): \(violation)")
+                status = 1
+            }
+        }
+        print(totals.report)
+        return status
     }
 
     private final class SharedProgress: Sendable {

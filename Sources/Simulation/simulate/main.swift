@@ -13,10 +13,10 @@ if options.listsMutants {
 if options.reportsScaling {
     exit(reportScaling())
 }
-if let seed = options.seed, options.mutant == nil {
-    exit(SeedRunner.runSingleSeed(seed, options))
+if options.listedSeeds.isEmpty {
+    printAndFlush("to repeat this run, add --from \(options.firstSeed)")
 }
 if let name = options.mutant {
     exit(await MutantSearch.run(name, options))
 }
-exit(await SeedRunner.runSeedRange(options))
+exit(options.listedSeeds.isEmpty ? await SeedRunner.runSeedRange(options) : SeedRunner.runListedSeeds(options))

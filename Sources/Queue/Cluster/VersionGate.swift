@@ -13,7 +13,7 @@ package struct VersionGate: Hashable, Sendable {
     package static let readableVersions: ClosedRange<UInt32> = 1...4
     /// The oldest release that this build accepts as a peer, and the highest cluster version of that release.
     package static let oldestSupportedPeer: (release: String, version: UInt32) = ("0.3.0", 3)
-    /// The version to which an existing cluster finalizes itself, so that the next release can drop the lower ones.
+    /// The version to which an existing cluster finalizes itself, so that few clusters stay at the lower ones.
     package static let autoFinalizeVersion = oldestSupportedPeer.version
     /// The command that error messages suggest when a feature needs a higher cluster version than the active one.
     package static let finalizeCommand = "baton cluster finalize \(readableVersions.upperBound)"

@@ -8,7 +8,7 @@ struct UpgradeTests {
     private func lines(_ status: String, protocols: String) throws -> [UpgradeAnswer.Line] {
         var answer = UpgradeAnswer()
         let status = status.replacing("\"1-1\"", with: "\"\(protocols)\"")
-        answer.checkCluster(try Answers.decode(status), readable: 1...4, version: "0.4.0")
+        answer.checkCluster(try Answers.decode(status), readable: 1...4, version: "0.5.0")
         return answer.lines
     }
 

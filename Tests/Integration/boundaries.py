@@ -29,7 +29,7 @@ from boundary_calls import CALL_WAYS, FEEDBACK, FIELD_WAYS
 from boundary_mail import REQUESTS, WAYS
 from boundary_rig import MESSAGE_SIZE, RANDOM, KiB, MiB, Rejected, Rig
 from stage import BATON, Failed, Stage, check, main
-from tiers import IS_MEASURING, IS_THOROUGH, declare
+from tiers import IS_MEASURING, IS_THOROUGH, SEED, declare
 
 NEEDS = "dkimpy optimised"
 
@@ -602,7 +602,7 @@ def read_arguments():
     """Returns the options, and the chosen cases by test and number of nodes."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("cases", nargs="*", help="tests, cases, or patterns such as 'resend*' and '*:file=*'")
-    parser.add_argument("--seed", type=int, default=1)
+    parser.add_argument("--seed", type=int, default=SEED)
     parser.add_argument("--rounds", type=int, default=2 if IS_THOROUGH else 1)
     parser.add_argument("--part", default="1/1", metavar="I/N", help="runs every Nth case, from the Ith")
     parser.add_argument("--nodes", type=int, default=1, help="for the cases that are named in full")

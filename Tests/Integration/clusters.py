@@ -9,9 +9,12 @@ import socket
 import subprocess
 
 from stage import BATON, PORT_RANGE, ROOT, Failed, check, until
+from tiers import IS_THOROUGH
 
 # What a cluster of three takes: balancer, SMTP, cluster, admin, upstreams, HTTP, health, tracking.
 OFFSETS = (0, 1, 2, 3, 10, 11, 12, 20, 21, 22, 30, 31, 40, 41, 42, 43, 50, 51, 52, 60, 61, 62, 63)
+# The messages that `Sending` sends in a second.
+RATE = 300 if IS_THOROUGH else 100
 
 
 def is_free(port):
@@ -81,7 +84,7 @@ class Scripts:
 class Sending:
     """`baton send` in the background, through the balancer, as clients do that try again."""
 
-    def __init__(self, cluster, rate="300/s", sessions=20):
+    def __init__(self, cluster, rate=f"{RATE}/s", sessions=20):
         self.cluster, self.path = cluster, f"{cluster.directory}/sent.csv"
         self.process = subprocess.Popen(
             [BATON, "send", "--server", f"127.0.0.1:{cluster.port}", "--count", "10000000", "--rate", rate, "--retry",

@@ -60,7 +60,6 @@ def await_down(node, count):
           f"{count} nodes are down")
 
 
-@declare("all")
 def removal():
     """`node remove` moves the mail of two hosts away; the ways that would strand it are refused"""
     with Stage() as stage:
@@ -112,7 +111,6 @@ def forgetting():
         run(a, "node forget b --yes --accept-loss")
 
 
-@declare("all")
 def zones():
     """copies move to a third zone when it appears, and then the first zone may really fail"""
     with Stage() as stage:
@@ -147,7 +145,7 @@ def minority():
         a.await_ready()
 
 
-@declare("basic")
+@declare("basic", guarantees=["Duplicates are rare, and listed", "One node may fail"])
 def duplicates():
     """`find --uncertain` and the report list what arrived twice after it has left, and nothing else"""
     with Stage() as stage:

@@ -1,8 +1,7 @@
 #!/usr/bin/env python3
-"""Random operations through all nodes under faults, checked against a sequential model. BATON_SEED varies them."""
+"""Random operations through all nodes under faults, checked against a sequential model. `--from` varies them."""
 
 import json
-import os
 import random
 from collections import Counter
 
@@ -11,7 +10,7 @@ from event_support import Service
 from machines import DAY, Clock, await_safe, revert, take_snapshot
 from support import Stage, check, command, equal, main, until
 from templates import save
-from tiers import declare
+from tiers import SEED, declare
 
 CONTACTS = "/api/v1/lists/news/contacts"
 ADDRESSES = [f"person{number}@example.net" for number in range(6)]
@@ -146,7 +145,7 @@ class Run:
 def random_operations():
     """Credentials, contacts, unsubscribes and broadcasts behave as on one node, under each kind of fault"""
     with Stage() as stage:
-        run = Run(stage, int(os.environ.get("BATON_SEED", "1")))
+        run = Run(stage, SEED)
         for fault in run.chance.sample([run.absence, run.isolation, run.wrong_clock, run.snapshot], 4):
             for _ in fault(run.chance.choice(run.nodes)):
                 run.operate(12)

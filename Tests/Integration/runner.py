@@ -13,9 +13,9 @@ from tiers import declare
 SUITE = '''#!/usr/bin/env python3
 import time
 from stage import Stage, check, check_may_measure, main
-from tiers import declare
+from tiers import SEED, declare
 
-@declare("basic")
+@declare("basic", guarantees=["Mail arrives"])
 def passes():
     pass
 
@@ -23,7 +23,7 @@ def undeclared():
     with open("runs", "a") as runs, Stage() as stage:
         runs.write("x")
         stage.spawn(["echo", "last words"], f"{stage.directory}/server.log").wait()
-        check(False, "it is broken")
+        check(False, f"it is broken with seed {SEED}")
 
 @declare(minutes=0.001)
 def hangs():
@@ -39,6 +39,7 @@ def needy():
 
 main(passes, undeclared, hangs, measures, needy)
 '''
+GUARANTEES = "ops/docs/concepts/guarantees.md"
 # It lacks knot, and fails to install it.
 INSTALL = """#!/bin/sh
 case $* in
@@ -111,6 +112,42 @@ def mistakes():
             Project(stage, SUITE.replace(old, new)).run("ops/test sample", 1, f"{message}; see ops/README.md")
 
 
+def guarantees():
+    """Lint fails for a guarantee that CI does not test, and for a declared one that the manual lacks"""
+    untested = "no basic or full test without root declares"
+    for page, old, new, error in (
+        ("## Mail arrives", "", "", ""),
+        ("## Mail arrives", '"basic"', '"full"', ""),
+        ("## Mail arrives\n\n## Mail is quick", "", "", f"{untested} 'Mail is quick'"),
+        ("## Mail arrives", '"basic"', '"all", "resources"', f"{untested} 'Mail arrives'"),
+        ("## Mail arrives", '"basic"', '"full", needs="root"', f"{untested} 'Mail arrives'"),
+        ("## Mail arrives", '"all"', '"all", guarantees=["Mail is quick"]',
+         f"sample/needy declares 'Mail is quick', which is not a heading of {GUARANTEES}"),
+    ):
+        with Stage() as stage:
+            project = Project(stage, SUITE.replace(old, new))
+            (project.root / GUARANTEES).parent.mkdir(parents=True)
+            (project.root / GUARANTEES).write_text(f"# Guarantees\n\n{page}\n")
+            equal(project.run("python3 ops/testing/guarantees.py", 1 if error else 0, error).strip(), error, "errors")
+
+
+def seeds():
+    """Only --all outside CI starts from a fresh seed, which it prints and which the repeating command keeps"""
+    with Stage() as stage:
+        project = Project(stage)
+
+        def run(line):
+            output = project.run(line, 1, "0 passed, 1 failed, 0 skipped")
+            return int(re.search(r"broken with seed (\d+)", output)[1]), output
+
+        for line, expected in ("CI=true ops/test --all", 1), ("ops/test --full", 1), ("ops/test --from 7", 7):
+            seed, output = run(f"{line} sample/undeclared")
+            equal((seed, run(re.search(r"  again: (.*)", output)[1])[0]), (expected, expected), f"the seeds of {line}")
+        (first, _), (seed, output) = (run("ops/test --all sample/undeclared") for _ in range(2))
+        check(seed != first and f"add --from {seed}\n" in output, f"the seeds are {first} and {seed}: {output}")
+        equal(run(re.search(r"  again: (.*)", output)[1])[0], seed, "the repeated seed")
+
+
 def early_exit():
     """A test that exits with 0 fails, and the children that it leaves are ended"""
     body = "    import os; os.system('sleep 600 & echo $! >child'); exit(0)\n"
@@ -125,10 +162,12 @@ def nothing_left_out():
     """CI's two steps are --full, --all has every tier's tests, and ops/install knows all their needs"""
     full = listed("--full")
     equal(sorted(listed() + listed("--full", "--without-basic")), full, "the tests of CI")
-    equal({*full, *listed("--resources")} - set(listed("--all")), set(), "tests that --all lacks")
+    everything = set(listed("--all"))
+    equal({*full, *listed("--resources")} - everything, set(), "tests that --all lacks")
+    equal(set(listed("--all", "--without-full")), everything - set(full), "the tests that CI never runs")
     ask = "import needs, suites; needs.missing({n for s in suites.NAMES for t in suites.tests_of(s) for n in t.needs})"
     subprocess.run(["python3", "-B", "-c", ask], cwd=ROOT, env=os.environ | {"PYTHONPATH": "ops/testing"}, check=True)
 
 
 if __name__ == "__main__":
-    main(failures, needs, mistakes, early_exit, nothing_left_out)
+    main(failures, needs, mistakes, guarantees, seeds, early_exit, nothing_left_out)

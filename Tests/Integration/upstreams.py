@@ -106,7 +106,35 @@ def token_file():
         check(f"Bearer {token}" in logins[-1], "the long token was not sent")
 
 
-@declare("basic")
+@declare(guarantees=["Mail is delivered, or its sender is told"])
+def undeliverable():
+    """Deferred mail is retried, and mail that is rejected or outlives its lifetime bounces"""
+    with Stage() as stage:
+        tries = defaultdict(int)
+
+        def script(_, step, address):
+            if step != "RCPT":
+                return None
+            tries[address] += 1
+            if address == "gone@example.net":
+                return "550 5.1.1 no such user"
+            if address == "full@example.net" or address == "late@example.net" and tries[address] == 1:
+                return "452 4.2.2 mailbox full"
+            return None
+
+        upstream = Upstream(stage, script)
+        node = stage.node([upstream.port], delivery={"retry": ["1s"], "lifetime": "10s"}).start()
+        for name in "late", "gone", "full":
+            submit(node, MESSAGE, to=[f"{name}@example.net"])
+        for name in "gone", "full":
+            bounce = upstream.find(f"Final-Recipient: rfc822; {name}@example.net".encode(), bounce=True)
+            equal((bounce.recipients, b"Action: failed" in bounce.content), (["app@example.com"], True), "the bounce")
+        node.await_empty()
+        equal([mail.recipients for mail in upstream.mail if mail.sender], [["late@example.net"]], "delivered mail")
+        equal(len(upstream.mail), 3, "the number of messages and bounces")
+
+
+@declare("basic", guarantees=["One upstream may fail"])
 def incidents():
     """Mail leaves by the fallback when its upstream fails at the final dot or hangs, and status says so"""
     for step, symptom in (".", "451 4.3.0 Temporary service failure"), ("MAIL", "no reply within"):
@@ -187,4 +215,4 @@ def oauth_login():
 
 
 if __name__ == "__main__":
-    main(greylisting, concurrency_limit, incidents, long_envelope, token_file, oauth_login)
+    main(greylisting, concurrency_limit, undeliverable, incidents, long_envelope, token_file, oauth_login)

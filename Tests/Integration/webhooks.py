@@ -214,7 +214,7 @@ def await_whole(node):
     until(lambda: command(node, "wait", "--for", "can-lose-one", "--timeout", "5s").returncode == 0, "recovery", 180)
 
 
-@declare("all")
+@declare(guarantees=["Applications get each event at least once"])
 def failover():
     """no event is missing when each node is killed, a disk is replaced and the endpoint is down"""
     count, rate, outage = (20_000, "200/s", 60) if IS_THOROUGH else (1500, "100/s", 0)

@@ -3,7 +3,7 @@
   ops/test                    the basic tier: Swift tests, format and imports, and every feature end to end
   ops/test --full             also real clients and servers, the browser, upgrades, all linters, more seeds; needs root
   ops/test --resources        the bounds on CPU time, memory and instructions, one at a time
-  ops/test --all [--part P]   everything, with the release build and the largest sizes; needs root
+  ops/test --all [--part P]   everything, with the release build, the largest sizes and a fresh seed; needs root
 
   ops/test NAME…              these suites or tests (SUITE/TEST), with an incremental build of only what they need;
                               after one of the options above, as they run in that tier
@@ -18,6 +18,7 @@ namespace for each test.
 
 import argparse
 import os
+import random
 import shutil
 import signal
 import sys
@@ -29,7 +30,7 @@ import needs
 import selection
 import suites
 from builds import SCRATCH, Build
-from plan import Plan
+from plan import USUAL_SEED, Plan
 from pool import CORES, Pool
 from progress import Durations, Progress
 from report import Report
@@ -46,9 +47,11 @@ def options() -> argparse.Namespace:
     parser.add_argument("--changed", nargs="?", const="HEAD", metavar="REV")
     parser.add_argument("--quick", action="store_true")
     parser.add_argument("--without-basic", action="store_true", help="with --full: leave out what plain ops/test runs")
+    parser.add_argument("--without-full", action="store_true", help="with --all: only the tests that CI never runs")
+    parser.add_argument("--from", dest="seed", type=int, metavar="S", help="start from this seed, to repeat a run")
     parser.add_argument("--part", choices=selection.PART_NAMES, metavar="P", help="with --all: one of %(choices)s")
     parser.add_argument("--list", action="store_true", help="print the suites' names instead of running them")
-    parser.add_argument("--list-tests", action="store_true", help="print the chosen tests with their tiers and needs")
+    parser.add_argument("--list-tests", action="store_true", help="print the tests with tier, needs and guarantees")
     parser.add_argument("--optimised", action="store_true", help="test the optimised build instead of the debug build")
     parser.add_argument("--record", action="store_true", help="save the durations for later estimates")
     parser.add_argument(
@@ -61,8 +64,13 @@ def options() -> argparse.Namespace:
         parser.error("give either names, or --changed, or --quick")
     if given.without_basic and given.tier is not Tier.FULL:
         parser.error("--without-basic needs --full")
-    if given.part and given.tier is not Tier.ALL:
-        parser.error("--part needs --all")
+    if (given.part or given.without_full) and given.tier is not Tier.ALL:
+        parser.error("--part and --without-full need --all")
+    if given.seed is None:
+        is_fresh = given.tier is Tier.ALL and not os.environ.get("CI")
+        given.seed = random.randrange(2, 10**9) if is_fresh else USUAL_SEED
+    elif given.seed < 1:
+        parser.error("--from must be at least 1")
     if (program := os.environ.get("BATON_BINARY")) and not shutil.which(os.path.abspath(program)):
         parser.error(f"BATON_BINARY names {program}, which is not a program; unset it to test a build of this tree")
     try:
@@ -77,15 +85,17 @@ def options() -> argparse.Namespace:
 def chosen_tests(given: argparse.Namespace, names: list[str]) -> list[Test]:
     tests = [test for name in names or suites.NAMES for test in selection.named(name)]
     if given.tier is Tier.ALL:
-        tests = [test for test in selection.thorough(tests) if given.part in (None, selection.part_of(test))]
+        left_out = {test.path for test in tests if test.is_in_ci and given.without_full}
+        tests = selection.thorough([test for test in tests if test.path not in left_out])
+        tests = [test for test in tests if given.part in (None, selection.part_of(test))]
     elif given.tier is Tier.FULL and not given.without_basic:
-        tests = [test for test in tests if test.tier in (Tier.BASIC, Tier.FULL)]
+        tests = [test for test in tests if test.is_in_ci]
     elif given.tier or not names:
         tests = [test for test in tests if test.tier is (given.tier or Tier.BASIC)]
     else:
         tests = [test for name in names for test in selection.by_name(name)]
         if given.changed:
-            tests = [test for test in tests if test.tier in (Tier.BASIC, Tier.FULL)]
+            tests = [test for test in tests if test.is_in_ci]
     return list({(test.path, test.tier): test for test in tests}.values())
 
 
@@ -147,7 +157,8 @@ def main() -> int:
         names = ["lint", *changes.covering(changed)]
     tests = chosen_tests(given, names)
     if given.list_tests:
-        print("\n".join(f"{test.path}\t{test.tier.value}\t{' '.join(sorted(test.needs))}" for test in tests))
+        for test in tests:
+            print(test.path, test.tier.value, " ".join(sorted(test.needs)), "; ".join(test.guarantees), sep="\t")
         return 0
     if given.list:
         print("\n".join(dict.fromkeys(test.suite for test in tests) if names or given.tier else suites.NAMES))
@@ -155,7 +166,9 @@ def main() -> int:
 
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
         signal.signal(number, lambda number, _: sys.exit(128 + number))
-    plan = Plan(given.tier, given.optimised, changed)
+    plan = Plan(given.tier, given.optimised, changed, given.seed)
+    if given.tier is Tier.ALL:
+        print(f"to repeat this run, add --from {plan.seed}", flush=True)
     report = Report(plan)
     needs.install_now({"build", "try"})
     pool = Pool(given.jobs)

@@ -12,6 +12,8 @@ from suites import Product, Test, Tier
 
 # Swift Testing writes its events to this file in a job's logs.
 EVENTS = "events.jsonl"
+# CI must be repeatable, so only --all outside CI starts from another seed by itself.
+USUAL_SEED = 1
 
 
 @dataclass(frozen=True)
@@ -21,6 +23,8 @@ class Plan:
     is_optimised: bool
     # What lint checks; empty for all files.
     files: list[str]
+    # The first seed of the simulations, and the seed of the tests that draw their cases.
+    seed: int
 
     def build(self, test: Test) -> Build | None:
         if test.product is None or test.product is Product.BATON and os.environ.get("BATON_BINARY"):
@@ -36,7 +40,7 @@ class Plan:
 
     def job(self, test: Test, logs: Path, seconds: float) -> Job:
         logs /= f"{test.path.replace('/', '.')}.{test.tier.value}"
-        command, environment = test.command, {"BATON_TEST_LOGS": str(logs)}
+        command, environment = test.command, {"BATON_TEST_LOGS": str(logs), "BATON_SEED": str(self.seed)}
         if test.tier is not Tier.BASIC:
             environment["BATON_FULL_TESTS"] = "1"
         if test.tier is Tier.RESOURCES:
@@ -50,7 +54,7 @@ class Plan:
             case Product.BATON:
                 environment["BATON_BINARY"] = self.program(test)
             case Product.SIMULATE:
-                command = [self.program(test), *command]
+                command = [self.program(test), "--from", str(self.seed), *command]
             case Product.TESTS:
                 events = ["--event-stream-version", "0", "--event-stream-output-path", str(logs / EVENTS)]
                 command = [self.program(test), "--testing-library", "swift-testing", "--no-parallel", *events, *command]
@@ -64,7 +68,7 @@ class Plan:
         return os.path.abspath(build.program(test.product) if build and test.product else os.environ["BATON_BINARY"])
 
     def repeat(self, test: Test, name: str) -> str:
-        """The command that runs one test of this process alone, with the same build and sizes."""
+        """The command that runs one test of this process alone, with the same build, sizes and seed."""
         words = ["ops/test"]
         if self.tier is Tier.ALL:
             words += ["--all", "--part", selection.part_of(test)]
@@ -72,6 +76,8 @@ class Plan:
             words.append(f"--{test.tier.value}")
             if test.product in (Product.SIMULATE, Product.TESTS):
                 words.append("--without-basic")
+        if self.tier is Tier.ALL or self.seed != USUAL_SEED:
+            words += ["--from", str(self.seed)]
         if self.is_optimised:
             words.append("--optimised")
         words.append(f"{test.suite}/{name}".rstrip("/"))

@@ -15,6 +15,8 @@ PARTS = {
     "status": ["simulations/status", "simulations/membership", "simulations/direct"],
     "limits": ["admin_limits", "boundaries", "large_envelopes", "large_mail"],
     "races": ["races"],
+    "mutants": ["mutants"],
+    "fuzz": ["fuzz"],
     "packages": ["packages"],
 }
 LETTERS = ["a-d", "e-h", "i-r", "s-z"]
@@ -52,7 +54,7 @@ def named(path: str) -> list[Test]:
 def by_name(path: str) -> list[Test]:
     """Each test once, in its lowest tier. Those beyond the full tier run only if the name leads to no others."""
     tests = [next(entries) for _, entries in itertools.groupby(named(path), key=lambda test: test.path)]
-    return [test for test in tests if test.tier in (Tier.BASIC, Tier.FULL)] or tests
+    return [test for test in tests if test.is_in_ci] or tests
 
 
 def thorough(tests: list[Test]) -> list[Test]:

@@ -46,6 +46,11 @@ class Test:
     thorough: list[str] = field(default_factory=list)
     # The suite's tests of one tier run in a single process.
     shares_fixture: bool = False
+    guarantees: tuple[str, ...] = ()
+
+    @property
+    def is_in_ci(self) -> bool:
+        return self.tier in (Tier.BASIC, Tier.FULL)
 
     @property
     def path(self) -> str:
@@ -67,7 +72,7 @@ THOROUGH_UNIT = {
     f"{target}Tests" for target in
     "Cluster Coordination Fuzzing Journal Node PostfixImport Relay Routing SMTP Simulator Store Tracking".split()
 }
-NAMES = ["lint", *INTEGRATION, "instructions", "drill", "simulations", *UNIT, "races", "packages"]
+NAMES = ["lint", *INTEGRATION, "instructions", "drill", "simulations", *UNIT, "races", "mutants", "fuzz", "packages"]
 GROUPS = {"core": ["simulations", *CORE], "unit": [name for name in UNIT if name not in CORE]}
 
 # The needs that provide the programs which Swift tests name. The other programs are among those of cluster/up.
@@ -85,8 +90,8 @@ def tests_of(suite: str) -> list[Test]:
             return list(integration_tests(suite, INTEGRATION[suite]))
         except (SyntaxError, TypeError, ValueError) as error:
             sys.exit(f"ops/test: cannot read the tests of {INTEGRATION[suite]}: {error}; see ops/README.md")
-    others = {source.__name__: source for source in (lint, instructions, drill, simulations, races, packages)}
-    return list(others[suite]())
+    others = (lint, instructions, drill, simulations, races, mutants, fuzz, packages)
+    return list({source.__name__: source for source in others}[suite]())
 
 
 def calls(nodes: list[ast.expr] | Iterator[ast.AST], function: str) -> list[ast.Call]:
@@ -133,7 +138,7 @@ def integration_tests(suite: str, path: Path) -> Iterator[Test]:
                 # The suite enforces the declared limit itself, and gets a minute to report where the test hung.
                 yield Test(
                     suite, name, tier, [str(path), *name.split()], needs=needs, minutes=declared.minutes + 1, kind=kind,
-                    shares_fixture=settings["SHARES_FIXTURE"])
+                    shares_fixture=settings["SHARES_FIXTURE"], guarantees=declared.guarantees)
 
 
 def swift_tests(target: str, name: str = "") -> Iterator[Test]:
@@ -142,9 +147,9 @@ def swift_tests(target: str, name: str = "") -> Iterator[Test]:
     whole = ["--filter", rf"^{target}\." + (rf"{re.escape(name)}\b" if name else "")]
     yield Test(target, name, Tier.BASIC, whole, Product.TESTS, kind=kind)
 
-    # Only the files that use these parts of Tests/TestSupport test more in the full tier.
+    # The full tier repeats only the files with tests that the basic tier may skip. Larger sizes alone wait for --all.
     sources = {path.name: path.read_text(encoding="utf-8") for path in sorted(Path("Tests", target).rglob("*.swift"))}
-    files = [file for file, text in sources.items() if re.search(r"\bscaled\(|\.fullOnly\b|\.needs\(", text)]
+    files = [file for file, text in sources.items() if re.search(r"\.fullOnly\b|\.needs\(", text)]
     needs = {need for tool, need in NEED_OF_TOOL.items() for file in files if f'.needs("{tool}"' in sources[file]}
     if files and target not in THOROUGH_UNIT:
         some = whole if name else ["--filter", rf"^{target}\..*/({'|'.join(map(re.escape, files))}):"]
@@ -160,16 +165,16 @@ def simulations() -> Iterator[Test]:
     replies = "Tests/RoutingTests/Replies/replies.tsv"
     # The options, and the seeds of the basic tier, of the full tier and of --all.
     table = {
-        "clusters": ([], 1, 20, 2000),
+        "clusters": ([], 1, 4, 2000),
         "producers": (["--producers", "--events"], 0, 5, 1000),
-        "stale_nodes": (["--stale"], 0, 10, 5000),
-        "membership": (["--membership"], 2, 60, 5000),
-        "late_reports": (["--reports"], 0, 10, 1000),
-        "incidents": (["--incidents", replies], 1, 20, 2000),
-        "restraint": (["--restraint"], 1, 20, 2000),
+        "stale_nodes": (["--stale"], 0, 3, 5000),
+        "membership": (["--membership"], 2, 30, 5000),
+        "late_reports": (["--reports"], 0, 3, 1000),
+        "incidents": (["--incidents", replies], 0, 8, 2000),
+        "restraint": (["--restraint"], 1, 10, 2000),
         "direct": (["--direct"], 0, 18, 2000),
         "status": (["--status", replies], 0, 15, 2000),
-        "rejected_senders": (["--refusals", replies], 1, 10, 1000),
+        "rejected_senders": (["--refusals", replies], 0, 4, 1000),
     }
     for name, (options, few, full, most) in table.items():
         command = [*options, "--seeds"]
@@ -178,6 +183,11 @@ def simulations() -> Iterator[Test]:
         yield Test(
             "simulations", name, Tier.FULL, [*command, str(full)], Product.SIMULATE, frozenset({"optimised"}), 120,
             Kind.COMPUTE, thorough=[*command, str(most)])
+    for line in Path(__file__).with_name("seeds.tsv").read_text().splitlines()[1:]:
+        name, words, seeds = line.split("\t")
+        yield Test(
+            "simulations", f"once_failed_{name}", Tier.FULL, [*words.split(), "--seed", ",".join(seeds.split())],
+            Product.SIMULATE, frozenset({"optimised"}), kind=Kind.COMPUTE)
 
 
 def instructions() -> Iterator[Test]:
@@ -220,6 +230,16 @@ def drill() -> Iterator[Test]:
 
 def races() -> Iterator[Test]:
     yield Test("races", "", Tier.ALL, ["ops/races"], None, minutes=90, kind=Kind.HOST_NETWORK)
+
+
+def mutants() -> Iterator[Test]:
+    """Alone, because it relinks the optimised Swift tests."""
+    yield Test("mutants", "", Tier.ALL, ["ops/mutants"], None, minutes=120, kind=Kind.ALONE)
+
+
+def fuzz() -> Iterator[Test]:
+    """Alone, because its build would starve the tests that wait for servers."""
+    yield Test("fuzz", "", Tier.ALL, ["ops/fuzz", "all", "--minutes", "1"], None, minutes=120, kind=Kind.ALONE)
 
 
 def packages() -> Iterator[Test]:

@@ -286,11 +286,11 @@ def bad_machines():
 
 @declare("all", needs="released")
 def beside_release():
-    """an upgraded node sends the canaries, although older nodes come first by name"""
+    """an upgraded node sends the canaries, although nodes of 0.3.0 come first by name"""
     with Stage() as stage:
         upstream = Upstream(stage)
         a, _, c = nodes = stage.cluster([upstream.port]).nodes
-        start_released(nodes, released_program(stage))
+        start_released(nodes, released_program(stage, "e1fe44b"))
         c.stop()
         c.configuration["canary"] = FREQUENT
         c.write()

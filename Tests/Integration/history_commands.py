@@ -119,10 +119,10 @@ def find_text():
 
 @declare("all", needs="released")
 def find_text_with_older_nodes():
-    """find TEXT searches nodes of the previous release too, and names them where it cannot"""
+    """find TEXT searches nodes of 0.3.0 too, and names them where it cannot"""
     with Stage() as stage:
         nodes = a, b, c = stage.cluster([Upstream(stage).port]).nodes
-        start_released(nodes, released_program(stage))
+        start_released(nodes, released_program(stage, "e1fe44b"))
         send(b, "invoice", "billing@example.com", ANN)
         await_history(nodes, {(ANN, "delivered")})
         a.stop()

@@ -97,7 +97,7 @@ def reused():
 @declare(needs="released")
 def released():
     """the same holds for responses that a release stored"""
-    for commit in "35bd6ba", LATEST:
+    for commit in "35bd6ba", "e1fe44b", LATEST:
         retry_after_upgrade(commit)
 
 

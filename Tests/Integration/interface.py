@@ -49,7 +49,8 @@ NEEDED = {"smtp.listeners[0]": {"address": "127.0.0.1:25"}}
 NAMED_BY_DATA = {"outcomes", "refusals"}
 # Lines that depend on the moment, although three runs may all show them. Only one node logs JSON, and many events happen on any node.
 BY_CHANCE = re.compile(
-    r"\(json\)$|cancel: finished|\.obstacle |problems\[\]\.says |says\.(confirmations|failures|senders)|^log (history-copied|erasure-applied)")
+    r"\(json\)$|cancel: finished|\.obstacle |problems\[\]\.says |says\.(confirmations|failures|senders)|^log (history-copied|erasure-applied)"
+    r"|says\.failed-logins|flow\.senders\.|flow\.all\.reasons\[\]\.|delayedSenders\[\] |problems\[\]\.includes")
 
 
 def said(*words: str, data: str = "") -> str:

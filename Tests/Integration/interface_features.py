@@ -1,4 +1,4 @@
-"""The part of interface_scenario.py for the features that versions 0.2.0 and 0.3.0 added.
+"""The part of interface_scenario.py for the features that versions from 0.2.0 on added.
 
 Each step yields what `interface_scenario.run` yields. Words in braces are filled in from `scenario.names`.
 """
@@ -169,6 +169,9 @@ OPERATIONS_ADMIN = [
     "GET queue/{scheduled}/stored", ("POST config/reload", {"dryRun": True}),
 ]
 
+# What 0.4.0 added.
+INQUIRIES = ["find one@", "find --uncertain", "upstreams test up3 --from a@example.com --to canary@bad.example"]
+
 
 def has_command(program, name):
     return f"baton {name}" in subprocess.run([program, "--help"], capture_output=True, text=True, check=True).stdout
@@ -207,6 +210,8 @@ class Features:
         yield from self.events()
         if has_command(self.scenario.commands, "alert"):
             yield from self.operations()
+        if has_command(self.scenario.commands, "node remove"):
+            yield from self.commands(INQUIRIES)
         yield from self.commands(REMOVALS)
 
     def operations(self):

@@ -20,7 +20,7 @@ from typing import Any
 import stage as stages
 from interface_features import Features, has_command
 from stage import Failed, Stage, check, free_port, until
-from support import settle
+from support import failing_name_server, settle
 
 TOKEN, SECRET, PASSWORD = "correct-horse", "the secret of the test upstream", "battery staple"
 
@@ -41,7 +41,7 @@ QUESTIONS = [
     "queue list", "queue show {waiting}", "queue summary --by to", "trace {sent}", "trace {lost}", "trace {sent} --dialogue",
     "upstreams", "upstreams list", "upstreams show up1", "upstreams show up1 --at google", "upstreams explain --to x@good.example",
     "suppressions list", "suppressions list never@good.example", "suppressions export", "queue suspend --list",
-    "drain b --check", "queue export {directory}/exported --all", "domain check good.example --dns 127.0.0.1:{nobody}",
+    "drain b --check", "queue export {directory}/exported --all", "domain check good.example --dns 127.0.0.1:{dns}",
     "config check {directory}/a.json5", "version", "explain node-down", "dkim keygen --domain good.example --selector s --out {directory}/d.key",
     "classify {directory}/replies.tsv",
 ]
@@ -117,7 +117,7 @@ class Scenario:
         self.sink = sinks[0]
         ports = [sink.port if sink else free_port() for sink in sinks]
         self.closed = ports[list(FATES).index("closed.example")]
-        self.feedback, self.api, self.tracking, nobody = free_port(), free_port(), free_port(), free_port()
+        self.feedback, self.api, self.tracking, dns = free_port(), free_port(), free_port(), failing_name_server(stage)
         certificate, key = f"{stage.directory}/tls.pem", f"{stage.directory}/tls.key"
         subprocess.run(
             ["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1", "-nodes", "-days", "9",
@@ -149,10 +149,10 @@ class Scenario:
             changes["tracking"] = {"listen": listen, "url": f"http://127.0.0.1:{self.tracking}"}
             # Otherwise they depend on whether the machine has a default route.
             changes["node"]["publicAddresses"] = ["127.0.0.1"]
-            changes["dns"] = {"servers": [f"127.0.0.1:{nobody}"]}
+            changes["dns"] = {"servers": [f"127.0.0.1:{dns}"]}
             node.write()
         self.cluster.start()
-        self.names: dict[str, str] = {"directory": stage.directory, "nobody": str(nobody)}
+        self.names: dict[str, str] = {"directory": stage.directory, "dns": str(dns)}
 
     def secret(self, name: str, text: str) -> str:
         path = f"{self.stage.directory}/{name}"

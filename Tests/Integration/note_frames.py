@@ -225,11 +225,11 @@ def ten_nodes():
 
 @declare("all", needs="released")
 def upgrade():
-    """Keys and reports count once beside the latest release, and across the change to cluster version 4"""
+    """Keys and reports count once beside 0.3.0, and across the change to cluster version 4"""
     with Stage() as stage:
         service = Service(stage, 3, feedback=True)
         nodes, responses = service.nodes, {}
-        start_released(nodes, released_program(stage))
+        start_released(nodes, released_program(stage, "e1fe44b"))
         service.prepare()
         for node in nodes:
             await_safe(node)

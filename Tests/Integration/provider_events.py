@@ -274,7 +274,7 @@ def stored_spellings():
     """entries that 0.3.0 stored under other spellings still apply, and can be removed"""
     with Stage() as stage:
         node = stage.node([Upstream(stage).port])
-        start_released([node], released_program(stage))
+        start_released([node], released_program(stage, "e1fe44b"))
         hidden = "ann\u200b@example.net"
         succeed(node, "suppressions", "add", SPELLINGS[0], hidden, "@müll.example")
         node.stop()

@@ -19,7 +19,8 @@ from urllib.parse import urlsplit
 import dkim
 from clusters import OFFSETS, is_free
 from event_support import BROWSER, Endpoint, request
-from support import BATON, ROOT, check, equal, free_port, until
+from support import BATON, ROOT, check, equal, failing_name_server, until
+from tiers import IS_THOROUGH
 
 NODES = "abc"
 PATIENCE = 120
@@ -39,7 +40,7 @@ class ReleasedCluster:
         self.base = self.expected["base"]
         for port in (self.base + offset for offset in (*OFFSETS, 90, 91, 95, 96)):
             check(is_free(port), f"another program listens on port {port}, which the released data uses")
-        self.sinks = []
+        self.sinks, self.dns = [], failing_name_server(stage)
         for offset in 90, 91:
             kept = self.directory / f"kept{offset}"
             kept.mkdir()
@@ -61,7 +62,7 @@ class ReleasedCluster:
             login = 'authentication: "optional", authenticationWithoutTls: true,'
             text = text.replace("proxyProtocol:", f"{login} proxyProtocol:")
             # Nodes look up the DNS records of their DKIM keys.
-            text = text.replace("delivery: {", f'dns: {{ servers: ["127.0.0.1:{free_port()}"] }}, delivery: {{')
+            text = text.replace("delivery: {", f'dns: {{ servers: ["127.0.0.1:{self.dns}"] }}, delivery: {{')
         path.write_text(text)
 
     # Running the nodes
@@ -217,8 +218,8 @@ class Features:
         for number, node in enumerate(NODES, 1):
             port, name = self.cluster.base + number, f"{node}{self.rounds}"
             until(lambda port=port: request(port + 60, "GET", "/healthz").status == 200, f"{node} has the link keys")
-            for words, text in self.expected["shown"]:
-                check(text in self.cluster.succeed(*words, node=node), f"{' '.join(words)} on {node} lacks {text}")
+            if IS_THOROUGH or node == "a":
+                self.check_shown(node)
             self.check_login(port, f"login-{name}@example.net")
             self.check_signature(port, f"signed-{name}@example.net")
             self.check_template(node, f"template-{name}@example.net")
@@ -228,6 +229,12 @@ class Features:
                 self.check_rotated_key(node, f"rotated-{name}@example.net")
                 self.check_held_sender(node, f"held-{name}@example.net")
         self.check_broadcast(NODES[self.rounds % len(NODES)])
+
+    def check_shown(self, node):
+        # For some seconds, a restarted node can report a journal that was finished in its absence as ownerless.
+        until(lambda: "journal-ownerless" not in self.cluster.run("status", node=node).stdout, "journals have owners")
+        for words, text in self.expected["shown"]:
+            check(text in self.cluster.succeed(*words, node=node), f"{' '.join(words)} on {node} lacks {text}")
 
     def check_login(self, port, recipient):
         user = self.expected["user"]

@@ -131,6 +131,19 @@ def submit(node, content, sender="app@example.com", to=("ann@example.net",), opt
         equal(client.sendmail(sender, list(to), content, options), {}, "rejected recipients")
 
 
+def failing_name_server(stage):
+    """Returns the port of a DNS server that replies SERVFAIL. With a closed port, each lookup would take seconds."""
+    class Handler(socketserver.BaseRequestHandler):
+        def handle(self):
+            query, listener = self.request
+            listener.sendto(query[:2] + b"\x81\x82" + query[4:], self.client_address)
+
+    server = socketserver.UDPServer(("127.0.0.1", 0), Handler)
+    threading.Thread(target=server.serve_forever, args=(0.05,), daemon=True).start()
+    stage.cleanups += [server.server_close, server.shutdown]
+    return server.server_address[1]
+
+
 @dataclass
 class Mail:
     sender: str

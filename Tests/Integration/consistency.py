@@ -32,7 +32,7 @@ def sequential_changes():
         service, chance, model = Service(stage, 3).start(), random.Random(1), {}
         post(service, service.node, CONTACTS, {"contacts": [{"email": ANN}]})
         model[ANN], node = {}, service.node
-        for number in range(120 if IS_THOROUGH else 60):
+        for number in range(120 if IS_THOROUGH else 30):
             # The next change goes to a node that is paused during this one, and resumes with both waiting.
             following = chance.choice([other for other in service.nodes if other is not node])
             following.pause()

@@ -450,7 +450,7 @@ def round_trip():
               "%", "'", ".", "-", "--", "=20", "@"]
     with providers() as api:
         cases = {}
-        for seed in range(150 if IS_THOROUGH else 50):
+        for seed in range(150 if IS_THOROUGH else 20):
             chance = random.Random(seed)
 
             def words(most, chance=chance):

@@ -13,7 +13,7 @@ from event_support import ANN, BOB, Service, links, request
 from machines import await_safe, paused, restart_all
 from once import at_once, await_key, keyed
 from releases import released_program, start_released
-from support import Stage, equal, main, preloading, settle, until, write_file
+from support import Stage, command, equal, main, preloading, settle, until, write_file
 from tiers import declare
 
 
@@ -237,7 +237,8 @@ def upgrade():
             await_key(service, node.start())
             responses[node.name] = check_everywhere(service, nodes, node.name)
         await_safe(service.node)
-        service.run("cluster", "finalize", "4", "--yes")
+        # The command refuses until gossip has brought the versions of the node that was upgraded last.
+        until(lambda: command(service.node, "cluster", "finalize", "4", "--yes").returncode == 0, "the finalization")
         until(lambda: all(node.status()["version"]["active"] == 4 for node in nodes), "version 4 is active")
         check_everywhere(service, nodes, "last")
         for key, first in responses.items():

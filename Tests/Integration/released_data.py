@@ -115,7 +115,8 @@ class ReleasedCluster:
         until(lambda: self.query("cluster", "finalize").get("active") == version, f"version {version} is active")
 
     def finalize(self, version):
-        self.succeed("cluster", "finalize", str(version), "--yes")
+        # The command refuses until gossip has brought the versions of the node that was upgraded last.
+        until(lambda: self.run("cluster", "finalize", str(version), "--yes").returncode == 0, "the finalization")
         self.await_version(version)
 
     # The audit log and the responses to idempotent requests

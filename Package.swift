@@ -329,7 +329,7 @@ let testTargets: [Target] = [
             "ListFiles", "IMAP", "Relay",
         ],
         path: "Tests/Fuzzing", exclude: ["Corpora", "words.txt"], swiftSettings: strict),
-    .target(name: "TestSupport", path: "Tests/TestSupport", swiftSettings: unoptimised),
+    .target(name: "TestSupport", dependencies: ["Routing"], path: "Tests/TestSupport", swiftSettings: unoptimised),
     .testTarget(
         name: "FuzzingTests",
         dependencies: ["Fuzzing", "Primitives", "SMTP", "Tracking", "Templates", "MailAPI", "Node", "TestSupport"],

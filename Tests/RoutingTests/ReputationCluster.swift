@@ -19,7 +19,7 @@ struct ReputationCluster {
         var time: Instant
         var node: Int
         var provider: Int
-        var upstream: Int
+        var upstream: UpstreamID
     }
 
     private struct Node {
@@ -60,7 +60,8 @@ struct ReputationCluster {
     private var published: [[String: (version: Int, value: [UInt8])]]
     private var heard: [[[String: Int]]]
     private var results:
-        [(time: Instant, node: Int, upstream: Int, provider: Int, evidence: Reputation.Evidence, isLate: Bool)] = []
+        [(time: Instant, node: Int, upstream: UpstreamID, provider: Int, evidence: Reputation.Evidence, isLate: Bool)] =
+            []
     private var random: SeededRandom
     private var lastPulse: Instant
     private var versions = 0
@@ -131,7 +132,7 @@ struct ReputationCluster {
     }
 
     private mutating func send(from node: Int, to provider: Int) {
-        var tried: Set<Int> = []
+        var tried: Set<UpstreamID> = []
         while tried.count < upstreams.count {
             let upstream = choose(node, provider, tried)
             if tried.isEmpty {
@@ -158,11 +159,11 @@ struct ReputationCluster {
         }
     }
 
-    private mutating func choose(_ node: Int, _ provider: Int, _ tried: Set<Int>) -> Int {
+    private mutating func choose(_ node: Int, _ provider: Int, _ tried: Set<UpstreamID>) -> UpstreamID {
         let id = ProviderID(number: UInt16(provider))
-        var best: Int?
+        var best: UpstreamID?
         var total = 0.0
-        for upstream in upstreams.indices where !tried.contains(upstream) {
+        for upstream in upstreams.upstreamIDs where !tried.contains(upstream) {
             if tried.isEmpty, nodes[node].reputation.reserveProbeIfDue(upstream: upstream, provider: id, at: now) {
                 return upstream
             }
@@ -174,7 +175,7 @@ struct ReputationCluster {
                 best = upstream
             }
         }
-        guard let best else { return upstreams.indices.first { !tried.contains($0) } ?? 0 }
+        guard let best else { return upstreams.upstreamIDs.first { !tried.contains($0) } ?? 0 }
         nodes[node].credits[provider][best] -= total
         return best
     }
@@ -244,7 +245,7 @@ struct ReputationCluster {
     // MARK: Judging
 
     /// The fraction of a provider's mail that went through an upstream after `since`, from one node or from all.
-    func share(of upstream: Int, at provider: Int, node: Int? = nil, since: Instant) -> Double {
+    func share(of upstream: UpstreamID, at provider: Int, node: Int? = nil, since: Instant) -> Double {
         let all = departures.reversed().prefix { $0.time > since }.filter {
             $0.provider == provider && (node == nil || $0.node == node)
         }
@@ -255,7 +256,7 @@ struct ReputationCluster {
     func moved(besides provider: Int, since: Instant) -> Double {
         let all = departures.reversed().prefix { $0.time > since }.filter { $0.provider != provider }
         let even = Double(all.count) / Double(upstreams.count)
-        let moved = upstreams.indices.reduce(0.0) { sum, upstream in
+        let moved = upstreams.upstreamIDs.reduce(0.0) { sum, upstream in
             sum + abs(Double(all.count { $0.upstream == upstream }) - even) / 2
         }
         return moved / Double(all.count)

@@ -11,7 +11,7 @@ struct ReputationTests {
     private let other = ProviderID.other
 
     private func record(
-        _ reputation: inout Reputation, _ evidence: Reputation.Evidence, _ count: Int = 1, upstream: Int = 0,
+        _ reputation: inout Reputation, _ evidence: Reputation.Evidence, _ count: Int = 1, upstream: UpstreamID = 0,
         feedback: Bool = false, at: Instant
     ) {
         for _ in 0..<count {
@@ -21,7 +21,7 @@ struct ReputationTests {
         }
     }
 
-    private func factor(_ reputation: Reputation, upstream: Int = 0, at: Instant) -> Double {
+    private func factor(_ reputation: Reputation, upstream: UpstreamID = 0, at: Instant) -> Double {
         reputation.weightFactor(upstream: upstream, provider: google, at: at)
     }
 
@@ -435,7 +435,7 @@ struct ReputationTests {
         var b = Reputation(upstreams: (0..<8).map { "u\($0)" }, me: "b")
         var at = start
         for round in 0..<5 {
-            for upstream in 0..<8 {
+            for upstream in UpstreamID.first(8) {
                 for number in 0..<200 {
                     let provider = ProviderID(number: UInt16((round * 100 + number) % 512))
                     b.record(.good, upstream: upstream, provider: provider, reply: "", fromFeedback: false, at: at)
@@ -453,7 +453,7 @@ struct ReputationTests {
             at = at + .minutes(1)
         }
         #expect(a.degradedPairs(at: at).isEmpty && b.degradedPairs(at: at).isEmpty)
-        for upstream in 0..<8 { #expect(a.lowestTrust(upstream: upstream, at: at) == nil) }
+        for upstream in UpstreamID.first(8) { #expect(a.lowestTrust(upstream: upstream, at: at) == nil) }
     }
 
     @Test("numbers out of range are of the long tail, upstreams out of range nobody's")

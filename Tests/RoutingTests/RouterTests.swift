@@ -26,7 +26,7 @@ struct RouterTests {
     {
         (0..<count).map { _ in
             if case .upstream(let index) = choose(&router, excluding, null: null) {
-                index
+                index.number
             } else {
                 -1
             }

@@ -30,7 +30,7 @@ struct WeightedRoundRobinTests {
             route: 0, provider: ProviderID(number: provider), excluding: 0, isNullSender: false, idle: idle,
             random: &random, at: now + time)
         guard case .upstream(let index) = choice else { return -1 }
-        return index
+        return index.number
     }
 
     @Test("each provider has its own turns, exact for each, however they are mixed")

@@ -274,7 +274,7 @@ package struct Node: ~Copyable, Sendable {
         waits.upstreams.tick(&queue, now)
         reviewStalledMessages()
         beginDueTries()
-        for lane in outbound.lanes.indices {
+        for lane in outbound.lanes.upstreamIDs {
             outbound.lanes[lane].tick(at: now.instant)
             outbound.probe(lane, queue, &router, state, &random, &turn)
             outbound.closeIdle(lane, &queue, &router, &turn)

@@ -43,7 +43,7 @@ extension Node {
             // Read all gossip again, because peers may already have reported on the new upstreams.
             sharing.rereadGossip()
         }
-        for lane in outbound.lanes.indices where outbound.lanes[lane].upstream != router.upstreams[lane] {
+        for lane in outbound.lanes.upstreamIDs where outbound.lanes[lane].upstream != router.upstreams[lane] {
             outbound.lanes[lane].reconfigure(router.upstreams[lane])
             outbound.retireOutdatedConnections(of: lane, &queue, &router, &turn)
             router.monitor.settingsChanged(of: lane, at: now.instant)
@@ -52,7 +52,7 @@ extension Node {
         // Read the cluster records again, because some may concern new upstreams and limits.
         sharing.rereadRecords()
         applyRecords()
-        for lane in outbound.lanes.indices { waits.upstreams.endWaits(for: lane, now) }
+        for lane in outbound.lanes.upstreamIDs { waits.upstreams.endWaits(for: lane, now) }
         waits.review.recordRouteChange(queue)
         waits.stalled.beginPass(returned: .max)
     }

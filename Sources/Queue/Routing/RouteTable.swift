@@ -10,7 +10,7 @@ struct RouteTable: Sendable {
     private var routes: [Route] = []
     private var numbersByRoute: [Route: Int] = [:]
     /// Per route, the upstream numbers of each tier. Empty tiers are omitted.
-    private var tiers: [[[Int]]] = []
+    private var tiers: [[[UpstreamID]]] = []
     /// Per route, the set of all its upstreams.
     private var upstreamMasksByRoute: [Router.UpstreamMask] = []
     /// Per route, the bit in `Router.ConditionMask` that stands for its message-level conditions; 0 if it has no such conditions.
@@ -41,10 +41,10 @@ struct RouteTable: Sendable {
             numbersByRoute[route] = routes.count
             routes.append(route)
             let found = ([route.upstreams] + route.fallback).map { names in
-                names.compactMap { upstreams.firstIndex(of: $0) }
+                names.compactMap { upstreams.firstIndex(of: $0).map(UpstreamID.init) }
             }
             tiers.append(found.filter { !$0.isEmpty })
-            upstreamMasksByRoute.append(found.joined().reduce(0) { $0 | 1 << Router.UpstreamMask($1) })
+            upstreamMasksByRoute.append(found.joined().reduce(0) { $0 | .only($1) })
             conditionBitsByRoute.append(
                 route.hasMessageConditions ? findOrAssignConditionBit(of: route.messageConditions) : 0)
             priorities.append(route.assignedPriority?.mtPriority)
@@ -64,15 +64,19 @@ struct RouteTable: Sendable {
 
     subscript(route: Int) -> Route? { routes.indices.contains(route) ? routes[route] : nil }
 
-    static func route(by upstream: Int) -> Int { firstSingleUpstreamRoute + upstream }
+    static func route(by upstream: UpstreamID) -> Int { firstSingleUpstreamRoute + upstream.number }
 
-    func tiers(of route: Int) -> [[Int]] {
-        route < RouteTable.firstSingleUpstreamRoute ? tiers[route] : [[route - RouteTable.firstSingleUpstreamRoute]]
+    private static func onlyUpstream(of route: Int) -> UpstreamID {
+        UpstreamID(number: route - firstSingleUpstreamRoute)
+    }
+
+    func tiers(of route: Int) -> [[UpstreamID]] {
+        route < RouteTable.firstSingleUpstreamRoute ? tiers[route] : [[RouteTable.onlyUpstream(of: route)]]
     }
 
     func upstreamMask(of route: Int) -> Router.UpstreamMask {
         route < RouteTable.firstSingleUpstreamRoute
-            ? upstreamMasksByRoute[route] : 1 << Router.UpstreamMask(route - RouteTable.firstSingleUpstreamRoute)
+            ? upstreamMasksByRoute[route] : .only(RouteTable.onlyUpstream(of: route))
     }
 
     func priority(of route: Int) -> Int8? { route < RouteTable.firstSingleUpstreamRoute ? priorities[route] : nil }
@@ -80,7 +84,7 @@ struct RouteTable: Sendable {
     /// The route's index in the current configuration; nil for a route of an earlier configuration.
     func configurationIndex(of route: Int) -> Int? { currentRouteNumbers.firstIndex(of: route) }
 
-    var firstTiers: [[Int]] { currentRouteNumbers.compactMap { tiers[$0].first } }
+    var firstTiers: [[UpstreamID]] { currentRouteNumbers.compactMap { tiers[$0].first } }
 
     // MARK: Route lookup
 

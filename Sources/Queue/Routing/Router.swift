@@ -66,7 +66,7 @@ package struct Router: Sendable {
 
     /// Installs the routes and refreshes the cached upstream settings.
     private mutating func setRoutes(_ routes: [Route]) {
-        nullSenderMask = upstreams.indices.reduce(0) { upstreams[$1].nullSender ? $0 | 1 << UpstreamMask($1) : $0 }
+        nullSenderMask = UpstreamMask(upstreams.upstreamIDs) { upstreams[$0].nullSender }
         weights = upstreams.map { max($0.weight, Router.minimumWeight) }
         lowestRatesPerSecond = upstreams.map { $0.rates.map(\.perSecond).min() ?? .greatestFiniteMagnitude }
         hasProviderLimits = upstreams.map { !$0.perProvider.isEmpty }
@@ -96,7 +96,7 @@ package struct Router: Sendable {
         upstreams new: [Upstream], routes: [Route], bounceUpstreams: [String], at now: Instant
     ) {
         var removed: UpstreamMask = 0
-        for index in upstreams.indices {
+        for index in upstreams.upstreamIDs {
             let name = upstreams[index].name
             let successor = new.first { $0.name == name }
             if successor == nil { removed |= UpstreamMask.only(index) }
@@ -114,7 +114,7 @@ package struct Router: Sendable {
         roundRobin = WeightedRoundRobin(upstreamCount: upstreams.count)
         var limited = upstreams
         // An account's connection limit is the lowest among its upstreams, so lift the limits of removed upstreams.
-        for index in limited.indices where removed.has(upstream: index) {
+        for index in limited.upstreamIDs where removed.has(upstream: index) {
             limited[index].maximumConnections = Int(Int32.max)
         }
         limits.reconfigure(
@@ -130,9 +130,9 @@ package struct Router: Sendable {
         cost.reconfigure(upstreams: upstreams, preference: new.costPreference)
     }
 
-    /// The number of the upstream with this name; nil if the current configuration has none.
-    package func upstream(named name: String) -> Int? {
-        upstreams.indices.first { upstreams[$0].name == name && !monitor.health[$0].isRemoved }
+    /// The upstream with this name; nil if the current configuration has none.
+    package func upstream(named name: String) -> UpstreamID? {
+        upstreams.upstreamIDs.first { upstreams[$0].name == name && !monitor.health[$0].isRemoved }
     }
 
     private static func addingImplicitRoutes(
@@ -176,7 +176,7 @@ package struct Router: Sendable {
     }
 
     /// The number of a pseudo-route that contains only this upstream.
-    package func route(by upstream: Int) -> Int { RouteTable.route(by: upstream) }
+    package func route(by upstream: UpstreamID) -> Int { RouteTable.route(by: upstream) }
 
     /// The route's index in the configuration, where the route for `bounceUpstreams`, if any, comes first. Nil for a
     /// route of an earlier configuration.
@@ -194,14 +194,14 @@ package struct Router: Sendable {
     }
 
     /// The upstream's configured share, 0 to 1, in the last route that lists it as a primary upstream.
-    package func configuredShare(_ index: Int) -> Double {
+    package func configuredShare(_ index: UpstreamID) -> Double {
         guard let tier = table.firstTiers.last(where: { $0.contains(index) }) else { return 0 }
         let total = tier.reduce(0) { $0 + upstreams[$1].weight }
         return total > 0 ? upstreams[index].weight / total : 0
     }
 
     /// The upstreams that share a route's first tier with this one.
-    package func primaryTierSiblings(of index: Int) -> [Int] {
+    package func primaryTierSiblings(of index: UpstreamID) -> [UpstreamID] {
         table.firstTiers.filter { $0.contains(index) }.joined().filter { $0 != index }
     }
 
@@ -217,16 +217,5 @@ package struct Router: Sendable {
 
     package mutating func change(classifier: ReplyClassifier) { self.classifier = classifier }
 
-    package mutating func record(ready jobs: Int, at upstream: Int) { readyJobCounts[upstream] = jobs }
-}
-
-extension Router.UpstreamMask {
-    // Not an initializer, which `map(UInt64.init)` could pick in any module.
-    @inlinable package static func only(_ upstream: Int) -> Self { 1 << UInt64(upstream) }
-
-    package init(_ upstreams: Range<Int>, where isIncluded: (Int) -> Bool) {
-        self = upstreams.reduce(0) { isIncluded($1) ? $0 | Self.only($1) : $0 }
-    }
-
-    @inlinable package func has(upstream: Int) -> Bool { self & Self.only(upstream) != 0 }
+    package mutating func record(ready jobs: Int, at upstream: UpstreamID) { readyJobCounts[upstream] = jobs }
 }

@@ -3,9 +3,9 @@ package import Primitives
 /// The choice among a route's upstreams.
 extension Router {
     package enum Choice: Hashable, Sendable {
-        case upstream(Int)
+        case upstream(UpstreamID)
         /// The provider blocks this upstream, and this message tests whether the block has ended. Send it like any other message.
-        case probe(Int)
+        case probe(UpstreamID)
         /// The provider blocks every usable upstream, or has only just unblocked it. The next message may go at
         /// `nextProbe`.
         case allBlocked(nextProbe: Instant)
@@ -17,7 +17,7 @@ extension Router {
         /// Every upstream of the route was excluded.
         case exhausted
 
-        var upstream: Int? {
+        var upstream: UpstreamID? {
             switch self {
             case .upstream(let index), .probe(let index): index
             case .allBlocked, .allAtLimit, .noneUsable, .exhausted: nil
@@ -71,9 +71,9 @@ extension Router {
             candidates.removeAll(keepingCapacity: true)
             var weights = 0.0
             var configured = 0.0
-            var shortest: (upstream: Int, wait: Double)?
+            var shortest: (upstream: UpstreamID, wait: Double)?
             var areReturning = excluded == 0 && heedsOthers
-            for index in tier where allowed & (1 << UpstreamMask(index)) != 0 {
+            for index in tier where allowed.has(upstream: index) {
                 var factors = factors(of: index, provider, isPaced: heedsOthers, at: now)
                 if factors.health <= 0 { continue }
                 if !heedsOthers { factors.reputation = max(factors.reputation, Router.minimumWeight) }
@@ -132,22 +132,22 @@ extension Router {
         route: Int, provider: ProviderID, excluding excluded: UpstreamMask, isNullSender: Bool, at now: Instant
     ) -> Bool {
         let allowed = upstreamMask(route: route, isNullSender: isNullSender) & ~excluded
-        return monitor.health.indices.contains { index in
-            guard allowed & (1 << UpstreamMask(index)) != 0, monitor.health[index].isUsable else { return false }
+        return monitor.health.upstreamIDs.contains { index in
+            guard allowed.has(upstream: index), monitor.health[index].isUsable else { return false }
             let factors = factors(of: index, provider, at: now)
             return factors.reputation > 0 && factors.cost > 0
         }
     }
 
     /// Whether a usable upstream's reputation, budget and limits let it start more mail to this provider within seconds.
-    func hasCapacity(_ index: Int, for provider: ProviderID, at now: Instant) -> Bool {
+    func hasCapacity(_ index: UpstreamID, for provider: ProviderID, at now: Instant) -> Bool {
         let factors = factors(of: index, provider, at: now)
         return factors.reputation > 0 && factors.cost > 0 && factors.headroom > 0
             && Double(readyJobCounts[index]) / lowestRatePerSecond(index, provider)
                 < Router.longestWaitWithCapacity.inSeconds
     }
 
-    func factors(of index: Int, _ provider: ProviderID, isPaced: Bool = true, at now: Instant) -> WeightFactors {
+    func factors(of index: UpstreamID, _ provider: ProviderID, isPaced: Bool = true, at now: Instant) -> WeightFactors {
         let headroom = limits.headroom(upstream: index, provider: provider, isPaced: isPaced, at: now)
         return WeightFactors(
             configuredWeight: weight(index), health: monitor.healthFactor(of: index, at: now),
@@ -157,14 +157,14 @@ extension Router {
 
     /// Converts an effective weight to a share of the mail. The fraction `settings.exploration` of all mail is distributed by
     /// configured weight alone, and the rest by effective weight. If all factors are 1, the shares are exactly as configured.
-    func share(of index: Int, weight: Double, weights: Double, configured: Double) -> Double {
+    func share(of index: UpstreamID, weight: Double, weights: Double, configured: Double) -> Double {
         (1 - settings.exploration) * weight / weights + settings.exploration * self.weight(index) / configured
     }
 
-    func weight(_ index: Int) -> Double { weights[index] }
+    func weight(_ index: UpstreamID) -> Double { weights[index] }
 
     private mutating func nextAvailableTime(
-        _ index: Int, _ provider: ProviderID, isPaced: Bool, at now: Instant
+        _ index: UpstreamID, _ provider: ProviderID, isPaced: Bool, at now: Instant
     ) -> Instant {
         switch limits.reserve(upstream: index, provider: provider, recipients: 1, isPaced: isPaced, at: now) {
         case .wait(let until): return until
@@ -175,7 +175,7 @@ extension Router {
     }
 
     /// The upstream's lowest configured rate, per second, for this provider's mail.
-    package func lowestRatePerSecond(_ index: Int, _ provider: ProviderID) -> Double {
+    package func lowestRatePerSecond(_ index: UpstreamID, _ provider: ProviderID) -> Double {
         guard hasProviderLimits[index] else { return lowestRatesPerSecond[index] }
         let limits = upstreams[index].perProvider
         let special = limits[providers.name(provider)] ?? limits["*"]
@@ -184,8 +184,8 @@ extension Router {
 
     private func nextProbe(of allowed: UpstreamMask, _ provider: ProviderID, at now: Instant) -> Instant {
         var next: Instant?
-        for index in monitor.health.indices
-        where allowed & (1 << UpstreamMask(index)) != 0 && monitor.health[index].isUsable {
+        for index in monitor.health.upstreamIDs
+        where allowed.has(upstream: index) && monitor.health[index].isUsable {
             guard let at = monitor.reputation.trust(upstream: index, provider: provider, at: now).nextProbe else {
                 continue
             }

@@ -11,7 +11,7 @@ package struct RoutingRequest: Sendable {
     /// The upstreams that the mail has left because they stalled. They are its last resort.
     package var stalledUpstreams: Router.UpstreamMask = 0
     /// The upstream that should make this retry, as after greylisting.
-    package var preferredUpstream: Int?
+    package var preferredUpstream: UpstreamID?
     /// The envelope sender's domain. Only a `PlacementRestriction` needs it.
     package var senderDomain: String?
 
@@ -70,7 +70,7 @@ extension Router {
             case .upstream(let chosen) = choose(
                 excluding: ~alternatives(for: request, to: avoided, at: now), idle: idle)
         {
-            for left in upstreams.indices
+            for left in upstreams.upstreamIDs
             where monitor.isCongested(left, at: now) && usableUpstreams(for: request).has(upstream: left) {
                 monitor.reroutedMail[left].add(to: chosen, at: now)
             }
@@ -91,7 +91,7 @@ extension Router {
 
     /// Another upstream for mail that this one would not bring to the inbox; nil if the mail stays. It never waits for one.
     private mutating func betterPlaced(
-        than upstream: Int, for request: RoutingRequest, idle: UpstreamMask, _ random: inout SeededRandom,
+        than upstream: UpstreamID, for request: RoutingRequest, idle: UpstreamMask, _ random: inout SeededRandom,
         at now: Instant
     ) -> Choice? {
         guard let restriction = monitor.placementRestriction(of: upstream, for: request),
@@ -112,7 +112,7 @@ extension Router {
     {
         var avoided = request.stalledUpstreams
         var ejected: UpstreamMask = 0
-        for upstream in readyJobCounts.indices {
+        for upstream in readyJobCounts.upstreamIDs {
             guard let (share, reason) = monitor.restriction(of: upstream, for: request.mail, at: now) else { continue }
             if reason != .ejected {
                 avoided |= UpstreamMask.only(upstream)
@@ -123,7 +123,8 @@ extension Router {
         guard ejected != 0, avoided != 0 else { return avoided | ejected }
         // An ejected upstream may have recovered, so it is a better choice than one that hangs now.
         let hanging =
-            request.stalledUpstreams | UpstreamMask(readyJobCounts.indices) { monitor.congestion[$0].stalledFor != nil }
+            request.stalledUpstreams
+            | UpstreamMask(readyJobCounts.upstreamIDs) { monitor.congestion[$0].stalledFor != nil }
         let needsEjected =
             avoided & hanging & ~ejected != 0 && alternatives(for: request, to: avoided | ejected, at: now) == 0
         return needsEjected ? avoided : avoided | ejected
@@ -132,7 +133,7 @@ extension Router {
     /// The upstreams, apart from `avoided` and those already tried, that could start the mail soon.
     func alternatives(for request: RoutingRequest, to avoided: UpstreamMask, at now: Instant) -> UpstreamMask {
         let others = usableUpstreams(for: request) & ~(avoided | request.triedUpstreams)
-        return UpstreamMask(upstreams.indices) {
+        return UpstreamMask(upstreams.upstreamIDs) {
             others.has(upstream: $0) && hasCapacity($0, for: request.mail.provider, at: now)
         }
     }

@@ -17,7 +17,7 @@ package struct RoutingExplanation: Hashable, Sendable {
         case standby
     }
 
-    package var upstream: Int
+    package var upstream: UpstreamID
     /// 0 for the route's primary upstreams, 1 and up for its fallback tiers.
     package var tier: Int
     package var configuredWeight: Double
@@ -38,11 +38,13 @@ package struct RoutingExplanation: Hashable, Sendable {
 extension Router {
     /// Explains the share of each of the route's upstreams, tier by tier, using the same rules as `select`.
     package func explain(_ request: RoutingRequest, at now: Instant) -> [RoutingExplanation] {
-        let shares = upstreams.indices.map { monitor.availability(of: $0, for: request.mail, at: now).trafficFraction }
-        let ejected = UpstreamMask(upstreams.indices) { shares[$0] == 0 }
+        let shares = upstreams.upstreamIDs.map {
+            monitor.availability(of: $0, for: request.mail, at: now).trafficFraction
+        }
+        let ejected = UpstreamMask(upstreams.upstreamIDs) { shares[$0] == 0 }
         var rows = explain(request, avoiding: ejected, at: now)
         // After an ejection, part of the mail still avoids the upstream.
-        for (index, share) in shares.enumerated() where share > 0 && share < 1 {
+        for (index, share) in zip(shares.upstreamIDs, shares) where share > 0 && share < 1 {
             for (position, other) in explain(request, avoiding: ejected | .only(index), at: now).enumerated() {
                 rows[position].share = share * rows[position].share + (1 - share) * other.share
                 if rows[position].share > 0 { rows[position].obstacle = nil }
@@ -82,10 +84,10 @@ extension Router {
             for index in tier where !(found + rows).contains(where: { $0.upstream == index }) {
                 rows.append(
                     explanationRow(
-                        index, number, request.mail, isAllowed: allowed & (1 << UpstreamMask(index)) != 0, at: now))
+                        index, number, request.mail, isAllowed: allowed.has(upstream: index), at: now))
             }
             for position in rows.indices
-            where rows[position].obstacle == nil && ejected & 1 << UpstreamMask(rows[position].upstream) != 0 {
+            where rows[position].obstacle == nil && ejected.has(upstream: rows[position].upstream) {
                 rows[position].obstacle = .ejected
             }
             let candidates = rows.indices.filter { rows[$0].obstacle == nil }
@@ -107,7 +109,7 @@ extension Router {
     }
 
     private func explanationRow(
-        _ index: Int, _ tier: Int, _ mail: SenderDestinationKey, isAllowed: Bool, at now: Instant
+        _ index: UpstreamID, _ tier: Int, _ mail: SenderDestinationKey, isAllowed: Bool, at now: Instant
     ) -> RoutingExplanation {
         let factors = factors(of: index, mail.provider, at: now)
         let reason = monitor.availability(of: index, for: mail, at: now).reason
@@ -136,7 +138,7 @@ extension Router {
     ///
     /// - Parameter random: A copy of the generator that the next real choice will use.
     package func predictedUpstream(_ request: RoutingRequest, idle: UpstreamMask, random: SeededRandom, at now: Instant)
-        -> Int?
+        -> UpstreamID?
     {
         // Choosing advances the round robin, so work on a copy.
         var copy = self

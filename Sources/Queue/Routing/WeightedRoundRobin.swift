@@ -7,7 +7,7 @@ internal import Primitives
 /// unavailable for a while gets no catch-up burst. Credits are measured in messages and sum to zero.
 struct WeightedRoundRobin: Sendable {
     struct Candidate {
-        let upstream: Int
+        let upstream: UpstreamID
         /// The candidate's share of the mail, 0 to 1. The shares of all candidates sum to 1.
         var share: Double
     }
@@ -45,7 +45,7 @@ struct WeightedRoundRobin: Sendable {
     mutating func next(
         route: Int, provider: ProviderID, among candidates: [Candidate], idle: Router.UpstreamMask,
         random: inout SeededRandom, at now: Instant
-    ) -> Int {
+    ) -> UpstreamID {
         if candidates.count == 1 { return candidates[0].upstream }
         let key = Key(route: route, provider: provider)
         let place = creditStates.index(forKey: key) ?? insert(key, candidates, &random, at: now)
@@ -53,14 +53,16 @@ struct WeightedRoundRobin: Sendable {
         return WeightedRoundRobin.choose(candidates, idle: idle, &creditStates.values[place].credits)
     }
 
-    private static func choose(_ candidates: [Candidate], idle: Router.UpstreamMask, _ credits: inout [Double]) -> Int {
+    private static func choose(_ candidates: [Candidate], idle: Router.UpstreamMask, _ credits: inout [Double])
+        -> UpstreamID
+    {
         var best = -1
         var bestIdle = -1
         for candidate in candidates {
-            let index = candidate.upstream
+            let index = candidate.upstream.number
             credits[index] += candidate.share
             if best < 0 || credits[index] > credits[best] + tieTolerance { best = index }
-            if idle & (1 << Router.UpstreamMask(index)) != 0,
+            if idle.has(upstream: candidate.upstream),
                 bestIdle < 0 || credits[index] > credits[bestIdle] + tieTolerance
             {
                 bestIdle = index
@@ -70,7 +72,7 @@ struct WeightedRoundRobin: Sendable {
             best = bestIdle
         }
         credits[best] -= 1
-        return best
+        return UpstreamID(number: best)
     }
 
     /// Creates a pair's state, advanced by a random number of turns. Most providers get little mail, and the first message for each

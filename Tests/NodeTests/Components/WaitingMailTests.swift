@@ -8,8 +8,8 @@ import Testing
 
 @Suite(.timeLimited)
 struct WaitingMailTests: ComponentTests {
-    @Test("only the awaited upstream ends a wait", arguments: [(0, 0), (1, 60)])
-    func upstream(recovered: Int, due: Int) {
+    @Test("only the awaited upstream ends a wait", arguments: [(UpstreamID(number: 0), 0), (1, 60)])
+    func upstream(recovered: UpstreamID, due: Int) {
         var queue = MessageQueue()
         let key = addMessage(to: &queue)
         queue[key].schedule(at: time(60).instant)

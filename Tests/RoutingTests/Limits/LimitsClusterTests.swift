@@ -159,7 +159,7 @@ struct LimitsClusterTests {
         let all = simulation.windows(.seconds(10), from: .seconds(5), to: .seconds(30))
         // One upstream allows 60/s and the other 100/s. The account gets the lower limit.
         #expect(all.most <= 630 && all.least >= 540, "\(all)")
-        for upstream in [0, 1] {
+        for upstream in UpstreamID.first(2) {
             #expect(simulation.count(from: .zero, to: .seconds(30), upstream: upstream) > 200)
         }
     }

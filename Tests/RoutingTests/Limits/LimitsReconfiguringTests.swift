@@ -28,7 +28,7 @@ struct LimitsReconfiguringTests {
 
     /// Tries `count` single-recipient transactions and returns how many are granted. They are 4 s apart, so that the
     /// daily reservation can be written ahead of them.
-    private func granted(_ router: inout Router, _ upstream: Int, of count: Int, from second: Int = 0) -> Int {
+    private func granted(_ router: inout Router, _ upstream: UpstreamID, of count: Int, from second: Int = 0) -> Int {
         (0..<count).count { number in
             let now = time(second + 4 * number)
             for record in router.limits.recordsToWrite(at: now) {

@@ -9,7 +9,7 @@ struct LimitsSimulation {
     struct Sent: Hashable {
         var at: Duration
         var node: String
-        var upstream: Int
+        var upstream: UpstreamID
         var recipients: Int
     }
 
@@ -76,13 +76,13 @@ struct LimitsSimulation {
     var groups: [Set<String>] = []
 
     /// The waiting mail, by node and upstream. A node keeps trying `reserve` while it has some.
-    var due: [String: [Int: Int]] = [:]
-    var endless: [String: Set<Int>] = [:]
+    var due: [String: [UpstreamID: Int]] = [:]
+    var endless: [String: Set<UpstreamID>] = [:]
     var recipients = 1
     private(set) var sent: [Sent] = []
     /// The open connections, by node and upstream.
-    private(set) var open: [String: [Int: Int]] = [:]
-    var usesConnections: Set<Int> = []
+    private(set) var open: [String: [UpstreamID: Int]] = [:]
+    var usesConnections: Set<UpstreamID> = []
     private(set) var longestWithout: [String: Duration] = [:]
     private var withoutSince: [String: Duration] = [:]
     private(set) var mostOpen = 0
@@ -228,7 +228,7 @@ struct LimitsSimulation {
                 write(record.key, record.value, by: name)
             }
         }
-        for upstream in upstreams.indices {
+        for upstream in upstreams.upstreamIDs {
             if usesConnections.contains(upstream) { connect(name, upstream, now) }
             send(name, upstream, now)
         }
@@ -251,7 +251,7 @@ struct LimitsSimulation {
         }
         machine.inbox = []
         machine.nextHeartbeat = time + Self.pulse
-        for upstream in upstreams.indices {
+        for upstream in upstreams.upstreamIDs {
             let waiting = endless[name]?.contains(upstream) == true ? 10_000 : due[name]?[upstream] ?? 0
             machine.limits.recordDemand(upstream: upstream, provider: provider, due: waiting)
         }
@@ -265,7 +265,7 @@ struct LimitsSimulation {
         }
     }
 
-    private mutating func send(_ name: String, _ upstream: Int, _ now: Now) {
+    private mutating func send(_ name: String, _ upstream: UpstreamID, _ now: Now) {
         if usesConnections.contains(upstream), open[name]?[upstream, default: 0] ?? 0 == 0 { return }
         // Bound the transactions per step, for upstreams without a limit.
         for _ in 0..<(usesConnections.contains(upstream) ? 1 : 20) {
@@ -286,7 +286,7 @@ struct LimitsSimulation {
     }
 
     /// Opens and closes connections to match the node's share at once, because transactions are shorter than a step.
-    private mutating func connect(_ name: String, _ upstream: Int, _ now: Now) {
+    private mutating func connect(_ name: String, _ upstream: UpstreamID, _ now: Now) {
         guard let machine = machines[name] else { return }
         let wants = endless[name]?.contains(upstream) == true || due[name]?[upstream] ?? 0 > 0
         let allowed = wants ? machine.limits.allowedConnections(upstream: upstream, at: now.instant) : 0
@@ -313,7 +313,9 @@ struct LimitsSimulation {
     // MARK: Measurements
 
     /// The lowest and highest amounts sent in any window of this length between two times.
-    func windows(_ length: Duration, from: Duration, to: Duration, upstream: Int? = nil) -> (least: Int, most: Int) {
+    func windows(_ length: Duration, from: Duration, to: Duration, upstream: UpstreamID? = nil) -> (
+        least: Int, most: Int
+    ) {
         let step = Duration.milliseconds(100)
         var counts: [Int] = []
         for _ in 0..<Int((to - from) / step) { counts.append(0) }
@@ -333,7 +335,7 @@ struct LimitsSimulation {
         return (least, most)
     }
 
-    func count(from: Duration, to: Duration, node: String? = nil, upstream: Int? = nil) -> Int {
+    func count(from: Duration, to: Duration, node: String? = nil, upstream: UpstreamID? = nil) -> Int {
         sent.reduce(0) {
             $1.at > from && $1.at <= to && (node ?? $1.node) == $1.node && (upstream ?? $1.upstream) == $1.upstream
                 ? $0 + $1.recipients : $0

@@ -200,7 +200,7 @@ struct LimitsTests {
             let now = Self.now(.milliseconds(Int64(round) * 250))
             limits.updateNodes(alive: ["a", "b"], known: 3, at: now.instant)
             other.updateNodes(alive: ["a", "b"], known: 3, at: now.instant)
-            for upstream in 0..<30 {
+            for upstream in UpstreamID.first(30) {
                 for provider in 0..<UInt16(50) {
                     limits.recordDemand(upstream: upstream, provider: ProviderID(number: provider), due: 5)
                 }

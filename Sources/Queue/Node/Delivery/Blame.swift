@@ -6,7 +6,7 @@ internal import SMTP
 extension Router {
     /// Counts the job's earlier failures against their upstreams, now that the upstream `witness` has accepted the same job.
     mutating func blameEarlierFailures(
-        of job: JobKey, witness: Int, _ queue: inout MessageQueue, _ waits: inout WaitingMail, _ turn: inout Turn
+        of job: JobKey, witness: UpstreamID, _ queue: inout MessageQueue, _ waits: inout WaitingMail, _ turn: inout Turn
     ) {
         guard let failures = queue.jobs[job].failures else { return }
         queue.jobs[job].forgetFailures()
@@ -16,7 +16,7 @@ extension Router {
     }
 
     mutating func blame(
-        _ failure: TransactionFailure, _ job: JobKey, witness: Int? = nil, _ queue: inout MessageQueue,
+        _ failure: TransactionFailure, _ job: JobKey, witness: UpstreamID? = nil, _ queue: inout MessageQueue,
         _ waits: inout WaitingMail,
         _ turn: inout Turn
     ) {

@@ -42,7 +42,7 @@ extension Outbound {
 
     /// Closes the connection, after the transaction that is already pipelined on it.
     private mutating func closeAfterPipelined(
-        _ id: ConnectionID, _ lane: Int, _ queue: inout MessageQueue, _ router: inout Router, _ turn: inout Turn
+        _ id: ConnectionID, _ lane: UpstreamID, _ queue: inout MessageQueue, _ router: inout Router, _ turn: inout Turn
     ) {
         update(id) { $0.messageLimit = 0 }
         if lanes[lane].pool.idle.contains(id) { close(id, &queue, &router, &turn) }
@@ -50,7 +50,7 @@ extension Outbound {
 
     /// Pauses the lane's retries. Returns false, without pausing, if another upstream is usable or earlier pauses have not helped.
     private mutating func pauseRetries(
-        for key: JobKey, _ lane: Int, _ queue: borrowing MessageQueue, _ router: inout Router,
+        for key: JobKey, _ lane: UpstreamID, _ queue: borrowing MessageQueue, _ router: inout Router,
         _ random: inout SeededRandom, _ now: Now
     ) -> Bool {
         let job = queue.jobs[key]

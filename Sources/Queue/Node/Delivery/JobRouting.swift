@@ -8,7 +8,7 @@ internal import SMTP
 /// What the router knows about queued mail: its routes, the upstreams that remain for it, and the meaning of replies.
 extension Router {
     /// Includes upstreams that a reload has removed.
-    func index(of upstream: String) -> Int? { upstreams.firstIndex { $0.name == upstream } }
+    func index(of upstream: String) -> UpstreamID? { upstreams.upstreamIDs.first { upstreams[$0].name == upstream } }
 
     func mask(of names: [String]) -> UpstreamMask {
         names.compactMap { index(of: $0) }.reduce(0) { $0 | UpstreamMask.only($1) }
@@ -40,7 +40,7 @@ extension Router {
             & monitor.usableUpstreams
     }
 
-    func hasOtherUpstream(for key: JobKey, than lane: Int, _ queue: borrowing MessageQueue, _ now: Now) -> Bool {
+    func hasOtherUpstream(for key: JobKey, than lane: UpstreamID, _ queue: borrowing MessageQueue, _ now: Now) -> Bool {
         let job = queue.jobs[key]
         return hasUsableUpstream(
             route: job.route, provider: job.provider, excluding: job.tried | job.incapableUpstreams | .only(lane),
@@ -89,8 +89,8 @@ extension Router {
             guard $0.state == .parked(entry) else { return false }
             let route = route(sender: sender, recipient: $0.address, marks: queue[key].matchedRoutes)
             let upstreams = upstreamMask(route: route, isNullSender: sender == nil)
-            return self.upstreams.indices.contains {
-                upstreams & (1 << Router.UpstreamMask($0)) != 0 && monitor.health[$0].isUsable
+            return self.upstreams.upstreamIDs.contains {
+                upstreams.has(upstream: $0) && monitor.health[$0].isUsable
             }
         }
     }
@@ -145,7 +145,7 @@ extension Router {
         context.isAuthoritative = monitor.authoritativeUpstreams.has(upstream: source.lane)
         context.deliversOtherMail = monitor.deliversOtherMail(
             source.lane, to: queue.jobs[job].provider, at: now.instant)
-        context.isDiverted = queue.jobs[job].divertedTo == UInt8(source.lane)
+        context.isDiverted = queue.jobs[job].divertedTo == UInt8(source.lane.number)
         context.softBounce = configuration.softBounce
         context.hasPeers = cluster.journals[queue[key].journal]?.replicas.count ?? 1 > 1
         if let first = queue[key].recipients[Int(recipient)].accessRefusedSince {
@@ -157,7 +157,8 @@ extension Router {
 
     /// Records which sender was rejected, so that the resulting slowdown does not affect other senders.
     mutating func recordSenderRefusal(
-        _ assignment: LaneConnection.AssignedTransaction, by lane: Int, _ queue: borrowing MessageQueue, _ now: Now
+        _ assignment: LaneConnection.AssignedTransaction, by lane: UpstreamID, _ queue: borrowing MessageQueue,
+        _ now: Now
     ) {
         let key = queue.jobs[assignment.job].message
         let sender = queue[key].senderKey
@@ -171,7 +172,7 @@ extension Router {
     /// Failover aims at `routing.targetDelay`, and may use all of it.
     var overdueThreshold: Duration { settings.targetDelay + settings.targetDelay }
 
-    func isThrottled(_ sender: UInt64, at lane: Int, _ now: Instant) -> Bool {
+    func isThrottled(_ sender: UInt64, at lane: UpstreamID, _ now: Instant) -> Bool {
         limits.hasThrottles && monitor.refusedSenders.contains(sender, at: .upstream(lane), now)
     }
 }

@@ -30,7 +30,7 @@ struct Lane: ~Copyable, Sendable {
     private static let maximumRetryConnectionShare = 0.7
 
     /// The upstream's index in the router.
-    let index: Int
+    let index: UpstreamID
     private(set) var upstream: Upstream
     /// The recipients per transaction that the upstream announced on its latest connection (RFC 9422).
     private var announcedRecipientLimit = Int.max
@@ -78,7 +78,7 @@ struct Lane: ~Copyable, Sendable {
     private var dequeueCount = 0
     private let layout = InPlaceAccessMarker()
 
-    init(_ upstream: Upstream, index: Int) {
+    init(_ upstream: Upstream, index: UpstreamID) {
         self.index = index
         self.upstream = upstream
         replacesNullSender = !upstream.nullSender

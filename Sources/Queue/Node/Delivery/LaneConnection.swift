@@ -29,7 +29,7 @@ struct LaneConnection: Sendable {
 
     /// The facts about a connection that are needed to process its results, even after it has closed.
     struct ResultOrigin: Sendable {
-        let lane: Int
+        let lane: UpstreamID
         /// Whether the connection is a direct one to a recipient domain's host.
         let isDirect: Bool
         var remote = ""
@@ -41,7 +41,7 @@ struct LaneConnection: Sendable {
         var host: String { String(remote[..<(remote.lastIndex(of: "[") ?? remote.endIndex)]) }
     }
 
-    let lane: Int
+    let lane: UpstreamID
     @BoxedOptional var direct: DirectSession? = nil
     /// For a direct connection that only tests the network, its domain.
     @BoxedOptional var probedDomain: String? = nil
@@ -64,7 +64,7 @@ struct LaneConnection: Sendable {
     /// When the last transaction ended, or the current one last made progress.
     var lastProgress: Instant
 
-    init(lane: Int, isDirect: Bool, at now: Instant) {
+    init(lane: UpstreamID, isDirect: Bool, at now: Instant) {
         self.lane = lane
         resultOrigin = ResultOrigin(lane: lane, isDirect: isDirect)
         idleSince = now

@@ -10,33 +10,33 @@ struct Lanes: ~Copyable, @unchecked Sendable {
 
     deinit { lanes.deinitialize(count: count).deallocate() }
 
-    var indices: Range<Int> { 0..<count }
+    var upstreamIDs: Range<UpstreamID> { UpstreamID.first(count) }
 
-    subscript(index: Int) -> Lane {
+    subscript(index: UpstreamID) -> Lane {
         unsafeAddress { UnsafePointer(address(index)) }
         unsafeMutableAddress { address(index) }
     }
 
-    func index(of upstream: String) -> Int? { indices.first { self[$0].upstream.name == upstream } }
+    func index(of upstream: String) -> UpstreamID? { upstreamIDs.first { self[$0].upstream.name == upstream } }
 
     mutating func append(_ upstream: Upstream) {
         let larger = UnsafeMutablePointer<Lane>.allocate(capacity: count + 1)
         larger.moveInitialize(from: lanes, count: count)
-        (larger + count).initialize(to: Lane(upstream, index: count))
+        (larger + count).initialize(to: Lane(upstream, index: UpstreamID(number: count)))
         lanes.deallocate()
         lanes = larger
         count += 1
     }
 
     @inline(__always)
-    private func address(_ index: Int) -> UnsafeMutablePointer<Lane> {
-        precondition(index >= 0 && index < count)
-        return lanes + index
+    private func address(_ index: UpstreamID) -> UnsafeMutablePointer<Lane> {
+        precondition(index.number >= 0 && index.number < count)
+        return lanes + index.number
     }
 
     /// The upstreams with an idle connection that could take any message.
     var idleMask: Router.UpstreamMask {
-        indices.reduce(0) { self[$1].hasIdleRelayConnection ? $0 | 1 << Router.UpstreamMask($1) : $0 }
+        upstreamIDs.reduce(0) { self[$1].hasIdleRelayConnection ? $0 | .only($1) : $0 }
     }
 
 }

@@ -28,7 +28,7 @@ extension Node {
     }
 
     /// Logs that an upstream has recovered, and resumes the mail that was stalled on it.
-    mutating func upstreamRecovered(_ lane: Int) {
+    mutating func upstreamRecovered(_ lane: UpstreamID) {
         turn.log(.upstreamUp(outbound.lanes[lane].upstream.name))
         outbound.updateConnectionUsage(lane, &router, now)
         resumeMail(for: lane)
@@ -65,7 +65,7 @@ extension Node {
     ///   - isAccess: Whether the upstream denied access, for example by rejecting the login.
     ///   - isConcurrency: Whether it replied that it has too many connections.
     mutating func markUpstreamDown(
-        _ lane: Int, _ reason: String, stage: Stage, isAccess: Bool, isConcurrency: Bool = false
+        _ lane: UpstreamID, _ reason: String, stage: Stage, isAccess: Bool, isConcurrency: Bool = false
     ) {
         outbound.markDown(
             lane, reason, stage: stage, isAccess: isAccess, isConcurrency: isConcurrency, &queue, &router, &random,
@@ -75,7 +75,7 @@ extension Node {
         if waits.destinations.parkedCount > 0 {
             waits.destinations.recordUpstreamFailure(outbound.unreachableReply(lane, router), at: now.wall)
         }
-        waits.stalled.beginPass(failed: 1 << Router.UpstreamMask(lane))
+        waits.stalled.beginPass(failed: .only(lane))
         reviewStalledMessages()
     }
 

@@ -13,7 +13,7 @@ extension Node {
     private static let maximumMovedToRetries = 1000
 
     /// Assigns ready jobs to connections: first to idle ones, then by opening new ones, then by pipelining.
-    mutating func dispatchJobs(_ lane: Int) {
+    mutating func dispatchJobs(_ lane: UpstreamID) {
         guard state == .serving else { return }
         // Check even if the lane is paused: it clears an expired hold, which would otherwise remain the node's next
         // deadline.
@@ -108,7 +108,7 @@ extension Node {
     }
 
     /// Ends a job if, while it was queued, a rule has come to apply, its destination was backed off, or its window has closed.
-    mutating func withdrawIfUnsendable(_ key: JobKey, _ lane: Int) -> Bool {
+    mutating func withdrawIfUnsendable(_ key: JobKey, _ lane: UpstreamID) -> Bool {
         if withdrawIfRuleApplies(key, lane) { return true }
         guard !waits.destinations.isEmpty || router.hasDeliveryWindows else { return false }
         let provider = queue.jobs[key].provider

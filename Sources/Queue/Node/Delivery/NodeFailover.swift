@@ -87,7 +87,9 @@ extension Node {
     }
 
     /// Bounces and suppresses an unknown address, unless an outage of its provider explains the reply.
-    mutating func verdict(forUnknownUser address: Address, _ reply: Reply, of job: JobKey, at lane: Int) -> Verdict {
+    mutating func verdict(forUnknownUser address: Address, _ reply: Reply, of job: JobKey, at lane: UpstreamID)
+        -> Verdict
+    {
         let isConfirmed = confirmUnknownUser(
             address, reply, queue.jobs[job].provider, upstream: outbound.lanes[lane].upstream.name,
             user: queue[queue.jobs[job].message].userName)

@@ -7,12 +7,12 @@ struct GreylistedSource: Hashable, Sendable {
     private let laneIndex: Int8
     private var hasFailedToConnect = false
 
-    init(lane: Int, source: Int?) {
-        laneIndex = Int8(lane)
+    init(lane: UpstreamID, source: Int?) {
+        laneIndex = Int8(lane.number)
         sourceIndex = source.flatMap { Int16(exactly: $0) } ?? -1
     }
 
-    var lane: Int { Int(laneIndex) }
+    var lane: UpstreamID { UpstreamID(number: Int(laneIndex)) }
     /// An index into the upstream's `sourceAddresses`; nil if any will do.
     var sourceAddressIndex: Int? { sourceIndex < 0 ? nil : Int(sourceIndex) }
 

@@ -59,7 +59,7 @@ extension Node {
     mutating func moveCongestedJobs() {
         guard waits.review.isReroutingCongestedJobs else { return }
         let places = waits.review.takeCongestedSlots()
-        var waiting: [(job: JobKey, lane: Int)] = []
+        var waiting: [(job: JobKey, lane: UpstreamID)] = []
         queue.jobs.forEach(in: places) { key, job in
             if case .ready(let lane) = job.phase, router.monitor.isCongested(lane, at: now.instant) {
                 waiting.append((key, lane))

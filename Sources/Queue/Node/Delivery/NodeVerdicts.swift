@@ -216,7 +216,7 @@ extension Node {
     // MARK: Upstream health and reputation
 
     private mutating func updateUpstreamHealth(
-        _ found: inout TransactionFindings, _ assignment: LaneConnection.AssignedTransaction, _ lane: Int
+        _ found: inout TransactionFindings, _ assignment: LaneConnection.AssignedTransaction, _ lane: UpstreamID
     ) {
         let changes = outbound.recordEvidence(&found, assignment, lane, &queue, &router, waits, now)
         guard changes.rawValue != 0 || found.hasAccessAgain else { return }

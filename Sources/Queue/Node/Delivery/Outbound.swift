@@ -28,7 +28,7 @@ struct Outbound: ~Copyable, Sendable {
     }
 
     /// Lets mail try its MX site at once, with a new lookup.
-    mutating func resetSites() { for lane in lanes.indices { lanes[lane].sites.forgetFailuresAndLookups() } }
+    mutating func resetSites() { for lane in lanes.upstreamIDs { lanes[lane].sites.forgetFailuresAndLookups() } }
 
     func connection(_ id: ConnectionID) -> LaneConnection? {
         connections.contains(id.key) ? connections[id.key] : nil
@@ -40,7 +40,7 @@ struct Outbound: ~Copyable, Sendable {
     }
 
     /// Aborts the transactions at this upstream that are assigned to a connection but have not started.
-    func interruptUnstarted(_ lane: Int, _ turn: inout Turn) {
+    func interruptUnstarted(_ lane: UpstreamID, _ turn: inout Turn) {
         connections.forEach { key, connection in
             guard connection.lane == lane, let next = connection.pipelinedAssignment, next.isAwaitingStart else {
                 return
@@ -50,7 +50,7 @@ struct Outbound: ~Copyable, Sendable {
     }
 
     /// Whether a job needs a new connection, and the next idle connection has never been used.
-    func canUseIdleAsNewConnection(_ lane: Int) -> Bool {
+    func canUseIdleAsNewConnection(_ lane: UpstreamID) -> Bool {
         guard lanes[lane].newConnectionJobCount > 0, let last = lanes[lane].pool.idle.last else { return false }
         return connection(last)?.transactionCount == 0
     }

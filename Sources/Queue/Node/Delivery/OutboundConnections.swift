@@ -61,7 +61,7 @@ extension Outbound {
     }
 
     /// Returns the connection's lane if another transaction can now be pipelined.
-    mutating func recordFinalDotSent(on id: ConnectionID, _ now: Now) -> Int? {
+    mutating func recordFinalDotSent(on id: ConnectionID, _ now: Now) -> UpstreamID? {
         guard connections.contains(id.key), connections[id.key].currentAssignment?.isDotSent == false else {
             return nil
         }
@@ -84,7 +84,7 @@ extension Outbound {
     }
 
     /// The connection that has been idle longest, and when to close it.
-    func nextIdleTimeout(_ lane: Int) -> (id: ConnectionID, at: Instant)? {
+    func nextIdleTimeout(_ lane: UpstreamID) -> (id: ConnectionID, at: Instant)? {
         guard let id = lanes[lane].pool.idle.first, connections.contains(id.key) else { return nil }
         return (id, connections[id.key].idleSince + lanes[lane].upstream.idleTimeout)
     }
@@ -192,7 +192,8 @@ extension Outbound {
 
     /// - Parameter share: How many connections this node may have.
     func candidateConnections(
-        for key: JobKey, _ mail: DirectTry, at site: SiteKey, _ lane: Int, share: Int, _ queue: borrowing MessageQueue,
+        for key: JobKey, _ mail: DirectTry, at site: SiteKey, _ lane: UpstreamID, share: Int,
+        _ queue: borrowing MessageQueue,
         at now: Instant
     ) -> [SiteConnectionChooser.Candidate] {
         let requiresTLS = queue[queue.jobs[key].message].options.tls == .required

@@ -67,7 +67,8 @@ extension Outbound {
     }
 
     mutating func markDown(
-        _ lane: Int, _ reason: String, stage: Stage, isAccess: Bool, isConcurrency: Bool, _ queue: inout MessageQueue,
+        _ lane: UpstreamID, _ reason: String, stage: Stage, isAccess: Bool, isConcurrency: Bool,
+        _ queue: inout MessageQueue,
         _ router: inout Router, _ random: inout SeededRandom, _ turn: inout Turn
     ) {
         lanes[lane].isDownForConcurrency = isConcurrency
@@ -84,7 +85,7 @@ extension Outbound {
         for key in lanes[lane].pool.idle { close(key, &queue, &router, &turn) }
     }
 
-    func hasRecentContact(_ lane: Int, _ router: Router, _ now: Now) -> Bool {
+    func hasRecentContact(_ lane: UpstreamID, _ router: Router, _ now: Now) -> Bool {
         guard let contact = router.monitor.health[lane].lastContact else { return false }
         return now.instant - contact < lanes[lane].upstream.timeouts.connect / 2
     }
@@ -92,7 +93,7 @@ extension Outbound {
     /// Opens one connection to an upstream that is down, when its probe is due, even if other upstreams carry all its
     /// mail.
     mutating func probe(
-        _ lane: Int, _ queue: borrowing MessageQueue, _ router: inout Router, _ state: NodeStatus.State,
+        _ lane: UpstreamID, _ queue: borrowing MessageQueue, _ router: inout Router, _ state: NodeStatus.State,
         _ random: inout SeededRandom, _ turn: inout Turn
     ) {
         guard let at = nextProbe(lane, router), at <= turn.now.instant else { return }
@@ -105,14 +106,14 @@ extension Outbound {
     }
 
     /// When to probe an upstream that is down; nil if it is up or no connection may be opened.
-    func nextProbe(_ lane: Int, _ router: Router) -> Instant? {
+    func nextProbe(_ lane: UpstreamID, _ router: Router) -> Instant? {
         guard case .down(_, let at) = router.monitor.health[lane].condition, lanes[lane].mayProbe,
             !router.monitor.health[lane].isDisabledOrRemoved
         else { return nil }
         return at
     }
 
-    func unreachableReply(_ lane: Int, _ router: Router) -> Reply {
+    func unreachableReply(_ lane: UpstreamID, _ router: Router) -> Reply {
         let reason = router.monitor.health[lane].lastFailureReason ?? "unreachable"
         return Reply(451, 4, 4, 1, "No upstream could be reached: \(lanes[lane].upstream.name): \(reason)")
     }
@@ -121,7 +122,7 @@ extension Outbound {
     func detectStallsAndCongestion(_ queue: borrowing MessageQueue, _ router: inout Router, _ now: Now) -> (
         stalled: [StalledConnection], isAnyCongested: Bool
     ) {
-        let limits = lanes.indices.map { router.monitor.stallThreshold(of: $0) }
+        let limits = lanes.upstreamIDs.map { router.monitor.stallThreshold(of: $0) }
         var stalled: [StalledConnection] = []
         connections.forEach { key, connection in
             if let wait = stalledTime(of: connection, stallLimit: limits[connection.lane], queue, now) {
@@ -129,7 +130,7 @@ extension Outbound {
             }
         }
         var isAnyCongested = false
-        for lane in lanes.indices {
+        for lane in lanes.upstreamIDs {
             var sample = QueueSample()
             sample.readyJobCount = lanes[lane].readyCount
             sample.waitingJobCount = lanes[lane].countWaiting()
@@ -161,7 +162,7 @@ extension Outbound {
 
     /// Tells the monitor and the limits what a transaction has shown.
     mutating func recordEvidence(
-        _ found: inout TransactionFindings, _ assignment: LaneConnection.AssignedTransaction, _ lane: Int,
+        _ found: inout TransactionFindings, _ assignment: LaneConnection.AssignedTransaction, _ lane: UpstreamID,
         _ queue: inout MessageQueue,
         _ router: inout Router, _ waits: WaitingMail, _ now: Now
     ) -> ConditionChanges {
@@ -196,7 +197,7 @@ extension Outbound {
     }
 
     private mutating func countSent(
-        _ recipients: Int, to provider: ProviderID, _ lane: Int, _ router: inout Router, _ now: Now
+        _ recipients: Int, to provider: ProviderID, _ lane: UpstreamID, _ router: inout Router, _ now: Now
     ) {
         lanes[lane].resetRetryPauses()
         router.cost.recordSent(upstream: lane, recipients: recipients, at: now)
@@ -204,12 +205,12 @@ extension Outbound {
         router.limits.recordSuccess(upstream: lane, provider: provider, at: now.instant)
         // The throttling has ended, so release the jobs that waited for it. They would delay later mail.
         if wasPaced, !router.limits.hasThrottles {
-            lanes.indices.forEach { lanes[$0].recheckLimits(at: now.instant) }
+            lanes.upstreamIDs.forEach { lanes[$0].recheckLimits(at: now.instant) }
         }
     }
 
     mutating func recordReportedFailure(
-        _ event: FeedbackEvent, _ found: Classification?, _ mail: SenderDestinationKey, at upstream: Int,
+        _ event: FeedbackEvent, _ found: Classification?, _ mail: SenderDestinationKey, at upstream: UpstreamID,
         _ router: inout Router,
         _ now: Now
     ) {
@@ -227,20 +228,20 @@ extension Outbound {
     }
 
     /// Whether mail that queues for this upstream waits only for its turn.
-    func isWorking(_ lane: Int, at now: Now, _ router: Router) -> Bool {
+    func isWorking(_ lane: UpstreamID, at now: Now, _ router: Router) -> Bool {
         guard router.monitor.health[lane].isUsable, !router.monitor.health[lane].isRefusing else { return false }
         let trouble = UpstreamStatus.Degradation(of: lane, router, isConnected: lanes[lane].pool.openCount > 0, at: now)
         return trouble.map { $0.reply == nil && $0.delaySeconds == nil } ?? true
     }
 
     /// An upstream that is down gets probes instead. A check must not exceed the cluster's limit on connections either.
-    func mayRunIdleCheck(_ lane: Int, _ now: Now, _ router: Router) -> Bool {
+    func mayRunIdleCheck(_ lane: UpstreamID, _ now: Now, _ router: Router) -> Bool {
         router.monitor.health[lane].isUsable && lanes[lane].pool.openCount == 0
             && !router.limits.areAllConnectionsInUse(upstream: lane, at: now.instant)
     }
 
     /// The lanes of the configured upstreams, and of removed ones that still have open connections.
-    func lanesInStatus(_ router: Router) -> [Int] {
-        lanes.indices.filter { !router.monitor.health[$0].isRemoved || lanes[$0].pool.openCount > 0 }
+    func lanesInStatus(_ router: Router) -> [UpstreamID] {
+        lanes.upstreamIDs.filter { !router.monitor.health[$0].isRemoved || lanes[$0].pool.openCount > 0 }
     }
 }

@@ -7,7 +7,9 @@ internal import SMTP
 
 /// Puts jobs into lanes, and takes them out again.
 extension Outbound {
-    mutating func enqueue(_ key: JobKey, _ lane: Int, _ queue: inout MessageQueue, _ router: inout Router, _ now: Now) {
+    mutating func enqueue(
+        _ key: JobKey, _ lane: UpstreamID, _ queue: inout MessageQueue, _ router: inout Router, _ now: Now
+    ) {
         stallReviewTimer.recordActivity(at: now.instant)
         lanes[lane].countRoutedJob(key, &queue.jobs[key])
         enterLane(key, lane, &queue, &router, now)
@@ -15,7 +17,7 @@ extension Outbound {
 
     /// Queues a job in a lane. A job that has already had a transaction goes to the head.
     mutating func enterLane(
-        _ key: JobKey, _ lane: Int, atHead: Bool = false, _ queue: inout MessageQueue, _ router: inout Router,
+        _ key: JobKey, _ lane: UpstreamID, atHead: Bool = false, _ queue: inout MessageQueue, _ router: inout Router,
         _ now: Now
     ) {
         let isFirst = atHead || queue.jobs[key].hasHadTransaction
@@ -24,8 +26,9 @@ extension Outbound {
     }
 
     /// Updates the counts for a job that has left its lane, and returns its reservation to the limits.
-    mutating func leaveLane(_ key: JobKey, _ lane: Int, _ queue: inout MessageQueue, _ router: inout Router, _ now: Now)
-    {
+    mutating func leaveLane(
+        _ key: JobKey, _ lane: UpstreamID, _ queue: inout MessageQueue, _ router: inout Router, _ now: Now
+    ) {
         lanes[lane].releaseJob(&queue.jobs[key], &router.limits, at: now.instant)
     }
 
@@ -90,7 +93,7 @@ extension Outbound {
     /// Moves a first try to the retry queue if this upstream recently rejected its sender, so that other senders do not
     /// wait behind a series of rejections. Returns true if it did.
     mutating func moveToRetriesIfRefused(
-        _ key: JobKey, _ lane: Int, _ queue: inout MessageQueue, _ router: inout Router, _ now: Now
+        _ key: JobKey, _ lane: UpstreamID, _ queue: inout MessageQueue, _ router: inout Router, _ now: Now
     ) -> Bool {
         guard !queue.jobs[key].isRetry, !queue.jobs[key].hasHadTransaction,
             router.monitor.refusedSenders.contains(
@@ -103,7 +106,9 @@ extension Outbound {
 
     /// Whether a message that the upstream cannot carry may use no other: a large message must not bypass a scanner. The operator's
     /// own `maximumMessageSize` does send mail elsewhere.
-    func isMissingCapabilityFinal(for key: JobKey, at lane: Int, _ queue: borrowing MessageQueue, _ router: Router)
+    func isMissingCapabilityFinal(
+        for key: JobKey, at lane: UpstreamID, _ queue: borrowing MessageQueue, _ router: Router
+    )
         -> Bool
     {
         let limit = lanes[lane].upstream.maximumMessageSize?.bytes ?? .max
@@ -116,7 +121,7 @@ extension Outbound {
         for key: JobKey, withoutQuota: Router.UpstreamMask, isNullSender: Bool, _ queue: inout MessageQueue,
         _ router: inout Router
     ) -> RoutingRequest {
-        for lane in lanes.indices { router.record(ready: lanes[lane].countWaiting(), at: lane) }
+        for lane in lanes.upstreamIDs { router.record(ready: lanes[lane].countWaiting(), at: lane) }
         var request = RoutingRequest(
             route: queue.jobs[key].route, mail: queue.mailKey(of: key), isNullSender: isNullSender)
         request.triedUpstreams = queue.jobs[key].tried
@@ -144,7 +149,8 @@ extension Outbound {
 
     /// Marks the job to avoid this upstream and returns true, unless the job has no alternative or has stalled here before.
     func avoidStalledUpstream(
-        _ lane: Int, _ job: JobKey, _ queue: inout MessageQueue, _ router: inout Router, _ random: inout SeededRandom,
+        _ lane: UpstreamID, _ job: JobKey, _ queue: inout MessageQueue, _ router: inout Router,
+        _ random: inout SeededRandom,
         _ now: Now
     ) -> Bool {
         guard queue.jobs.contains(job), !queue.jobs[job].stalledUpstreams.has(upstream: lane),
@@ -160,7 +166,7 @@ extension Outbound {
         let (key, route) = (queue.jobs[job].message, queue.jobs[job].route)
         let untried =
             router.upstreamMask(route: route, isNullSender: queue[key].reversePath == nil) & ~queue.jobs[job].tried
-        for lane in lanes.indices where untried.has(upstream: lane) {
+        for lane in lanes.upstreamIDs where untried.has(upstream: lane) {
             guard
                 lanes[lane].hasLongBacklog(for: queue.jobs[job].provider, router)
                     || isTemporary

@@ -10,7 +10,7 @@ extension Outbound {
     /// Opens a connection. If `job` was greylisted at this upstream, the connection uses the same source address.
     @discardableResult
     mutating func open(
-        _ lane: Int, to target: DirectTarget? = nil, job: JobKey? = nil, _ queue: borrowing MessageQueue,
+        _ lane: UpstreamID, to target: DirectTarget? = nil, job: JobKey? = nil, _ queue: borrowing MessageQueue,
         _ router: inout Router, _ turn: inout Turn
     ) -> ConnectionID {
         let key = connections.insert(LaneConnection(lane: lane, isDirect: target != nil, at: turn.now.instant))
@@ -23,7 +23,7 @@ extension Outbound {
     }
 
     mutating func openForReadyJobs(
-        _ lane: Int, allowed: Int, _ queue: inout MessageQueue, _ router: inout Router, _ turn: inout Turn
+        _ lane: UpstreamID, allowed: Int, _ queue: inout MessageQueue, _ router: inout Router, _ turn: inout Turn
     ) {
         // Close a used connection to make room for a job that needs a new one.
         while lanes[lane].pool.openCount >= allowed,
@@ -46,7 +46,8 @@ extension Outbound {
         turn.emit(.close(id))
     }
 
-    mutating func closeIdle(_ lane: Int, _ queue: inout MessageQueue, _ router: inout Router, _ turn: inout Turn) {
+    mutating func closeIdle(_ lane: UpstreamID, _ queue: inout MessageQueue, _ router: inout Router, _ turn: inout Turn)
+    {
         while let (id, timeout) = nextIdleTimeout(lane), timeout <= turn.now.instant {
             close(id, &queue, &router, &turn)
         }
@@ -72,7 +73,7 @@ extension Outbound {
 
     /// Retires the connections that were opened with the previous settings.
     mutating func retireOutdatedConnections(
-        of lane: Int, _ queue: inout MessageQueue, _ router: inout Router, _ turn: inout Turn
+        of lane: UpstreamID, _ queue: inout MessageQueue, _ router: inout Router, _ turn: inout Turn
     ) {
         var all: [SlabKey] = []
         connections.forEach { key, connection in if connection.lane == lane { all.append(key) } }
@@ -96,7 +97,7 @@ extension Outbound {
 
     /// Counts this node's connections against the cluster's limit. Connections that hang because packets are dropped do not count:
     /// they would use up the limit and block the nodes that can reach the upstream.
-    func updateConnectionUsage(_ lane: Int, _ router: inout Router, _ now: Now) {
+    func updateConnectionUsage(_ lane: UpstreamID, _ router: inout Router, _ now: Now) {
         let areHanging = router.monitor.health[lane].failingStage == .connect && !hasRecentContact(lane, router, now)
         router.limits.connectionsChanged(
             upstream: lane, open: areHanging ? 0 : lanes[lane].pool.openCount, at: now.instant)
@@ -104,7 +105,7 @@ extension Outbound {
 
     func nextDeadline(_ router: Router, _ now: Now) -> Instant? {
         var next: Instant?
-        for index in lanes.indices {
+        for index in lanes.upstreamIDs {
             next.bringForward(to: nextProbe(index, router))
             if lanes[index].isDirect { next.bringForward(to: directDeadline(index, router, now)) }
             next.bringForward(to: lanes[index].retriesPausedUntil)

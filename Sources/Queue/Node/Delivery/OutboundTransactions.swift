@@ -186,7 +186,7 @@ extension Outbound {
     /// The reason to repeat the transaction at once at the same upstream: it had too many recipients, or the null
     /// reverse-path was rejected. Nil if neither applies.
     mutating func reasonToRepeat(
-        _ results: [SMTP.RecipientResult], _ assignment: LaneConnection.AssignedTransaction, _ lane: Int,
+        _ results: [SMTP.RecipientResult], _ assignment: LaneConnection.AssignedTransaction, _ lane: UpstreamID,
         _ queue: borrowing MessageQueue
     ) -> String? {
         if results.count > 1, results.allSatisfy({ $0.reply?.rejectsRecipientCount == true }) {

@@ -15,8 +15,8 @@ extension Outbound {
         -> Router.UpstreamMask
     {
         var exhausted: Router.UpstreamMask = 0
-        for lane in lanes.indices where lacksQuota(key, lane, queue, router) {
-            exhausted |= 1 << Router.UpstreamMask(lane)
+        for lane in lanes.upstreamIDs where lacksQuota(key, lane, queue, router) {
+            exhausted |= .only(lane)
         }
         guard exhausted != 0 else { return 0 }
         let excluded = queue.jobs[key].tried | queue.jobs[key].incapableUpstreams
@@ -25,7 +25,8 @@ extension Outbound {
 
     /// Ends a job that was just taken from its lane, if it lacks quota there. Its message is routed again in the next turn.
     mutating func withdrawIfQuotaExhausted(
-        _ key: JobKey, _ lane: Int, _ queue: inout MessageQueue, _ router: inout Router, _ waits: inout WaitingMail,
+        _ key: JobKey, _ lane: UpstreamID, _ queue: inout MessageQueue, _ router: inout Router,
+        _ waits: inout WaitingMail,
         _ now: Now
     ) -> Bool {
         guard !queue.jobs[key].hasLimitReservation, lacksQuota(key, lane, queue, router),
@@ -44,12 +45,14 @@ extension Outbound {
         _ key: JobKey, at upstreams: Router.UpstreamMask, _ queue: borrowing MessageQueue, _ now: Now
     ) {
         guard queue.jobs[key].priority >= 0 else { return }
-        for lane in lanes.indices where upstreams.has(upstream: lane) {
+        for lane in lanes.upstreamIDs where upstreams.has(upstream: lane) {
             lanes[lane].recordLackOfQuota(for: queue.jobs[key].provider, at: now.instant)
         }
     }
 
-    private func lacksQuota(_ key: JobKey, _ lane: Int, _ queue: borrowing MessageQueue, _ router: Router) -> Bool {
+    private func lacksQuota(_ key: JobKey, _ lane: UpstreamID, _ queue: borrowing MessageQueue, _ router: Router)
+        -> Bool
+    {
         router.isQuotaExhausted(
             upstream: lane, provider: queue.jobs[key].provider,
             recipients: lanes[lane].nextRecipientCount(of: key, queue),
@@ -58,7 +61,8 @@ extension Outbound {
 
     /// Reserves capacity for the job's next transaction. Returns false if the job must wait, or left the lane for lack of quota.
     mutating func reserveCapacity(
-        _ key: JobKey, _ lane: Int, _ queue: inout MessageQueue, _ router: inout Router, _ waits: inout WaitingMail,
+        _ key: JobKey, _ lane: UpstreamID, _ queue: inout MessageQueue, _ router: inout Router,
+        _ waits: inout WaitingMail,
         _ now: Now
     ) -> Bool {
         if queue.jobs[key].hasLimitReservation { return true }
@@ -68,7 +72,7 @@ extension Outbound {
 
     /// Moves jobs whose limits have capacity again to the ready queues, but only as many as connections can take soon.
     mutating func releasePaced(
-        _ lane: Int, _ queue: inout MessageQueue, _ router: inout Router, _ waits: inout WaitingMail, _ now: Now
+        _ lane: UpstreamID, _ queue: inout MessageQueue, _ router: inout Router, _ waits: inout WaitingMail, _ now: Now
     ) {
         guard let next = lanes[lane].nextLimitCheck(), next <= now.instant else { return }
         // Make all queues due together. Otherwise the one whose wait happens to end first would get every token.
@@ -91,7 +95,7 @@ extension Outbound {
         let open =
             route & router.monitor.usableUpstreams & ~upstreamsWithoutQuota(
                 for: job, isNullSender: false, queue, router)
-        let drains = lanes.indices.contains {
+        let drains = lanes.upstreamIDs.contains {
             open.has(upstream: $0) && router.cost.exhaustedBudget(upstream: $0) == nil
                 && !router.isThrottled(queue[queue.jobs[job].message].senderKey, at: $0, now.instant)
         }
@@ -100,7 +104,7 @@ extension Outbound {
 
     /// Tells the limits how many jobs wait per upstream and provider. The nodes' shares follow this demand.
     func publishDemand(_ router: inout Router) {
-        for lane in lanes.indices {
+        for lane in lanes.upstreamIDs {
             for (provider, count) in lanes[lane].jobCountsByProvider {
                 router.limits.recordDemand(upstream: lane, provider: provider, due: count)
             }

@@ -30,7 +30,7 @@ extension ClientUsage {
     /// opinions, the job bounces if the second upstream rejected all of those messages too. Otherwise it is deferred, unless
     /// the node needs it to check the first upstream (`FaultCheckAllowance`).
     mutating func decideSecondOpinion(
-        for job: JobKey, after lane: Int, _ queue: inout MessageQueue, _ router: inout Router, _ now: Now
+        for job: JobKey, after lane: UpstreamID, _ queue: inout MessageQueue, _ router: inout Router, _ now: Now
     ) -> FailoverPolicy.Decision {
         let mail = queue.mailKey(of: job)
         if router.monitor.rejectsGoodMail(lane, like: mail, at: now.instant) { return .failOver }
@@ -55,7 +55,7 @@ extension ClientUsage {
 
     /// Whose second opinions the job uses. A relay host judges the mail to all small domains itself, so those share one limit.
     private func secondOpinionKey(
-        _ job: JobKey, rejectedBy lane: Int, _ queue: borrowing MessageQueue, _ router: Router
+        _ job: JobKey, rejectedBy lane: UpstreamID, _ queue: borrowing MessageQueue, _ router: Router
     )
         -> String
     {

@@ -1,6 +1,7 @@
 internal import Cluster
 internal import Journal
 internal import Primitives
+internal import Routing
 
 /// The timing of `reviewStalls`.
 struct StallReviewTimer: Sendable {
@@ -33,4 +34,4 @@ struct StallReviewTimer: Sendable {
     }
 }
 
-typealias StalledConnection = (id: ConnectionID, lane: Int, wait: Duration)
+typealias StalledConnection = (id: ConnectionID, lane: UpstreamID, wait: Duration)

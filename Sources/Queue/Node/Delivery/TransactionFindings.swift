@@ -33,7 +33,7 @@ struct TransactionFindings {
     }
 
     mutating func add(
-        _ action: DirectRecipientAction, for recipient: UInt32, at stage: Stage, _ lane: Int,
+        _ action: DirectRecipientAction, for recipient: UInt32, at stage: Stage, _ lane: UpstreamID,
         to settlement: inout Settlement
     ) {
         switch action {

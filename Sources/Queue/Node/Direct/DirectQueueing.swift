@@ -9,7 +9,7 @@ extension Outbound {
 
     /// - Parameter hosts: The result of the lookup that the job has waited for.
     mutating func enqueueAtSite(
-        _ key: JobKey, _ lane: Int, atHead: Bool, hosts: MailHosts? = nil, _ queue: inout MessageQueue,
+        _ key: JobKey, _ lane: UpstreamID, atHead: Bool, hosts: MailHosts? = nil, _ queue: inout MessageQueue,
         _ router: inout Router, _ now: Now
     ) {
         lanes[lane].returnReservation(of: &queue.jobs[key], to: &router.limits, at: now.instant)
@@ -33,7 +33,8 @@ extension Outbound {
     }
 
     /// The connection that has waited longest for its site, if another site or node needs its place.
-    func connectionToPreempt(_ lane: Int, _ router: Router, _ now: Now) -> (id: ConnectionID, deadline: Instant)? {
+    func connectionToPreempt(_ lane: UpstreamID, _ router: Router, _ now: Now) -> (id: ConnectionID, deadline: Instant)?
+    {
         let isNeeded =
             lanes[lane].sites.scheduler.isAwaited(.firstConnection)
             || lanes[lane].pool.openCount > router.limits.allowedConnections(upstream: lane, at: now.instant)
@@ -41,18 +42,18 @@ extension Outbound {
     }
 
     /// When `dispatchDirectJobs` has something to do, apart from limits.
-    func directDeadline(_ lane: Int, _ router: Router, _ now: Now) -> Instant? {
+    func directDeadline(_ lane: UpstreamID, _ router: Router, _ now: Now) -> Instant? {
         guard router.monitor.health[lane].isUsable else { return nil }
         return lanes[lane].sites.hasSitesToDispatch ? now.instant : connectionToPreempt(lane, router, now)?.deadline
     }
 
-    func siteLimits(for domain: String, _ lane: Int, _ router: Router) -> SiteLimits {
+    func siteLimits(for domain: String, _ lane: UpstreamID, _ router: Router) -> SiteLimits {
         SiteLimits(of: lanes[lane].upstream, at: router.providers.name(router.providers.peekProvider(domain)))
     }
 
     /// The source addresses that a job may use now, best first, and a pause that rules out others.
     func usableSourceAddresses(
-        for key: JobKey, _ mail: DirectTry, at site: SiteKey, _ lane: Int,
+        for key: JobKey, _ mail: DirectTry, at site: SiteKey, _ lane: UpstreamID,
         _ candidates: [SiteConnectionChooser.Candidate],
         _ queue: borrowing MessageQueue, _ router: Router, _ now: Now
     ) -> (usable: [String], pause: SiteHealth.BackOff?) {
@@ -66,7 +67,8 @@ extension Outbound {
     }
 
     private func permittedSources(
-        for key: JobKey, _ mail: DirectTry, _ lane: Int, _ queue: borrowing MessageQueue, _ router: Router, _ now: Now
+        for key: JobKey, _ mail: DirectTry, _ lane: UpstreamID, _ queue: borrowing MessageQueue, _ router: Router,
+        _ now: Now
     ) -> [String] {
         let all = lanes[lane].upstream.sourceAddresses
         guard all.count > 1 else { return [all.first ?? ""] }
@@ -83,7 +85,7 @@ extension Outbound {
     }
 
     func candidateConnections(
-        for key: JobKey, _ mail: DirectTry, at site: SiteKey, _ lane: Int, _ queue: borrowing MessageQueue,
+        for key: JobKey, _ mail: DirectTry, at site: SiteKey, _ lane: UpstreamID, _ queue: borrowing MessageQueue,
         _ router: Router, _ now: Now
     ) -> [SiteConnectionChooser.Candidate] {
         let share = router.limits.allowedConnections(upstream: lane, at: now.instant)

@@ -18,7 +18,7 @@ extension Outbound {
 
     /// Opens a connection to a site, and reserves it for the job.
     mutating func openSession(
-        for key: JobKey, _ mail: DirectTry, at site: SiteKey, _ lane: Int, from sources: [String],
+        for key: JobKey, _ mail: DirectTry, at site: SiteKey, _ lane: UpstreamID, from sources: [String],
         _ queue: inout MessageQueue, _ router: inout Router, _ turn: inout Turn
     ) {
         // A working host that refuses a further connection is no reason to use its backup.
@@ -59,7 +59,7 @@ extension Outbound {
 
     /// Learns from the failure, and queues the connection's job again, or else returns how its try here ends.
     mutating func sessionFailed(
-        _ session: DirectSession, for key: JobKey, _ mail: DirectTry, _ failure: DomainFailure, _ lane: Int,
+        _ session: DirectSession, for key: JobKey, _ mail: DirectTry, _ failure: DomainFailure, _ lane: UpstreamID,
         _ queue: inout MessageQueue, _ router: inout Router, _ egress: inout EgressFailover,
         _ configuration: NodeConfiguration,
         _ now: Now
@@ -134,7 +134,7 @@ extension Outbound {
         let down =
             router.upstreamMask(route: queue.jobs[key].route, isNullSender: false) & router.monitor.directUpstreams
             & ~(router.monitor.usableUpstreams | router.monitor.disabledUpstreams)
-        for lane in lanes.indices where down.has(upstream: lane) {
+        for lane in lanes.upstreamIDs where down.has(upstream: lane) {
             let domain = queue.domain(of: key)
             if lanes[lane].sites.outageDetector.requestProbe(domain) {
                 probe(lane, at: domain, queue, &router, state, &random, &turn)
@@ -144,7 +144,7 @@ extension Outbound {
 
     /// Opens a connection that carries no mail, if there is room for it.
     mutating func probe(
-        _ lane: Int, at domain: String, _ queue: borrowing MessageQueue, _ router: inout Router,
+        _ lane: UpstreamID, at domain: String, _ queue: borrowing MessageQueue, _ router: inout Router,
         _ state: NodeStatus.State, _ random: inout SeededRandom, _ turn: inout Turn
     ) {
         let share = max(1, router.limits.allowedConnections(upstream: lane, at: turn.now.instant))

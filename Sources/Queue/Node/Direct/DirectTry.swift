@@ -1,11 +1,12 @@
 internal import Primitives
+internal import Routing
 internal import SMTP
 
 /// A job's progress at an upstream that delivers directly.
 struct DirectTry: Sendable {
     /// What the earlier sessions of this try have left open.
     struct FallbackState: Sendable {
-        let lane: Int
+        let lane: UpstreamID
         var remote = ""
         var replies: [UInt32: Reply] = [:]
         /// The recipients that no other upstream should get: greylisted ones, and those with a full mailbox.

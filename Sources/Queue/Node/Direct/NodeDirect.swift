@@ -30,7 +30,7 @@ extension Node {
     // MARK: Starting jobs
 
     /// - Parameter allowed: How many connections this node may have; 0 while it may open none.
-    mutating func dispatchDirectJobs(_ lane: Int, allowed: Int) {
+    mutating func dispatchDirectJobs(_ lane: UpstreamID, allowed: Int) {
         guard !outbound.lanes[lane].sites.isDispatching else { return }
         outbound.lanes[lane].sites.beginDispatching()
         // Make all limits due together. Otherwise the line whose wait happens to end first would get every token.
@@ -59,7 +59,7 @@ extension Node {
     }
 
     /// Starts a site's jobs until one must wait. With `hasTurn`, the first of them goes ahead of other sites.
-    private mutating func startSiteJobs(_ site: SiteKey, _ lane: Int, allowed: Int, hasTurn: Bool) {
+    private mutating func startSiteJobs(_ site: SiteKey, _ lane: UpstreamID, allowed: Int, hasTurn: Bool) {
         var hasTurn = hasTurn
         var isWaiting = false
         for isAtNextHost in [true, false] {
@@ -87,7 +87,7 @@ extension Node {
     }
 
     /// Handles the first job of a site.
-    private mutating func tryStartJob(_ key: JobKey, at site: SiteKey, _ lane: Int, allowed: Int, hasTurn: Bool)
+    private mutating func tryStartJob(_ key: JobKey, at site: SiteKey, _ lane: UpstreamID, allowed: Int, hasTurn: Bool)
         -> JobStartResult
     {
         guard let mail = queue.jobs[key].direct else { return applyLookup(to: key, at: site, lane) }
@@ -132,7 +132,7 @@ extension Node {
         return .started
     }
 
-    private mutating func applyLookup(to key: JobKey, at site: SiteKey, _ lane: Int) -> JobStartResult {
+    private mutating func applyLookup(to key: JobKey, at site: SiteKey, _ lane: UpstreamID) -> JobStartResult {
         guard let result = outbound.lanes[lane].sites.lookup(of: site) else { return .blocked(nil) }
         outbound.lanes[lane].sites.removeFirst(at: site, isAtNextHost: false)
         switch result {
@@ -145,7 +145,8 @@ extension Node {
     }
 
     private mutating func start(
-        _ key: JobKey, _ mail: DirectTry, at site: SiteKey, _ lane: Int, _ decision: SiteConnectionChooser.Decision,
+        _ key: JobKey, _ mail: DirectTry, at site: SiteKey, _ lane: UpstreamID,
+        _ decision: SiteConnectionChooser.Decision,
         allowed: Int
     ) {
         switch decision {

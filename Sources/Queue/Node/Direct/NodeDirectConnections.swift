@@ -41,7 +41,7 @@ extension Node {
     // MARK: Jobs without a connection
 
     /// Handles a job that can use no source address now. It waits out the pause, unless that lasts and another upstream is usable.
-    mutating func postponeOrFailOver(_ key: JobKey, _ lane: Int, during pause: SiteHealth.BackOff?) {
+    mutating func postponeOrFailOver(_ key: JobKey, _ lane: UpstreamID, during pause: SiteHealth.BackOff?) {
         guard let pause else {
             let reply = Reply(451, 4, 4, 1, "No other MX host or source address is usable")
             return endWithoutSession(key, lane, reply, remote: "", mayFailOver: true)
@@ -57,7 +57,9 @@ extension Node {
     }
 
     /// Ends a job's try at this upstream. After an earlier session in the same try, that session's replies count.
-    mutating func endWithoutSession(_ key: JobKey, _ lane: Int, _ reply: Reply, remote: String, mayFailOver: Bool) {
+    mutating func endWithoutSession(
+        _ key: JobKey, _ lane: UpstreamID, _ reply: Reply, remote: String, mayFailOver: Bool
+    ) {
         outbound.leaveLane(key, lane, &queue, &router, now)
         let job = queue.jobs[key]
         let detour = job.direct?.fallbackState
@@ -91,8 +93,9 @@ extension Node {
     // MARK: The network
 
     /// - Parameter site: Nil for a probe.
-    mutating func recordSilence(of site: String?, domain: String, _ failure: DomainFailure, since: Instant, _ lane: Int)
-    {
+    mutating func recordSilence(
+        of site: String?, domain: String, _ failure: DomainFailure, since: Instant, _ lane: UpstreamID
+    ) {
         let finding = outbound.lanes[lane].sites.outageDetector.recordSilence(site, domain: domain, since: since)
         if case .suspectedOutage(let witness) = finding {
             outbound.probe(lane, at: witness, queue, &router, state, &random, &turn)

@@ -22,11 +22,11 @@ struct EgressFailover: Sendable {
         var probeCount = 0
     }
 
-    private var accessByUpstream: [Int: UpstreamAccess] = [:]
+    private var accessByUpstream: [UpstreamID: UpstreamAccess] = [:]
     /// The upstreams that this node cannot use.
     private(set) var faulty: Router.UpstreamMask = 0
     /// Per journal and faulty upstream, the message deferred there most recently. It serves as a sample of all such messages.
-    private var lastDeferredMessages: [JournalID: [Int: MessageKey]] = [:]
+    private var lastDeferredMessages: [JournalID: [UpstreamID: MessageKey]] = [:]
     /// The last report of each peer. Older versions publish none.
     private var reports: [ReplicaID: EgressReport] = [:]
 
@@ -60,7 +60,7 @@ struct EgressFailover: Sendable {
     // MARK: This node's faults
 
     /// Records that the upstream (with direct delivery, `domain`) denied this node relaying, blocked it or dropped its session.
-    mutating func recordDenial(by lane: Int, _ reply: Reply, domain: String, _ router: Router, at now: Instant) {
+    mutating func recordDenial(by lane: UpstreamID, _ reply: Reply, domain: String, _ router: Router, at now: Instant) {
         if deniedSince(lane, router) == nil {
             accessByUpstream[lane, default: UpstreamAccess()].deniedSince = now
             accessByUpstream[lane]?.denials = 0
@@ -72,7 +72,7 @@ struct EgressFailover: Sendable {
     }
 
     /// Reports an upstream that keeps denying this node's transactions although a peer can use it.
-    func denialProblem(_ lane: Int, peers: [ReplicaID], _ router: Router, at now: Now) -> Problem? {
+    func denialProblem(_ lane: UpstreamID, peers: [ReplicaID], _ router: Router, at now: Now) -> Problem? {
         guard deniedSince(lane, router) != nil, router.upstreams[lane].kind != .mx, let path = accessByUpstream[lane],
             path.denials >= 3, let denial = path.lastDenial, now.instant - denial.at < .minutes(5),
             peers.contains(where: { peerCanUseUpstream($0, lane, router, now) })
@@ -87,13 +87,13 @@ struct EgressFailover: Sendable {
             remedy: "check whether the upstream blocks this node's address: baton upstreams show \(name)")
     }
 
-    private func deniedSince(_ lane: Int, _ router: Router) -> Instant? {
+    private func deniedSince(_ lane: UpstreamID, _ router: Router) -> Instant? {
         guard let since = accessByUpstream[lane]?.deniedSince, !router.monitor.results[lane].hasDelivered(since: since)
         else { return nil }
         return since
     }
 
-    private func faultySince(_ lane: Int, _ router: Router) -> Instant? {
+    private func faultySince(_ lane: UpstreamID, _ router: Router) -> Instant? {
         guard !router.monitor.health[lane].isDisabledOrRemoved else { return nil }
         if case .down(let since, _) = router.monitor.health[lane].condition { return since }
         return deniedSince(lane, router)
@@ -101,12 +101,12 @@ struct EgressFailover: Sendable {
 
     mutating func updateFaults(_ router: Router) {
         faulty = 0
-        for lane in router.upstreams.indices where faultySince(lane, router) != nil { faulty |= .only(lane) }
+        for lane in router.upstreams.upstreamIDs where faultySince(lane, router) != nil { faulty |= .only(lane) }
     }
 
     /// Tracks since when one of these peers has been able to use each faulty upstream.
     mutating func confirmFaults(by peers: [ReplicaID], _ router: Router, _ now: Now) {
-        for lane in router.upstreams.indices {
+        for lane in router.upstreams.upstreamIDs {
             let isConfirmed =
                 faulty.has(upstream: lane) && peers.contains { peerRecentlyUsedUpstream($0, lane, router, now) }
             let since = isConfirmed ? accessByUpstream[lane]?.usableByPeerSince ?? now.instant : nil
@@ -116,12 +116,12 @@ struct EgressFailover: Sendable {
 
     // MARK: Stranded mail
 
-    mutating func recordDeferral(of key: MessageKey, in journal: JournalID, at lane: Int) {
+    mutating func recordDeferral(of key: MessageKey, in journal: JournalID, at lane: UpstreamID) {
         assert(faulty.has(upstream: lane))
         lastDeferredMessages[journal, default: [:]][lane] = key
     }
 
-    func deferringUpstreams(of id: JournalID) -> [Int] { (lastDeferredMessages[id] ?? [:]).keys.sorted() }
+    func deferringUpstreams(of id: JournalID) -> [UpstreamID] { (lastDeferredMessages[id] ?? [:]).keys.sorted() }
 
     /// For each journal with stranded mail, the faulty upstreams that it waits for.
     mutating func strandedUpstreams(stalled: [JournalID: Router.UpstreamMask], _ queue: borrowing MessageQueue)
@@ -141,7 +141,7 @@ struct EgressFailover: Sendable {
 
     func probeRequests(for upstreams: Router.UpstreamMask, _ router: Router, _ now: Now) -> [EgressReport.ProbeRequest]
     {
-        router.upstreams.indices.compactMap { lane in
+        router.upstreams.upstreamIDs.compactMap { lane in
             guard upstreams.has(upstream: lane), let since = faultySince(lane, router),
                 now.instant - since >= Self.delayBeforeAskingPeers
             else { return nil }
@@ -162,7 +162,7 @@ struct EgressFailover: Sendable {
 
     func hasReport(from peer: ReplicaID) -> Bool { reports[peer] != nil }
 
-    func peerCanUseUpstream(_ peer: ReplicaID, _ lane: Int, _ router: Router, _ now: Now) -> Bool {
+    func peerCanUseUpstream(_ peer: ReplicaID, _ lane: UpstreamID, _ router: Router, _ now: Now) -> Bool {
         guard let since = faultySince(lane, router),
             let contact = router.monitor.health[lane].lastContact(of: peer.node)
         else { return false }
@@ -172,22 +172,22 @@ struct EgressFailover: Sendable {
     }
 
     /// Whether the peer has itself reported stranded mail for the upstream.
-    private func reportsStrandedMail(_ peer: ReplicaID, _ lane: Int, _ router: Router) -> Bool {
+    private func reportsStrandedMail(_ peer: ReplicaID, _ lane: UpstreamID, _ router: Router) -> Bool {
         request(of: peer, for: lane, router) != nil
     }
 
-    private func peerRecentlyUsedUpstream(_ peer: ReplicaID, _ lane: Int, _ router: Router, _ now: Now) -> Bool {
+    private func peerRecentlyUsedUpstream(_ peer: ReplicaID, _ lane: UpstreamID, _ router: Router, _ now: Now) -> Bool {
         guard let contact = router.monitor.health[lane].lastContact(of: peer.node) else { return false }
         return now.instant - contact < Self.maximumUpstreamContactAge && peerCanUseUpstream(peer, lane, router, now)
     }
 
     /// Whether the evidence suffices to start handing this upstream's mail to the peer.
-    private func isProvenCapable(_ peer: ReplicaID, _ lane: Int, _ router: Router, _ now: Now) -> Bool {
+    private func isProvenCapable(_ peer: ReplicaID, _ lane: UpstreamID, _ router: Router, _ now: Now) -> Bool {
         guard let since = accessByUpstream[lane]?.usableByPeerSince else { return false }
         return now.instant - since >= Self.faultConfirmationPeriod && peerRecentlyUsedUpstream(peer, lane, router, now)
     }
 
-    func request(of peer: ReplicaID, for lane: Int, _ router: Router) -> EgressReport.ProbeRequest? {
+    func request(of peer: ReplicaID, for lane: UpstreamID, _ router: Router) -> EgressReport.ProbeRequest? {
         let name = router.upstreams[lane].name
         return reports[peer]?.probeRequests.first { $0.upstream == name }
     }
@@ -197,7 +197,7 @@ struct EgressFailover: Sendable {
     ///
     /// - Parameter turns: When each former owner lost the journal.
     func handoverTarget(
-        for id: JournalID, replicas: [ReplicaID], strandedAt lanes: [Int], among peers: [ReplicaID],
+        for id: JournalID, replicas: [ReplicaID], strandedAt lanes: [UpstreamID], among peers: [ReplicaID],
         turns: [String: Instant], _ router: Router, _ now: Now
     ) -> ReplicaID? {
         // A journal with a single replica never gains more.
@@ -216,7 +216,7 @@ struct EgressFailover: Sendable {
         return ClaimOrder.order(capable, for: id).min { rank($0) < rank($1) }
     }
 
-    private func mayHandOverAgain(at lane: Int, after last: Instant?, _ router: Router, _ now: Now) -> Bool {
+    private func mayHandOverAgain(at lane: UpstreamID, after last: Instant?, _ router: Router, _ now: Now) -> Bool {
         guard let last, router.monitor.health[lane].condition == .up else { return true }
         let isDirect = router.upstreams[lane].kind == .mx
         return now.instant - last >= (isDirect ? Self.directHandoverInterval : Self.deniedHandoverInterval)
@@ -225,7 +225,7 @@ struct EgressFailover: Sendable {
     // MARK: Probing for peers
 
     /// Returns false if it is too early, or this node's own traffic shows whether the upstream works.
-    mutating func beginProbe(of lane: Int, lastContact: Instant?, at now: Instant) -> Bool {
+    mutating func beginProbe(of lane: UpstreamID, lastContact: Instant?, at now: Instant) -> Bool {
         guard let path = accessByUpstream[lane], path.nextProbe <= now,
             lastContact.map({ now - $0 >= Self.probeInterval }) ?? true
         else { return false }
@@ -234,7 +234,7 @@ struct EgressFailover: Sendable {
         return true
     }
 
-    mutating func endProbes(of lane: Int, at now: Instant) {
+    mutating func endProbes(of lane: UpstreamID, at now: Instant) {
         accessByUpstream[lane]?.probeCount = 0
         accessByUpstream[lane]?.nextProbe = now
     }

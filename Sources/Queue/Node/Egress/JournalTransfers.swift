@@ -182,7 +182,8 @@ struct JournalTransfers: Sendable {
     }
 
     /// A job that is leaving a stalled upstream goes on during a handover: the next owner would begin with the same stall.
-    func waitsForJournal(_ key: JobKey, at lane: Int, _ queue: borrowing MessageQueue, _ journals: JournalTable) -> Bool
+    func waitsForJournal(_ key: JobKey, at lane: UpstreamID, _ queue: borrowing MessageQueue, _ journals: JournalTable)
+        -> Bool
     {
         let journal = queue[queue.jobs[key].message].journal
         let stalled = queue.jobs[key].stalledUpstreams

@@ -34,7 +34,7 @@ extension Node {
 
     private mutating func probeForPeers() {
         let live = cluster.liveNodes(at: now.instant)
-        for lane in router.upstreams.indices {
+        for lane in router.upstreams.upstreamIDs {
             let asked = live.compactMap { egress.request(of: $0, for: lane, router) }.first
             router.monitor.setWatchedByPeer(asked != nil, lane)
             if let asked {
@@ -46,7 +46,7 @@ extension Node {
     }
 
     /// Opens a connection, unless this node's own traffic shows whether the upstream works.
-    private mutating func probe(_ lane: Int, for request: EgressReport.ProbeRequest) {
+    private mutating func probe(_ lane: UpstreamID, for request: EgressReport.ProbeRequest) {
         let isDirect = outbound.lanes[lane].isDirect
         guard router.monitor.health[lane].isUsable,
             outbound.lanes[lane].pool.busyCount == 0, !isDirect || !request.domain.isEmpty,

@@ -50,8 +50,8 @@ extension Node {
         }
     }
 
-    private func lanes(in upstreams: Router.UpstreamMask) -> [Int] {
-        router.upstreams.indices.filter { upstreams.has(upstream: $0) }
+    private func lanes(in upstreams: Router.UpstreamMask) -> [UpstreamID] {
+        router.upstreams.upstreamIDs.filter { upstreams.has(upstream: $0) }
     }
 
     // MARK: Deciding

@@ -5,7 +5,7 @@ internal import SMTP
 
 /// Finds the mail that waits because an upstream is faulty on this node.
 extension EgressFailover {
-    mutating func recordDenial(by lane: Int, _ reply: Reply, domain: String = "", _ router: Router, _ now: Now) {
+    mutating func recordDenial(by lane: UpstreamID, _ reply: Reply, domain: String = "", _ router: Router, _ now: Now) {
         recordDenial(by: lane, reply, domain: domain, router, at: now.instant)
     }
 
@@ -15,7 +15,7 @@ extension EgressFailover {
     ) {
         let upstreams = router.upstreamMask(route: route, isNullSender: queue[key].reversePath == nil) & faulty
         let journal = queue[key].journal
-        for lane in router.upstreams.indices where upstreams.has(upstream: lane) {
+        for lane in router.upstreams.upstreamIDs where upstreams.has(upstream: lane) {
             recordDeferral(of: key, in: journal, at: lane)
         }
     }
@@ -33,7 +33,7 @@ extension EgressFailover {
         _ key: MessageKey, for recipient: Address, _ queue: borrowing MessageQueue, _ router: Router
     ) {
         guard
-            router.upstreams.indices.contains(where: {
+            router.upstreams.upstreamIDs.contains(where: {
                 faulty.has(upstream: $0) && router.upstreams[$0].kind == .mx
             })
         else { return }

@@ -6,7 +6,7 @@ extension Node {
 
     /// Updates reputation and suppressions from a report. `NodeResending.swift` applies the report to the message itself.
     mutating func feedbackReceived(_ event: FeedbackEvent) {
-        guard let upstream = router.upstreams.firstIndex(where: { $0.name == event.upstream }) else { return }
+        guard let upstream = router.index(of: event.upstream) else { return }
         let domain = event.recipient.domainKey
         if let host = event.remoteHost { router.providers.learn(domain: domain, mxHost: host) }
         let provider = router.providers.provider(of: domain)

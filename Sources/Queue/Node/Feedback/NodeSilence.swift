@@ -6,7 +6,7 @@ internal import Routing
 extension Node {
 
     mutating func detectSilentUpstreams() {
-        for lane in router.upstreams.indices {
+        for lane in router.upstreams.upstreamIDs {
             guard router.upstreams[lane].feedback?.isFailuresOnly == false else {
                 if router.monitor.confirmationWatches[lane].state.usualReportDelay != nil { store(.init(), of: lane) }
                 router.monitor.forgetConfirmations(of: lane)
@@ -22,14 +22,14 @@ extension Node {
     }
 
     /// Ends a silence (`baton upstreams reset`). Keeps the usual confirmation delay, to detect an account that is still frozen.
-    mutating func resetConfirmations(of lane: Int) {
+    mutating func resetConfirmations(of lane: UpstreamID) {
         var state = router.monitor.confirmationWatches[lane].state
         guard state.silence != nil else { return }
         state.silence = .init(start: now.wall, end: now.wall)
         store(state, of: lane)
     }
 
-    private mutating func store(_ state: ConfirmationWatch.State, of lane: Int) {
+    private mutating func store(_ state: ConfirmationWatch.State, of lane: UpstreamID) {
         if state.isWhollySilent != router.monitor.confirmationWatches[lane].state.isWhollySilent {
             turn.log(.upstreamSilent(router.upstreams[lane].name, isSilent: state.isWhollySilent))
         }

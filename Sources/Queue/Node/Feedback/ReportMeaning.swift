@@ -84,5 +84,5 @@ extension Router {
     }
 
     /// The key of both the gossip record with this node's confirmation counts and the cluster record with the shared state.
-    func confirmationKey(_ lane: Int) -> String { "confirmations/" + upstreams[lane].name }
+    func confirmationKey(_ lane: UpstreamID) -> String { "confirmations/" + upstreams[lane].name }
 }

@@ -61,7 +61,7 @@ extension Node {
 }
 
 extension Router {
-    fileprivate mutating func admitCanary(to seed: Address, by lane: Int, at now: Instant) -> CanaryAdmission {
+    fileprivate mutating func admitCanary(to seed: Address, by lane: UpstreamID, at now: Instant) -> CanaryAdmission {
         // A learned provider could change before `finishCanary`.
         let provider = Providers.builtIn.peekProvider(seed.domainKey)
         guard !isQuotaExhausted(upstream: lane, provider: provider, recipients: 1, priority: -1) else {
@@ -85,7 +85,7 @@ extension Router {
         -> [PlacementVerdict]
     {
         var applied: [PlacementVerdict] = []
-        var restrictions: [Int: [PlacementRestriction]] = [:]
+        var restrictions: [UpstreamID: [PlacementRestriction]] = [:]
         for var verdict in verdicts {
             // An upstream that never gets this sender's mail need not be set up for it, so its canaries prove nothing.
             let routed = upstreamMask(route: route(sender: sender, recipient: verdict.seed), isNullSender: false)
@@ -100,11 +100,10 @@ extension Router {
                     provider: providers.id(named: verdict.provider ?? "other"), domainHash: verdict.seed.domainHash,
                     senderDomain: verdict.isLimitedToSenderDomain ? sender?.domainKey : nil, share: verdict.share,
                     alternatives: alternatives))
-            verdict.alternatives = upstreams.enumerated().filter { alternatives.has(upstream: $0.offset) }.map(
-                \.element.name)
+            verdict.alternatives = upstreams.upstreamIDs.filter(alternatives.has).map { upstreams[$0].name }
             applied.append(verdict)
         }
-        for lane in upstreams.indices { monitor.record(.placement(restrictions[lane] ?? []), of: lane, at: now) }
+        for lane in upstreams.upstreamIDs { monitor.record(.placement(restrictions[lane] ?? []), of: lane, at: now) }
         return applied
     }
 }

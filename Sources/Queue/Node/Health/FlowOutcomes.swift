@@ -13,7 +13,7 @@ extension RecentFlow {
     }
 
     mutating func countDeparture(
-        of position: Int, in key: MessageKey, by lane: Int?, _ facts: DeliveryLogDetails,
+        of position: Int, in key: MessageKey, by lane: UpstreamID?, _ facts: DeliveryLogDetails,
         _ queue: borrowing MessageQueue,
         _ router: Router, _ outbound: borrowing Outbound, _ now: Now
     ) {
@@ -46,7 +46,7 @@ extension RecentFlow {
 
     /// Notes a recipient's failure. Returns the reason if its message counts as rejected.
     mutating func recordFailure(
-        _ result: Journal.RecipientResult, _ meaning: Classification, of key: MessageKey, at lane: Int?,
+        _ result: Journal.RecipientResult, _ meaning: Classification, of key: MessageKey, at lane: UpstreamID?,
         _ queue: inout MessageQueue, _ router: Router, _ droppedReports: inout DroppedReports, _ now: Now
     ) -> FlowCounts.Reason? {
         let isRecipientsFault = meaning.attribution == .recipient || meaning.attribution == .domain

@@ -26,7 +26,7 @@ extension Node {
     package mutating func upstreamsDueForCheck(every interval: Duration, at now: Now) -> [Upstream] {
         let turn = now.instant + Node.checkSpacing * (1 + peers.alive.count { $0 < configuration.replica })
         var due: [Upstream] = []
-        for lane in outbound.lanes.indices where !outbound.lanes[lane].isDirect {
+        for lane in outbound.lanes.upstreamIDs where !outbound.lanes[lane].isDirect {
             let upstream = outbound.lanes[lane].upstream
             let failing = peers.alive.filter {
                 gossipText(Node.failedLoginsGossipKey, of: $0)?.split(bytes: " ").contains(upstream.name) == true
@@ -37,7 +37,7 @@ extension Node {
                 at: now.instant)
             if isDue { due.append(upstream) }
         }
-        let failed = outbound.lanes.indices.filter { checks.hasFailedLogin($0) }.map {
+        let failed = outbound.lanes.upstreamIDs.filter { checks.hasFailedLogin($0) }.map {
             outbound.lanes[$0].upstream.name
         }
         cluster.publishGossip(Node.failedLoginsGossipKey, Array(failed.joined(separator: " ").utf8))

@@ -63,7 +63,7 @@ struct OverdueClassifier {
         timeSinceLastDeparture = node.flow.timeSinceDeparture(at: now)
         providers = node.router.providers
         var lanes: [LaneState] = []
-        for lane in node.outbound.lanes.indices {
+        for lane in node.outbound.lanes.upstreamIDs {
             let health = node.router.monitor.health[lane]
             lanes.append(
                 LaneState(
@@ -164,7 +164,7 @@ struct OverdueClassifier {
 
     /// The wait of a first try; nil if the job is at no upstream.
     private func waitCause(of job: Job, in message: borrowing Message, _ node: borrowing Node) -> WaitCause? {
-        let index: Int
+        let index: UpstreamID
         switch job.phase {
         case .ready(let lane): index = lane
         case .running(let id):
@@ -193,6 +193,6 @@ struct OverdueClassifier {
     }
 
     private func firstLane(of upstreams: Router.UpstreamMask) -> LaneState? {
-        lanes.dropFirst(upstreams.trailingZeroBitCount).first
+        upstreams.firstUpstream.flatMap { lanes.dropFirst($0.number).first }
     }
 }

@@ -25,26 +25,27 @@ struct UpstreamChecks: Sendable {
     private static let maximumSendersPerCheck = 5
     private static let senderRetention = Duration.days(2)
 
-    private var checks: [Int: UpstreamCheck] = [:]
+    private var checks: [UpstreamID: UpstreamCheck] = [:]
     private var senders: [UInt64: FrequentSender] = [:]
     private var nextSample = Instant(nanoseconds: 0)
 
     /// Nil before an upstream's first check is planned.
-    subscript(lane: Int) -> UpstreamCheck? {
+    subscript(lane: UpstreamID) -> UpstreamCheck? {
         checks[lane]
     }
 
-    mutating func reset(_ lane: Int) { checks[lane] = nil }
+    mutating func reset(_ lane: UpstreamID) { checks[lane] = nil }
 
     /// Real mail proves what a check would.
-    mutating func connected(to lane: Int, at now: Instant) {
+    mutating func connected(to lane: UpstreamID, at now: Instant) {
         checks[lane, default: .init(dueAt: now)].recordSuccess(at: now)
     }
 
     func wantsSample(at now: Instant) -> Bool { now >= nextSample }
 
     mutating func sample(
-        _ address: Address, author: UInt32, deliveredBy lane: Int, of upstreams: Router.UpstreamMask, at now: Instant
+        _ address: Address, author: UInt32, deliveredBy lane: UpstreamID, of upstreams: Router.UpstreamMask,
+        at now: Instant
     ) {
         nextSample = max(nextSample, now + UpstreamChecks.sampleBurstAllowance) + UpstreamChecks.sampleInterval
         let key = author == 0 ? address.senderKey(user: "") : UInt64(author) ^ address.domainHash
@@ -71,7 +72,7 @@ struct UpstreamChecks: Sendable {
             .sorted { ($0.count, $0.fromAddressHash) > ($1.count, $1.fromAddressHash) }
     }
 
-    func sendersToCheck(at lane: Int, _ now: Instant) -> [FrequentSender] {
+    func sendersToCheck(at lane: UpstreamID, _ now: Instant) -> [FrequentSender] {
         let routed = frequentSenders(at: now).filter {
             $0.upstreams.has(upstream: lane) && !$0.address.isInternationalized
         }
@@ -84,7 +85,7 @@ struct UpstreamChecks: Sendable {
         for lane in checks.keys { checks[lane]?.forgetSenders() }
     }
 
-    func hasFailedLogin(_ lane: Int) -> Bool { checks[lane]?.confirmedFailure?.failure.stage == .login }
+    func hasFailedLogin(_ lane: UpstreamID) -> Bool { checks[lane]?.confirmedFailure?.failure.stage == .login }
 
     /// Returns whether to check the upstream now.
     ///
@@ -92,7 +93,8 @@ struct UpstreamChecks: Sendable {
     ///   - turn: When this node's first check would be due.
     ///   - failingPeers: The peers whose checks have failed to log in.
     mutating func scheduleCheck(
-        _ lane: Int, every interval: Duration, turn: Instant, isIdle: Bool, failingPeers: [ReplicaID], me: ReplicaID,
+        _ lane: UpstreamID, every interval: Duration, turn: Instant, isIdle: Bool, failingPeers: [ReplicaID],
+        me: ReplicaID,
         at now: Instant
     ) -> Bool {
         let check = checks[lane] ?? UpstreamCheck(dueAt: turn)
@@ -105,7 +107,7 @@ struct UpstreamChecks: Sendable {
     }
 
     mutating func record(
-        _ result: Result<CheckedSession, ConnectionSetupFailure>, of lane: Int, senders: [FrequentSender],
+        _ result: Result<CheckedSession, ConnectionSetupFailure>, of lane: UpstreamID, senders: [FrequentSender],
         _ classifier: ReplyClassifier, at now: Now
     ) {
         var check = checks[lane] ?? UpstreamCheck(dueAt: now.instant)

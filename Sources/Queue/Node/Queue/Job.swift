@@ -7,7 +7,7 @@ typealias JobKey = SlabKey
 /// The recipients of one message that share a route and a mailbox provider within one try.
 struct Job: Sendable {
     enum Phase: Hashable, Sendable {
-        case ready(upstream: Int)
+        case ready(upstream: UpstreamID)
         case running(ConnectionID)
         /// The job's outcome waits for a read of the message, which a report quotes.
         case awaitingContentRead
@@ -129,13 +129,13 @@ extension Job {
 
     // MARK: Failover
 
-    mutating func markTried(_ upstream: Int) { tried |= .only(upstream) }
-    mutating func avoid(stalled upstream: Int) { stalledUpstreams |= .only(upstream) }
-    mutating func divert(to upstream: Int) { divertedTo = UInt8(upstream) }
+    mutating func markTried(_ upstream: UpstreamID) { tried |= .only(upstream) }
+    mutating func avoid(stalled upstream: UpstreamID) { stalledUpstreams |= .only(upstream) }
+    mutating func divert(to upstream: UpstreamID) { divertedTo = UInt8(upstream.number) }
     mutating func forgetFailures() { failures = nil }
 
     /// Leaves an upstream out. It might have accepted the job, which therefore cannot bounce in this try.
-    mutating func skipUpstream(_ upstream: Int) {
+    mutating func skipUpstream(_ upstream: UpstreamID) {
         markTried(upstream)
         isRefusedPermanently = false
     }

@@ -61,7 +61,7 @@ extension Node {
         // Forcing sends a parked recipient as a probe of its destination.
         outbound.resetSites()
         beginTry(key, forcing: targets)
-        for lane in outbound.lanes.indices where waits.stalled.count(for: lane) > 0 {
+        for lane in outbound.lanes.upstreamIDs where waits.stalled.count(for: lane) > 0 {
             router.monitor.probeNow(lane, at: now.instant)
             outbound.probe(lane, queue, &router, state, &random, &turn)
         }
@@ -160,7 +160,7 @@ extension Node {
         removeIfFinished(key)
     }
 
-    mutating func enableUpstream(_ lane: Int, _ isEnabled: Bool) {
+    mutating func enableUpstream(_ lane: UpstreamID, _ isEnabled: Bool) {
         if !isEnabled { outbound.interruptUnstarted(lane, &turn) }
         router.monitor.setEnabled(isEnabled, lane)
         if isEnabled {

@@ -129,7 +129,7 @@ extension Node {
     }
 
     /// Keeps a job at the upstream where it has another host or source address to try.
-    private mutating func queueFallbackSession(of key: JobKey, _ lane: Int) {
+    private mutating func queueFallbackSession(of key: JobKey, _ lane: UpstreamID) {
         guard queue.jobs[key].incapableUpstreams.has(upstream: lane) else {
             outbound.enqueue(key, lane, &queue, &router, now)
             return dispatchJobs(lane)
@@ -204,7 +204,7 @@ extension Node {
     }
 
     /// Chooses upstreams again for jobs that were taken out of a lane.
-    mutating func reroute(_ jobs: [JobKey], from lane: Int) {
+    mutating func reroute(_ jobs: [JobKey], from lane: UpstreamID) {
         for key in jobs {
             outbound.leaveLane(key, lane, &queue, &router, now)
             routeJob(key)

@@ -48,7 +48,7 @@ extension MessageQueue {
     }
 
     /// The source address that the job should use at this upstream, as an index into `sourceAddresses`.
-    func requiredSourceIndex(of key: JobKey, _ lane: Int) -> Int? {
+    func requiredSourceIndex(of key: JobKey, _ lane: UpstreamID) -> Int? {
         guard jobs.contains(key), let greylisting = jobs[key].greylisting, greylisting.lane == lane else {
             return nil
         }
@@ -76,7 +76,7 @@ extension MessageQueue {
 
     /// Records or clears a recipient's greylisting after a rejection.
     mutating func recordGreylisting(
-        _ meaning: Classification, of recipient: UInt32, _ key: MessageKey, by lane: Int, from source: Int?
+        _ meaning: Classification, of recipient: UInt32, _ key: MessageKey, by lane: UpstreamID, from source: Int?
     ) {
         self[key].recipients[Int(recipient)].greylisting =
             meaning.replyClass == .greylisted ? GreylistedSource(lane: lane, source: source) : nil

@@ -1,4 +1,5 @@
 internal import Primitives
+internal import Routing
 internal import SMTP
 
 /// A pass over the queue after a change that may affect any message. Each turn of the event loop does part of the pass.
@@ -105,7 +106,7 @@ extension Node {
 
     /// Ends a job that was just taken from its lane, if a new rule or an unsubscription may apply to it, or its journal is
     /// paused. False if the job may proceed.
-    mutating func withdrawIfRuleApplies(_ key: JobKey, _ lane: Int) -> Bool {
+    mutating func withdrawIfRuleApplies(_ key: JobKey, _ lane: UpstreamID) -> Bool {
         let message = queue.jobs[key].message
         guard
             waits.isAffectedByNewRule(key, queue, rules) || transfers.waitsForJournal(key, at: lane, queue, journals)

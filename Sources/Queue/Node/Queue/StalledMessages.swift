@@ -12,7 +12,7 @@ struct StalledMessages: Sendable {
     /// The number of messages that wait for each upstream.
     private var countsByUpstream: [Int]
     /// The same counts per journal, without zeros.
-    private var countsByJournal: [JournalID: [Int: Int]] = [:]
+    private var countsByJournal: [JournalID: [UpstreamID: Int]] = [:]
     /// The upstreams that have recovered, and those that have failed again, since the current pass began.
     private(set) var recoveredUpstreams: Router.UpstreamMask = 0
     private(set) var failedUpstreams: Router.UpstreamMask = 0
@@ -23,7 +23,7 @@ struct StalledMessages: Sendable {
 
     mutating func addUpstream() { countsByUpstream.append(0) }
 
-    func count(for upstream: Int) -> Int { countsByUpstream[upstream] }
+    func count(for upstream: UpstreamID) -> Int { countsByUpstream[upstream] }
 
     mutating func append(_ key: MessageKey, of queue: inout MessageQueue) {
         messages.append(key)
@@ -32,7 +32,7 @@ struct StalledMessages: Sendable {
 
     private mutating func adjustCounts(_ change: Int, for upstreams: Router.UpstreamMask, in journal: JournalID) {
         var ofJournal = countsByJournal.removeValue(forKey: journal) ?? [:]
-        for upstream in countsByUpstream.indices where upstreams.has(upstream: upstream) {
+        for upstream in countsByUpstream.upstreamIDs where upstreams.has(upstream: upstream) {
             countsByUpstream[upstream] += change
             assert(countsByUpstream[upstream] >= 0)
             let count = ofJournal[upstream, default: 0] + change
@@ -106,18 +106,18 @@ extension Node {
             if upstreams & waits.stalled.recoveredUpstreams != 0 {
                 waits.stalled.endStall(of: key, in: &queue, now)
                 beginTry(key)
-            } else if upstreams & waits.stalled.failedUpstreams != 0,
+            } else if let failed = (upstreams & waits.stalled.failedUpstreams).firstUpstream,
                 waits.lifetimes.mayNeedExpiryOrWarning(queue[key], now)
             {
-                expireOrWarnStalled(key, after: upstreams & waits.stalled.failedUpstreams)
+                expireOrWarnStalled(key, after: failed)
             } else if upstreams != 0 {
                 waits.stalled.append(key, of: &queue)
             }
         }
     }
 
-    private mutating func expireOrWarnStalled(_ key: MessageKey, after failed: Router.UpstreamMask) {
-        let reply = outbound.unreachableReply(failed.trailingZeroBitCount, router)
+    private mutating func expireOrWarnStalled(_ key: MessageKey, after failed: UpstreamID) {
+        let reply = outbound.unreachableReply(failed, router)
         let waiting = queue[key].recipients.indices.filter { queue[key].recipients[$0].state == .stalled }
         waits.stalled.endStall(of: key, in: &queue, now)
         for job in waits.createJobs(of: waiting, key, begun: now.wall, &queue, &router, rules, now) {

@@ -14,15 +14,15 @@ struct UpstreamWaits: Sendable {
     private var upstreamsBeingRetried: Router.UpstreamMask = 0
     private var uncheckedCount = 0
     /// For each upstream that denied access, when the next message is tried as a probe.
-    private var nextProbeByUpstream: [Int: Instant] = [:]
-    private var lastRetried: [Int: Instant] = [:]
+    private var nextProbeByUpstream: [UpstreamID: Instant] = [:]
+    private var lastRetried: [UpstreamID: Instant] = [:]
     /// The upstreams to which mail could not fail over, because they were down or disabled.
     private var missedFailoverUpstreams: Router.UpstreamMask = 0
 
     /// Retries the waiting mail after the upstream has granted access again. This happens at most once a minute, since some of the
     /// mail may be refused again. Returns false if it is too soon.
     @discardableResult
-    mutating func retryRefusedMail(by lane: Int, _ now: Now) -> Bool {
+    mutating func retryRefusedMail(by lane: UpstreamID, _ now: Now) -> Bool {
         if let last = lastRetried[lane], now.instant - last < UpstreamWaits.probeInterval { return false }
         lastRetried[lane] = now.instant
         endWaits(for: lane, now)
@@ -30,9 +30,9 @@ struct UpstreamWaits: Sendable {
     }
 
     /// Starts making all messages due that wait because of this upstream.
-    mutating func endWaits(for lane: Int, _ now: Now) {
+    mutating func endWaits(for lane: UpstreamID, _ now: Now) {
         nextProbeByUpstream[lane] = nil
-        upstreamsBeingRetried |= 1 << Router.UpstreamMask(lane)
+        upstreamsBeingRetried |= .only(lane)
         uncheckedCount = messages.count
     }
 
@@ -53,7 +53,7 @@ struct UpstreamWaits: Sendable {
     }
 
     /// Schedules the probes of upstreams that have denied access.
-    mutating func scheduleProbes(of upstreams: Router.UpstreamMask, among lanes: Range<Int>, _ now: Now) {
+    mutating func scheduleProbes(of upstreams: Router.UpstreamMask, among lanes: Range<UpstreamID>, _ now: Now) {
         for lane in lanes where upstreams.has(upstream: lane) && nextProbeByUpstream[lane] == nil {
             nextProbeByUpstream[lane] = now.instant + UpstreamWaits.probeInterval
         }
@@ -62,7 +62,7 @@ struct UpstreamWaits: Sendable {
     mutating func recordMissedFailover(_ upstreams: Router.UpstreamMask) { missedFailoverUpstreams |= upstreams }
 
     /// Retries the mail that could not fail over to this upstream. Returns false if there is none, or it is too soon.
-    mutating func retryMissedFailovers(at lane: Int, _ now: Now) -> Bool {
+    mutating func retryMissedFailovers(at lane: UpstreamID, _ now: Now) -> Bool {
         guard missedFailoverUpstreams.has(upstream: lane), retryRefusedMail(by: lane, now) else { return false }
         missedFailoverUpstreams &= ~Router.UpstreamMask.only(lane)
         return true
@@ -84,7 +84,7 @@ struct UpstreamWaits: Sendable {
             var isTried = false
             while looks > 0, !isTried {
                 looks -= 1
-                isTried = tryNext(of: 1 << Router.UpstreamMask(lane), &queue, now)
+                isTried = tryNext(of: .only(lane), &queue, now)
             }
             nextProbeByUpstream[lane] =
                 messages.isEmpty ? nil : now.instant + UpstreamWaits.probeInterval

@@ -84,7 +84,7 @@ struct WaitingMail: Sendable {
             queue.jobs[job].provider == .other && found.failoverCandidates.allSatisfy { $0.failure.cause == .unknown }
         let awaited = queue.jobs[job].tried & ~(isOfSite ? router.monitor.directUpstreams : 0)
         upstreams.add(settlement.message, of: &queue, awaiting: awaited)
-        if found.isAccessRefused { upstreams.scheduleProbes(of: awaited, among: router.upstreams.indices, now) }
+        if found.isAccessRefused { upstreams.scheduleProbes(of: awaited, among: router.upstreams.upstreamIDs, now) }
         awaitUnusableUpstreams(for: job, &queue, router)
         if found.senderRejection?.kind == .spam, found.evidence.refusal == nil { return }
         guard found.evidence.deliveredRecipientCount == 0, !found.evidence.isKnownDestinationFault else { return }

@@ -67,7 +67,7 @@ extension Node {
         sharing.applyRecords(&router, records, now)
         applyQuarantine()
         readRules()
-        for lane in outbound.lanes.indices {
+        for lane in outbound.lanes.upstreamIDs {
             let isOff =
                 records.value(RecordKey.disabledUpstream(outbound.lanes[lane].upstream.name), at: now.wall) != nil
             if router.monitor.health[lane].isDisabled != isOff { enableUpstream(lane, !isOff) }

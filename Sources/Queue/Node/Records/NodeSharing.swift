@@ -22,7 +22,7 @@ extension Node {
         divideLimits(among: names)
         let isIdle =
             sharing.isAlone(router, cluster)
-            && outbound.lanes.indices.allSatisfy { !outbound.lanes[$0].hasRateLimitedJobs }
+            && outbound.lanes.upstreamIDs.allSatisfy { !outbound.lanes[$0].hasRateLimitedJobs }
         let interval =
             isIdle ? Node.maximumSharingInterval : min(cluster.settings.heartbeatInterval, Node.maximumSharingInterval)
         sharing.schedule(at: now.instant + interval)
@@ -35,7 +35,7 @@ extension Node {
         sharing.publish(&router, &cluster, &clients, now)
         // This node's share of a limit may have grown since waiting jobs were given their retry time, so ask again.
         if !sharing.isAlone(router, cluster) {
-            for lane in outbound.lanes.indices { outbound.lanes[lane].recheckLimits(at: now.instant) }
+            for lane in outbound.lanes.upstreamIDs { outbound.lanes[lane].recheckLimits(at: now.instant) }
         }
         writeRoutingRecords()
         applyProviderBlockChanges()
@@ -84,7 +84,7 @@ extension Node {
     }
 
     /// Routes the jobs in an upstream's lane again after their provider has blocked that upstream.
-    private mutating func rerouteBlockedJobs(_ lane: Int, _ provider: ProviderID) {
+    private mutating func rerouteBlockedJobs(_ lane: UpstreamID, _ provider: ProviderID) {
         let blocked = outbound.lanes[lane].remove(of: provider) { [jobs = queue.jobs] in jobs[$0].provider == provider }
         reroute(blocked, from: lane)
     }

@@ -66,7 +66,7 @@ extension UpstreamSnapshot {
     func refusalProblem() -> Problem? {
         guard health.isRefusing else { return nil }
         let run = router.monitor.results[lane].failureStreak
-        let hasOthers = router.monitor.health.indices.contains {
+        let hasOthers = router.monitor.health.upstreamIDs.contains {
             router.monitor.health[$0].isUsable && !router.monitor.health[$0].isRefusing
         }
         let prefersOthers = hasOthers && !router.monitor.authoritativeUpstreams.has(upstream: lane)
@@ -140,7 +140,7 @@ extension UpstreamSnapshot {
         guard let silence = state.silence, overdue > 0 || state.isSilent && !health.isDisabledOrRemoved else {
             return nil
         }
-        let hasOther = router.upstreams.indices.contains {
+        let hasOther = router.upstreams.upstreamIDs.contains {
             router.monitor.health[$0].isUsable && !router.monitor.upstreamsWithOverdueReports.has(upstream: $0)
         }
         var routing =

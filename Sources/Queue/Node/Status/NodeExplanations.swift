@@ -84,7 +84,7 @@ extension Node {
             guard let known = router.providers.find(nameOrDomain: provider) else { return }
             id = known
         }
-        for index in router.upstreams.indices where upstream == nil || router.upstreams[index].name == upstream {
+        for index in router.upstreams.upstreamIDs where upstream == nil || router.upstreams[index].name == upstream {
             router.monitor.reset(index, provider: id, at: now.instant)
             outbound.lanes[index].sites.forgetFailuresAndLookups()
             waits.upstreams.endWaits(for: index, now)

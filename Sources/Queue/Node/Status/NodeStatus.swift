@@ -175,7 +175,7 @@ extension Node {
     package mutating func status(at now: Now, counted: IncrementalQueueCount? = nil) -> NodeStatus {
         let count = counted ?? countQueue(at: now)
         let queue = count.status
-        let sent = outbound.lanes.indices.reduce(0) { $0 + outbound.lanes[$1].recent.total(.sent, at: now.instant) }
+        let sent = outbound.lanes.upstreamIDs.reduce(0) { $0 + outbound.lanes[$1].recent.total(.sent, at: now.instant) }
         return NodeStatus(
             state: state, isReady: admissionRefusal(at: now) == nil, time: now.wall, queue: queue,
             recent: RecentTotals(statistics.recent, at: now.instant),
@@ -207,7 +207,7 @@ extension Node {
             zone: configuration.zone, needsMajority: mayWrite(4) && !configuration.isStandalone)
     }
 
-    func report(onUpstream lane: Int, at now: Now) -> UpstreamSnapshot {
+    func report(onUpstream lane: UpstreamID, at now: Now) -> UpstreamSnapshot {
         UpstreamSnapshot(
             lane: lane, router: router, checks: checks, load: .init(outbound.lanes[lane]),
             stalledMessageCount: waits.stalled.count(for: lane), now: now)

@@ -76,15 +76,15 @@ extension RecentTotals {
 }
 
 struct ResultKind: Hashable, Sendable {
-    /// The upstream's index; -1 for results without an upstream.
-    var lane: Int
+    /// Nil for results without an upstream.
+    var lane: UpstreamID?
     var provider: ProviderID
     var status: LogEvent.Result.Status
     /// Nil unless the result is a rejection.
     var replyClass: ReplyClass?
 
     /// Hashes only the lane and provider. The status and reply class have few values, and would be hashed slowly, as strings.
-    func hash(into hasher: inout Hasher) { hasher.combine(lane << 16 | Int(provider.number)) }
+    func hash(into hasher: inout Hasher) { hasher.combine((lane?.number ?? -1) << 16 | Int(provider.number)) }
 }
 
 /// An upstream's results of each kind since the start of the process.

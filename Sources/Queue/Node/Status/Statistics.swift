@@ -44,7 +44,7 @@ struct Statistics: Sendable {
         var all = counters
         for (kind, count) in results {
             let key = NodeCounters.ResultKey(
-                upstream: kind.lane >= 0 ? router.upstreams[kind.lane].name : "", status: kind.status.rawValue,
+                upstream: kind.lane.map { router.upstreams[$0].name } ?? "", status: kind.status.rawValue,
                 provider: router.providers.name(kind.provider), replyClass: kind.replyClass?.rawValue ?? "")
             all.results[key, default: 0] += count
         }
@@ -53,7 +53,7 @@ struct Statistics: Sendable {
 
     mutating func record(
         _ result: Journal.RecipientResult, of key: MessageKey, _ record: OutcomeRecord, _ facts: DeliveryLogDetails,
-        _ labels: (lane: Int?, provider: ProviderID, replyClass: ReplyClass?), _ queue: borrowing MessageQueue,
+        _ labels: (lane: UpstreamID?, provider: ProviderID, replyClass: ReplyClass?), _ queue: borrowing MessageQueue,
         _ journals: JournalTable, _ outbound: inout Outbound, _ turn: inout Turn
     ) {
         let (lane, provider, replyClass) = labels
@@ -80,7 +80,7 @@ struct Statistics: Sendable {
             outbound.lanes[lane].countResult(status, as: result.code >= 500 ? .bounced : kind, at: turn.now.instant)
         }
         let recipient = queue[key].recipients.read(Int(result.recipientIndex)) { $0.address }
-        add(ResultKind(lane: lane ?? -1, provider: provider, status: status, replyClass: replyClass))
+        add(ResultKind(lane: lane, provider: provider, status: status, replyClass: replyClass))
         turn.log(
             .result(
                 LogEvent.Result(

@@ -133,7 +133,7 @@ extension UpstreamSnapshot {
     }
 
     private var hasOtherUsableUpstream: Bool {
-        router.upstreams.indices.contains {
+        router.upstreams.upstreamIDs.contains {
             $0 != lane && router.monitor.health[$0].isUsable && checks[$0]?.confirmedFailure == nil
         }
     }

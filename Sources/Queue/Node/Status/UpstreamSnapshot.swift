@@ -15,7 +15,7 @@ struct UpstreamSnapshot {
         var totals = ResultTotals()
     }
 
-    let lane: Int
+    let lane: UpstreamID
     let router: Router
     let checks: UpstreamChecks
     let load: LaneLoad

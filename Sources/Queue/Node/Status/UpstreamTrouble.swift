@@ -6,7 +6,7 @@ extension UpstreamStatus.Degradation {
     private static let congestionReportPeriod = Duration.seconds(30)
 
     /// The upstream's current trouble; nil if it has none that is worth reporting.
-    init?(of lane: Int, _ router: Router, isConnected: Bool, at now: Now) {
+    init?(of lane: UpstreamID, _ router: Router, isConnected: Bool, at now: Now) {
         let results = router.monitor.results[lane]
         let ejections = router.monitor.outliers[lane].activeEjections(at: now.instant)
         let stall = isConnected ? router.monitor.congestion[lane].stalledFor : nil
@@ -29,7 +29,7 @@ extension UpstreamStatus.Degradation {
             usualSeconds: times.baseline?.inSeconds,
             ejectedFor: ejections.map(\.label),
             ejectedSeconds: ejections.map { max(.zero, $0.until - now.instant).inSeconds }.max(),
-            movedTo: router.upstreams.indices.filter { recentMove?.upstreams.has(upstream: $0) == true }
+            movedTo: router.upstreams.upstreamIDs.filter { recentMove?.upstreams.has(upstream: $0) == true }
                 .map { router.upstreams[$0].name })
     }
 }

@@ -18,12 +18,12 @@ package struct TransactionFailure: Sendable {
         case overdue
     }
 
-    package let upstream: Int
+    package let upstream: UpstreamID
     package let reply: Reply
     package let stage: Stage
     package let cause: Cause
 
-    package init(upstream: Int, reply: Reply, stage: Stage, cause: Cause = .unknown) {
+    package init(upstream: UpstreamID, reply: Reply, stage: Stage, cause: Cause = .unknown) {
         self.upstream = upstream
         self.reply = reply
         self.stage = stage

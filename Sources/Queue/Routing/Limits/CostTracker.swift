@@ -89,7 +89,7 @@ package struct CostTracker: Sendable {
     }
 
     /// Adds the cost of a completed transaction.
-    package mutating func recordSent(upstream: Int, recipients: Int, at now: Now) {
+    package mutating func recordSent(upstream: UpstreamID, recipients: Int, at now: Now) {
         guard entries[upstream].unitPriceInMillionths > 0 else { return }
         updatePeriods(now.wall)
         let count = entries[upstream].billedUnit == .messages ? 1 : max(1, recipients)
@@ -103,12 +103,12 @@ package struct CostTracker: Sendable {
     }
 
     /// The cost factor of the upstream's weight: 1 for the cheapest upstream, and 0 if a budget is used up.
-    package func weightFactor(upstream: Int) -> Double {
+    package func weightFactor(upstream: UpstreamID) -> Double {
         exhaustedBudget(upstream: upstream) == nil ? entries[upstream].preferenceFactor : 0
     }
 
     /// The budget that is used up, for the problem `upstream-budget-spent`. If both are used up, returns the monthly budget.
-    package func exhaustedBudget(upstream: Int) -> BudgetPeriod? {
+    package func exhaustedBudget(upstream: UpstreamID) -> BudgetPeriod? {
         let entry = entries[upstream]
         if let month = entry.budgets.month, entry.month.sum >= month { return .month }
         if let day = entry.budgets.day, entry.day.sum >= day { return .day }
@@ -116,7 +116,7 @@ package struct CostTracker: Sendable {
     }
 
     /// The total that may be spent today under both budgets, in the prices' currency; nil without a budget.
-    mutating func spendingLimitToday(upstream: Int, at now: Now) -> Double? {
+    mutating func spendingLimitToday(upstream: UpstreamID, at now: Now) -> Double? {
         updatePeriods(now.wall)
         let entry = entries[upstream]
         let earlierDays = entry.month.sum - min(entry.month.sum, entry.day.sum)
@@ -126,7 +126,7 @@ package struct CostTracker: Sendable {
         }
     }
 
-    package func spent(upstream: Int) -> Spent {
+    package func spent(upstream: UpstreamID) -> Spent {
         Spent(
             day: Double(entries[upstream].day.sum) / CostTracker.millionthsPerUnit,
             month: Double(entries[upstream].month.sum) / CostTracker.millionthsPerUnit)

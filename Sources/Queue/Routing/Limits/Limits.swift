@@ -26,7 +26,7 @@ package struct Limits: Sendable {
 
     struct AccountScope: Sendable {
         let name: String
-        var upstreamIndices: [Int] = []
+        var upstreamIndices: [UpstreamID] = []
         var limiterIndices: [Int] = []
         var connectionLimiterIndex = 0
         var warmup: (limiter: Int, plan: WarmUp)?
@@ -114,14 +114,14 @@ package struct Limits: Sendable {
         openConnectionsByUpstream = upstreams.map { _ in 0 }
         waitingCountByUpstream = openConnectionsByUpstream
         nextWaitingCountByUpstream = openConnectionsByUpstream
-        for (index, upstream) in upstreams.enumerated() { add(upstream, index) }
-        for index in upstreams.indices { markLimited(index) }
+        for index in upstreams.upstreamIDs { add(upstreams[index], index) }
+        for index in upstreams.upstreamIDs { markLimited(index) }
         applyShares(at: Instant(nanoseconds: 0))
     }
 
     // MARK: Creating limiters
 
-    private mutating func add(_ upstream: Upstream, _ index: Int) {
+    private mutating func add(_ upstream: Upstream, _ index: UpstreamID) {
         let name = upstream.account.map { "account:\($0)" } ?? upstream.name
         let scope = scopes.firstIndex { $0.name == name } ?? scopes.count
         if scope == scopes.count { scopes.append(AccountScope(name: name)) }
@@ -184,17 +184,17 @@ package struct Limits: Sendable {
     }
 
     /// The pair's index in `upstreamProviderPairs`. Creates its limiters on first use.
-    mutating func findOrCreatePair(_ upstream: Int, _ provider: ProviderID, at now: Instant) -> Int {
+    mutating func findOrCreatePair(_ upstream: UpstreamID, _ provider: ProviderID, at now: Instant) -> Int {
         let index = Limits.pairIndex(upstream, provider)
         if !upstreamProviderPairs[index].isInitialized { createPairLimiters(upstream, index, at: now) }
         return index
     }
 
-    static func pairIndex(_ upstream: Int, _ provider: ProviderID) -> Int {
-        upstream * maximumProviders + (Int(provider.number) < maximumProviders ? Int(provider.number) : 0)
+    static func pairIndex(_ upstream: UpstreamID, _ provider: ProviderID) -> Int {
+        upstream.number * maximumProviders + (Int(provider.number) < maximumProviders ? Int(provider.number) : 0)
     }
 
-    mutating func markLimited(_ upstream: Int) {
+    mutating func markLimited(_ upstream: UpstreamID) {
         let scope = scopeIndexByUpstream[upstream]
         hasLimitsByUpstream[upstream] =
             !scopes[scope].limiterIndices.isEmpty || !providerLimitsByUpstream[upstream].isEmpty
@@ -202,7 +202,7 @@ package struct Limits: Sendable {
             || throttles.keys.contains { $0.scopeIndex == scope }
     }
 
-    private mutating func createPairLimiters(_ upstream: Int, _ index: Int, at now: Instant) {
+    private mutating func createPairLimiters(_ upstream: UpstreamID, _ index: Int, at now: Instant) {
         upstreamProviderPairs[index].isInitialized = true
         if let budget = budgetLimiterIndices[upstream] { upstreamProviderPairs[index].limiterIndices.append(budget) }
         let provider = ProviderID(number: UInt16(index % Limits.maximumProviders))
@@ -237,7 +237,7 @@ package struct Limits: Sendable {
     package var hasThrottles: Bool { !throttles.isEmpty }
 
     /// Whether mail for this provider is subject to limits that the upstream's other mail is not.
-    package func hasOwnLimits(upstream: Int, provider: ProviderID) -> Bool {
+    package func hasOwnLimits(upstream: UpstreamID, provider: ProviderID) -> Bool {
         upstreamProviderPairs[Limits.pairIndex(upstream, provider)].limiterIndices.contains {
             $0 != budgetLimiterIndices[upstream]
         }
@@ -247,7 +247,7 @@ package struct Limits: Sendable {
     ///
     /// - Parameter isPaced: Whether to honour throttling after rate-limit replies. Other senders' mail may have caused those.
     package mutating func reserve(
-        upstream: Int, provider: ProviderID, recipients: Int, isPaced: Bool = true, at now: Instant
+        upstream: UpstreamID, provider: ProviderID, recipients: Int, isPaced: Bool = true, at now: Instant
     ) -> ReservationResult {
         if now >= nextShareUpdateAt { updateShareMode(at: now) }
         let scope = scopeIndexByUpstream[upstream]
@@ -292,7 +292,7 @@ package struct Limits: Sendable {
     }
 
     /// Undoes `reserve` for a transaction that never reached MAIL.
-    package mutating func giveBack(upstream: Int, provider: ProviderID, recipients: Int, at now: Instant) {
+    package mutating func giveBack(upstream: UpstreamID, provider: ProviderID, recipients: Int, at now: Instant) {
         let scope = scopeIndexByUpstream[upstream]
         let pair = findOrCreatePair(upstream, provider, at: now)
         for index in scopes[scope].limiterIndices {
@@ -306,7 +306,9 @@ package struct Limits: Sendable {
     }
 
     /// Returns the reservation for recipients that were taken out of a transaction.
-    package mutating func reduceReservation(upstream: Int, provider: ProviderID, recipients: Int, at now: Instant) {
+    package mutating func reduceReservation(
+        upstream: UpstreamID, provider: ProviderID, recipients: Int, at now: Instant
+    ) {
         guard recipients > 0 else { return }
         let scope = scopeIndexByUpstream[upstream]
         let pair = findOrCreatePair(upstream, provider, at: now)
@@ -320,7 +322,7 @@ package struct Limits: Sendable {
 
     /// Ends a transaction that `reserve` granted, whatever its result, and frees its place in the provider's
     /// `maximumConnections`. Do not call this after `giveBack`.
-    package mutating func finishTransaction(upstream: Int, provider: ProviderID, at now: Instant) {
+    package mutating func finishTransaction(upstream: UpstreamID, provider: ProviderID, at now: Instant) {
         let pair = findOrCreatePair(upstream, provider, at: now)
         guard let index = upstreamProviderPairs[pair].transactionLimiterIndex else { return }
         limiters[index].openCount = max(0, limiters[index].openCount - 1)
@@ -330,7 +332,7 @@ package struct Limits: Sendable {
 
     /// The number of connections that this node may have open to the upstream. Surplus connections must be closed as
     /// soon as they are idle, because another node is waiting for them.
-    package func allowedConnections(upstream: Int, at now: Instant) -> Int {
+    package func allowedConnections(upstream: UpstreamID, at now: Instant) -> Int {
         let scope = scopes[scopeIndexByUpstream[upstream]]
         let share = limiters[scope.connectionLimiterIndex].share
         guard scope.upstreamIndices.count > 1 else { return min(share, maximumConnections[upstream]) }
@@ -351,7 +353,7 @@ package struct Limits: Sendable {
         return min(1, share - others.reduce(0) { $0 + openConnectionsByUpstream[$1] }).clampedToZero
     }
 
-    package mutating func connectionsChanged(upstream: Int, open: Int, at now: Instant) {
+    package mutating func connectionsChanged(upstream: UpstreamID, open: Int, at now: Instant) {
         openConnectionsByUpstream[upstream] = max(0, open)
         let scope = scopes[scopeIndexByUpstream[upstream]]
         limiters[scope.connectionLimiterIndex].openCount = scope.upstreamIndices.reduce(0) {
@@ -360,7 +362,7 @@ package struct Limits: Sendable {
     }
 
     /// Reports mail that is waiting on this node. Call this before `publish`.
-    package mutating func recordDemand(upstream: Int, provider: ProviderID, due: Int) {
+    package mutating func recordDemand(upstream: UpstreamID, provider: ProviderID, due: Int) {
         guard due > 0 else { return }
         let due = min(due, 1_000_000_000)
         nextWaitingCountByUpstream[upstream] += due

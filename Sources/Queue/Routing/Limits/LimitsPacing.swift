@@ -45,7 +45,7 @@ extension Limits {
     private static let reductionInterval = Duration.milliseconds(1500)
 
     /// Halves the cluster's rate after a rate-limit reply. A nil provider throttles all of the upstream's mail.
-    package mutating func recordRateLimitReply(upstream: Int, provider: ProviderID?, at now: Instant) {
+    package mutating func recordRateLimitReply(upstream: UpstreamID, provider: ProviderID?, at now: Instant) {
         var key = ThrottleKey(scopeIndex: scopeIndexByUpstream[upstream], provider: provider)
         if throttles[key] == nil, throttles.count >= Limits.maximumThrottles { key.provider = nil }
         guard var pace = throttles[key] else {
@@ -70,7 +70,7 @@ extension Limits {
         applyShare(pace.limiterIndex, at: now)
     }
 
-    package mutating func recordSuccess(upstream: Int, provider: ProviderID, at now: Instant) {
+    package mutating func recordSuccess(upstream: UpstreamID, provider: ProviderID, at now: Instant) {
         guard !throttles.isEmpty else { return }
         raiseThrottledRate(ThrottleKey(scopeIndex: scopeIndexByUpstream[upstream], provider: nil), at: now)
         raiseThrottledRate(ThrottleKey(scopeIndex: scopeIndexByUpstream[upstream], provider: provider), at: now)

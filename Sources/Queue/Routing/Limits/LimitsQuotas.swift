@@ -15,7 +15,7 @@ extension Limits {
     }
 
     /// Returns the rejected part of a transaction to the budget, because only accepted mail costs money.
-    package mutating func refundBudget(upstream: Int, recipients: Int, accepted: @autoclosure () -> Int) {
+    package mutating func refundBudget(upstream: UpstreamID, recipients: Int, accepted: @autoclosure () -> Int) {
         guard let index = budgetLimiterIndices[upstream] else { return }
         let accepted = accepted()
         let paid = accepted > 0 ? limiters[index].chargedAmount(accepted) : 0
@@ -23,14 +23,16 @@ extension Limits {
     }
 
     /// Whether a rolling 24-hour limit is used up. Unlike a daily limit, it does not reset at midnight.
-    package func isRollingQuotaSpent(upstream: Int, provider: ProviderID) -> Bool {
+    package func isRollingQuotaSpent(upstream: UpstreamID, provider: ProviderID) -> Bool {
         (scopes[scopeIndexByUpstream[upstream]].limiterIndices
             + upstreamProviderPairs[Limits.pairIndex(upstream, provider)].limiterIndices)
             .contains { limiters[$0].isRolling && isDailyLimitExhausted($0) }
     }
 
     /// - Parameter reserve: The share of each quota that the transaction must leave unused.
-    fileprivate func isQuotaExhausted(upstream: Int, provider: ProviderID, recipients: Int, reserve: Double) -> Bool {
+    fileprivate func isQuotaExhausted(upstream: UpstreamID, provider: ProviderID, recipients: Int, reserve: Double)
+        -> Bool
+    {
         func isExhausted(_ index: Int) -> Bool {
             guard limiters[index].kind == .day else { return false }
             let (total, used) = (limiters[index].totalShares, limiters[index].dailyUsage.used)
@@ -56,7 +58,7 @@ extension Limits {
 extension Router {
     /// Sets each budget's limit for today, which depends on what earlier days of the month have cost.
     package mutating func updateDailyBudgetLimits(at now: Now) {
-        for upstream in limits.budgetLimiterIndices.indices {
+        for upstream in limits.budgetLimiterIndices.upstreamIDs {
             guard let index = limits.budgetLimiterIndices[upstream], let price = upstreams[upstream].price,
                 let allowance = cost.spendingLimitToday(upstream: upstream, at: now)
             else { continue }
@@ -67,7 +69,7 @@ extension Router {
 
     /// Whether the cluster has used up a quota that this transaction needs, so that waiting at this upstream is pointless.
     /// Mail with a negative priority may not use the upstream's `quotaReserve`.
-    package func isQuotaExhausted(upstream: Int, provider: ProviderID, recipients: Int, priority: Int8) -> Bool {
+    package func isQuotaExhausted(upstream: UpstreamID, provider: ProviderID, recipients: Int, priority: Int8) -> Bool {
         guard limits.hasLimitsByUpstream[upstream] else { return false }
         let reserve = priority < 0 ? upstreams[upstream].quotaReserve : 0
         return limits.isQuotaExhausted(upstream: upstream, provider: provider, recipients: recipients, reserve: reserve)

@@ -23,7 +23,7 @@ extension Limits {
         // Recreate the pairs that were in use, because they may have transactions in flight.
         for place in before.upstreamProviderPairs.indices where before.upstreamProviderPairs[place].isInitialized {
             let provider = ProviderID(number: UInt16(place % Limits.maximumProviders))
-            let pair = findOrCreatePair(place / Limits.maximumProviders, provider, at: now)
+            let pair = findOrCreatePair(UpstreamID(number: place / Limits.maximumProviders), provider, at: now)
             upstreamProviderPairs[pair].rateMeter = before.upstreamProviderPairs[place].rateMeter
         }
         carryOverThrottles(of: before, at: now)

@@ -5,7 +5,7 @@ extension Limits {
     /// The free fraction of the tightest limit, 0 to 1. It is 0 if nothing can be sent for a second or more.
     ///
     /// - Parameter isPaced: See `reserve`.
-    package func headroom(upstream: Int, provider: ProviderID, isPaced: Bool = true, at now: Instant) -> Double {
+    package func headroom(upstream: UpstreamID, provider: ProviderID, isPaced: Bool = true, at now: Instant) -> Double {
         guard hasLimitsByUpstream[upstream] else { return 1 }
         let scope = scopeIndexByUpstream[upstream]
         let pair = Limits.pairIndex(upstream, provider)
@@ -20,29 +20,29 @@ extension Limits {
     }
 
     /// The use of each of the upstream's limits, including its active per-provider limits, for `status`.
-    package func limitUses(upstream: Int, at now: Instant) -> [LimitUse] {
+    package func limitUses(upstream: UpstreamID, at now: Instant) -> [LimitUse] {
         limiterIndices(of: upstream).map { use(of: $0, at: now) }
     }
 
     /// Whether the cluster has as many connections to the upstream as it may, as last reported.
-    package func areAllConnectionsInUse(upstream: Int, at now: Instant) -> Bool {
+    package func areAllConnectionsInUse(upstream: UpstreamID, at now: Instant) -> Bool {
         limitUses(upstream: upstream, at: now).contains { $0.name == "connections" && $0.used >= $0.limit }
     }
 
     /// The limits, other than on connections, that `status` may advise raising. This excludes the pace, which Baton sets when
     /// a provider throttles it, and the warm-up limit, which protects the sender's reputation.
-    package func adjustableLimits(upstream: Int, at now: Instant) -> [LimitUse] {
+    package func adjustableLimits(upstream: UpstreamID, at now: Instant) -> [LimitUse] {
         let warmup = scopes[scopeIndexByUpstream[upstream]].warmup?.limiter
         return limiterIndices(of: upstream)
             .filter { limiters[$0].kind != .connections && !limiters[$0].isThrottle && $0 != warmup }
             .map { use(of: $0, at: now) }
     }
 
-    private func limiterIndices(of upstream: Int) -> [Int] {
+    private func limiterIndices(of upstream: UpstreamID) -> [Int] {
         let scope = scopes[scopeIndexByUpstream[upstream]]
         var indices = [scope.connectionLimiterIndex] + scope.limiterIndices
-        for pair in upstreamProviderPairs[upstream * Limits.maximumProviders..<(upstream + 1) * Limits.maximumProviders]
-        {
+        let first = Limits.pairIndex(upstream, .other)
+        for pair in upstreamProviderPairs[first..<first + Limits.maximumProviders] {
             for index in pair.limiterIndices where !indices.contains(index) { indices.append(index) }
         }
         return indices

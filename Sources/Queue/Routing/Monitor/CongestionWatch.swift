@@ -53,7 +53,7 @@ extension UpstreamMonitor {
     package var maximumAgeBeforeFailover: Duration { targetDelay - maximumWaitWhenCongested }
 
     /// The wait for a reply after which a connection counts as stalled.
-    package func stallThreshold(of upstream: Int) -> Duration {
+    package func stallThreshold(of upstream: UpstreamID) -> Duration {
         // A time that makes mail late does not become acceptable by being usual.
         guard let usual = congestion[upstream].responseTimes.baseline, usual < maximumAgeBeforeFailover else {
             return targetDelay / 3
@@ -64,7 +64,9 @@ extension UpstreamMonitor {
     /// Takes the periodic sample of an upstream's queue. Returns true if the upstream is congested.
     ///
     /// - Parameter peers: The upstreams whose speed is comparable.
-    package mutating func updateCongestion(_ sample: QueueSample, of upstream: Int, peers: [Int], at now: Instant)
+    package mutating func updateCongestion(
+        _ sample: QueueSample, of upstream: UpstreamID, peers: [UpstreamID], at now: Instant
+    )
         -> Bool
     {
         outliers[upstream].expire(at: now)
@@ -94,9 +96,11 @@ extension UpstreamMonitor {
         return true
     }
 
-    package func isCongested(_ upstream: Int, at now: Instant) -> Bool { now < congestion[upstream].congestedUntil }
+    package func isCongested(_ upstream: UpstreamID, at now: Instant) -> Bool {
+        now < congestion[upstream].congestedUntil
+    }
 
-    package func isSlow(_ upstream: Int, among peers: [Int]) -> Bool {
+    package func isSlow(_ upstream: UpstreamID, among peers: [UpstreamID]) -> Bool {
         congestion[upstream].responseTimes.isSlow(among: peers.compactMap { congestion[$0].responseTimes.baseline })
     }
 }

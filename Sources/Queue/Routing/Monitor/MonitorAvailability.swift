@@ -17,7 +17,8 @@ extension UpstreamMonitor {
     /// The lowest health factor of a usable upstream, which must still get some mail so that its recovery is noticed.
     private static let minimumHealthFactor = 0.01
 
-    package func availability(of upstream: Int, for mail: SenderDestinationKey, at now: Instant) -> Availability {
+    package func availability(of upstream: UpstreamID, for mail: SenderDestinationKey, at now: Instant) -> Availability
+    {
         var result = Availability(
             health: healthFactor(of: upstream, at: now),
             reputation: reputationFactor(of: upstream, mail.provider, at: now))
@@ -32,19 +33,20 @@ extension UpstreamMonitor {
 
     // The parts of `availability`, which the router reads separately, as it needs them.
 
-    func healthFactor(of upstream: Int, at now: Instant) -> Double {
+    func healthFactor(of upstream: UpstreamID, at now: Instant) -> Double {
         // An array subscript would copy the element, and this runs for every upstream and message.
         health.withUnsafeBufferPointer {
-            $0[upstream].isUsable ? max(UpstreamMonitor.minimumHealthFactor, $0[upstream].healthFactor(at: now)) : 0
+            $0[upstream.number].isUsable
+                ? max(UpstreamMonitor.minimumHealthFactor, $0[upstream.number].healthFactor(at: now)) : 0
         }
     }
 
-    func reputationFactor(of upstream: Int, _ provider: ProviderID, at now: Instant) -> Double {
+    func reputationFactor(of upstream: UpstreamID, _ provider: ProviderID, at now: Instant) -> Double {
         authoritativeUpstreams.has(upstream: upstream)
             ? 1 : reputation.weightFactor(upstream: upstream, provider: provider, at: now)
     }
 
-    func restriction(of upstream: Int, for mail: SenderDestinationKey, at now: Instant) -> (
+    func restriction(of upstream: UpstreamID, for mail: SenderDestinationKey, at now: Instant) -> (
         share: Double, reason: Availability.Reason
     )? {
         if now < congestion[upstream].congestedUntil { return (0, .congested) }
@@ -59,16 +61,16 @@ extension UpstreamMonitor {
     }
 
     /// The upstreams that are up and enabled.
-    package var usableUpstreams: Router.UpstreamMask { Router.UpstreamMask(health.indices) { health[$0].isUsable } }
+    package var usableUpstreams: Router.UpstreamMask { Router.UpstreamMask(health.upstreamIDs) { health[$0].isUsable } }
 
     /// The upstreams that are disabled or removed.
     package var disabledUpstreams: Router.UpstreamMask {
-        Router.UpstreamMask(health.indices) { health[$0].isDisabledOrRemoved }
+        Router.UpstreamMask(health.upstreamIDs) { health[$0].isDisabledOrRemoved }
     }
 
     /// Reads in one call the health values that every message needs, and clears an expired hold on new connections. Reading them
     /// separately copies `UpstreamHealth` each time.
-    package mutating func connectionAllowance(to upstream: Int, at now: Instant) -> (
+    package mutating func connectionAllowance(to upstream: UpstreamID, at now: Instant) -> (
         isUsable: Bool, connections: Int, mayOpen: Bool
     ) {
         (health[upstream].isUsable, health[upstream].allowedConnections, health[upstream].mayOpenConnection(at: now))

@@ -14,7 +14,7 @@ extension UpstreamMonitor {
     ///
     /// - Parameter witness: The upstream that has accepted the same mail, if any.
     package mutating func blame(
-        _ failure: TransactionFailure, for mail: SenderDestinationKey, _ names: MailDisplayNames, witness: Int?,
+        _ failure: TransactionFailure, for mail: SenderDestinationKey, _ names: MailDisplayNames, witness: UpstreamID?,
         alternatives: Router.UpstreamMask, at now: Instant
     ) -> EjectionSummary? {
         let upstream = failure.upstream
@@ -59,7 +59,7 @@ extension UpstreamMonitor {
             let scope = outliers[upstream].recordFailure(in: scopes(explaining: failure, mail), at: now)
         else { return nil }
         let share = outliers[upstream].failureShare(in: scope)
-        let hasBetter = outliers.indices.contains {
+        let hasBetter = outliers.upstreamIDs.contains {
             $0 != upstream && alternatives.has(upstream: $0)
                 && outliers[$0].trafficFraction(of: mail.outlierScope, at: now) > 0
                 && outliers[$0].failureShare(in: scope) * 2 <= share
@@ -87,7 +87,7 @@ extension UpstreamMonitor {
     }
 
     /// Whether the upstream is known to reject good mail, so that its calling this mail spam proves nothing.
-    package func rejectsGoodMail(_ upstream: Int, like mail: SenderDestinationKey, at now: Instant) -> Bool {
+    package func rejectsGoodMail(_ upstream: UpstreamID, like mail: SenderDestinationKey, at now: Instant) -> Bool {
         guard !deliversOtherMail(upstream, to: mail.provider, at: now) else { return false }
         return reputation.trust(upstream: upstream, provider: mail.provider, at: now).state != .open
             || outliers[upstream].wasRecentlyEjected(for: mail.outlierScope)
@@ -95,12 +95,13 @@ extension UpstreamMonitor {
 
     /// Reserves a second opinion that could show that the upstream calls all mail spam. Returns false if it is known not to, or if
     /// this node has asked for enough of them.
-    package mutating func reserveFaultCheck(of upstream: Int, for provider: ProviderID, at now: Instant) -> Bool {
+    package mutating func reserveFaultCheck(of upstream: UpstreamID, for provider: ProviderID, at now: Instant) -> Bool
+    {
         guard !deliversOtherMail(upstream, to: provider, at: now) else { return false }
         return faultChecks[provider, default: FaultCheckAllowance()].reserve(at: now)
     }
 
-    package func deliversOtherMail(_ upstream: Int, to provider: ProviderID, at now: Instant) -> Bool {
+    package func deliversOtherMail(_ upstream: UpstreamID, to provider: ProviderID, at now: Instant) -> Bool {
         if let watch = rejections[upstream].dropFirst(Int(provider.number)).first, watch.hasAcceptedSenders {
             return watch.deliversOtherMail(at: now)
         }
@@ -111,17 +112,17 @@ extension UpstreamMonitor {
 
     /// Allows one failover per second to an upstream that is refusing mail and has refused this sender, so that a general outage
     /// does not multiply the traffic.
-    package func allowsFailover(to upstream: Int, for sender: UInt64, at now: Instant) -> Bool {
+    package func allowsFailover(to upstream: UpstreamID, for sender: UInt64, at now: Instant) -> Bool {
         !isRefusing(upstream, sender, at: now) || now >= results[upstream].nextFailoverAllowedAt
     }
 
-    mutating func countFailover(to upstream: Int, for sender: UInt64, at now: Instant) {
+    mutating func countFailover(to upstream: UpstreamID, for sender: UInt64, at now: Instant) {
         if isRefusing(upstream, sender, at: now) {
             results[upstream].nextFailoverAllowedAt = now + UpstreamMonitor.minimumFailoverInterval
         }
     }
 
-    private func isRefusing(_ upstream: Int, _ sender: UInt64, at now: Instant) -> Bool {
+    private func isRefusing(_ upstream: UpstreamID, _ sender: UInt64, at now: Instant) -> Bool {
         results[upstream].isRefusing && refusedSenders.contains(sender, at: .upstream(upstream), now)
     }
 }

@@ -4,7 +4,7 @@ package import SMTP
 /// Passes each observation to the trackers that it concerns.
 extension UpstreamMonitor {
     @discardableResult
-    package mutating func record(_ observation: UpstreamObservation, of upstream: Int, at now: Instant)
+    package mutating func record(_ observation: UpstreamObservation, of upstream: UpstreamID, at now: Instant)
         -> ConditionChanges
     {
         switch observation {
@@ -53,7 +53,7 @@ extension UpstreamMonitor {
 
     /// Records the end of a transaction.
     package mutating func record(
-        _ evidence: TransactionEvidence, of upstream: Int, for mail: SenderDestinationKey, at now: Now
+        _ evidence: TransactionEvidence, of upstream: UpstreamID, for mail: SenderDestinationKey, at now: Now
     )
         -> ConditionChanges
     {
@@ -101,14 +101,14 @@ extension UpstreamMonitor {
     }
 
     /// Records that a bounce storm has held mail. Returns the addresses that the storm's first rejections called unknown.
-    package mutating func recordBounceStormHold(by upstream: Int, at now: Instant) -> [Address] {
+    package mutating func recordBounceStormHold(by upstream: UpstreamID, at now: Instant) -> [Address] {
         results[upstream].lastBounceStormHoldAt = now
         defer { results[upstream].failureStreak.unknownUsers = [] }
         return results[upstream].failureStreak.unknownUsers
     }
 
     private mutating func updateRefusalState(
-        _ evidence: TransactionEvidence, of upstream: Int, for mail: SenderDestinationKey
+        _ evidence: TransactionEvidence, of upstream: UpstreamID, for mail: SenderDestinationKey
     )
         -> ConditionChanges
     {
@@ -129,7 +129,7 @@ extension UpstreamMonitor {
     }
 
     mutating func lowerReputation(
-        of upstream: Int, for mail: SenderDestinationKey, _ reply: String, isReported: Bool, at now: Instant
+        of upstream: UpstreamID, for mail: SenderDestinationKey, _ reply: String, isReported: Bool, at now: Instant
     ) {
         guard !authoritativeUpstreams.has(upstream: upstream) else { return }
         // The domains without a known provider share one reputation, which one of them must not decide for the others.
@@ -144,7 +144,7 @@ extension UpstreamMonitor {
 
     /// Returns false for a recipient that has counted recently: one that forges reports or chooses its server's replies could
     /// otherwise move mail.
-    mutating func recordReportIfNew(on recipient: UInt64, by upstream: Int, at now: Instant) -> Bool {
+    mutating func recordReportIfNew(on recipient: UInt64, by upstream: UpstreamID, at now: Instant) -> Bool {
         guard !recipientsReportedFailed.contains(recipient, at: .upstream(upstream), now) else { return false }
         recipientsReportedFailed.add(recipient, at: .upstream(upstream), now)
         return true

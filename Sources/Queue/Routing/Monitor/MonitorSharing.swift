@@ -14,7 +14,7 @@ extension UpstreamMonitor {
     }
 
     /// Sets whether a peer that cannot use the upstream has asked this node to publish each successful contact with it.
-    package mutating func setWatchedByPeer(_ isWatched: Bool, _ upstream: Int) {
+    package mutating func setWatchedByPeer(_ isWatched: Bool, _ upstream: UpstreamID) {
         health[upstream].isWatchedByPeer = isWatched
     }
 
@@ -37,7 +37,7 @@ extension UpstreamMonitor {
 
     package mutating func publishFailures(at now: Instant) -> [(key: String, value: [UInt8])] {
         var records: [(key: String, value: [UInt8])] = []
-        for (upstream, name) in reputation.upstreams.enumerated() {
+        for (upstream, name) in zip(health.upstreamIDs, reputation.upstreams) {
             if let value = health[upstream].publish(at: now) { records.append((GossipKeyPrefix.health + name, value)) }
             if let value = outliers[upstream].publish(at: now) {
                 records.append((GossipKeyPrefix.failures + name, value))
@@ -49,7 +49,7 @@ extension UpstreamMonitor {
     /// Returns the changes of block state since the last call.
     package mutating func takeBlockChanges() -> [ReputationEvent] { reputation.takeEvents() }
 
-    private func upstream(in key: String, after prefix: String) -> Int? {
-        key.removing(prefix: prefix).flatMap(reputation.upstreams.firstIndex)
+    private func upstream(in key: String, after prefix: String) -> UpstreamID? {
+        key.removing(prefix: prefix).flatMap(reputation.upstreams.firstIndex).map(UpstreamID.init)
     }
 }

@@ -29,7 +29,7 @@ package struct PlacementRestriction: Hashable, Sendable {
 
 extension UpstreamMonitor {
     /// If several seeds apply, the mildest restriction.
-    func placementRestriction(of upstream: Int, for request: RoutingRequest) -> PlacementRestriction? {
+    func placementRestriction(of upstream: UpstreamID, for request: RoutingRequest) -> PlacementRestriction? {
         guard !authoritativeUpstreams.has(upstream: upstream) else { return nil }
         return placementRestrictions[upstream]?.filter { $0.applies(to: request) }.max { $0.share < $1.share }
     }

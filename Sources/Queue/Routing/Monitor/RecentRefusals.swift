@@ -7,7 +7,7 @@ package import Primitives
 package struct RecentRefusals: Sendable {
     package enum RefusalSource: Hashable, Sendable {
         /// At an upstream, for any recipient.
-        case upstream(Int)
+        case upstream(UpstreamID)
         /// At a mailbox provider.
         case provider(ProviderID)
         /// At a domain without a known provider, identified by its `domainHash`.
@@ -15,7 +15,7 @@ package struct RecentRefusals: Sendable {
 
         package var hashKey: UInt64 {
             switch self {
-            case .upstream(let upstream): UInt64(upstream) | 1 << 62
+            case .upstream(let upstream): UInt64(upstream.number) | 1 << 62
             case .provider(let provider): UInt64(provider.number) | 1 << 63
             case .domain(let key): key
             }

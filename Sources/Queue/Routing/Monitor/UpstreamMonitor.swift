@@ -23,7 +23,7 @@ package struct UpstreamMonitor: Sendable {
     var faultChecks: [ProviderID: FaultCheckAllowance] = [:]
     package internal(set) var reputation: Reputation
     /// Has only the upstreams that are restricted.
-    package internal(set) var placementRestrictions: [Int: [PlacementRestriction]] = [:]
+    package internal(set) var placementRestrictions: [UpstreamID: [PlacementRestriction]] = [:]
     package internal(set) var refusedSenders = RecentRefusals()
     /// The recipients whose failure was recently reported, by upstream.
     var recipientsReportedFailed = RecentRefusals()
@@ -59,13 +59,13 @@ package struct UpstreamMonitor: Sendable {
             rejections.append([])
             reputation.add(upstreams: [upstream.name])
         }
-        for index in upstreams.indices {
+        for index in upstreams.upstreamIDs {
             health[index].isRemoved = removed.has(upstream: index)
             health[index].change(maximumConnections: upstreams[index].maximumConnections)
         }
-        directUpstreams = Router.UpstreamMask(upstreams.indices) { upstreams[$0].kind == .mx }
-        authoritativeUpstreams = Router.UpstreamMask(upstreams.indices) { upstreams[$0].isAuthoritative == true }
-        upstreamsWithFeedback = Router.UpstreamMask(upstreams.indices) { upstreams[$0].reportsDeliveryStatus }
+        directUpstreams = Router.UpstreamMask(upstreams.upstreamIDs) { upstreams[$0].kind == .mx }
+        authoritativeUpstreams = Router.UpstreamMask(upstreams.upstreamIDs) { upstreams[$0].isAuthoritative == true }
+        upstreamsWithFeedback = Router.UpstreamMask(upstreams.upstreamIDs) { upstreams[$0].reportsDeliveryStatus }
     }
 
     mutating func change(settings: RoutingSettings) {
@@ -74,26 +74,28 @@ package struct UpstreamMonitor: Sendable {
     }
 
     /// Forgets what the upstream's old settings may have caused.
-    package mutating func settingsChanged(of upstream: Int, at now: Instant) {
+    package mutating func settingsChanged(of upstream: UpstreamID, at now: Instant) {
         congestion[upstream].backlog = BacklogWatch()
         forgetFailures(of: upstream)
         probeNow(upstream, at: now)
     }
 
     /// `baton upstreams reset`. A nil provider means all of them.
-    package mutating func reset(_ upstream: Int, provider: ProviderID?, at now: Instant) {
+    package mutating func reset(_ upstream: UpstreamID, provider: ProviderID?, at now: Instant) {
         reputation.reset(upstream: upstream, provider: provider, at: now)
         // A reset for one provider clears the upstream's failures too, unless it had a bounce storm or refuses all mail.
         let isGeneral = results[upstream].lastBounceStormHoldAt != nil || health[upstream].isRefusing
         if provider == nil || !isGeneral { forgetFailures(of: upstream) }
     }
 
-    package mutating func setEnabled(_ isEnabled: Bool, _ upstream: Int) { health[upstream].isDisabled = !isEnabled }
+    package mutating func setEnabled(_ isEnabled: Bool, _ upstream: UpstreamID) {
+        health[upstream].isDisabled = !isEnabled
+    }
 
     /// Allows a probe or a new connection at once.
-    package mutating func probeNow(_ upstream: Int, at now: Instant) { health[upstream].probeNow(at: now) }
+    package mutating func probeNow(_ upstream: UpstreamID, at now: Instant) { health[upstream].probeNow(at: now) }
 
-    private mutating func forgetFailures(of upstream: Int) {
+    private mutating func forgetFailures(of upstream: UpstreamID) {
         results[upstream].forgetFailures()
         outliers[upstream].reset()
         faultChecks = [:]

@@ -127,7 +127,7 @@ package struct Reputation: Sendable {
     // MARK: Weight factor
 
     /// The reputation factor of the upstream's weight: the posterior to the power `exponent`, times the block's factor.
-    package func weightFactor(upstream: Int, provider: ProviderID, at now: Instant) -> Double {
+    package func weightFactor(upstream: UpstreamID, provider: ProviderID, at now: Instant) -> Double {
         let slot = slots[index(upstream, provider)]
         if slot == 0 { return 1 }
         let known = cache[Int(slot) - 1]
@@ -149,9 +149,10 @@ package struct Reputation: Sendable {
     /// cause a block. Only results attributed to the upstream belong here. `reply` is the text of a refusal, for
     /// display.
     package mutating func record(
-        _ evidence: Evidence, upstream: Int, provider: ProviderID, reply: String, fromFeedback: Bool, at now: Instant
+        _ evidence: Evidence, upstream: UpstreamID, provider: ProviderID, reply: String, fromFeedback: Bool,
+        at now: Instant
     ) {
-        guard upstreams.indices.contains(upstream) else { return }
+        guard upstreams.upstreamIDs.contains(upstream) else { return }
         let kind: Tally.Kind =
             switch (evidence, fromFeedback) {
             case (.good, false): .accepted
@@ -173,7 +174,7 @@ package struct Reputation: Sendable {
     }
 
     /// Records that the upstream sent feedback at time `seen`, of which this node learned at `now`.
-    mutating func recordFeedback(_ upstream: Int, isConfirmation: Bool, at now: Instant, seen: Instant) {
+    mutating func recordFeedback(_ upstream: UpstreamID, isConfirmation: Bool, at now: Instant, seen: Instant) {
         func later(_ one: Instant?) -> Instant { max(one ?? seen, seen) }
         feedback[upstream].lastFeedbackAt = later(feedback[upstream].lastFeedbackAt)
         if isConfirmation { feedback[upstream].lastConfirmation = later(feedback[upstream].lastConfirmation) }
@@ -181,7 +182,7 @@ package struct Reputation: Sendable {
     }
 
     /// Recomputes the weight of the upstream's unconfirmed 250s. A new weight also applies to those already counted.
-    mutating func updateUnconfirmedAcceptWeight(of upstream: Int, at now: Instant) {
+    mutating func updateUnconfirmedAcceptWeight(of upstream: UpstreamID, at now: Instant) {
         let hasFeedback = feedback[upstream].lastFeedbackAt.map { now - $0 < Reputation.feedbackValidity } ?? false
         let worth =
             !hasFeedback ? 1 : confirmsDeliveries(upstream, at: now) ? 0 : Reputation.acceptWeightIfOnlyFailuresReported
@@ -192,19 +193,19 @@ package struct Reputation: Sendable {
     }
 
     /// Whether the upstream's feedback recently confirmed deliveries. If so, a lack of feedback does not imply success.
-    func confirmsDeliveries(_ upstream: Int, at now: Instant) -> Bool {
+    func confirmsDeliveries(_ upstream: UpstreamID, at now: Instant) -> Bool {
         feedback[upstream].lastConfirmation.map { now - $0 < Reputation.confirmationValidity } ?? false
     }
 
     /// Whether the upstream has recently sent feedback. If not, `status` shows it as `blind`.
-    package func hasFeedback(upstream: Int, at now: Instant) -> Bool {
-        upstreams.indices.contains(upstream) && unconfirmedAcceptWeights[upstream] < 1
+    package func hasFeedback(upstream: UpstreamID, at now: Instant) -> Bool {
+        upstreams.upstreamIDs.contains(upstream) && unconfirmedAcceptWeights[upstream] < 1
     }
 
     /// Discards the counts and lifts the blocks on all nodes (`baton upstreams reset`). A nil provider resets all
     /// providers.
-    package mutating func reset(upstream: Int, provider: ProviderID?, at now: Instant) {
-        guard upstreams.indices.contains(upstream) else { return }
+    package mutating func reset(upstream: UpstreamID, provider: ProviderID?, at now: Instant) {
+        guard upstreams.upstreamIDs.contains(upstream) else { return }
         let all = provider.map { [findOrCreateSlot(upstream, $0, at: now)] } ?? slots(of: upstream)
         for slot in all {
             if pairs[slot].block.phase != .open { record(.unblocked, slot) }
@@ -219,17 +220,17 @@ package struct Reputation: Sendable {
     // MARK: Pairs
 
     /// The pair's index in `slots`. A provider number that is out of range counts as `other`.
-    private func index(_ upstream: Int, _ provider: ProviderID) -> Int {
+    private func index(_ upstream: UpstreamID, _ provider: ProviderID) -> Int {
         let number = Int(provider.number)
-        return upstream * Reputation.maximumProviders + (number < Reputation.maximumProviders ? number : 0)
+        return upstream.number * Reputation.maximumProviders + (number < Reputation.maximumProviders ? number : 0)
     }
 
-    func slot(_ upstream: Int, _ provider: ProviderID) -> Int? {
+    func slot(_ upstream: UpstreamID, _ provider: ProviderID) -> Int? {
         let slot = slots[index(upstream, provider)]
         return slot == 0 ? nil : Int(slot) - 1
     }
 
-    mutating func findOrCreateSlot(_ upstream: Int, _ provider: ProviderID, at now: Instant) -> Int {
+    mutating func findOrCreateSlot(_ upstream: UpstreamID, _ provider: ProviderID, at now: Instant) -> Int {
         let index = index(upstream, provider)
         if slots[index] != 0 { return Int(slots[index]) - 1 }
         let number = ProviderID(number: UInt16(index % Reputation.maximumProviders))
@@ -249,8 +250,8 @@ package struct Reputation: Sendable {
     }
 
     /// The slots of all pairs of one upstream, ordered by provider number.
-    func slots(of upstream: Int) -> [Int] {
-        let first = upstream * Reputation.maximumProviders
+    func slots(of upstream: UpstreamID) -> [Int] {
+        let first = upstream.number * Reputation.maximumProviders
         return slots[first..<first + Reputation.maximumProviders].compactMap { $0 == 0 ? nil : Int($0) - 1 }
     }
 

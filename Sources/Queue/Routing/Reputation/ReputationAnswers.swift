@@ -5,8 +5,8 @@ extension Reputation {
     /// returning.
     private static let minimumResultsForStatus = 0.5
 
-    package func trust(upstream: Int, provider: ProviderID, at now: Instant) -> ReputationStatus {
-        guard upstreams.indices.contains(upstream), let slot = slot(upstream, provider) else {
+    package func trust(upstream: UpstreamID, provider: ProviderID, at now: Instant) -> ReputationStatus {
+        guard upstreams.upstreamIDs.contains(upstream), let slot = slot(upstream, provider) else {
             return ReputationStatus()
         }
         return trust(slot, at: now)
@@ -43,8 +43,8 @@ extension Reputation {
     }
 
     /// The upstream's overall score, 0 to 100: the average over all providers, weighted by volume.
-    package func trust(upstream: Int, at now: Instant) -> Int {
-        guard upstreams.indices.contains(upstream) else { return 100 }
+    package func trust(upstream: UpstreamID, at now: Instant) -> Int {
+        guard upstreams.upstreamIDs.contains(upstream) else { return 100 }
         var weighted = 0.0
         var weights = 0.0
         for slot in slots(of: upstream) {
@@ -57,8 +57,8 @@ extension Reputation {
         return weights > 0 ? Int((weighted / weights).rounded()) : 100
     }
 
-    package func lowestTrust(upstream: Int, at now: Instant) -> (provider: ProviderID, trust: Int)? {
-        guard upstreams.indices.contains(upstream) else { return nil }
+    package func lowestTrust(upstream: UpstreamID, at now: Instant) -> (provider: ProviderID, trust: Int)? {
+        guard upstreams.upstreamIDs.contains(upstream) else { return nil }
         var lowest: (provider: ProviderID, trust: Int)?
         for slot in slots(of: upstream) {
             let trust = trust(slot, at: now)
@@ -74,9 +74,11 @@ extension Reputation {
     }
 
     /// The pairs that are blocked, are returning or have refusals, with the lowest score first.
-    package func degradedPairs(at now: Instant) -> [(upstream: Int, provider: ProviderID, trust: ReputationStatus)] {
-        var found: [(upstream: Int, provider: ProviderID, trust: ReputationStatus)] = []
-        for upstream in upstreams.indices {
+    package func degradedPairs(at now: Instant) -> [(
+        upstream: UpstreamID, provider: ProviderID, trust: ReputationStatus
+    )] {
+        var found: [(upstream: UpstreamID, provider: ProviderID, trust: ReputationStatus)] = []
+        for upstream in upstreams.upstreamIDs {
             for slot in slots(of: upstream) {
                 let trust = trust(slot, at: now)
                 guard trust.state != .open || trust.decayedRefusalCount >= Reputation.minimumResultsForStatus else {

@@ -23,7 +23,7 @@ extension Reputation {
     // MARK: Probes
 
     /// Returns true, and counts a probe, if the pair is blocked and this node's next message may serve as the probe.
-    package mutating func reserveProbeIfDue(upstream: Int, provider: ProviderID, at now: Instant) -> Bool {
+    package mutating func reserveProbeIfDue(upstream: UpstreamID, provider: ProviderID, at now: Instant) -> Bool {
         guard let slot = slot(upstream, provider), pairs[slot].block.phase == .blocked,
             earliestProbe(slot) <= now, nextProbe(slot, at: now) <= now
         else { return false }
@@ -72,7 +72,7 @@ extension Reputation {
     // MARK: Recovery without other upstreams
 
     /// Whether the pair is recovering from a block, and gets only part of its share.
-    func isRecoveringFromBlock(upstream: Int, provider: ProviderID) -> Bool {
+    func isRecoveringFromBlock(upstream: UpstreamID, provider: ProviderID) -> Bool {
         slot(upstream, provider).map { pairs[$0].block.phase == .returning } ?? false
     }
 
@@ -80,7 +80,7 @@ extension Reputation {
     /// upstream would get the whole backlog. This node sends 2 messages a second at first, and doubles the rate with each step.
     ///
     /// - Returns: Nil if a message may be sent now, in which case it is counted. Otherwise the time at which to ask again.
-    mutating func reserveLastResortSend(upstream: Int, provider: ProviderID, at now: Instant) -> Instant? {
+    mutating func reserveLastResortSend(upstream: UpstreamID, provider: ProviderID, at now: Instant) -> Instant? {
         guard let slot = slot(upstream, provider), pairs[slot].block.phase == .returning else { return nil }
         if let next = pairs[slot].block.nextLastResortSendAt, next > now { return next }
         pairs[slot].block.nextLastResortSendAt = now + .seconds(1) / (1 << Int(pairs[slot].block.recoveryLevel))

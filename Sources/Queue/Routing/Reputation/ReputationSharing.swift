@@ -30,7 +30,7 @@ extension Reputation {
             removeDecayedPairs(at: now)
         }
         var records: [(key: String, value: [UInt8])] = []
-        for upstream in upstreams.indices {
+        for upstream in upstreams.upstreamIDs {
             updateUnconfirmedAcceptWeight(of: upstream, at: now)
             let silence = publications[upstream].at.map { now - $0 } ?? Reputation.publishInterval
             guard
@@ -54,7 +54,7 @@ extension Reputation {
     }
 
     private mutating func record(
-        of upstream: Int, at now: Instant, name: (ProviderID) -> String
+        of upstream: UpstreamID, at now: Instant, name: (ProviderID) -> String
     ) -> ReputationRecord {
         var record = ReputationRecord()
         if let last = feedback[upstream].lastFeedbackAt, now - last < Reputation.feedbackValidity {
@@ -117,7 +117,8 @@ extension Reputation {
         from node: String, key: String, value: [UInt8], at now: Instant, provider: (String) -> ProviderID?
     ) {
         guard node != me, key.hasPrefix(Reputation.gossipKeyPrefix),
-            let upstream = upstreams.firstIndex(of: String(key.dropFirst(Reputation.gossipKeyPrefix.count))),
+            let upstream = upstreams.firstIndex(of: String(key.dropFirst(Reputation.gossipKeyPrefix.count))).map(
+                UpstreamID.init),
             let record = ReputationRecord(value, at: now), let number = findOrCreateNodeIndex(node, at: now)
         else { return }
         nodes[number].lastHeardAt = now

@@ -52,7 +52,7 @@ package struct ReputationEvent: Hashable, Sendable {
         case unblocked
     }
 
-    package var upstream: Int
+    package var upstream: UpstreamID
     package var provider: ProviderID
     package var change: Change
 }

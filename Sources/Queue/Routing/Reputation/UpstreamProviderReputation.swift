@@ -14,7 +14,7 @@ struct UpstreamProviderReputation: Sendable {
         var summary: ProviderBlockState.Summary
     }
 
-    let upstream: Int
+    let upstream: UpstreamID
     let provider: ProviderID
     var block = ProviderBlockState()
     /// This node's long-term counts, decayed up to `ownTallyUpdatedAt`. `shortTerm` holds its short-term counts.
@@ -34,7 +34,7 @@ struct UpstreamProviderReputation: Sendable {
     /// The value of `shortTerm.refused` when this node last published it.
     var publishedRefusals = 0.0
 
-    init(upstream: Int, provider: ProviderID, at now: Instant) {
+    init(upstream: UpstreamID, provider: ProviderID, at now: Instant) {
         self.upstream = upstream
         self.provider = provider
         ownTallyUpdatedAt = now

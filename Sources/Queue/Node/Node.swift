@@ -61,6 +61,7 @@ package struct Node: ~Copyable, Sendable {
 
     // The queue, and delivery.
     var queue = MessageQueue()
+    var jobs: JobTable
     var kept = KeptMail()
     var waits: WaitingMail
     var router: Router
@@ -105,6 +106,7 @@ package struct Node: ~Copyable, Sendable {
             bounceUpstreams: configuration.bounces.upstreams, settings: configuration.routing,
             classifier: configuration.classifier, me: configuration.replica.description,
             start: configuration.incarnation)
+        jobs = JobTable(configuration.upstreams)
         outbound = Outbound(configuration.upstreams)
         waits = WaitingMail(
             stalled: StalledMessages(upstreams: configuration.upstreams.count),
@@ -192,7 +194,7 @@ package struct Node: ~Copyable, Sendable {
         case .connectionClosed(let connection): connectionClosed(connection)
         case .connectionSilent(let connection): connectionSilent(connection)
         case .transactionProgressed(let connection): outbound.recordProgress(on: connection, at: now.instant)
-        case .connectionTokenExpiring(let connection): outbound.retire(connection, &queue, &router, &turn)
+        case .connectionTokenExpiring(let connection): retireConnection(connection)
         case .feedback(let event): feedbackReceived(event)
         case .report(let ticket, let report): decide(report, ticket)
         case .eraseKept(let id): eraseKept(id)
@@ -241,7 +243,7 @@ package struct Node: ~Copyable, Sendable {
         next.bringForward(to: nextStallReview)
         if !waits.review.isDone || waits.stalled.uncheckedCount > 0 { next.bringForward(to: now.instant) }
         next.bringForward(to: waits.destinations.failedProbes.isEmpty ? waits.destinations.nextProbe : now.instant)
-        next.bringForward(to: outbound.nextDeadline(router, now))
+        next.bringForward(to: nextDeliveryDeadline())
         next.bringForward(to: sharing.nextDeadline(router, cluster))
         next.bringForward(to: router.limits.nextDeadline(at: now.instant))
         return next
@@ -274,10 +276,10 @@ package struct Node: ~Copyable, Sendable {
         waits.upstreams.tick(&queue, now)
         reviewStalledMessages()
         beginDueTries()
-        for lane in outbound.lanes.upstreamIDs {
-            outbound.lanes[lane].tick(at: now.instant)
-            outbound.probe(lane, queue, &router, state, &random, &turn)
-            outbound.closeIdle(lane, &queue, &router, &turn)
+        for lane in outbound.upstreamIDs {
+            jobs.tick(lane, at: now.instant)
+            probeIfDue(lane)
+            closeTimedOutConnections(lane)
             dispatchJobs(lane)
         }
     }

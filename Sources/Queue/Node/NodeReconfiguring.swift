@@ -24,6 +24,7 @@ extension Node {
         if configuration.replyRules != before.replyRules { router.change(classifier: configuration.classifier) }
         waits.reconfigure(configuration)
         outbound.reconfigure(new.upstreams)
+        resetSites()
         if new.routes != before.routes { checks.routesChanged() }
         if new.upstreams != before.upstreams || new.routes != before.routes
             || new.bounces.upstreams != before.bounces.upstreams
@@ -38,27 +39,29 @@ extension Node {
         router.reconfigure(
             upstreams: configuration.upstreams, routes: configuration.routes,
             bounceUpstreams: configuration.bounces.upstreams, at: now.instant)
-        if router.upstreams.count > outbound.lanes.count {
-            for upstream in router.upstreams.dropFirst(outbound.lanes.count) { addLane(upstream) }
+        if router.upstreams.count > outbound.upstreamIDs.count {
+            for upstream in router.upstreams.dropFirst(outbound.upstreamIDs.count) { addLane(upstream) }
             // Read all gossip again, because peers may already have reported on the new upstreams.
             sharing.rereadGossip()
         }
-        for lane in outbound.lanes.upstreamIDs where outbound.lanes[lane].upstream != router.upstreams[lane] {
-            outbound.lanes[lane].reconfigure(router.upstreams[lane])
-            outbound.retireOutdatedConnections(of: lane, &queue, &router, &turn)
+        for lane in outbound.upstreamIDs where outbound[lane].upstream != router.upstreams[lane] {
+            outbound[lane].reconfigure(router.upstreams[lane])
+            jobs.reconfigure(lane, router.upstreams[lane])
+            retireOutdatedConnections(lane)
             router.monitor.settingsChanged(of: lane, at: now.instant)
             checks.reset(lane)
         }
         // Read the cluster records again, because some may concern new upstreams and limits.
         sharing.rereadRecords()
         applyRecords()
-        for lane in outbound.lanes.upstreamIDs { waits.upstreams.endWaits(for: lane, now) }
-        waits.review.recordRouteChange(queue)
+        for lane in outbound.upstreamIDs { waits.upstreams.endWaits(for: lane, now) }
+        waits.review.recordRouteChange(queue, jobs)
         waits.stalled.beginPass(returned: .max)
     }
 
     private mutating func addLane(_ upstream: Upstream) {
-        outbound.lanes.append(upstream)
+        jobs.addLane(for: upstream)
+        outbound.add(upstream)
         waits.stalled.addUpstream()
     }
 

@@ -47,7 +47,7 @@ struct ParkingCostTests {
         func unpark(in node: inout Node) { node.waits.unparkRecipients(left, of: key, in: &node.queue, probe.now) }
         unpark(in: &probe.node)
         #expect(probe.status.parked == 49)
-        probe.call { $0.waits.park(&left, of: key, &$0.queue, $0.router, &$0.egress, probe.now) }
+        probe.call { $0.park(&left, of: key) }
         #expect(left.isEmpty && probe.status.parked == 50)
         probe.command(.hold, probe.node.queue[key].id)
         #expect(probe.status.parked == 0)

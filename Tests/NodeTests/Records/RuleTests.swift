@@ -121,7 +121,7 @@ struct RuleTests {
         try probe.connect("up")
         try probe.connect("up")
         #expect(probe.runningTransactions.map(\.message) == [other], "other mail goes on")
-        #expect(probe.node.queue.jobs.count == 51, "the rest waits for the next turn")
+        #expect(probe.node.jobs.count == 51, "the rest waits for the next turn")
         probe.advance(.zero)
         #expect(ids.allSatisfy { probe.message($0)?.state == .held })
         #expect(probe.runningTransactions.map(\.message) == [other])

@@ -7,58 +7,66 @@ internal import SMTP
 ///
 /// Each rejection lowers the connection limit by one, and the message is retried at once on another connection; `UpstreamHealth`
 /// raises the limit slowly. If a node's only connection is rejected, other nodes or programs hold all slots, so retries back off.
-extension Outbound {
-
+extension Node {
     /// Applies a concurrency limit that the results report, if any. Returns the recipients to retry within this try.
     mutating func applyConcurrencyLimit(
         _ results: [SMTP.RecipientResult], _ assignment: LaneConnection.AssignedTransaction, on id: ConnectionID,
-        _ source: LaneConnection.ResultOrigin, _ queue: inout MessageQueue, _ router: inout Router,
-        _ configuration: NodeConfiguration, _ random: inout SeededRandom, _ turn: inout Turn
+        _ source: LaneConnection.ResultOrigin
     ) -> [UInt32] {
-        let (job, lane) = (assignment.job, source.lane)
+        let (job, lane) = (jobs.job(assignment.job), source.lane)
         // A closure would copy the router for each recipient.
         var rejected: [UInt32] = []
         for (recipient, result) in zip(assignment.recipients, results) {
             guard let reply = result.reply, !reply.isSuccess else { continue }
             let meaning = router.classify(
-                reply, at: result.stage, assignment.provider, queue.jobs[job].message, recipient, queue, configuration)
+                reply, at: result.stage, assignment.provider, job.message, recipient, queue, configuration)
             if meaning.attribution == .concurrency { rejected.append(recipient) }
         }
         guard !rejected.isEmpty else { return [] }
-        closeAfterPipelined(id, lane, &queue, &router, &turn)
-        let closing = connections.contains(id.key) ? 1 : 0
+        closeAfterPipelined(id, lane)
+        let closing = outbound.connections.contains(id.key) ? 1 : 0
         let mayRetry: Bool
         if source.isDirect {
-            mayRetry = reduceSiteConnections(for: queue.jobs[job].direct, without: id, source, turn.now)
+            mayRetry = reduceSiteConnections(for: job.direct, without: id, source)
         } else {
-            let others = lanes[lane].pool.openCount - closing
-            router.monitor.record(.concurrencyLimit(others: others), of: lane, at: turn.now.instant)
-            mayRetry = others > 0 || pauseRetries(for: job, lane, queue, &router, &random, turn.now)
+            let others = outbound[lane].pool.openCount - closing
+            router.monitor.record(.concurrencyLimit(others: others), of: lane, at: now.instant)
+            mayRetry = others > 0 || pauseRetries(for: job, lane)
         }
-        guard mayRetry, queue.jobs[job].concurrencyRetries < Lane.maximumConcurrencyRetries else { return [] }
-        queue.jobs[job].retryAfterConcurrencyLimit()
+        guard mayRetry, job.concurrencyRetries < Lane.maximumConcurrencyRetries else { return [] }
+        jobs.record(.concurrencyLimit, for: assignment.job)
         return rejected
     }
 
     /// Closes the connection, after the transaction that is already pipelined on it.
-    private mutating func closeAfterPipelined(
-        _ id: ConnectionID, _ lane: UpstreamID, _ queue: inout MessageQueue, _ router: inout Router, _ turn: inout Turn
-    ) {
-        update(id) { $0.messageLimit = 0 }
-        if lanes[lane].pool.idle.contains(id) { close(id, &queue, &router, &turn) }
+    private mutating func closeAfterPipelined(_ id: ConnectionID, _ lane: UpstreamID) {
+        outbound.update(id) { $0.messageLimit = 0 }
+        if outbound[lane].pool.idle.contains(id) { closeConnection(id) }
     }
 
     /// Pauses the lane's retries. Returns false, without pausing, if another upstream is usable or earlier pauses have not helped.
-    private mutating func pauseRetries(
-        for key: JobKey, _ lane: UpstreamID, _ queue: borrowing MessageQueue, _ router: inout Router,
-        _ random: inout SeededRandom, _ now: Now
-    ) -> Bool {
-        let job = queue.jobs[key]
-        guard !router.hasOtherUpstream(for: key, than: lane, queue, now),
-            lanes[lane].pauseRetries(random: &random, at: now.instant)
+    private mutating func pauseRetries(for job: Job, _ lane: UpstreamID) -> Bool {
+        guard !router.hasOtherUpstream(for: job, than: lane, queue, now),
+            jobs.pauseRetries(at: lane, random: &random, now)
         else { return false }
         // Queue this sender's new mail with the retries, so that it does not delay other senders.
         router.monitor.recordRefusal(of: queue[job.message].senderKey, at: .upstream(lane), now.instant)
+        return true
+    }
+
+    /// Limits the source address to its other connections at the job's site. Returns false if it has none.
+    private mutating func reduceSiteConnections(
+        for mail: DirectTry?, without id: ConnectionID, _ source: LaneConnection.ResultOrigin
+    ) -> Bool {
+        guard let name = mail?.hosts.site else { return false }
+        let lane = source.lane
+        let site = jobs[sites: lane].markForDispatch(.hosts(name))
+        let address = outbound[lane].sourceAddress(at: source.sourceAddressIndex) ?? ""
+        let others = jobs[sites: lane].connections(to: site).count {
+            $0 != id && outbound.connections[$0.key].direct?.source == address
+        }
+        guard others > 0 else { return false }
+        jobs[sites: lane][health: site].limitConnections(of: address, to: others, at: now.instant)
         return true
     }
 }

@@ -33,16 +33,21 @@ extension Router {
         return route(by: upstream)
     }
 
-    func usableUpstreams(for job: JobKey, _ queue: borrowing MessageQueue) -> Router.UpstreamMask {
-        let isNullSender = queue[queue.jobs[job].message].reversePath == nil
-        return upstreamMask(route: queue.jobs[job].route, isNullSender: isNullSender) & ~queue.jobs[job]
-            .incapableUpstreams
+    /// Whether the job's delivery window has closed since its try began. A try that began while the window was closed was forced by
+    /// an operator, and proceeds.
+    func hasWindowClosed(for job: Job, _ now: Now) -> Bool {
+        !job.hasHadTransaction && nextWindowOpening(route: job.route, after: now.wall) != nil
+            && nextWindowOpening(route: job.route, after: job.tryStartedAt) == nil
+    }
+
+    func usableUpstreams(for job: Job, _ queue: borrowing MessageQueue) -> Router.UpstreamMask {
+        let isNullSender = queue[job.message].reversePath == nil
+        return upstreamMask(route: job.route, isNullSender: isNullSender) & ~job.incapableUpstreams
             & monitor.usableUpstreams
     }
 
-    func hasOtherUpstream(for key: JobKey, than lane: UpstreamID, _ queue: borrowing MessageQueue, _ now: Now) -> Bool {
-        let job = queue.jobs[key]
-        return hasUsableUpstream(
+    func hasOtherUpstream(for job: Job, than lane: UpstreamID, _ queue: borrowing MessageQueue, _ now: Now) -> Bool {
+        hasUsableUpstream(
             route: job.route, provider: job.provider, excluding: job.tried | job.incapableUpstreams | .only(lane),
             isNullSender: queue[job.message].reversePath == nil, at: now.instant)
     }
@@ -57,18 +62,18 @@ extension Router {
             of: recipient.failedUpstreams + [recipient.upstream]) != 0
     }
 
-    func remainingUpstreams(for job: JobKey, _ queue: borrowing MessageQueue, _ now: Now)
+    func remainingUpstreams(for job: Job, _ queue: borrowing MessageQueue, _ now: Now)
         -> FailoverPolicy.RemainingUpstreams
     {
-        let isNullSender = queue[queue.jobs[job].message].reversePath == nil
-        let excluded = queue.jobs[job].tried | queue.jobs[job].incapableUpstreams
+        let isNullSender = queue[job.message].reversePath == nil
+        let excluded = job.tried | job.incapableUpstreams
         if hasUsableUpstream(
-            route: queue.jobs[job].route, provider: queue.jobs[job].provider, excluding: excluded,
+            route: job.route, provider: job.provider, excluding: excluded,
             isNullSender: isNullSender, at: now.instant)
         {
             return .usable
         }
-        let untried = upstreamMask(route: queue.jobs[job].route, isNullSender: isNullSender) & ~excluded
+        let untried = upstreamMask(route: job.route, isNullSender: isNullSender) & ~excluded
         if untried == 0 { return .nothing }
         return untried & ~monitor.disabledUpstreams == 0 ? .disabled : .unavailable
     }
@@ -114,10 +119,9 @@ extension Router {
     }
 
     /// Whose blocks apply to a job: its mailbox provider, or else its site, named by one host.
-    func receiver(of key: JobKey, _ mail: DirectTry, _ queue: borrowing MessageQueue) -> SourceAddressMonitor.Receiver {
-        let provider = queue.jobs[key].provider
-        return provider == .other
-            ? .site(String(mail.hosts.site.prefix { $0 != " " })) : .provider(providers.name(provider))
+    func receiver(of job: Job, _ mail: DirectTry) -> SourceAddressMonitor.Receiver {
+        job.provider == .other
+            ? .site(String(mail.hosts.site.prefix { $0 != " " })) : .provider(providers.name(job.provider))
     }
 
     /// Classifies a reply with its provider's rules, ignoring any addresses and host names that it merely quotes.
@@ -134,18 +138,18 @@ extension Router {
     }
 
     func failoverContext(
-        of recipient: UInt32, _ job: JobKey, _ source: LaneConnection.ResultOrigin, _ queue: borrowing MessageQueue,
+        of recipient: UInt32, _ job: Job, _ source: LaneConnection.ResultOrigin, _ queue: borrowing MessageQueue,
         _ cluster: ClusterNode, _ configuration: NodeConfiguration, _ now: Now
     ) -> FailoverPolicy.Context {
-        let key = queue.jobs[job].message
+        let key = job.message
         var context = FailoverPolicy.Context()
         context.isDirect = source.isDirect
         context.hasOtherUpstream = source.isDirect && hasOtherUpstream(for: job, than: source.lane, queue, now)
-        context.hasKnownProvider = queue.jobs[job].provider != .other
+        context.hasKnownProvider = job.provider != .other
         context.isAuthoritative = monitor.authoritativeUpstreams.has(upstream: source.lane)
         context.deliversOtherMail = monitor.deliversOtherMail(
-            source.lane, to: queue.jobs[job].provider, at: now.instant)
-        context.isDiverted = queue.jobs[job].divertedTo == UInt8(source.lane.number)
+            source.lane, to: job.provider, at: now.instant)
+        context.isDiverted = job.divertedTo == UInt8(source.lane.number)
         context.softBounce = configuration.softBounce
         context.hasPeers = cluster.journals[queue[key].journal]?.replicas.count ?? 1 > 1
         if let first = queue[key].recipients[Int(recipient)].accessRefusedSince {
@@ -157,10 +161,9 @@ extension Router {
 
     /// Records which sender was rejected, so that the resulting slowdown does not affect other senders.
     mutating func recordSenderRefusal(
-        _ assignment: LaneConnection.AssignedTransaction, by lane: UpstreamID, _ queue: borrowing MessageQueue,
-        _ now: Now
+        _ assignment: LaneConnection.AssignedTransaction, of key: MessageKey, by lane: UpstreamID,
+        _ queue: borrowing MessageQueue, _ now: Now
     ) {
-        let key = queue.jobs[assignment.job].message
         let sender = queue[key].senderKey
         monitor.recordRefusal(of: sender, at: .upstream(lane), now.instant)
         for recipient in assignment.recipients {

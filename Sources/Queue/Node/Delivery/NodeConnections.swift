@@ -2,7 +2,7 @@ internal import Primitives
 internal import Routing
 internal import SMTP
 
-/// Opens, probes and closes connections to upstreams, and handles their failures.
+/// Handles connections that become ready or fail, and probes the upstreams that are down.
 extension Node {
     mutating func connected(
         _ id: ConnectionID, _ capabilities: Capabilities, remote: String, tls: String, _ facts: ConnectionFacts
@@ -10,18 +10,20 @@ extension Node {
         guard let connection = outbound.connection(id), !connection.isReady else { return }
         let lane = connection.lane
         outbound.markReady(id, capabilities, remote: remote, facts, now)
-        if state != .serving { return outbound.close(id, &queue, &router, &turn) }
+        if !connection.resultOrigin.isDirect { jobs.record(recipientLimit: capabilities.recipientLimit, at: lane) }
+        if state != .serving { return closeConnection(id) }
         checks.connected(to: lane, at: now.instant)
-        let hasRecovered = outbound.recordSession(id, tls: tls, facts, &queue, &router, now)
-        if let job = outbound.lanes[lane].takeReserved(id) {
+        if connection.resultOrigin.isDirect { siteConnected(id, at: lane, facts) }
+        let hasRecovered = outbound.recordSession(id, tls: tls, facts, &router, now)
+        if let job = jobs.dequeue(at: lane, awaiting: id) {
             // If the job is routed again, no other may start on this connection meanwhile.
-            outbound.lanes[lane].sites.beginDispatching()
+            jobs[sites: lane].beginDispatching()
             assignJob(to: id, reserved: job)
-            outbound.lanes[lane].sites.endDispatching()
+            jobs[sites: lane].endDispatching()
         } else if connection.probedDomain != nil {
-            outbound.close(id, &queue, &router, &turn)
+            closeConnection(id)
         } else {
-            outbound.lanes[lane].pool.addIdle(id)
+            outbound[lane].pool.addIdle(id)
         }
         if hasRecovered { upstreamRecovered(lane) }
         dispatchJobs(lane)
@@ -29,7 +31,7 @@ extension Node {
 
     /// Logs that an upstream has recovered, and resumes the mail that was stalled on it.
     mutating func upstreamRecovered(_ lane: UpstreamID) {
-        turn.log(.upstreamUp(outbound.lanes[lane].upstream.name))
+        turn.log(.upstreamUp(outbound[lane].upstream.name))
         outbound.updateConnectionUsage(lane, &router, now)
         resumeMail(for: lane)
     }
@@ -37,8 +39,10 @@ extension Node {
     mutating func connectionFailed(_ id: ConnectionID, _ failure: ConnectionSetupFailure) {
         guard let connection = outbound.connection(id) else { return }
         let lane = connection.lane
-        outbound.remove(id, &queue, &router, now)
-        switch outbound.judgeFailure(failure, of: connection, &queue, &router, now) {
+        removeConnection(id)
+        let meaning = outbound.judgeFailure(failure, of: connection, &router, now)
+        if meaning != .reportedConnectionLimit, let job = connection.greylistedJob { recordSourceFailure(of: job) }
+        switch meaning {
         case .reportedConnectionLimit: dispatchJobs(lane)
         case .inferredConnectionLimit: break
         case .outage(let isAccess, let isConcurrency):
@@ -67,10 +71,19 @@ extension Node {
     mutating func markUpstreamDown(
         _ lane: UpstreamID, _ reason: String, stage: Stage, isAccess: Bool, isConcurrency: Bool = false
     ) {
-        outbound.markDown(
-            lane, reason, stage: stage, isAccess: isAccess, isConcurrency: isConcurrency, &queue, &router, &random,
-            &turn)
-        reroute(outbound.lanes[lane].drain(), from: lane)
+        outbound[lane].markDown(forConcurrency: isConcurrency)
+        let wasUp = router.monitor.health[lane].condition == .up
+        router.monitor.record(
+            isAccess ? .loginRefused(reason, stage) : .unreachable(reason, stage, spread: random.fraction()), of: lane,
+            at: now.instant)
+        if wasUp {
+            let wait = router.monitor.health[lane].timeUntilNextProbe(at: now.instant)
+            turn.log(.upstreamDown(outbound[lane].upstream.name, reason: reason, next: wait))
+        }
+        outbound.updateConnectionUsage(lane, &router, now)
+        // Idle connections would leave no room for the probe.
+        closeIdleConnections(lane)
+        for job in jobs.dequeueAll(at: lane) { reroute(job) }
         // This failure counts as a try for waiting messages, which may now expire or get a delay warning.
         if waits.destinations.parkedCount > 0 {
             waits.destinations.recordUpstreamFailure(outbound.unreachableReply(lane, router), at: now.wall)
@@ -79,27 +92,24 @@ extension Node {
         reviewStalledMessages()
     }
 
+    /// Opens one connection to an upstream that is down, when its probe is due, even if other upstreams carry all its mail.
+    mutating func probeIfDue(_ lane: UpstreamID) {
+        guard let at = outbound.nextProbe(lane, router), at <= now.instant else { return }
+        router.monitor.record(.probeBegan, of: lane, at: now.instant)
+        if let domain = outbound[lane].outageDetector.nextProbeDomain() {
+            probe(lane, at: domain)
+        } else {
+            openConnection(lane)
+        }
+    }
+
     mutating func connectionClosed(_ id: ConnectionID) {
         guard let connection = outbound.connection(id) else { return }
         let lane = connection.lane
-        outbound.remove(id, &queue, &router, now)
+        removeConnection(id)
         for assignment in connection.assignments {
             endUnsentTransaction(assignment, connection.resultOrigin, "the upstream closed the idle connection")
         }
-        dispatchJobs(lane)
-    }
-
-    /// Ends a transaction that the upstream never saw, so that another connection takes its job.
-    mutating func endUnsentTransaction(
-        _ assignment: LaneConnection.AssignedTransaction, _ source: LaneConnection.ResultOrigin, _ reason: String
-    ) {
-        let result = SMTP.RecipientResult(.notSent(.connectionLost(reason), nil), at: .mail)
-        settleTransaction(
-            assignment, source, results: Array(repeating: result, count: assignment.recipients.count), isStale: true)
-    }
-
-    mutating func dotSent(_ id: ConnectionID) {
-        guard let lane = outbound.recordFinalDotSent(on: id, now) else { return }
         dispatchJobs(lane)
     }
 

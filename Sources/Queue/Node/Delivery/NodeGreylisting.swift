@@ -26,25 +26,33 @@ struct GreylistedSource: Hashable, Sendable {
 /// A greylisting server recognizes a retry by client address, sender and recipient (RFC 6647 §5), so the retry uses the same
 /// upstream and source address. This is a preference: if either is unusable, the message takes any other.
 extension Node {
-
     /// Starts the job on an idle connection that has its source address. Returns false if there is none.
-    mutating func startOnIdleConnection(_ key: JobKey, from source: Int, insteadOf id: ConnectionID) -> Bool {
-        let lane = outbound.connections[id.key].lane
-        let match = outbound.lanes[lane].pool.idle.last {
+    mutating func startOnIdleConnection(_ key: JobKey, at lane: UpstreamID, from source: Int) -> Bool {
+        let match = outbound[lane].pool.idle.last {
             outbound.connections[$0.key].resultOrigin.sourceAddressIndex == source
         }
-        guard let match, !queue.jobs[key].needsFreshConnection else { return false }
-        outbound.lanes[lane].pool.removeIdle(match)
+        guard let match, !jobs.job(key).needsFreshConnection else { return false }
+        outbound[lane].pool.removeIdle(match)
         assignJob(to: match, reserved: key)
         return true
     }
 
-}
+    /// Replaces a connection with one from the job's source address, so that no connection limit is exceeded. If the connection
+    /// is still busy, the job waits at the head of the queue.
+    mutating func reconnect(_ id: ConnectionID, for key: JobKey, at lane: UpstreamID) {
+        guard outbound.connections[id.key].currentAssignment == nil else {
+            return jobs.requeue(key, at: lane, atHead: true, queue, &router, now)
+        }
+        closeConnection(id)
+        let replacement = openConnection(lane, for: key)
+        jobs.requeue(key, at: lane, awaiting: replacement)
+    }
 
-extension Lane {
-    /// Nil if the upstream has no such source address.
-    func sourceIndex(of address: String?) -> Int? { address.flatMap { upstream.sourceAddresses.firstIndex(of: $0) } }
-
-    /// The source address at this index; nil without an index, or if a reload has shortened `sourceAddresses`.
-    func sourceAddress(at index: Int?) -> String? { index.flatMap { upstream.sourceAddresses.dropFirst($0).first } }
+    /// A connection that was opened for this job has failed.
+    mutating func recordSourceFailure(of key: JobKey) {
+        guard jobs.contains(key) else { return }
+        jobs.record(.sourceFailed, for: key)
+        let job = jobs.job(key)
+        queue.setGreylisting(job.greylisting, of: job)
+    }
 }

@@ -22,7 +22,7 @@ extension Node {
             if let pending = queue[key].endCommand() {
                 turn.emit(.commandAnswer(pending.submissionTicket, .tryAgain))
             }
-            if queue[key].jobCount > 0 { outbound.endJobs(of: key, epoch, &queue, &router, &waits, &turn) }
+            if queue[key].jobCount > 0 { abandonJobs(of: key, epoch) }
         }
     }
 
@@ -31,7 +31,7 @@ extension Node {
         _ orphan: OrphanedTransaction, _ results: [SMTP.RecipientResult], _ source: LaneConnection.ResultOrigin
     ) {
         let record = orphan.outcome(
-            of: results, at: outbound.lanes[source.lane].upstream.name, source, router.classifier,
+            of: results, at: outbound[source.lane].upstream.name, source, router.classifier,
             softBounce: configuration.softBounce, now)
         sendLateOutcomes(record, in: orphan.journal, orphan.epoch)
     }
@@ -92,11 +92,7 @@ extension Node {
                 // Ignore the outcome if the recipient has since been queued again because that upstream failed to deliver.
                 !queue[key].recipients[recipient].failedUpstreams.contains(record.upstream)
             else { continue }
-            if case .busy(let job) = queue[key].recipients[recipient].state,
-                !outbound.withdrawAndUndoTry(job, of: key, &queue, &router, &waits, now)
-            {
-                continue
-            }
+            if case .busy(let job) = queue[key].recipients[recipient].state, !withdrawAndUndoTry(job) { continue }
             waits.unparkRecipients([recipient], of: key, in: &queue, now)
             // Hold the recipient, so that no try begins while the header is read for a bounce.
             queue[key].suspend(recipient)

@@ -6,12 +6,11 @@ internal import SMTP
 
 /// Writes verdicts as outcome frames, and acts on them after the commit.
 extension Node {
-    /// Ends a job without a transaction.
-    mutating func end(_ key: JobKey, with verdicts: [(recipient: UInt32, verdict: Verdict)]) {
-        var settlement = Settlement(message: queue.jobs[key].message, job: key, verdicts: verdicts)
-        for (recipient, verdict) in verdicts {
-            if case .stillWaiting = verdict { settlement.continuingRecipients.append(recipient) }
-        }
+    /// Ends a job without a transaction. All its recipients get the same verdict.
+    mutating func end(_ key: JobKey, as verdict: Verdict) {
+        let job = jobs.job(key)
+        var settlement = Settlement(message: job.message, job: key, verdicts: job.recipients.map { ($0, verdict) })
+        if case .stillWaiting = verdict { settlement.continuingRecipients = job.recipients }
         finishSettlement(&settlement)
     }
 
@@ -25,7 +24,9 @@ extension Node {
             let key = settlement.message
             markPossibleDuplicate(queue[key].id, recipients: unanswered, in: queue[key].journal, .noResult)
         }
-        waits.expireIfPastLifetime(&settlement, &queue, router, clock, configuration, now)
+        if settlement.verdicts.contains(where: { $0.verdict.isDeferred }), let job = settlement.job {
+            waits.expireIfPastLifetime(&settlement, of: jobs.job(job), &queue, router, clock, configuration, now)
+        }
         settlement.isDelayWarningDue = waits.lifetimes.isWarningDue(queue[settlement.message], clock, now)
         settlement.needsDeliveryReport = configuration.bounces.send && settlement.isReportDue(queue[settlement.message])
         if settlement.isDelayWarningDue, !settlement.needsDeliveryReport {
@@ -42,7 +43,16 @@ extension Node {
         {
             return write(settlement, original: original)
         }
-        outbound.readOriginal(for: settlement, &queue, &turn)
+        readOriginal(for: settlement)
+    }
+
+    /// Suspends a settlement until the part of the message that its report quotes has been read from the disk.
+    private mutating func readOriginal(for settlement: Settlement) {
+        if let job = settlement.job { jobs.awaitContentRead(job) }
+        let ticket = turn.makeTicket()
+        outbound.suspend(settlement, until: ticket)
+        let limit = settlement.maximumQuotedBytes(queue[settlement.message])
+        turn.emit(.readContent(ticket, queue.content(of: queue[settlement.message]), limit: limit))
     }
 
     mutating func contentRead(_ ticket: Ticket, _ bytes: [UInt8]?) {
@@ -62,7 +72,7 @@ extension Node {
         defer { mark.end() }
         let (batch, rest) = settlement.splitBatch(queue[settlement.message])
         writeOutcomes(batch, original: original)
-        outbound.readOriginal(for: rest, &queue, &turn)
+        readOriginal(for: rest)
     }
 
     /// Writes the outcome, in several frames if there are many recipients, and then continues or ends the job.
@@ -82,10 +92,10 @@ extension Node {
             let tries = settlement.verdicts.map { queue[key].recipients[Int($0.recipient)].tries }.max() ?? 1
             wait = configuration.retryWait(
                 tries: tries, age: now.wall - queue[key].earliestSendTime,
-                route: settlement.job.map { queue.jobs[$0].route },
+                route: settlement.job.map { jobs.job($0).route },
                 router, &random)
             if egress.faulty != 0, let job = settlement.job {
-                egress.recordDeferred(job, at: settlement.upstream, queue, router)
+                egress.recordDeferred(jobs.job(job), at: settlement.upstream, queue, router)
             }
         }
         var isWhole =
@@ -113,7 +123,9 @@ extension Node {
         }
         record.results = outbound.applyVerdicts(
             chunk, of: settlement, wait: wait, uncertain: configuration.uncertain, &queue, now)
-        if checks.wantsSample(at: now.instant) { checks.sampleSender(of: settlement, queue, router, outbound, now) }
+        if checks.wantsSample(at: now.instant) {
+            checks.sampleSender(of: settlement, jobs, queue, router, outbound, now)
+        }
         if outbound.hasUpstreamWithFeedback { keepDelivered(&record, of: key) }
         queue[key].countAppendedFrame()
         let journal = queue[key].journal
@@ -135,23 +147,24 @@ extension Node {
             queue.scheduleAfterJob(key, at: now.instant)
             return
         }
-        // End jobs from before a reload, as their route may be gone. A job in failover continues, to keep its failure list.
-        let isOutdated =
-            queue.jobs[job].routingGeneration < waits.review.routeChangeGeneration
-            && queue.jobs[job].tried | queue.jobs[job].stalledUpstreams == 0
         if queue[key].pendingCommand != nil || settlement.continuingRecipients.isEmpty || state != .serving
-            || isOutdated
+            || isOutdated(jobs.job(job))
         {
             queue[key].undoTry(of: settlement.continuingRecipients, until: now.instant)
             return endJob(job)
         }
-        queue.jobs[job].proceed(with: settlement.continuingRecipients, at: now.instant)
+        jobs.failOver(job, with: settlement.continuingRecipients, at: now.instant)
         routeJob(job)
     }
 
+    /// A job from before a reload ends, as its route may be gone. One in failover continues, to keep its failure list.
+    private func isOutdated(_ job: Job) -> Bool {
+        job.routingGeneration < waits.review.routeChangeGeneration && job.tried | job.stalledUpstreams == 0
+    }
+
     mutating func endJob(_ job: JobKey) {
-        let key = queue.jobs[job].message
-        waits.removeJob(job, &queue, now)
+        let key = jobs.message(of: job)
+        removeJob(job)
         queue.scheduleAfterJob(key, at: now.instant)
         if queue[key].jobCount == 0 { applyPendingCommand(key) }
     }
@@ -170,7 +183,7 @@ extension Node {
         {
             logFirstDelivery(queue[key].journal)
         }
-        let lane = outbound.lanes.index(of: record.upstream)
+        let lane = outbound.index(of: record.upstream)
         var delivered: Int?
         var rejection: FlowCounts.Reason?
         for result in record.results {

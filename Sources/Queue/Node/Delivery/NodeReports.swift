@@ -27,7 +27,7 @@ extension Node {
         guard !entries.isEmpty else { return nil }
         if entries.contains(where: { $0.cause == .delayed }) { queue[key].markWarned() }
         guard reserveBounceRate(to: sender, on: queue[key].id) else { return nil }
-        let route = settlement.job.flatMap { router.lifetime(route: queue.jobs[$0].route) }
+        let route = settlement.job.flatMap { router.lifetime(route: jobs.job($0).route) }
         let id = MessageID(identifiers.next(at: now.wall))
         var report = DeliveryReport(
             id: id, date: now.wall, from: configuration.senderOfReports, to: sender,

@@ -4,8 +4,7 @@ internal import Primitives
 internal import Routing
 internal import SMTP
 
-/// Turns the replies of a transaction into verdicts for its recipients, and updates the upstream's health and
-/// reputation.
+/// Turns the replies of a transaction into verdicts for its recipients.
 extension Node {
     /// Ends one transaction: gives its recipients their verdicts, or continues the job on another upstream or connection.
     mutating func settleTransaction(
@@ -14,31 +13,30 @@ extension Node {
         isStale: Bool
     ) {
         let lane = source.lane
-        let transaction = outbound.endTransaction(assignment, source, results: results, isStale: isStale, &router, now)
+        jobs.endTransaction(assignment, at: lane, results: results, isStale: isStale, &router.limits, now)
+        let transaction = outbound.endTransaction(assignment.id)
         if let orphan = transaction?.orphan {
             return orphanedTransactionEnded(orphan, results, source)
         }
-        guard queue.jobs.contains(assignment.job) else { return }
-        let key = queue.jobs[assignment.job].message
+        guard jobs.contains(assignment.job) else { return }
+        let key = jobs.message(of: assignment.job)
         let mark = Activity.begin("delivery", of: queue[key].id)
         defer { mark.end() }
         // A job is retried once after a dead connection without counting a failure; a second dead connection counts as a rejection.
         // A transaction that was only queued behind another does not use up that retry.
-        let isStale = isStale && (assignment.isAwaitingStart || !queue.jobs[assignment.job].hadStaleConnection)
-        if isStale, !assignment.isAwaitingStart {
-            queue.jobs[assignment.job].requireFreshConnection()
-        }
+        let isStale = isStale && (assignment.isAwaitingStart || !jobs.job(assignment.job).hadStaleConnection)
+        if isStale, !assignment.isAwaitingStart { jobs.record(.staleConnection, for: assignment.job) }
         var settlement = Settlement(
             message: key, job: assignment.job, attempt: assignment.attempt,
-            upstream: outbound.lanes[lane].upstream.name,
+            upstream: outbound[lane].upstream.name,
             remote: source.remote, verdicts: [])
         settlement.upstreamSupportsDSN = source.upstreamSupportsDSN
         settlement.facts = DeliveryLogDetails(
             queueDuration: assignment.began - assignment.queued, transactionDuration: now.instant - assignment.began,
             provider: assignment.provider)
-        var reason = isStale ? nil : outbound.reasonToRepeat(results, assignment, lane, queue)
+        var reason = isStale ? nil : reasonToRepeat(results, of: assignment.job, at: lane)
         if source.isDirect, let id = transaction?.connection,
-            outbound.retireSessionIfUnsuitable(id, assignment.job, results, &queue, &router, &turn)
+            retireSessionIfUnsuitable(id, assignment.job, results)
         {
             reason = "too many messages for one session"
         }
@@ -48,16 +46,14 @@ extension Node {
             return finishSettlement(&settlement)
         }
         if let id = transaction?.connection, !results.allSatisfy(\.isDelivered) {
-            settlement.continuingRecipients = outbound.applyConcurrencyLimit(
-                results, assignment, on: id, source, &queue, &router, configuration, &random, &turn)
+            settlement.continuingRecipients = applyConcurrencyLimit(results, assignment, on: id, source)
         }
         if watchesSenders, !isStale { senders.countTried(assignment, of: key, queue, journals, configuration, now) }
         var found = TransactionFindings()
         let limited = settlement.continuingRecipients.isEmpty ? nil : Set(settlement.continuingRecipients)
         let actions =
             source.isDirect && !isStale
-            ? outbound.processDirectReplies(
-                assignment, source, results, mayDetour: limited == nil, &queue, &router, configuration, now) : nil
+            ? processDirectReplies(assignment, source, results, mayDetour: limited == nil) : nil
         for (recipient, result) in zip(assignment.recipients, results) {
             if let action = actions?[recipient], limited?.contains(recipient) != true {
                 found.add(action, for: recipient, at: result.stage, lane, to: &settlement)
@@ -83,11 +79,12 @@ extension Node {
                 if recipient == assignment.recipients[0], assignment.stallReply == nil {
                     let failure = TransactionFailure(
                         upstream: lane, reply: Reply(451, 4, 4, 2, reason), stage: .finalDot)
-                    router.blame(failure, assignment.job, &queue, &waits, &turn)
+                    blame(failure, assignment.job)
                 }
                 settlement.verdicts.append((recipient, .unanswered(reason)))
             case .failed(let reply), .deferred(let reply):
-                let verdict = judgeRejection(reply, at: result.stage, recipient, assignment.job, source, &found)
+                let verdict = judgeRejection(
+                    reply, at: result.stage, recipient, jobs.job(assignment.job), source, &found)
                 if let verdict { settlement.verdicts.append((recipient, verdict)) }
             case .notSent(.notPermitted, _) where assignment.stallReply != nil:
                 found.evidence.refusal = assignment.stallReply
@@ -123,43 +120,38 @@ extension Node {
         }
         found.extendContentVerdict(to: &settlement)
         if found.evidence.refusal != nil || found.senderRejection?.kind == .spam {
-            router.recordSenderRefusal(assignment, by: lane, queue, now)
+            router.recordSenderRefusal(assignment, of: key, by: lane, queue, now)
         }
         if let denial = found.nodeDenialReply, found.evidence.deliveredRecipientCount == 0 {
             let domain = source.isDirect ? queue[key].recipients[Int(assignment.recipients[0])].address.domainKey : ""
             egress.recordDenial(by: lane, denial, domain: domain, router, now)
         }
-        if found.evidence.deliveredRecipientCount > 0 {
-            router.blameEarlierFailures(of: assignment.job, witness: lane, &queue, &waits, &turn)
-        }
+        if found.evidence.deliveredRecipientCount > 0 { blameEarlierFailures(of: assignment.job, witness: lane) }
         let failsOver =
             !found.failoverCandidates.isEmpty && failOver(found.failoverCandidates, of: assignment.job, &settlement)
         updateUpstreamHealth(&found, assignment, lane)
         if !failsOver, !found.failoverCandidates.isEmpty {
-            waits.recordUndelivered(found, settlement, assignment.job, &queue, &router, now)
+            waits.recordUndelivered(found, settlement, jobs.job(assignment.job), &queue, &router, now)
         }
         if limited == nil {
             // Blame the recipient's domain only if no other host or upstream is left that might still succeed, and a relay host
             // does not defer all domains. A probe always counts, so that parked mail can expire.
             let isOutage =
-                router.monitor.results[lane].defersEverything && queue.jobs[assignment.job].backedOffDestination == nil
+                router.monitor.results[lane].defersEverything && jobs.job(assignment.job).backedOffDestination == nil
             let mayBlame = source.isDirect ? settlement.continuingRecipients.isEmpty : !failsOver && !isOutage
-            waits.recordDomainResults(
-                assignment, results, isDirect: source.isDirect, mayBlame: mayBlame, &queue, &router, configuration,
-                &random,
-                now)
+            recordDomainResults(assignment, results, isDirect: source.isDirect, mayBlame: mayBlame)
         }
         finishSettlement(&settlement)
     }
 
     /// Classifies one recipient's rejection. Returns its verdict, or nil if it may fail over.
     private mutating func judgeRejection(
-        _ reply: Reply, at stage: Stage, _ recipient: UInt32, _ job: JobKey, _ source: LaneConnection.ResultOrigin,
+        _ reply: Reply, at stage: Stage, _ recipient: UInt32, _ job: Job, _ source: LaneConnection.ResultOrigin,
         _ found: inout TransactionFindings
     ) -> Verdict? {
         let lane = source.lane
-        let key = queue.jobs[job].message
-        let meaning = router.classify(reply, at: stage, queue.jobs[job].provider, key, recipient, queue, configuration)
+        let key = job.message
+        let meaning = router.classify(reply, at: stage, job.provider, key, recipient, queue, configuration)
         queue.recordGreylisting(meaning, of: recipient, key, by: lane, from: source.sourceAddressIndex)
         let judgement = FailoverPolicy.judge(
             reply, at: stage, meaning,
@@ -174,7 +166,7 @@ extension Node {
         // another upstream: a fallback upstream may get only such mail, which would distort its rejection rate.
         if judgement.deniesAccess {
             egress.recordDenial(by: lane, reply, router, now)
-        } else if queue.jobs[job].tried == 0 {
+        } else if job.tried == 0 {
             // Verdicts on one sender after another suggest a broken filter. A message with many recipients counts once.
             let isSuspect =
                 judgement.mayBeUpstreamFault
@@ -212,25 +204,4 @@ extension Node {
             return nil
         }
     }
-
-    // MARK: Upstream health and reputation
-
-    private mutating func updateUpstreamHealth(
-        _ found: inout TransactionFindings, _ assignment: LaneConnection.AssignedTransaction, _ lane: UpstreamID
-    ) {
-        let changes = outbound.recordEvidence(&found, assignment, lane, &queue, &router, waits, now)
-        guard changes.rawValue != 0 || found.hasAccessAgain else { return }
-        let name = outbound.lanes[lane].upstream.name
-        if changes.contains(.cameUp) { upstreamRecovered(lane) }
-        if changes.contains(.beganRefusing), let reply = found.evidence.refusal {
-            turn.log(.upstreamRefusing(name, reply: reply.description))
-        }
-        if changes.contains(.stoppedRefusing) { turn.log(.upstreamUp(name)) }
-        if changes.contains(.stoppedDeferring), waits.upstreams.retryRefusedMail(by: lane, now) {
-            waits.destinations.probeAll(onlyRelayed: true)
-        } else if changes.contains(.stoppedRefusing) || found.hasAccessAgain && !outbound.lanes[lane].isDirect {
-            waits.upstreams.retryRefusedMail(by: lane, now)
-        }
-    }
-
 }

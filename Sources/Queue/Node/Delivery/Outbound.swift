@@ -4,9 +4,9 @@ internal import Primitives
 internal import Routing
 internal import SMTP
 
-/// The state of delivery: each upstream's lane, the connections, and their transactions.
+/// The connections to the upstreams, and their transactions.
 struct Outbound: ~Copyable, Sendable {
-    var lanes: Lanes
+    private var upstreams = PerUpstream<UpstreamState>()
     var connections = Slab<LaneConnection>()
     var transactions = Slab<TransactionState>()
     /// The settlements that wait for their message to be read from disk, so that a report can quote it.
@@ -18,17 +18,35 @@ struct Outbound: ~Copyable, Sendable {
     private let layout = InPlaceAccessMarker()
 
     init(_ upstreams: [Upstream]) {
-        lanes = Lanes(upstreams)
         hasUpstreamWithFeedback = upstreams.contains(where: \.reportsDeliveryStatus)
+        for upstream in upstreams { add(upstream) }
     }
 
     mutating func reconfigure(_ upstreams: [Upstream]) {
         hasUpstreamWithFeedback = upstreams.contains(where: \.reportsDeliveryStatus)
-        resetSites()
     }
 
-    /// Lets mail try its MX site at once, with a new lookup.
-    mutating func resetSites() { for lane in lanes.upstreamIDs { lanes[lane].sites.forgetFailuresAndLookups() } }
+    mutating func add(_ upstream: Upstream) { upstreams.append(UpstreamState(upstream)) }
+
+    var upstreamIDs: Range<UpstreamID> { upstreams.upstreamIDs }
+
+    subscript(lane: UpstreamID) -> UpstreamState {
+        @inline(__always) unsafeAddress { UnsafePointer(upstreams.address(lane)) }
+        @inline(__always) unsafeMutableAddress { upstreams.address(lane) }
+    }
+
+    func index(of upstream: String) -> UpstreamID? { upstreamIDs.first { self[$0].upstream.name == upstream } }
+
+    /// The upstreams with an idle connection that could take any message.
+    var idleMask: Router.UpstreamMask {
+        upstreamIDs.reduce(0) { self[$1].hasIdleRelayConnection ? $0 | .only($1) : $0 }
+    }
+
+    func connectionIDs(to lane: UpstreamID) -> [ConnectionID] {
+        var all: [ConnectionID] = []
+        connections.forEach { key, connection in if connection.lane == lane { all.append(ConnectionID(key)) } }
+        return all
+    }
 
     func connection(_ id: ConnectionID) -> LaneConnection? {
         connections.contains(id.key) ? connections[id.key] : nil
@@ -49,10 +67,9 @@ struct Outbound: ~Copyable, Sendable {
         }
     }
 
-    /// Whether a job needs a new connection, and the next idle connection has never been used.
-    func canUseIdleAsNewConnection(_ lane: UpstreamID) -> Bool {
-        guard lanes[lane].newConnectionJobCount > 0, let last = lanes[lane].pool.idle.last else { return false }
-        return connection(last)?.transactionCount == 0
+    func isNextIdleConnectionUnused(_ lane: UpstreamID) -> Bool {
+        guard let next = self[lane].pool.idle.last else { return false }
+        return connection(next)?.transactionCount == 0
     }
 
     /// Whether this recipient's outcome is waiting for a read of the message.
@@ -73,14 +90,7 @@ struct Outbound: ~Copyable, Sendable {
         }
     }
 
-    /// Suspends a settlement until the part of the message that its report quotes has been read from the disk.
-    mutating func readOriginal(for settlement: Settlement, _ queue: inout MessageQueue, _ turn: inout Turn) {
-        if let job = settlement.job { queue.jobs[job].move(to: .awaitingContentRead) }
-        let ticket = turn.makeTicket()
-        suspendedSettlements[ticket] = settlement
-        let limit = settlement.maximumQuotedBytes(queue[settlement.message])
-        turn.emit(.readContent(ticket, queue.content(of: queue[settlement.message]), limit: limit))
-    }
+    mutating func suspend(_ settlement: Settlement, until ticket: Ticket) { suspendedSettlements[ticket] = settlement }
 
     @discardableResult
     mutating func resumeSettlement(_ ticket: Ticket) -> Settlement? { suspendedSettlements.removeValue(forKey: ticket) }
@@ -101,10 +111,10 @@ struct Outbound: ~Copyable, Sendable {
             // Mail can be greylisted and then be handed over on its way to another MX host, which counts as not sent.
             if let greylisting = queue[key].recipients[Int(recipient)].greylisting,
                 [.deferred, .notSent].contains(results.last?.status),
-                lanes[greylisting.lane].upstream.name == settlement.upstream
+                self[greylisting.lane].upstream.name == settlement.upstream
             {
                 results[results.count - 1].greylistedSource =
-                    lanes[greylisting.lane].sourceAddress(at: greylisting.sourceAddressIndex) ?? ""
+                    self[greylisting.lane].sourceAddress(at: greylisting.sourceAddressIndex) ?? ""
             }
             if settlement.upstreamSupportsDSN, queue[key].options.recipient(Int(recipient)).wantsNotification(.success)
             {

@@ -2,21 +2,45 @@ internal import Primitives
 internal import Routing
 internal import SMTP
 
-/// The life of a connection. These functions keep the connection, its lane's pool and its site consistent.
+/// The life of a connection. These functions keep the connection and its upstream's pool consistent.
 extension Outbound {
+    /// - Parameter source: The source address that `job` needs, as an index into `sourceAddresses`.
+    mutating func open(
+        _ lane: UpstreamID, to target: DirectTarget?, from source: Int?, for job: JobKey?, _ turn: inout Turn
+    ) -> ConnectionID {
+        let key = connections.insert(LaneConnection(lane: lane, isDirect: target != nil, at: turn.now.instant))
+        self[lane].pool.beginConnecting()
+        let source = self[lane].sourceAddress(at: source)
+        if source != nil { connections[key].greylistedJob = job }
+        turn.emit(.connect(ConnectionID(key), upstream: self[lane].upstream.name, target: target, source: source))
+        return ConnectionID(key)
+    }
+
+    mutating func remove(_ id: ConnectionID) -> LaneConnection? {
+        guard let connection = connections.remove(id.key) else { return nil }
+        self[connection.lane].pool.remove(id, wasReady: connection.isReady)
+        if let domain = connection.probedDomain { self[connection.lane].outageDetector.abandonProbe(of: domain) }
+        return connection
+    }
+
+    /// Counts this node's connections against the cluster's limit. Connections that hang because packets are dropped do not count:
+    /// they would use up the limit and block the nodes that can reach the upstream.
+    func updateConnectionUsage(_ lane: UpstreamID, _ router: inout Router, _ now: Now) {
+        let areHanging = router.monitor.health[lane].failingStage == .connect && !hasRecentContact(lane, router, now)
+        router.limits.connectionsChanged(
+            upstream: lane, open: areHanging ? 0 : self[lane].pool.openCount, at: now.instant)
+    }
+
     /// Records what a new session offers.
     mutating func markReady(
         _ id: ConnectionID, _ capabilities: Capabilities, remote: String, _ facts: ConnectionFacts, _ now: Now
     ) {
         let lane = connections[id.key].lane
         var sizeLimit = capabilities.sizeLimit
-        if let own = lanes[lane].upstream.maximumMessageSize?.bytes { sizeLimit = min(own, sizeLimit ?? own) }
+        if let own = self[lane].upstream.maximumMessageSize?.bytes { sizeLimit = min(own, sizeLimit ?? own) }
         let messageLimit = min(
-            lanes[lane].upstream.maximumMessagesPerConnection, capabilities.transactionsPerConnection ?? .max)
-        if !connections[id.key].resultOrigin.isDirect {
-            lanes[lane].record(recipientLimit: capabilities.recipientLimit)
-        }
-        let localAddress = lanes[lane].sourceIndex(of: facts.sourceAddress)
+            self[lane].upstream.maximumMessagesPerConnection, capabilities.transactionsPerConnection ?? .max)
+        let localAddress = self[lane].sourceIndex(of: facts.sourceAddress)
         update(id) {
             $0.resultOrigin.sourceAddressIndex = localAddress
             $0.isReady = true
@@ -28,13 +52,13 @@ extension Outbound {
             $0.hasVerifiedCertificate = facts.hasVerifiedCertificate
             $0.idleSince = now.instant
         }
-        lanes[lane].pool.endConnecting()
+        self[lane].pool.endConnecting()
     }
 
-    /// Records a direct connection's host and source address.
+    /// Records a direct connection's host and source address, and returns its session with those.
     mutating func markReady(
         _ id: ConnectionID, _ session: DirectSession, _ facts: ConnectionFacts, messageLimit: Int, _ now: Now
-    ) {
+    ) -> DirectSession {
         let lane = connections[id.key].lane
         var session = session
         session.source = facts.sourceAddress ?? session.source
@@ -42,21 +66,19 @@ extension Outbound {
         session.tlsVerification = facts.tlsVerification
         session.since = now.instant
         connections[id.key].direct = session
-        connections[id.key].resultOrigin.sourceAddressIndex = lanes[lane].sourceIndex(of: session.source)
+        connections[id.key].resultOrigin.sourceAddressIndex = self[lane].sourceIndex(of: session.source)
         connections[id.key].messageLimit = min(connections[id.key].messageLimit, messageLimit)
-        lanes[lane].sites.endOpening(id, to: session.site)
-        lanes[lane].sites[health: session.site].connected(from: session.source)
-        lanes[lane].sites.outageDetector.connected(to: session.hosts.site, for: session.domain)
+        self[lane].outageDetector.connected(to: session.hosts.site, for: session.domain)
+        return session
     }
 
     /// Offers a connection that got no job to the next one.
     mutating func returnToPool(_ id: ConnectionID) {
         let lane = connections[id.key].lane
-        if let site = connections[id.key].direct?.site { lanes[lane].sites.markForDispatch(site) }
         if connections[id.key].currentAssignment == nil {
-            lanes[lane].pool.addIdle(id)
+            self[lane].pool.addIdle(id)
         } else if connections[id.key].currentAssignment?.isDotSent == true {
-            lanes[lane].pool.addPipelinable(id)
+            self[lane].pool.addPipelinable(id)
         }
     }
 
@@ -68,52 +90,21 @@ extension Outbound {
         let lane = connections[id.key].lane
         connections[id.key].currentAssignment?.isDotSent = true
         connections[id.key].pipelinedAssignment?.begin(at: now.instant)
-        guard connections[id.key].mayPipeline, lanes[lane].upstream.pipelining else { return nil }
-        if let site = connections[id.key].direct?.site {
-            lanes[lane].sites.markForDispatch(site)
-        } else {
-            lanes[lane].pool.addPipelinable(id)
-        }
+        guard connections[id.key].mayPipeline, self[lane].upstream.pipelining else { return nil }
+        if connections[id.key].direct == nil { self[lane].pool.addPipelinable(id) }
         return lane
     }
 
     /// Gives a busy connection no further transaction.
     mutating func stopReusing(_ id: ConnectionID) {
         connections[id.key].messageLimit = 0
-        lanes[connections[id.key].lane].pool.removePipelinable(id)
+        self[connections[id.key].lane].pool.removePipelinable(id)
     }
 
     /// The connection that has been idle longest, and when to close it.
     func nextIdleTimeout(_ lane: UpstreamID) -> (id: ConnectionID, at: Instant)? {
-        guard let id = lanes[lane].pool.idle.first, connections.contains(id.key) else { return nil }
-        return (id, connections[id.key].idleSince + lanes[lane].upstream.idleTimeout)
-    }
-
-    /// The recipients of a job that fit one transaction on this connection, and the most that may. Nil if all fit.
-    func firstRecipientBatch(of key: JobKey, _ queue: borrowing MessageQueue, on id: ConnectionID) -> (
-        recipients: [UInt32], limit: Int
-    )? {
-        let lane = connections[id.key].lane
-        let domainLimit = connections[id.key].capabilities.recipientDomainLimit
-        var limit = lanes[lane].maximumRecipients
-        if let site = connections[id.key].direct?.site {
-            let announced = connections[id.key].capabilities.recipientLimit ?? .max
-            limit = max(1, min(limit, announced, lanes[lane].sites[health: site].recipientCountRefusedAsTooMany / 2))
-        }
-        let all = queue.jobs[key].recipients
-        guard all.count > limit || domainLimit != nil else { return nil }
-        var first = Array(all.prefix(limit))
-        if let domainLimit {
-            let message = queue.jobs[key].message
-            var domains: Set<String> = []
-            first = first.filter { recipient in
-                let domain = queue[message].recipients[Int(recipient)].address.domainKey
-                if domains.count < domainLimit { domains.insert(domain) }
-                return domains.contains(domain)
-            }
-            guard first.count < all.count else { return nil }
-        }
-        return (first, limit)
+        guard let id = self[lane].pool.idle.first, connections.contains(id.key) else { return nil }
+        return (id, connections[id.key].idleSince + self[lane].upstream.idleTimeout)
     }
 
     // MARK: Interrupting
@@ -169,9 +160,11 @@ extension Outbound {
     }
 
     /// How long a connection has been waiting for its relay host; nil unless that exceeds `stallLimit`.
-    func stalledTime(of connection: LaneConnection, stallLimit: Duration, _ queue: borrowing MessageQueue, _ now: Now)
-        -> Duration?
-    {
+    func stalledTime(
+        of connection: LaneConnection, stallLimit: Duration, _ jobs: borrowing JobTable,
+        _ queue: borrowing MessageQueue,
+        _ now: Now
+    ) -> Duration? {
         guard !connection.resultOrigin.isDirect else { return nil }
         var limit = stallLimit
         var since = connection.isReady ? nil : connection.idleSince
@@ -179,58 +172,12 @@ extension Outbound {
             since = waitingSince(assignment, lastProgress: connection.lastProgress)
             guard let since, now.instant - since >= limit else { return nil }
             limit += Self.stallAllowancePerRecipient * assignment.recipients.count
-            if assignment.isDotSent, queue.jobs.contains(assignment.job) {
-                limit +=
-                    Self.stallAllowancePerByte
-                    * min(Int(queue[queue.jobs[assignment.job].message].contentByteCount), 4 << 20)
+            if assignment.isDotSent, jobs.contains(assignment.job) {
+                let size = queue[jobs.message(of: assignment.job)].contentByteCount
+                limit += Self.stallAllowancePerByte * min(Int(size), 4 << 20)
             }
         }
         return since.flatMap { now.instant - $0 >= limit ? now.instant - $0 : nil }
     }
 
-    // MARK: Direct connections
-
-    /// - Parameter share: How many connections this node may have.
-    func candidateConnections(
-        for key: JobKey, _ mail: DirectTry, at site: SiteKey, _ lane: UpstreamID, share: Int,
-        _ queue: borrowing MessageQueue,
-        at now: Instant
-    ) -> [SiteConnectionChooser.Candidate] {
-        let requiresTLS = queue[queue.jobs[key].message].options.tls == .required
-        let verifiesAll = lanes[lane].upstream.tls == .verify
-        // A connection can make way only between transactions.
-        let mayPipeline =
-            lanes[lane].upstream.pipelining
-            && lanes[lane].sites.first(at: site, isAtNextHost: true) == nil
-            && lanes[lane].pool.openCount <= share
-        return lanes[lane].sites.connections(to: site).compactMap { id in
-            guard let connection = connection(id), let session = connection.direct else { return nil }
-            let state: SiteConnectionChooser.Candidate.State =
-                switch connection.currentAssignment?.isDotSent {
-                case nil: connection.isReady ? .idle : .opening
-                case true? where mayPipeline && connection.mayPipeline: .pipelinable
-                default: .busy
-                }
-            let isSuitable =
-                state != .busy && (connection.transactionCount == 0 || !queue.jobs[key].needsFreshConnection)
-                && session.canCarry(mail, requiresTLS: requiresTLS, verifiesAll: verifiesAll, at: now)
-            return SiteConnectionChooser.Candidate(id: id, session: session, state: state, isSuitable: isSuitable)
-        }
-    }
-
-    /// Limits the source address to its other connections at the job's site. Returns false if it has none.
-    mutating func reduceSiteConnections(
-        for mail: DirectTry?, without id: ConnectionID, _ source: LaneConnection.ResultOrigin, _ now: Now
-    ) -> Bool {
-        guard let name = mail?.hosts.site else { return false }
-        let lane = source.lane
-        let site = lanes[lane].sites.markForDispatch(.hosts(name))
-        let address = lanes[lane].sourceAddress(at: source.sourceAddressIndex) ?? ""
-        let others = lanes[lane].sites.connections(to: site).count {
-            $0 != id && connections[$0.key].direct?.source == address
-        }
-        guard others > 0 else { return false }
-        lanes[lane].sites[health: site].limitConnections(of: address, to: others, at: now.instant)
-        return true
-    }
 }

@@ -15,11 +15,11 @@ extension ClientUsage {
 
     /// Counts a rejection as spam that a second upstream has confirmed by rejecting the message too.
     mutating func confirmSpam(
-        _ second: TransactionFailure, _ job: JobKey, _ queue: borrowing MessageQueue, _ router: Router,
+        _ second: TransactionFailure, _ job: Job, _ queue: borrowing MessageQueue, _ router: Router,
         _ records: ClusterRecords,
         _ now: Now
     ) -> MailRule? {
-        let first = queue.jobs[job].failures?.first { $0.cause == .spam } ?? second
+        let first = job.failures?.first { $0.cause == .spam } ?? second
         let sender = secondOpinionKey(job, rejectedBy: first.upstream, queue, router)
         add(.confirmations, of: .rejectedSender(sender), within: [Self.secondOpinionLimit], at: now.wall)
         guard second.cause == .spam else { return nil }
@@ -30,13 +30,13 @@ extension ClientUsage {
     /// opinions, the job bounces if the second upstream rejected all of those messages too. Otherwise it is deferred, unless
     /// the node needs it to check the first upstream (`FaultCheckAllowance`).
     mutating func decideSecondOpinion(
-        for job: JobKey, after lane: UpstreamID, _ queue: inout MessageQueue, _ router: inout Router, _ now: Now
+        for job: Job, after lane: UpstreamID, _ queue: inout MessageQueue, _ router: inout Router, _ now: Now
     ) -> FailoverPolicy.Decision {
         let mail = queue.mailKey(of: job)
         if router.monitor.rejectsGoodMail(lane, like: mail, at: now.instant) { return .failOver }
         let sender = secondOpinionKey(job, rejectedBy: lane, queue, router)
         // Retries prove nothing: deferred spam is all that a filter sees while ordinary mail pauses.
-        let isFirstTry = queue[queue.jobs[job].message].recipients[Int(queue.jobs[job].recipients[0])].tries <= 1
+        let isFirstTry = queue[job.message].recipients[Int(job.recipients[0])].tries <= 1
         // Reserve it even within the sender's limit, so that a burst of spam does not get both in turn.
         let isFaultCheck = isFirstTry && router.monitor.reserveFaultCheck(of: lane, for: mail.provider, at: now.instant)
         if reserve(.secondOpinions, of: .rejectedSender(sender), within: [Self.secondOpinionLimit], at: now.wall) == nil
@@ -55,26 +55,26 @@ extension ClientUsage {
 
     /// Whose second opinions the job uses. A relay host judges the mail to all small domains itself, so those share one limit.
     private func secondOpinionKey(
-        _ job: JobKey, rejectedBy lane: UpstreamID, _ queue: borrowing MessageQueue, _ router: Router
+        _ job: Job, rejectedBy lane: UpstreamID, _ queue: borrowing MessageQueue, _ router: Router
     )
         -> String
     {
         let isRelayed = router.upstreams[lane].kind != .mx
         return responsibleSender(
-            job, at: isRelayed ? router.providers.name(queue.jobs[job].provider) : nil, queue, router
+            job, at: isRelayed ? router.providers.name(job.provider) : nil, queue, router
         )
         .key
     }
 
     /// The party responsible for a message: its user, or else its client address. The envelope sender could be forged.
     private func responsibleSender(
-        _ job: JobKey, at provider: String? = nil, _ queue: borrowing MessageQueue, _ router: Router
+        _ job: Job, at provider: String? = nil, _ queue: borrowing MessageQueue, _ router: Router
     ) -> MailRule.Subject {
-        let key = queue.jobs[job].message
+        let key = job.message
         let user = queue[key].userName
         let place =
             provider
-            ?? router.providerOrDomainName(of: key, queue.jobs[job].recipients[0], queue.jobs[job].provider, queue)
+            ?? router.providerOrDomainName(of: key, job.recipients[0], job.provider, queue)
         return user.isEmpty
             ? .clientToProvider(queue[key].clientIP, provider: place) : .userToProvider(user, provider: place)
     }

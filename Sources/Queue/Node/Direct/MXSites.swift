@@ -2,25 +2,16 @@ internal import Primitives
 
 typealias SiteKey = SlabKey
 
-/// The jobs and connections of an upstream that delivers directly, by MX site.
+/// The connections and the health of the MX sites that an upstream delivers to directly. Their jobs wait in `SiteQueues`.
 ///
 /// Until its hosts are known, a domain is a site of its own. A site is removed when it has no jobs, no connections and no recent
 /// failure.
 struct MXSites: Sendable {
-    /// A job's position.
-    struct JobPosition: Hashable, Sendable {
-        let site: SiteKey
-        fileprivate let handle: PriorityQueue<JobKey>.Handle
-        fileprivate let isAtNextHost: Bool
-    }
 
     enum Name: Hashable, Sendable { case hosts(String), unresolved(domain: String) }
 
     private struct Site: Sendable {
         let name: Name
-        var jobs = PriorityQueue<JobKey>()
-        /// Separate, so that a dead backup host does not hold up the mail that the first host takes.
-        var jobsAtNextHost = PriorityQueue<JobKey>()
         var connections: [ConnectionID] = []
         var health = SiteHealth()
         var healthGeneration = 0
@@ -30,9 +21,6 @@ struct MXSites: Sendable {
         var isRetainedWhileIdle = false
         var lastUsed = Instant(nanoseconds: 0)
 
-        var isIdle: Bool {
-            jobs.isEmpty && jobsAtNextHost.isEmpty && connections.isEmpty && !isResolving && !needsDispatch
-        }
     }
 
     /// A connection that is not ready after this time makes way for a site that waits.
@@ -41,10 +29,8 @@ struct MXSites: Sendable {
 
     var scheduler = SiteScheduler()
     var lookups = HostLookups()
-    var outageDetector = NetworkOutageDetector()
     /// Set during `Node.dispatchDirectJobs`, which its own effects may call again.
     private(set) var isDispatching = false
-    private(set) var jobCount = 0
     /// Counts opened connections, to rotate the source addresses.
     private(set) var openedConnectionCount = 0
 
@@ -98,8 +84,8 @@ struct MXSites: Sendable {
 
     // MARK: Jobs
 
-    /// Queues a job. One that has begun goes to the head.
-    mutating func append(_ key: JobKey, _ job: Job, to name: Name, atHead: Bool) -> JobPosition {
+    /// Finds or adds the site at which a job is about to be queued.
+    mutating func admit(_ job: Job, to name: Name) -> SiteKey {
         let site = markForDispatch(name)
         if case .unresolved(let domain) = name, sites[site].lookup == nil, !sites[site].isResolving {
             sites[site].isResolving = true
@@ -107,46 +93,18 @@ struct MXSites: Sendable {
         }
         // The site's turn may be far back, behind another user's bulk mail.
         if let need = scheduler.need(of: site) { scheduler.wait(SiteScheduler.WaitingSite(site, for: job), for: need) }
-        jobCount += 1
-        let isAtNextHost = job.direct?.usesNextMXHost == true
-        let handle = withJobs(of: site, isAtNextHost) {
-            atHead ? $0.prepend(key, priority: job.priority) : $0.append(key, for: job.fairKey, priority: job.priority)
-        }
-        return JobPosition(site: site, handle: handle, isAtNextHost: isAtNextHost)
+        return site
     }
 
-    func first(at site: SiteKey, isAtNextHost: Bool) -> JobKey? {
-        isAtNextHost ? sites[site].jobsAtNextHost.first : sites[site].jobs.first
-    }
-
-    mutating func removeFirst(at site: SiteKey, isAtNextHost: Bool) {
-        if withJobs(of: site, isAtNextHost, { $0.popFirst() }) != nil { jobCount -= 1 }
-    }
-
-    mutating func remove(at place: JobPosition) {
-        guard sites.contains(place.site),
-            withJobs(of: place.site, place.isAtNextHost, { $0.remove(place.handle) }) != nil
-        else { return }
-        jobCount -= 1
-        markForDispatch(place.site)
-    }
-
-    mutating func removeAll(where isMeant: (JobKey) -> Bool) -> [JobKey] {
+    func activeSites(_ queues: SiteQueues) -> [SiteKey] {
         var keys: [SiteKey] = []
-        sites.forEach { key, site in if !site.isIdle { keys.append(key) } }
-        var removed: [JobKey] = []
-        for key in keys {
-            removed += sites[key].jobs.removeAll(where: isMeant) + sites[key].jobsAtNextHost.removeAll(where: isMeant)
-            markForDispatch(key)
-        }
-        jobCount -= removed.count
-        return removed
+        sites.forEach { key, _ in if !isIdle(key, queues) { keys.append(key) } }
+        return keys
     }
 
-    private mutating func withJobs<Value>(
-        of site: SiteKey, _ isAtNextHost: Bool, _ body: (inout PriorityQueue<JobKey>) -> Value
-    ) -> Value {
-        isAtNextHost ? body(&sites[site].jobsAtNextHost) : body(&sites[site].jobs)
+    private func isIdle(_ key: SiteKey, _ queues: SiteQueues) -> Bool {
+        sites[key].connections.isEmpty && !sites[key].isResolving && !sites[key].needsDispatch
+            && !queues.hasJobs(at: key)
     }
 
     // MARK: Lookups
@@ -190,11 +148,11 @@ struct MXSites: Sendable {
     // MARK: Forgetting
 
     /// Called after a site was served. Also checks one remembered site, so that these do not pile up.
-    mutating func forgetIfIdle(_ key: SiteKey, at now: Instant) {
+    mutating func forgetIfIdle(_ key: SiteKey, _ queues: inout SiteQueues, at now: Instant) {
         sites[key].lastUsed = now
-        guard sites[key].isIdle else { return }
+        guard isIdle(key, queues) else { return }
         if self[health: key].hasNoRestrictions {
-            forget(key)
+            forget(key, &queues)
         } else if !sites[key].isRetainedWhileIdle {
             sites[key].isRetainedWhileIdle = true
             retainedIdleSites.append(key)
@@ -203,10 +161,11 @@ struct MXSites: Sendable {
         let isExpired =
             now - sites[old].lastUsed > SiteHealth.failureRetention
             || retainedIdleSites.count >= Self.maximumRetainedIdleSites
-        if sites[old].isIdle, isExpired { forget(old) } else { retainedIdleSites.append(old) }
+        if isIdle(old, queues), isExpired { forget(old, &queues) } else { retainedIdleSites.append(old) }
     }
 
-    private mutating func forget(_ key: SiteKey) {
+    private mutating func forget(_ key: SiteKey, _ queues: inout SiteQueues) {
+        queues.forget(key)
         scheduler.endWait(of: key)
         if let site = sites.remove(key) { index[site.name] = nil }
     }

@@ -4,7 +4,7 @@ internal import SMTP
 
 /// Starts the jobs of upstreams that deliver directly (`ops/docs/reference/direct.md`).
 ///
-/// A job waits at its site (`MXSites`) until a connection and the limits are both ready for it. So the backlog of a slow site holds
+/// A job waits at its site (`SiteQueues`) until a connection and the limits are both ready for it. So the backlog of a slow site holds
 /// nothing that other sites need.
 extension Node {
     private enum JobStartResult {
@@ -15,8 +15,8 @@ extension Node {
     // MARK: Queueing
 
     mutating func hostsFound(_ upstream: String, _ domain: String, _ result: Result<MailHosts, DomainFailure>) {
-        guard let lane = outbound.lanes.index(of: upstream) else { return }
-        outbound.lanes[lane].sites.resolved(domain, result, at: now.instant)
+        guard let lane = outbound.index(of: upstream) else { return }
+        jobs[sites: lane].resolved(domain, result, at: now.instant)
         switch result {
         case .success(let hosts): router.providers.learn(domain: domain, mxHost: hosts.first)
         case .failure(let failure) where failure.gotNoResponse:
@@ -27,35 +27,61 @@ extension Node {
         dispatchJobs(lane)
     }
 
+    /// Lets mail try its MX site at once, with a new lookup.
+    mutating func resetSites() { for lane in outbound.upstreamIDs { jobs[sites: lane].forgetFailuresAndLookups() } }
+
+    /// Lets the jobs at a direct connection's site look at that connection again.
+    mutating func markSiteForDispatch(of id: ConnectionID) {
+        guard let site = outbound.connections[id.key].direct?.site else { return }
+        jobs[sites: outbound.connections[id.key].lane].markForDispatch(site)
+    }
+
+    /// When `dispatchDirectJobs` has something to do, apart from limits.
+    func directDeadline(_ lane: UpstreamID) -> Instant? {
+        guard router.monitor.health[lane].isUsable else { return nil }
+        return jobs[sites: lane].hasSitesToDispatch ? now.instant : connectionToPreempt(lane)?.deadline
+    }
+
+    /// The connection that has waited longest for its site, if another site or node needs its place.
+    private func connectionToPreempt(_ lane: UpstreamID) -> (id: ConnectionID, deadline: Instant)? {
+        let isNeeded =
+            jobs[sites: lane].scheduler.isAwaited(.firstConnection)
+            || outbound[lane].pool.openCount > router.limits.allowedConnections(upstream: lane, at: now.instant)
+        return isNeeded ? jobs[sites: lane].oldestOpeningConnection : nil
+    }
+
+    private func connectionCapacity(_ lane: UpstreamID, allowed: Int) -> ConnectionCapacity {
+        ConnectionCapacity(
+            allowed: allowed, busy: outbound[lane].pool.busyCount, slowOpeningCount: jobs[sites: lane].slowOpeningCount)
+    }
+
     // MARK: Starting jobs
 
     /// - Parameter allowed: How many connections this node may have; 0 while it may open none.
     mutating func dispatchDirectJobs(_ lane: UpstreamID, allowed: Int) {
-        guard !outbound.lanes[lane].sites.isDispatching else { return }
-        outbound.lanes[lane].sites.beginDispatching()
+        guard !jobs[sites: lane].isDispatching else { return }
+        jobs[sites: lane].beginDispatching()
         // Make all limits due together. Otherwise the line whose wait happens to end first would get every token.
-        if let next = outbound.lanes[lane].nextLimitCheck(), next <= now.instant {
-            outbound.lanes[lane].recheckLimits(at: now.instant)
-        }
-        while !outbound.lanes[lane].hasSpentWithdrawalBudget {
-            let room = outbound.lanes[lane].connectionCapacity(allowed: allowed)
-            if let site = outbound.lanes[lane].sites.popSiteToDispatch() {
+        if jobs.isLimitCheckDue(at: lane, now) { jobs.recheckLimits(of: lane, at: now.instant) }
+        while !jobs.hasSpentWithdrawalBudget(at: lane) {
+            let room = connectionCapacity(lane, allowed: allowed)
+            if let site = jobs[sites: lane].popSiteToDispatch() {
                 startSiteJobs(site, lane, allowed: allowed, hasTurn: false)
-            } else if let site = outbound.lanes[lane].sites.scheduler.next(room: room, at: now.instant) {
+            } else if let site = jobs[sites: lane].scheduler.next(room: room, at: now.instant) {
                 startSiteJobs(site, lane, allowed: allowed, hasTurn: true)
-            } else if let (id, deadline) = outbound.connectionToPreempt(lane, router, now), deadline <= now.instant,
+            } else if let (id, deadline) = connectionToPreempt(lane), deadline <= now.instant,
                 let site = outbound.connections[id.key].direct?.site
             {
-                outbound.lanes[lane].sites[health: site].markSlow()
-                outbound.close(id, &queue, &router, &turn)
+                jobs[sites: lane][health: site].markSlow()
+                closeConnection(id)
             } else {
                 break
             }
         }
-        while let domain = outbound.lanes[lane].sites.lookups.startNextLookup() {
-            turn.emit(.findHosts(upstream: outbound.lanes[lane].upstream.name, domain: domain))
+        while let domain = jobs[sites: lane].lookups.startNextLookup() {
+            turn.emit(.findHosts(upstream: outbound[lane].upstream.name, domain: domain))
         }
-        outbound.lanes[lane].sites.endDispatching()
+        jobs[sites: lane].endDispatching()
     }
 
     /// Starts a site's jobs until one must wait. With `hasTurn`, the first of them goes ahead of other sites.
@@ -63,68 +89,71 @@ extension Node {
         var hasTurn = hasTurn
         var isWaiting = false
         for isAtNextHost in [true, false] {
-            jobs: while let key = outbound.lanes[lane].sites.first(at: site, isAtNextHost: isAtNextHost) {
-                guard !outbound.lanes[lane].hasSpentWithdrawalBudget else {
-                    return outbound.lanes[lane].sites.markForDispatch(site)
+            siteJobs: while let key = jobs.first(at: site, lane, isAtNextHost: isAtNextHost) {
+                guard !jobs.hasSpentWithdrawalBudget(at: lane) else {
+                    return jobs[sites: lane].markForDispatch(site)
                 }
                 switch tryStartJob(key, at: site, lane, allowed: allowed, hasTurn: hasTurn) {
-                case .removed: outbound.lanes[lane].countWithdrawn()
+                case .removed: jobs.countWithdrawn(at: lane)
                 case .started:
-                    if hasTurn { outbound.lanes[lane].sites.scheduler.recordTurnUsed(by: site) }
+                    if hasTurn { jobs[sites: lane].scheduler.recordTurnUsed(by: site) }
                     hasTurn = false
                 case .blocked(let need, let until):
                     if let need {
-                        let turn = SiteScheduler.WaitingSite(site, for: queue.jobs[key])
-                        outbound.lanes[lane].sites.scheduler.wait(turn, for: need, until: until)
+                        let turn = SiteScheduler.WaitingSite(site, for: jobs.job(key))
+                        jobs[sites: lane].scheduler.wait(turn, for: need, until: until)
                         isWaiting = true
                     }
-                    break jobs
+                    break siteJobs
                 }
             }
         }
-        if !isWaiting { outbound.lanes[lane].sites.scheduler.endWait(of: site) }
-        outbound.lanes[lane].sites.forgetIfIdle(site, at: now.instant)
+        if !isWaiting { jobs[sites: lane].scheduler.endWait(of: site) }
+        jobs.forgetIfIdle(site, at: lane, now)
     }
 
     /// Handles the first job of a site.
     private mutating func tryStartJob(_ key: JobKey, at site: SiteKey, _ lane: UpstreamID, allowed: Int, hasTurn: Bool)
         -> JobStartResult
     {
-        guard let mail = queue.jobs[key].direct else { return applyLookup(to: key, at: site, lane) }
-        func dequeue() { outbound.lanes[lane].sites.removeFirst(at: site, isAtNextHost: mail.usesNextMXHost) }
-        if withdrawIfUnsendable(key, lane) || outbound.withdrawIfQuotaExhausted(key, lane, &queue, &router, &waits, now)
-        {
+        guard let mail = jobs.job(key).direct else { return applyLookup(to: key, at: site, lane) }
+        func dequeue() { jobs.dequeueFromSite(key, at: lane) }
+        if let obstacle = findObstacle(to: key, at: lane) {
             dequeue()
+            withdraw(key, because: obstacle)
+            return .removed
+        }
+        if lacksQuota(key, at: lane) {
+            dequeue()
+            withdrawForLackOfQuota(key, from: lane)
             return .removed
         }
         if mail.hostsValidUntil < now.instant, mail.fallbackState == nil {
             dequeue()
-            queue.jobs[key].forgetHosts()
-            outbound.enqueueAtSite(key, lane, atHead: false, &queue, &router, now)
+            jobs.record(.hostsOutdated, for: key)
+            jobs.requeueAtSite(key, at: lane, atHead: false, queue, &router, now)
             return .removed
         }
-        let candidates = outbound.candidateConnections(for: key, mail, at: site, lane, queue, router, now)
-        let sources = outbound.usableSourceAddresses(for: key, mail, at: site, lane, candidates, queue, router, now)
+        let job = jobs.job(key)
+        let candidates = candidateConnections(for: job, mail, at: site, lane)
+        let sources = usableSourceAddresses(for: job, mail, at: site, lane, candidates)
         guard !sources.usable.isEmpty else {
             dequeue()
             postponeOrFailOver(key, lane, during: sources.pause)
             return .removed
         }
         let choice = SiteConnectionChooser(
-            candidates: candidates, sourceAddresses: sources.usable, health: outbound.lanes[lane].sites[health: site],
-            connectionLimit: max(
-                1,
-                outbound.siteLimits(for: mail.domain, lane, router).connections / (peers.alive.count + 1)
-            ),
+            candidates: candidates, sourceAddresses: sources.usable, health: jobs[sites: lane][health: site],
+            connectionLimit: max(1, siteLimits(for: mail.domain, lane).connections / (peers.alive.count + 1)),
             isAtNextHost: mail.usesNextMXHost, now: now.instant)
-        let decision = choice.decide(room: outbound.lanes[lane].connectionCapacity(allowed: allowed)) {
-            !hasTurn && outbound.lanes[lane].sites.scheduler.isAwaited($0)
+        let decision = choice.decide(room: connectionCapacity(lane, allowed: allowed)) {
+            !hasTurn && jobs[sites: lane].scheduler.isAwaited($0)
         }
         if case .wait(let need) = decision { return .blocked(need) }
         let limit = SiteScheduler.AwaitedResource.sendingLimit(
-            outbound.lanes[lane].pacedQueueProvider(key, &queue, &router))
-        if !hasTurn, outbound.lanes[lane].sites.scheduler.isAwaited(limit) { return .blocked(limit) }
-        if case .wait(let until) = outbound.lanes[lane].reserve(key, &queue, &router, now) {
+            jobs.pacedQueueProvider(of: key, at: lane, router.limits))
+        if !hasTurn, jobs[sites: lane].scheduler.isAwaited(limit) { return .blocked(limit) }
+        if case .wait(let until) = jobs.reserve(key, at: lane, queue, &router, now) {
             return .blocked(limit, until: until)
         }
         dequeue()
@@ -133,13 +162,16 @@ extension Node {
     }
 
     private mutating func applyLookup(to key: JobKey, at site: SiteKey, _ lane: UpstreamID) -> JobStartResult {
-        guard let result = outbound.lanes[lane].sites.lookup(of: site) else { return .blocked(nil) }
-        outbound.lanes[lane].sites.removeFirst(at: site, isAtNextHost: false)
+        guard let result = jobs[sites: lane].lookup(of: site) else { return .blocked(nil) }
+        jobs.dequeueFromSite(key, at: lane)
         switch result {
-        case .success(let hosts): outbound.enqueueAtSite(key, lane, atHead: false, hosts: hosts, &queue, &router, now)
-        case .failure where withdrawIfUnsendable(key, lane): break
+        case .success(let hosts): jobs.requeueAtSite(key, at: lane, atHead: false, hosts: hosts, queue, &router, now)
         case .failure(let failure):
-            endWithoutSession(key, lane, failure.reply, remote: failure.remote, mayFailOver: false)
+            if let obstacle = findObstacle(to: key, at: lane) {
+                withdraw(key, because: obstacle)
+            } else {
+                endWithoutSession(key, lane, failure.reply, remote: failure.remote, mayFailOver: false)
+            }
         }
         return .removed
     }
@@ -152,14 +184,14 @@ extension Node {
         switch decision {
         case .wait: preconditionFailure("a waiting job was started")
         case .use(let id):
-            outbound.lanes[lane].pool.removeIdle(id)
+            outbound[lane].pool.removeIdle(id)
             assignJob(to: id, reserved: key)
         case .open(let sources, let replaced):
-            if let replaced { outbound.close(replaced, &queue, &router, &turn) }
-            while outbound.lanes[lane].pool.openCount >= allowed, let unused = outbound.lanes[lane].pool.idle.first {
-                outbound.close(unused, &queue, &router, &turn)
+            if let replaced { closeConnection(replaced) }
+            while outbound[lane].pool.openCount >= allowed, let unused = outbound[lane].pool.idle.first {
+                closeConnection(unused)
             }
-            outbound.openSession(for: key, mail, at: site, lane, from: sources, &queue, &router, &turn)
+            openSession(for: key, mail, at: site, lane, from: sources)
         }
     }
 

@@ -11,14 +11,12 @@ extension Node {
             let domain = connection.direct?.domain ?? connection.probedDomain
         else { return }
         let lane = connection.lane
-        let job = outbound.lanes[lane].takeReserved(id)
+        let job = jobs.dequeue(at: lane, awaiting: id)
         outbound.connections[id.key].endProbe()
-        outbound.remove(id, &queue, &router, now)
-        if var session = connection.direct, let job, let mail = queue.jobs[job].direct {
+        removeConnection(id)
+        if var session = connection.direct, let job, let mail = jobs.job(job).direct {
             session.source = failure.sourceAddress ?? session.source
-            if let end = outbound.sessionFailed(
-                session, for: job, mail, failure, lane, &queue, &router, &egress, configuration, now)
-            {
+            if let end = sessionFailed(session, for: job, mail, failure, lane) {
                 endWithoutSession(job, lane, end.reply, remote: end.remote, mayFailOver: end.mayFailOver)
             }
         } else if connection.direct == nil, failure.reply.isTransient {
@@ -28,7 +26,7 @@ extension Node {
             let site = connection.direct?.hosts.site
             recordSilence(of: site, domain: domain, failure, since: connection.idleSince, lane)
         } else {
-            outbound.lanes[lane].sites.outageDetector.recordResponse(at: now.instant)
+            outbound[lane].outageDetector.recordResponse(at: now.instant)
             if router.monitor.health[lane].condition != .up,
                 router.monitor.record(.connected(connect: nil, greeting: nil), of: lane, at: now.instant) == .cameUp
             {
@@ -48,11 +46,12 @@ extension Node {
         }
         let lasts = pause.cause == .block || pause.lastFailedAt - pause.since >= router.settings.targetDelay / 5
         let mayFailOver = pause.cause != .greylisting
-        let hasHistory = queue.jobs[key].tried != 0 || queue.jobs[key].direct?.fallbackState != nil
-        if hasHistory || lasts && mayFailOver && router.hasOtherUpstream(for: key, than: lane, queue, now) {
+        let job = jobs.job(key)
+        let hasHistory = job.tried != 0 || job.direct?.fallbackState != nil
+        if hasHistory || lasts && mayFailOver && router.hasOtherUpstream(for: job, than: lane, queue, now) {
             return endWithoutSession(key, lane, pause.reply, remote: pause.remote, mayFailOver: mayFailOver)
         }
-        outbound.leaveLane(key, lane, &queue, &router, now)
+        jobs.withdraw(key, &router.limits, now)
         postpone(key, until: pause.until, spread: pause.length, pause.reply)
     }
 
@@ -60,13 +59,13 @@ extension Node {
     mutating func endWithoutSession(
         _ key: JobKey, _ lane: UpstreamID, _ reply: Reply, remote: String, mayFailOver: Bool
     ) {
-        outbound.leaveLane(key, lane, &queue, &router, now)
-        let job = queue.jobs[key]
+        jobs.withdraw(key, &router.limits, now)
+        let job = jobs.job(key)
         let detour = job.direct?.fallbackState
         let isFinal = reply.isPermanent && detour == nil && !configuration.softBounce
-        let hasAlternative = mayFailOver && router.hasOtherUpstream(for: key, than: lane, queue, now)
+        let hasAlternative = mayFailOver && router.hasOtherUpstream(for: job, than: lane, queue, now)
         var settlement = Settlement(
-            message: job.message, job: key, upstream: outbound.lanes[lane].upstream.name,
+            message: job.message, job: key, upstream: outbound[lane].upstream.name,
             remote: detour?.remote ?? remote, verdicts: [])
         var failed: [FailedRecipient] = []
         for recipient in job.recipients {
@@ -81,11 +80,11 @@ extension Node {
         let failsOver = !failed.isEmpty && failOver(failed, of: key, &settlement)
         if failsOver, let mail = job.direct {
             router.monitor.record(
-                .failedOverWithoutSession(router.receiver(of: key, mail, queue)), of: lane, at: now.instant)
+                .failedOverWithoutSession(router.receiver(of: job, mail)), of: lane, at: now.instant)
         } else if detour?.recipientsWithoutFailover.isEmpty != false {
             let address = queue[job.message].recipients[Int(job.recipients[0])].address
             let deferral = detour?.replies[job.recipients[0]] ?? (reply.isTransient ? reply : nil)
-            waits.recordDomainResult(address, deferral: deferral, key, &queue, &router, configuration, &random, now)
+            recordDomainResult(address, deferral: deferral, key)
         }
         finishSettlement(&settlement)
     }
@@ -96,10 +95,8 @@ extension Node {
     mutating func recordSilence(
         of site: String?, domain: String, _ failure: DomainFailure, since: Instant, _ lane: UpstreamID
     ) {
-        let finding = outbound.lanes[lane].sites.outageDetector.recordSilence(site, domain: domain, since: since)
-        if case .suspectedOutage(let witness) = finding {
-            outbound.probe(lane, at: witness, queue, &router, state, &random, &turn)
-        }
+        let finding = outbound[lane].outageDetector.recordSilence(site, domain: domain, since: since)
+        if case .suspectedOutage(let witness) = finding { probe(lane, at: witness) }
         guard finding == .outage || site == nil && router.monitor.health[lane].condition != .up else { return }
         markUpstreamDown(
             lane, "several domains in a row did not respond, most recently \(domain): \(failure.reply)",

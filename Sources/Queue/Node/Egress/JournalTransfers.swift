@@ -182,11 +182,11 @@ struct JournalTransfers: Sendable {
     }
 
     /// A job that is leaving a stalled upstream goes on during a handover: the next owner would begin with the same stall.
-    func waitsForJournal(_ key: JobKey, at lane: UpstreamID, _ queue: borrowing MessageQueue, _ journals: JournalTable)
+    func waitsForJournal(_ job: Job, at lane: UpstreamID, _ queue: borrowing MessageQueue, _ journals: JournalTable)
         -> Bool
     {
-        let journal = queue[queue.jobs[key].message].journal
-        let stalled = queue.jobs[key].stalledUpstreams
+        let journal = queue[job.message].journal
+        let stalled = job.stalledUpstreams
         return journals.isPaused(journal)
             || isPaused(journal) && (stalled == 0 || stalled.has(upstream: lane))
     }

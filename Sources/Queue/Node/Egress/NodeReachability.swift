@@ -47,17 +47,17 @@ extension Node {
 
     /// Opens a connection, unless this node's own traffic shows whether the upstream works.
     private mutating func probe(_ lane: UpstreamID, for request: EgressReport.ProbeRequest) {
-        let isDirect = outbound.lanes[lane].isDirect
+        let isDirect = outbound[lane].isDirect
         guard router.monitor.health[lane].isUsable,
-            outbound.lanes[lane].pool.busyCount == 0, !isDirect || !request.domain.isEmpty,
+            outbound[lane].pool.busyCount == 0, !isDirect || !request.domain.isEmpty,
             egress.beginProbe(of: lane, lastContact: router.monitor.health[lane].lastContact, at: now.instant)
         else { return }
         // The probe replaces an idle connection, so that repeated probes do not accumulate connections.
-        if let idle = outbound.lanes[lane].pool.idle.first { outbound.close(idle, &queue, &router, &turn) }
+        if let idle = outbound[lane].pool.idle.first { closeConnection(idle) }
         if isDirect {
-            outbound.probe(lane, at: request.domain, queue, &router, state, &random, &turn)
+            probe(lane, at: request.domain)
         } else {
-            outbound.open(lane, queue, &router, &turn)
+            openConnection(lane)
         }
     }
 }

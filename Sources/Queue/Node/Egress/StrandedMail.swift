@@ -21,11 +21,10 @@ extension EgressFailover {
     }
 
     /// Counts deferred mail as stranded only if upstreams refused it or its upstream is faulty. No peer can fix a full mailbox.
-    mutating func recordDeferred(_ job: JobKey, at upstream: String, _ queue: borrowing MessageQueue, _ router: Router)
-    {
+    mutating func recordDeferred(_ job: Job, at upstream: String, _ queue: borrowing MessageQueue, _ router: Router) {
         let isFaulty = router.index(of: upstream).map { faulty.has(upstream: $0) } ?? false
-        guard isFaulty || queue.jobs[job].tried != 0 else { return }
-        recordWaiting(queue.jobs[job].message, onRoute: queue.jobs[job].route, queue, router)
+        guard isFaulty || job.tried != 0 else { return }
+        recordWaiting(job.message, onRoute: job.route, queue, router)
     }
 
     /// With direct delivery, a domain may be backed off only because this node cannot reach it.

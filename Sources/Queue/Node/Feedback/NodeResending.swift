@@ -64,7 +64,7 @@ extension Node {
         return report.journal.flatMap { journals.contains($0) ? $0 : nil }
     }
 
-    private var isResendingConfigured: Bool { configuration.keep.duration != nil && outbound.lanes.count > 1 }
+    private var isResendingConfigured: Bool { configuration.keep.duration != nil && outbound.upstreamIDs.count > 1 }
 
     /// Whether nodes that are out of reach may have activated version 3 without this one, and would resend the message.
     private mutating func mayBeResentByUnreachableOwner(_ report: RecipientReport) -> Bool {
@@ -104,7 +104,11 @@ extension Node {
         let deferral = event.kind == .deferred ? router.deferral(event, after: recipient.lastDeferral) : nil
         if let deferral, deferral == recipient.lastDeferral { return respond(.sent) }
         if event.isExpiry, recipient.lastDeferral == .blocked { event.cause = .block }
-        if report.mayResend { router.recordUpstreamFeedback(event, on: position, of: key, queue, &waits, rules, &turn) }
+        if report.mayResend,
+            let (ejection, failure) = router.recordUpstreamFeedback(event, on: position, of: key, queue, rules, now)
+        {
+            announceEjection(ejection, after: failure)
+        }
         let stands = PendingCommandAnswer(ticket: ticket, answer: .sent)
         switch event.kind {
         case .deferred:
@@ -129,7 +133,7 @@ extension Node {
         guard report.event.kind == .delivered, report.mayResend, !state.isFinished, queue[key].pendingCommand == nil,
             !outbound.isSettlingWithoutJob(key)
         else { return false }
-        if case .busy(let job) = state, !outbound.withdrawAndUndoTry(job, of: key, &queue, &router, &waits, now) {
+        if case .busy(let job) = state, !withdrawAndUndoTry(job) {
             return false
         }
         waits.unparkRecipients([report.recipient], of: key, in: &queue, now)

@@ -31,31 +31,32 @@ extension Router {
             text: String(decoding: reply.text, as: UTF8.self), provider: providers.name(provider), stage: nil)
     }
 
-    /// Counts a report on kept mail for or against its upstream. Only the kept copy shows who sent the mail.
+    /// Counts a report on kept mail for or against its upstream. Only the kept copy shows who sent the mail. Returns the
+    /// ejection that the report causes, if any.
     mutating func recordUpstreamFeedback(
         _ event: FeedbackEvent, on position: Int, of key: MessageKey, _ queue: borrowing MessageQueue,
-        _ waits: inout WaitingMail, _ rules: MailRules, _ turn: inout Turn
-    ) {
+        _ rules: MailRules, _ now: Now
+    ) -> (ejection: UpstreamMonitor.EjectionSummary, failure: TransactionFailure)? {
         guard !event.kind.isRecipientAction, let lane = index(of: event.upstream),
             event.kind != .delivered || !monitor.outliers[lane].isEmpty
-        else { return }
+        else { return nil }
         let recipient = queue[key].recipients[position]
         let provider = providers.provider(of: recipient.address.domainKey)
         let mail = SenderDestinationKey(
             senderHash: queue[key].senderKey, domainHash: recipient.address.domainHash, provider: provider)
         guard event.kind != .delivered else {
-            monitor.record(.retainedMailConfirmed(mail), of: lane, at: turn.now.instant)
-            return
+            monitor.record(.retainedMailConfirmed(mail), of: lane, at: now.instant)
+            return nil
         }
-        guard let cause = upstreamFaultCause(event) else { return }
+        guard let cause = upstreamFaultCause(event) else { return nil }
         let failure = TransactionFailure(upstream: lane, reply: event.smtpReply, stage: .finalDot, cause: cause)
-        let route = route(of: recipient, key, queue, rules, turn.now)
+        let route = route(of: recipient, key, queue, rules, now)
         let ejected = monitor.blame(
             reported: failure, for: mail, senderAndDestinationNames(of: key, UInt32(position), provider, queue),
             recipient: recipient.address.senderKey(user: ""),
             alternatives: upstreamMask(route: route, isNullSender: false) & monitor.usableUpstreams,
-            at: turn.now.instant)
-        if let ejected { announceEjection(ejected, after: failure, &waits, &turn) }
+            at: now.instant)
+        return ejected.map { ($0, failure) }
     }
 
     /// The upstreams that accepted a recipient of the message during their silence, and have not reported on it since.

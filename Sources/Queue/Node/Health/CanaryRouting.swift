@@ -44,7 +44,7 @@ extension Node {
         if isScheduled, !router.monitor.health[lane].isUsable || checks.hasFailedLogin(lane) {
             return .denied("the upstream is down")
         }
-        guard !outbound.lanes[lane].hasRateLimitedJobs else { return .busy }
+        guard !jobs.hasRateLimitedJobs(at: lane) else { return .busy }
         return router.admitCanary(to: seed, by: lane, at: now.instant)
     }
 

@@ -29,7 +29,7 @@ extension RecentFlow {
                 recipient.tries <= 1 && !queue[key].wasStalled && facts.queueDuration > facts.transactionDuration
             isExcused =
                 hasQueued && outbound.isWorking(lane, at: now, router)
-                || outbound.lanes[lane].isDirect && facts.provider == .other
+                || outbound[lane].isDirect && facts.provider == .other
         }
         count(of: key, queue, now) { if isExcused { $0.inTime += 1 } else { $0.late += 1 } }
     }

@@ -26,8 +26,8 @@ extension Node {
     package mutating func upstreamsDueForCheck(every interval: Duration, at now: Now) -> [Upstream] {
         let turn = now.instant + Node.checkSpacing * (1 + peers.alive.count { $0 < configuration.replica })
         var due: [Upstream] = []
-        for lane in outbound.lanes.upstreamIDs where !outbound.lanes[lane].isDirect {
-            let upstream = outbound.lanes[lane].upstream
+        for lane in outbound.upstreamIDs where !outbound[lane].isDirect {
+            let upstream = outbound[lane].upstream
             let failing = peers.alive.filter {
                 gossipText(Node.failedLoginsGossipKey, of: $0)?.split(bytes: " ").contains(upstream.name) == true
             }
@@ -37,8 +37,8 @@ extension Node {
                 at: now.instant)
             if isDue { due.append(upstream) }
         }
-        let failed = outbound.lanes.upstreamIDs.filter { checks.hasFailedLogin($0) }.map {
-            outbound.lanes[$0].upstream.name
+        let failed = outbound.upstreamIDs.filter { checks.hasFailedLogin($0) }.map {
+            outbound[$0].upstream.name
         }
         cluster.publishGossip(Node.failedLoginsGossipKey, Array(failed.joined(separator: " ").utf8))
         return due
@@ -48,7 +48,7 @@ extension Node {
         _ result: Result<CheckedSession, ConnectionSetupFailure>, of upstream: Upstream, senders: [FrequentSender],
         at now: Now
     ) {
-        guard let lane = router.upstream(named: upstream.name), outbound.lanes[lane].upstream == upstream else {
+        guard let lane = router.upstream(named: upstream.name), outbound[lane].upstream == upstream else {
             return
         }
         checks.record(result, of: lane, senders: senders, router.classifier, at: now)

@@ -63,12 +63,12 @@ struct OverdueClassifier {
         timeSinceLastDeparture = node.flow.timeSinceDeparture(at: now)
         providers = node.router.providers
         var lanes: [LaneState] = []
-        for lane in node.outbound.lanes.upstreamIDs {
+        for lane in node.outbound.upstreamIDs {
             let health = node.router.monitor.health[lane]
             lanes.append(
                 LaneState(
-                    name: node.outbound.lanes[lane].upstream.name,
-                    isDirect: node.outbound.lanes[lane].upstream.kind == .mx,
+                    name: node.outbound[lane].upstream.name,
+                    isDirect: node.outbound[lane].upstream.kind == .mx,
                     isWorking: node.outbound.isWorking(lane, at: now, node.router),
                     failure: health.isDisabledOrRemoved
                         ? "the upstream is disabled" : health.lastFailureReason ?? "no upstream is usable"))
@@ -130,9 +130,9 @@ struct OverdueClassifier {
         case .stalled:
             let awaited = firstLane(of: message.stalledBy)
             return .overdue(.init(text: awaited?.failure ?? "no upstream is usable", upstream: awaited?.name))
-        case .busy(let job) where node.queue.jobs.contains(job):
+        case .busy(let job) where node.jobs.contains(job):
             if delay == .unexpected, recipient.tries <= 1 || reply.isEmpty,
-                let wait = waitCause(of: node.queue.jobs[job], in: message, node)
+                let wait = waitCause(of: node.jobs.job(job), in: message, node)
             {
                 return wait
             }
@@ -166,7 +166,7 @@ struct OverdueClassifier {
     private func waitCause(of job: Job, in message: borrowing Message, _ node: borrowing Node) -> WaitCause? {
         let index: UpstreamID
         switch job.phase {
-        case .ready(let lane): index = lane
+        case .ready(let lane), .dequeued(let lane): index = lane
         case .running(let id):
             guard let connection = node.outbound.connection(id) else { return nil }
             index = connection.lane
@@ -179,13 +179,13 @@ struct OverdueClassifier {
         let lane = lanes[index]
         var reason = FlowCounts.Reason(text: "no connection is ready", upstream: lane.name)
         var isMoving = node.router.monitor.results[index].hasDelivered(since: now.instant + (.zero - overdueThreshold))
-        if node.outbound.lanes[index].waitsForLimit(job.queuePosition) {
+        if node.jobs.waitsForLimit(job, at: index) {
             let isThrottled = node.router.isThrottled(message.senderKey, at: index, now.instant)
             reason.text = isThrottled ? "throttled by the upstream" : "a sending limit is reached"
             isMoving = !isThrottled
         } else if job.hasLimitReservation || job.phase != .ready(upstream: index) {
             // Behind a very low limit, the previous delivery is long ago.
-            isMoving = isMoving || node.outbound.lanes[index].hasRateLimitedJobs
+            isMoving = isMoving || node.jobs.hasRateLimitedJobs(at: index)
         }
         guard lane.isWorking, isMoving else { return lane.isDirect ? .unreachable(reason) : .overdue(reason) }
         if job.priority < 0 { return .expected }

@@ -131,14 +131,15 @@ struct UpstreamChecks: Sendable {
     }
 
     mutating func sampleSender(
-        of settlement: Settlement, _ queue: borrowing MessageQueue, _ router: Router, _ outbound: borrowing Outbound,
+        of settlement: Settlement, _ jobs: borrowing JobTable, _ queue: borrowing MessageQueue, _ router: Router,
+        _ outbound: borrowing Outbound,
         _ now: Now
     ) {
         guard case .delivered = settlement.verdicts.first?.verdict, let job = settlement.job,
-            let sender = queue[settlement.message].reversePath, let lane = outbound.lanes.index(of: settlement.upstream)
+            let sender = queue[settlement.message].reversePath, let lane = outbound.index(of: settlement.upstream)
         else { return }
         sample(
             sender, author: queue[settlement.message].fromAddressHash, deliveredBy: lane,
-            of: router.upstreamMask(route: queue.jobs[job].route, isNullSender: false), at: now.instant)
+            of: router.upstreamMask(route: jobs.job(job).route, isNullSender: false), at: now.instant)
     }
 }

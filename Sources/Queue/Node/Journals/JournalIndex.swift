@@ -4,7 +4,7 @@ internal import Journal
 internal import Primitives
 internal import SMTP
 
-/// The messages of each journal, and their removal from the index.
+/// The messages of each journal, and the journals that this node reports on.
 extension JournalTable {
     func unfinished(in id: JournalID, _ queue: borrowing MessageQueue) -> [MessageKey] {
         indexed(in: id, queue).filter { !queue[$0].isFinishedButKept }
@@ -13,62 +13,6 @@ extension JournalTable {
     /// The unfinished and the kept messages.
     func indexed(in id: JournalID, _ queue: borrowing MessageQueue) -> [MessageKey] {
         self[id]?.messages.filter { queue.contains($0) } ?? []
-    }
-
-    mutating func forgetMessages(
-        of id: JournalID, _ queue: inout MessageQueue, _ waits: inout WaitingMail, _ kept: inout KeptMail, _ now: Now
-    ) {
-        for key in indexed(in: id, queue) { forget(key, &queue, &waits, &kept, now) }
-        self[id]?.forgetMessages()
-    }
-
-    mutating func forget(
-        _ key: MessageKey, _ queue: inout MessageQueue, _ waits: inout WaitingMail, _ kept: inout KeptMail, _ now: Now
-    ) {
-        if queue[key].keptRecipientCount > 0 {
-            for position in queue[key].recipients.indices { kept.stopKeeping(position, of: key, in: &queue) }
-        }
-        kept.setFinishedButKept(false, key, &queue, &self)
-        waits.unpark(key, in: &queue, now)
-        let journal = queue[key].journal
-        countFinished(size: queue[key].size, in: journal)
-        _ = queue.remove(key)
-    }
-
-    mutating func forgetIfFinished(
-        _ key: MessageKey, _ queue: inout MessageQueue, _ waits: inout WaitingMail, _ kept: inout KeptMail, _ now: Now
-    ) {
-        guard queue[key].unfinishedRecipientCount == 0 else { return }
-        if queue[key].keptRecipientCount > 0 {
-            kept.setFinishedButKept(true, key, &queue, &self)
-        } else {
-            forget(key, &queue, &waits, &kept, now)
-        }
-    }
-
-    /// Applies a checkpoint. If the copy has gaps, which may hide outcomes, removes the messages that the checkpoint does not list.
-    mutating func fold(
-        checkpoint frame: ScannedFrame, retained: [MessageID], of id: JournalID, _ queue: inout MessageQueue,
-        _ waits: inout WaitingMail, _ kept: inout KeptMail, _ turn: Turn
-    ) {
-        if self[id]?.usage.hasGaps == true, !turn.isMutationEnabled(.checkpointIgnored) {
-            let retained = Set(retained)
-            for key in indexed(in: id, queue) where !retained.contains(queue[key].id) {
-                forget(key, &queue, &waits, &kept, turn.now)
-            }
-        }
-        let listsFinished = retained.count > self[id]?.retainedMessageCount ?? 0
-        self[id]?.usage.recordCheckpoint(frame.offset..<frame.end, listsFinished: listsFinished)
-    }
-
-    mutating func fold(
-        _ command: CommandRecord, _ verb: Command.Verb, in id: JournalID, upstream: String = "",
-        _ queue: inout MessageQueue, _ waits: inout WaitingMail, _ kept: inout KeptMail, _ now: Now
-    ) {
-        guard let key = queue.key(of: command.message), queue[key].journal == id else { return }
-        if command.restorableUntil != nil { queue.recordCancellation(of: key) }
-        queue[key].fold(command, verb, upstream: upstream, now)
-        forgetIfFinished(key, &queue, &waits, &kept, now)
     }
 
     /// The journals whose messages this node lists and counts: those that it owns, and those without a live owner.

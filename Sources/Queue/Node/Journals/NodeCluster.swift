@@ -122,7 +122,7 @@ extension Node {
     }
 
     private mutating func removeRetired(_ id: JournalID) {
-        journals.forgetMessages(of: id, &queue, &waits, &kept, now)
+        forgetMessages(of: id)
         // A copy without the `retire` frame may have had accepts that were never committed.
         if journals[id]?.hasRetireFrame == false { duplicates.accepts.truncate(id, to: 0) }
         journals.remove(id)

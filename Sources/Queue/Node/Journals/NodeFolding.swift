@@ -41,10 +41,10 @@ extension Node {
                 transfers.resetTakeoverHistory(of: id)
             }
         case .hold(let command):
-            if !isMutationEnabled(.holdsForgotten) { journals.fold(command, .hold, in: id, &queue, &waits, &kept, now) }
-        case .release(let command): journals.fold(command, .release, in: id, &queue, &waits, &kept, now)
+            if !isMutationEnabled(.holdsForgotten) { fold(command, .hold, in: id) }
+        case .release(let command): fold(command, .release, in: id)
         case .cancel(let command):
-            journals.fold(command, .cancel, in: id, &queue, &waits, &kept, now)
+            fold(command, .cancel, in: id)
             // A client that got 451 must be able to retry. Check the reason, because an operator can be named `baton` too.
             if command.issuedBy == Node.systemActorName, command.reason == Node.uncommittedReason {
                 duplicates.accepts.forget(command.message)
@@ -65,14 +65,14 @@ extension Node {
             journals[id]?.recordWriter(open.origin.node)
             journals[id]?.setAcceptingNodeIndex(duplicates.accepts.accepterIndex(of: open.origin))
         case .redirect(let command, let upstream):
-            journals.fold(command, .redirect, in: id, upstream: upstream, &queue, &waits, &kept, now)
+            fold(command, .redirect, in: id, upstream: upstream)
         case .discard(let command), .deferral(let command), .resend(let command, _):
             guard let key = queue.key(of: command.message), queue[key].journal == id else { return }
             kept.apply(frame.record, command, key, &queue, &journals, now)
-            journals.forgetIfFinished(key, &queue, &waits, &kept, now)
+            forgetIfFinished(key)
         case .retire: journals[id]?.retire()
         case .checkpoint(let retained):
-            journals.fold(checkpoint: frame, retained: retained, of: id, &queue, &waits, &kept, turn)
+            fold(checkpoint: frame, retained: retained, of: id)
         case .cursor(let cursor): journals.setCursor(cursor, of: id)
         case .answered(let offset): journals[id]?.clientReplyOffsets.record(upTo: offset)
         case .uncertain(let command): duplicates.fold(uncertain: command.message, &queue)
@@ -90,7 +90,7 @@ extension Node {
             journals[id]?.usage.adjustUnreferencedBodyCount(-pieces.count)
         }
         // A second accept of an id can only be a copy that was moved out of a damaged journal.
-        if let known = queue.key(of: accept.id) { journals.forget(known, &queue, &waits, &kept, now) }
+        if let known = queue.key(of: accept.id) { forgetMessage(known) }
         var message = Message(accept, in: id, runs: accept.content.byteRanges, frame: frame, at: now)
         message.markCommitted()
         // It is unknown whether `delivery.uncertain` was applied before the process ended, so apply it again.
@@ -112,15 +112,59 @@ extension Node {
             case .failed, .expired: break
             case .deferred, .notSent, .unanswered:
                 let due = configuration.dueInstant(result.retryAt, decidedAt: outcome.time, now)
-                queue[key].fold(deferral: result, from: outcome.upstream, until: due, outbound.lanes)
+                queue[key].fold(deferral: result, from: outcome.upstream, until: due, outbound)
             }
         }
         if outcome.notice != nil, outcome.results.contains(where: { $0.status == .deferred || $0.status == .notSent }) {
             queue[key].markWarned()
         }
-        journals.forgetIfFinished(key, &queue, &waits, &kept, now)
+        forgetIfFinished(key)
     }
 
+    private mutating func fold(_ command: CommandRecord, _ verb: Command.Verb, in id: JournalID, upstream: String = "")
+    {
+        guard let key = queue.key(of: command.message), queue[key].journal == id else { return }
+        if command.restorableUntil != nil { queue.recordCancellation(of: key) }
+        queue[key].fold(command, verb, upstream: upstream, now)
+        forgetIfFinished(key)
+    }
+
+    /// Applies a checkpoint. If the copy has gaps, which may hide outcomes, removes the messages that the checkpoint does not list.
+    private mutating func fold(checkpoint frame: ScannedFrame, retained: [MessageID], of id: JournalID) {
+        if journals[id]?.usage.hasGaps == true, !isMutationEnabled(.checkpointIgnored) {
+            let retained = Set(retained)
+            for key in journals.indexed(in: id, queue) where !retained.contains(queue[key].id) { forgetMessage(key) }
+        }
+        let listsFinished = retained.count > journals[id]?.retainedMessageCount ?? 0
+        journals[id]?.usage.recordCheckpoint(frame.offset..<frame.end, listsFinished: listsFinished)
+    }
+
+    // MARK: Removing messages from the index
+
+    mutating func forgetMessages(of id: JournalID) {
+        for key in journals.indexed(in: id, queue) { forgetMessage(key) }
+        journals[id]?.forgetMessages()
+    }
+
+    private mutating func forgetMessage(_ key: MessageKey) {
+        assert(queue[key].jobCount == 0)
+        if queue[key].keptRecipientCount > 0 {
+            for position in queue[key].recipients.indices { kept.stopKeeping(position, of: key, in: &queue) }
+        }
+        kept.setFinishedButKept(false, key, &queue, &journals)
+        waits.unpark(key, in: &queue, now)
+        journals.countFinished(size: queue[key].size, in: queue[key].journal)
+        _ = queue.remove(key)
+    }
+
+    private mutating func forgetIfFinished(_ key: MessageKey) {
+        guard queue[key].unfinishedRecipientCount == 0 else { return }
+        if queue[key].keptRecipientCount > 0 {
+            kept.setFinishedButKept(true, key, &queue, &journals)
+        } else {
+            forgetMessage(key)
+        }
+    }
 }
 
 extension AcceptRecord.Content {

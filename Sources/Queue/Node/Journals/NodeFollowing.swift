@@ -35,7 +35,7 @@ extension Node {
     /// - Parameter end: The copy's end at this point in the effects. Frames that arrive later are applied after the
     ///   scan.
     mutating func scanAgain(_ id: JournalID, upTo end: UInt64) {
-        journals.forgetMessages(of: id, &queue, &waits, &kept, now)
+        forgetMessages(of: id)
         duplicates.forgetAccepts(of: id, beyond: end, &journals)
         guard cluster.journals[id] != nil else { return }
         journals.add(id)

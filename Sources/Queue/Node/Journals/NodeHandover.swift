@@ -29,10 +29,8 @@ extension Node {
     mutating func stopTakingWork() {
         publishState()
         run(.setClaimsEnabled(false))
-        for key in outbound.lanes.upstreamIDs.flatMap({ outbound.lanes[$0].pool.idle }) {
-            outbound.close(key, &queue, &router, &turn)
-        }
-        for lane in outbound.lanes.upstreamIDs { outbound.interruptUnstarted(lane, &turn) }
+        for lane in outbound.upstreamIDs { closeIdleConnections(lane) }
+        for lane in outbound.upstreamIDs { outbound.interruptUnstarted(lane, &turn) }
     }
 
     /// Called when no client is still sending a message, so that the journal for new mail may be released too.

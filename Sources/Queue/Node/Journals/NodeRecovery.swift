@@ -52,7 +52,7 @@ extension Node {
                 damage.add(id)
             } else {
                 // A retired journal has no unfinished messages, even if damage hides their outcomes.
-                if found.isRetired { journals.forgetMessages(of: id, &queue, &waits, &kept, now) }
+                if found.isRetired { forgetMessages(of: id) }
                 cluster.recover(id, copy: found.copy, promise: found.promise, at: now.instant)
                 if journals[id]?.isSealed == false, found.copy.replicas?.count ?? 1 > 1 {
                     duplicates.lostPeerReports.awaitTakeover(of: id)

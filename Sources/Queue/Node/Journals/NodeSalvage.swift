@@ -9,7 +9,7 @@ extension Node {
 
     /// Replaces a damaged journal's entries in the index by the messages that could be salvaged.
     mutating func takeSalvaged(_ report: SalvageReport, of id: JournalID) {
-        journals.forgetMessages(of: id, &queue, &waits, &kept, now)
+        forgetMessages(of: id)
         for salvaged in report.messages where queue.key(of: salvaged.accept.id) == nil {
             let message = Message(salvaged: salvaged, in: id, configuration, at: now)
             _ = insert(message, salvaged.accept)

@@ -2,12 +2,9 @@ internal import Primitives
 internal import Routing
 
 /// Delivery windows: routes that deliver only at certain hours.
-extension WaitingMail {
+extension Node {
     /// Removes the recipients whose window is closed from `due`, and makes them wait until it opens.
-    func waitForDeliveryWindow(
-        _ due: inout [Int], of key: MessageKey, _ queue: inout MessageQueue, _ router: inout Router, _ rules: MailRules,
-        _ now: Now
-    ) {
+    mutating func waitForDeliveryWindow(_ due: inout [Int], of key: MessageKey) {
         var open: [Int] = []
         for position in due {
             let recipient = queue[key].recipients[position]
@@ -21,18 +18,4 @@ extension WaitingMail {
         due = open
     }
 
-    /// Ends a dequeued job if its delivery window has closed since its try began, and returns true. A try that began while the
-    /// window was closed was forced by an operator, and proceeds.
-    mutating func withdrawIfWindowClosed(_ key: JobKey, _ queue: inout MessageQueue, _ router: Router, _ now: Now)
-        -> Bool
-    {
-        let (route, begun) = (queue.jobs[key].route, queue.jobs[key].tryStartedAt)
-        guard !queue.jobs[key].hasHadTransaction, router.nextWindowOpening(route: route, after: now.wall) != nil,
-            router.nextWindowOpening(route: route, after: begun) == nil
-        else { return false }
-        let message = queue.jobs[key].message
-        requeueRecipients(of: key, to: message, &queue, now)
-        queue.scheduleAfterJob(message, at: now.instant)
-        return true
-    }
 }

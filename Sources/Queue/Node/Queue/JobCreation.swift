@@ -19,18 +19,17 @@ struct JobGrouping: Hashable {
 }
 
 /// Groups due recipients into jobs, and counts those against their destinations' windows.
-extension WaitingMail {
+extension Node {
     /// Like `createAndRouteJobs`, but returns the jobs without routing them.
     mutating func createJobs(
-        of recipients: [Int], _ key: MessageKey, releasedBy: DestinationKey? = nil, begun: WallTime,
-        _ queue: inout MessageQueue, _ router: inout Router, _ rules: MailRules, _ now: Now
+        of recipients: [Int], _ key: MessageKey, releasedBy: DestinationKey? = nil, begun: WallTime
     ) -> [JobKey] {
         var isRetry = releasedBy != nil || queue[key].wasStalled
         var groups: [(grouping: JobGrouping, recipients: [UInt32])] = []
         var indices: [JobGrouping: Int] = [:]
         for position in recipients {
             if queue[key].recipients[position].tries > 0 { isRetry = true }
-            let grouping = routeRecipient(position, key, releasedBy, &queue, &router, rules, now)
+            let grouping = routeRecipient(position, key, releasedBy)
             if let known = groups.first?.grouping == grouping ? 0 : indices[grouping] {
                 groups[known].recipients.append(UInt32(position))
             } else {
@@ -41,17 +40,12 @@ extension WaitingMail {
         return groups.enumerated().map { number, group in
             // `DestinationBackOffs.unparkNext` has already counted the first job against the window.
             let isCounted = releasedBy != nil && number == 0
-            return createJob(
-                group.grouping, group.recipients, key, isRetry: isRetry, isCounted: isCounted, begun, &queue, router,
-                now)
+            return createJob(group.grouping, group.recipients, key, isRetry: isRetry, isCounted: isCounted, begun)
         }
     }
 
     /// Routes one recipient, and increments its count of tries.
-    func routeRecipient(
-        _ position: Int, _ key: MessageKey, _ releasedBy: DestinationKey?, _ queue: inout MessageQueue,
-        _ router: inout Router, _ rules: MailRules, _ now: Now
-    ) -> JobGrouping {
+    mutating func routeRecipient(_ position: Int, _ key: MessageKey, _ releasedBy: DestinationKey?) -> JobGrouping {
         let recipient = queue[key].recipients[position]
         let address = recipient.address
         queue[key].countTry(of: position)
@@ -59,7 +53,7 @@ extension WaitingMail {
             route: router.route(of: recipient, key, queue, rules, now),
             provider: router.providers.provider(of: address.domainKey),
             backedOffDestination: releasedBy
-                ?? (destinations.isEmpty ? nil : destinations.backedOffDestination(address)),
+                ?? (waits.destinations.isEmpty ? nil : waits.destinations.backedOffDestination(address)),
             isInternationalized: address.isInternationalized,
             needsSMTPUTF8: address.withASCIIDomain.isInternationalized, greylisting: recipient.greylisting,
             failedUpstreams: queue[key].wasResent && recipient.redirectUpstream.isEmpty
@@ -68,37 +62,31 @@ extension WaitingMail {
 
     mutating func createJob(
         _ grouping: JobGrouping, _ recipients: [UInt32], _ key: MessageKey, isRetry: Bool, isCounted: Bool,
-        _ begun: WallTime, _ queue: inout MessageQueue, _ router: Router, _ now: Now
+        _ begun: WallTime
     ) -> JobKey {
         let first = Int(recipients[0])
         let destination = queue[key].recipients.read(first) { $0.address }.domainHash
         let job = Job(
-            message: key, recipients: recipients, route: grouping.route, routingGeneration: review.generation,
+            message: key, recipients: recipients, route: grouping.route, routingGeneration: waits.review.generation,
             provider: grouping.provider, tried: grouping.failedUpstreams, isRetry: isRetry,
             tryStartedAt: begun, queued: now.instant, fairKey: queue[key].fairKey(to: destination),
             priority: router.priority(route: grouping.route) ?? queue[key].priority ?? 0,
             backedOffDestination: grouping.backedOffDestination,
             greylisting: grouping.greylisting)
-        if let counted = grouping.backedOffDestination, !isCounted { destinations.recordJobStart(counted) }
-        return queue.add(job)
+        if let counted = grouping.backedOffDestination, !isCounted { waits.destinations.recordJobStart(counted) }
+        return jobs.create(job, &queue)
     }
 
     /// Removes a job and frees its place in its destination's window. Every job must end here.
-    mutating func removeJob(_ key: JobKey, _ queue: inout MessageQueue, _ now: Now) {
-        guard let job = queue.remove(job: key), let destination = job.backedOffDestination else { return }
-        destinations.recordJobEnd(destination, hadEvidence: job.hasDestinationResult, at: now.instant)
+    mutating func removeJob(_ key: JobKey) {
+        guard let job = jobs.finish(key, &queue), let destination = job.backedOffDestination else { return }
+        waits.destinations.recordJobEnd(destination, hadEvidence: job.hasDestinationResult, at: now.instant)
     }
 
     /// Stops counting a job against its destination's window, because its result says nothing about the destination.
-    mutating func leaveDestinationWindow(_ job: JobKey, _ queue: inout MessageQueue, _ now: Now) {
-        if let destination = queue.jobs[job].leaveDestinationWindow() {
-            destinations.recordJobEnd(destination, hadEvidence: true, at: now.instant)
-        }
-    }
-
-    /// Discards an unqueued job without counting its try, and makes its recipients due.
-    mutating func requeueRecipients(of job: JobKey, to key: MessageKey, _ queue: inout MessageQueue, _ now: Now) {
-        queue[key].undoTry(of: queue.jobs[job].recipients, until: now.instant)
-        removeJob(job, &queue, now)
+    mutating func leaveDestinationWindow(_ key: JobKey) {
+        guard let destination = jobs.job(key).backedOffDestination else { return }
+        jobs.record(.leftDestinationWindow, for: key)
+        waits.destinations.recordJobEnd(destination, hadEvidence: true, at: now.instant)
     }
 }

@@ -217,7 +217,8 @@ extension Message {
     }
 
     mutating func fold(
-        deferral result: Journal.RecipientResult, from upstream: String, until due: Instant, _ lanes: borrowing Lanes
+        deferral result: Journal.RecipientResult, from upstream: String, until due: Instant,
+        _ outbound: borrowing Outbound
     ) {
         let position = Int(result.recipientIndex)
         recipients[position].lastReply = String(
@@ -226,10 +227,10 @@ extension Message {
         // Classifying every reply would slow recovery, so only the status code is read.
         if result.smtpReply.hasRecipientStatus { recipients[position].delayCause = .recipient }
         if result.status == .deferred || result.greylistedSource != nil,
-            let lane = lanes.index(of: upstream)
+            let lane = outbound.index(of: upstream)
         {
             let greylisting = result.greylistedSource.map {
-                GreylistedSource(lane: lane, source: lanes[lane].sourceIndex(of: $0))
+                GreylistedSource(lane: lane, source: outbound[lane].sourceIndex(of: $0))
             }
             recipients[position].greylisting = greylisting
         }

@@ -1,10 +1,9 @@
 internal import Primitives
 
-/// The unfinished messages, the jobs of their current tries, and the times at which they are due.
+/// The unfinished messages, and the times at which they are due.
 struct MessageQueue: ~Copyable, Sendable {
     private var messages = Slab<Message>()
     private var index = MessageIndex()
-    var jobs = Slab<Job>()
     private var due = MinimumHeap<DueEntry>()
     /// Cancelled messages that can be restored, oldest first. Some may have left the queue already.
     private var cancelled = Deque<MessageKey>()
@@ -128,20 +127,14 @@ struct MessageQueue: ~Copyable, Sendable {
 
     // MARK: Jobs
 
-    /// Adds a job, and marks its recipients as busy with it.
-    mutating func add(_ job: Job) -> JobKey {
-        let key = jobs.insert(job)
-        let message = jobs[key].message
-        messages[message].jobCount += 1
-        for recipient in jobs[key].recipients { messages[message].recipients[Int(recipient)].state = .busy(key) }
-        return key
+    mutating func markBusy(_ recipients: [UInt32], of key: MessageKey, with job: JobKey) {
+        messages[key].jobCount += 1
+        for recipient in recipients { messages[key].recipients[Int(recipient)].state = .busy(job) }
     }
 
-    mutating func remove(job key: JobKey) -> Job? {
-        guard let job = jobs.remove(key) else { return nil }
-        assert(messages[job.message].jobCount > 0)
-        messages[job.message].jobCount -= 1
-        return job
+    mutating func countJobEnd(of key: MessageKey) {
+        assert(messages[key].jobCount > 0)
+        messages[key].jobCount -= 1
     }
 
     /// Whether an unfinished recipient has an attempt without an outcome.

@@ -3,12 +3,10 @@ internal import Primitives
 internal import Routing
 internal import SMTP
 
-/// Backs off from domains that defer, and parks their mail so that it does not delay other mail (`DestinationBackOffs`).
+/// Releases and expires the mail that was parked for domains that defer (`Parking.swift`).
 extension Node {
     /// The most parked messages that one turn processes. The rest wait for the next turn.
     private static let maximumParkedPerTurn = 1000
-
-    // MARK: Releasing and expiring
 
     /// Applies failed probes to the parked messages, and starts those that may be tried now.
     mutating func processParkedMail() {
@@ -27,7 +25,7 @@ extension Node {
             if isActive { applyRules(to: key) }
             due.removeAll { queue[key].recipients[$0].state != .waiting(until: now.instant) }
             if isActive, router.hasDeliveryWindows {
-                waits.waitForDeliveryWindow(&due, of: key, &queue, &router, rules, now)
+                waitForDeliveryWindow(&due, of: key)
                 queue.schedule(key)
             }
             // If the try must wait for a suppression lookup, it resumes with these recipients forced, so they are not parked again.
@@ -55,14 +53,11 @@ extension Node {
             let isOver = waits.lifetimes.isExpired(
                 queue[key], route: router.lifetimeOfRoute(key, entry, queue), begun: probe.begun, clock, now)
             guard isOver || waits.lifetimes.isWarningDue(queue[key], clock, now) else { continue }
-            for job in waits.createJobs(
-                of: waits.takeParked(entry, of: key, in: &queue, now), key, begun: probe.begun, &queue, &router, rules,
-                now)
-            {
+            let recipients = waits.takeParked(entry, of: key, in: &queue, now)
+            for job in createJobs(of: recipients, key, begun: probe.begun) {
                 // This job only reports the expiry or warning, so it is not a probe. After a warning the mail is parked again.
-                waits.leaveDestinationWindow(job, &queue, now)
-                let verdict = isOver ? Verdict.expired(probe.reply) : .stillWaiting(probe.reply)
-                end(job, with: queue.jobs[job].recipients.map { ($0, verdict) })
+                leaveDestinationWindow(job)
+                end(job, as: isOver ? .expired(probe.reply) : .stillWaiting(probe.reply))
             }
             return true
         }

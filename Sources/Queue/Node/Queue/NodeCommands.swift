@@ -50,7 +50,7 @@ extension Node {
             turn.emit(.commandAnswer(ticket, .nothingToDo))
         case .hold, .cancel, .bounce, .redirect:
             queue[key].begin(pending)
-            outbound.stopJobs(of: key, &queue, &router, &waits, &turn)
+            stopJobs(of: key)
             if queue[key].jobCount == 0 { applyPendingCommand(key) }
         }
     }
@@ -59,11 +59,11 @@ extension Node {
         guard targets.contains(where: { queue[key].recipients.state($0) != .held }) else { return .nothingToDo }
         waits.makeDue(targets, of: key, &queue, now)
         // Forcing sends a parked recipient as a probe of its destination.
-        outbound.resetSites()
+        resetSites()
         beginTry(key, forcing: targets)
-        for lane in outbound.lanes.upstreamIDs where waits.stalled.count(for: lane) > 0 {
+        for lane in outbound.upstreamIDs where waits.stalled.count(for: lane) > 0 {
             router.monitor.probeNow(lane, at: now.instant)
-            outbound.probe(lane, queue, &router, state, &random, &turn)
+            probeIfDue(lane)
         }
         return .done
     }
@@ -166,10 +166,10 @@ extension Node {
         if isEnabled {
             router.monitor.probeNow(lane, at: now.instant)
             resumeMail(for: lane)
-            outbound.probe(lane, queue, &router, state, &random, &turn)
+            probeIfDue(lane)
         } else {
-            for key in outbound.lanes[lane].pool.idle { outbound.close(key, &queue, &router, &turn) }
-            reroute(outbound.lanes[lane].drain(), from: lane)
+            closeIdleConnections(lane)
+            for job in jobs.dequeueAll(at: lane) { reroute(job) }
         }
     }
 }

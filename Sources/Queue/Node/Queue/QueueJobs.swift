@@ -5,62 +5,19 @@ internal import Primitives
 internal import Routing
 internal import SMTP
 
-/// Splits jobs, and describes their mail.
+/// Describes the mail of jobs, and records its greylisting.
 extension MessageQueue {
-    /// Creates a job in the same try, not yet queued at any upstream, for recipients that were removed from the given job.
-    mutating func splitOff(_ recipients: [UInt32], from key: JobKey) -> JobKey {
-        let job = jobs[key].splitJob(for: recipients)
-        return add(job)
+
+    func domain(of job: Job) -> String { self[job.message].recipients[Int(job.recipients[0])].address.domainKey }
+
+    mutating func mailKey(of job: Job) -> SenderDestinationKey {
+        let domain = self[job.message].recipients.domainHash(at: Int(job.recipients[0]))
+        return SenderDestinationKey(senderHash: self[job.message].senderKey, domainHash: domain, provider: job.provider)
     }
 
-    /// Splits a job into one job per recipient domain. The first result is the original job.
-    mutating func splitByDomain(_ key: JobKey) -> [JobKey] {
-        guard jobs[key].recipients.count > 1 else { return [key] }
-        let message = jobs[key].message
-        var groups: [[UInt32]] = []
-        var indices: [String: Int] = [:]
-        for recipient in jobs[key].recipients {
-            let domain = self[message].recipients[Int(recipient)].address.domainKey
-            if let known = indices[domain] {
-                groups[known].append(recipient)
-            } else {
-                indices[domain] = groups.count
-                groups.append([recipient])
-            }
-        }
-        jobs[key].restrict(to: groups[0])
-        return [key]
-            + groups.dropFirst().map { recipients in
-                let part = splitOff(recipients, from: key)
-                jobs[part].regroup(destination: self[message].recipients[Int(recipients[0])].address.domainHash)
-                return part
-            }
-    }
-
-    func domain(of key: JobKey) -> String {
-        self[jobs[key].message].recipients[Int(jobs[key].recipients[0])].address.domainKey
-    }
-
-    mutating func mailKey(of job: JobKey) -> SenderDestinationKey {
-        let key = jobs[job].message
-        let domain = self[key].recipients.domainHash(at: Int(jobs[job].recipients[0]))
-        return SenderDestinationKey(senderHash: self[key].senderKey, domainHash: domain, provider: jobs[job].provider)
-    }
-
-    /// The source address that the job should use at this upstream, as an index into `sourceAddresses`.
-    func requiredSourceIndex(of key: JobKey, _ lane: UpstreamID) -> Int? {
-        guard jobs.contains(key), let greylisting = jobs[key].greylisting, greylisting.lane == lane else {
-            return nil
-        }
-        return greylisting.sourceAddressIndex
-    }
-
-    /// A connection that was opened for this job failed.
-    mutating func sourceFailed(for key: JobKey) {
-        guard jobs.contains(key) else { return }
-        jobs[key].recordSourceFailure()
-        let job = jobs[key]
-        for recipient in job.recipients { self[job.message].recipients[Int(recipient)].greylisting = job.greylisting }
+    /// Sets the upstream and source address that the next try of the job's recipients prefers.
+    mutating func setGreylisting(_ greylisting: GreylistedSource?, of job: Job) {
+        for recipient in job.recipients { self[job.message].recipients[Int(recipient)].greylisting = greylisting }
     }
 
     func isInFlight(_ key: MessageKey, _ now: Now) -> Bool {

@@ -1,5 +1,5 @@
 internal import Primitives
-internal import Routing
+
 internal import SMTP
 
 /// A pass over the queue after a change that may affect any message. Each turn of the event loop does part of the pass.
@@ -24,21 +24,21 @@ struct QueueReview: Sendable {
     var isReroutingCongestedJobs: Bool { !remainingCongestionSlots.isEmpty }
 
     mutating func recordClockStep(_ queue: borrowing MessageQueue) { remainingMessageSlots = 0..<queue.slotCount }
-    mutating func beginReroutingCongestedJobs(_ queue: borrowing MessageQueue) {
-        remainingCongestionSlots = 0..<queue.jobs.slotCount
+    mutating func beginReroutingCongestedJobs(_ jobs: borrowing JobTable) {
+        remainingCongestionSlots = 0..<jobs.slotCount
     }
 
-    mutating func recordRouteChange(_ queue: borrowing MessageQueue) {
+    mutating func recordRouteChange(_ queue: borrowing MessageQueue, _ jobs: borrowing JobTable) {
         generation += 1
         routeChangeGeneration = generation
-        remainingJobSlots = 0..<queue.jobs.slotCount
+        remainingJobSlots = 0..<jobs.slotCount
         remainingMessageSlots = 0..<queue.slotCount
     }
 
-    mutating func recordRuleChange(for domains: Set<String>, _ queue: borrowing MessageQueue) {
+    mutating func recordRuleChange(for domains: Set<String>, _ jobs: borrowing JobTable) {
         generation += 1
         for domain in domains { ruleChangeGenerations[domain] = generation }
-        remainingJobSlots = 0..<queue.jobs.slotCount
+        remainingJobSlots = 0..<jobs.slotCount
     }
 
     func hasRuleChanged(for domain: String, since generation: UInt32) -> Bool {
@@ -86,37 +86,20 @@ extension Node {
     mutating func restartOutdatedJobs() {
         let places = waits.review.takeJobSlots()
         var outdated: [(id: MessageID, job: JobKey)] = []
-        queue.jobs.forEach(in: places) { key, job in
+        jobs.forEach(in: places) { key, job in
             if job.routingGeneration < waits.review.routeChangeGeneration
-                || waits.isAffectedByNewRule(key, queue, rules)
+                || waits.isAffectedByNewRule(job, queue, rules)
             {
                 outdated.append((queue[job.message].id, key))
             }
         }
         // Restart their tries, oldest message first. Running transactions continue.
-        for (_, job) in outdated.sorted(by: { $0.id < $1.id }) where queue.jobs.contains(job) {
-            let key = queue.jobs[job].message
-            guard queue[key].pendingCommand == nil,
-                outbound.withdrawAndUndoTry(job, of: key, &queue, &router, &waits, now)
-            else { continue }
+        for (_, job) in outdated.sorted(by: { $0.id < $1.id }) where jobs.contains(job) {
+            let key = jobs.message(of: job)
+            guard queue[key].pendingCommand == nil, withdrawAndUndoTry(job) else { continue }
             beginTry(key)
         }
-        if queue.jobs.count == 0 { waits.review.forgetRuleChanges() }
-    }
-
-    /// Ends a job that was just taken from its lane, if a new rule or an unsubscription may apply to it, or its journal is
-    /// paused. False if the job may proceed.
-    mutating func withdrawIfRuleApplies(_ key: JobKey, _ lane: UpstreamID) -> Bool {
-        let message = queue.jobs[key].message
-        guard
-            waits.isAffectedByNewRule(key, queue, rules) || transfers.waitsForJournal(key, at: lane, queue, journals)
-                || suppressions.mayHaveUnsubscribed(key, queue),
-            queue[message].pendingCommand == nil
-        else { return false }
-        outbound.leaveLane(key, lane, &queue, &router, now)
-        waits.requeueRecipients(of: key, to: message, &queue, now)
-        queue.scheduleAfterJob(message, at: now.instant)
-        return true
+        if jobs.count == 0 { waits.review.forgetRuleChanges() }
     }
 
 }

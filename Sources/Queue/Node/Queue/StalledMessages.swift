@@ -63,10 +63,10 @@ struct StalledMessages: Sendable {
     }
 
     /// Stalls a job's recipients until one of these upstreams recovers.
-    mutating func stall(_ key: JobKey, of queue: inout MessageQueue, awaiting upstreams: Router.UpstreamMask) {
-        let message = queue.jobs[key].message
+    mutating func stall(_ job: Job, of queue: inout MessageQueue, awaiting upstreams: Router.UpstreamMask) {
+        let message = job.message
         adjustCounts(1, for: upstreams & ~queue[message].stalledBy, in: queue[message].journal)
-        queue[message].stall(queue.jobs[key].recipients, awaiting: upstreams)
+        queue[message].stall(job.recipients, awaiting: upstreams)
         if !queue[message].isInStalledMessages { append(message, of: &queue) }
     }
 
@@ -84,12 +84,9 @@ extension Node {
 
     /// Ends a job that has no usable upstream. Its recipients are stalled until one recovers.
     mutating func stall(_ key: JobKey) {
-        let message = queue.jobs[key].message
-        let isNullSender = queue[message].reversePath == nil
-        let upstreams =
-            router.upstreamMask(route: queue.jobs[key].route, isNullSender: isNullSender) & ~queue.jobs[key]
-            .incapableUpstreams
-        waits.stalled.stall(key, of: &queue, awaiting: upstreams)
+        let job = jobs.job(key)
+        let upstreams = router.upstreamMask(route: job.route, isNullSender: queue[job.message].reversePath == nil)
+        waits.stalled.stall(job, of: &queue, awaiting: upstreams & ~job.incapableUpstreams)
         endJob(key)
     }
 
@@ -120,15 +117,14 @@ extension Node {
         let reply = outbound.unreachableReply(failed, router)
         let waiting = queue[key].recipients.indices.filter { queue[key].recipients[$0].state == .stalled }
         waits.stalled.endStall(of: key, in: &queue, now)
-        for job in waits.createJobs(of: waiting, key, begun: now.wall, &queue, &router, rules, now) {
-            waits.leaveDestinationWindow(job, &queue, now)
-            let recipients = queue.jobs[job].recipients
-            let lifetime = router.lifetime(route: queue.jobs[job].route)
+        for job in createJobs(of: waiting, key, begun: now.wall) {
+            leaveDestinationWindow(job)
+            let lifetime = router.lifetime(route: jobs.job(job).route)
             if waits.lifetimes.isExpired(queue[key], route: lifetime, begun: now.wall, clock, now) {
-                end(job, with: recipients.map { ($0, .expired(reply)) })
+                end(job, as: .expired(reply))
             } else if waits.lifetimes.isWarningDue(queue[key], clock, now) {
                 // Only the first job warns, because that sets `isDelayWarningDone` for the whole message.
-                end(job, with: recipients.map { ($0, .stillWaiting(reply)) })
+                end(job, as: .stillWaiting(reply))
             } else {
                 stall(job)
             }

@@ -59,12 +59,12 @@ struct WaitingMail: Sendable {
     }
 
     /// Records that a deferred job could not fail over to the upstreams that are down or disabled.
-    mutating func awaitUnusableUpstreams(for job: JobKey, _ queue: inout MessageQueue, _ router: Router) {
-        let key = queue.jobs[job].message
-        let allowed = router.upstreamMask(route: queue.jobs[job].route, isNullSender: queue[key].reversePath == nil)
+    mutating func awaitUnusableUpstreams(for job: Job, _ queue: inout MessageQueue, _ router: Router) {
+        let key = job.message
+        let allowed = router.upstreamMask(route: job.route, isNullSender: queue[key].reversePath == nil)
         let missed =
             allowed
-            & ~(router.usableUpstreams(for: job, queue) | queue.jobs[job].tried | queue.jobs[job].incapableUpstreams)
+            & ~(router.usableUpstreams(for: job, queue) | job.tried | job.incapableUpstreams)
         guard missed != 0 else { return }
         upstreams.recordMissedFailover(missed)
         upstreams.add(key, of: &queue, awaiting: missed)
@@ -72,7 +72,7 @@ struct WaitingMail: Sendable {
 
     /// Handles the end of a try in which no upstream accepted the failed recipients.
     mutating func recordUndelivered(
-        _ found: TransactionFindings, _ settlement: Settlement, _ job: JobKey, _ queue: inout MessageQueue,
+        _ found: TransactionFindings, _ settlement: Settlement, _ job: Job, _ queue: inout MessageQueue,
         _ router: inout Router, _ now: Now
     ) {
         guard settlement.continuingRecipients.isEmpty, settlement.verdicts.contains(where: { $0.verdict.isDeferred })
@@ -81,26 +81,27 @@ struct WaitingMail: Sendable {
         }
         // One small site's trouble is not the upstream's.
         let isOfSite =
-            queue.jobs[job].provider == .other && found.failoverCandidates.allSatisfy { $0.failure.cause == .unknown }
-        let awaited = queue.jobs[job].tried & ~(isOfSite ? router.monitor.directUpstreams : 0)
+            job.provider == .other && found.failoverCandidates.allSatisfy { $0.failure.cause == .unknown }
+        let awaited = job.tried & ~(isOfSite ? router.monitor.directUpstreams : 0)
         upstreams.add(settlement.message, of: &queue, awaiting: awaited)
         if found.isAccessRefused { upstreams.scheduleProbes(of: awaited, among: router.upstreams.upstreamIDs, now) }
         awaitUnusableUpstreams(for: job, &queue, router)
         if found.senderRejection?.kind == .spam, found.evidence.refusal == nil { return }
         guard found.evidence.deliveredRecipientCount == 0, !found.evidence.isKnownDestinationFault else { return }
-        for failure in queue.jobs[job].failures ?? [] where router.upstreams[failure.upstream].kind != .mx {
+        for failure in job.failures ?? [] where router.upstreams[failure.upstream].kind != .mx {
             router.monitor.record(.undeliveredAfterFailure(failure.reply), of: failure.upstream, at: now.instant)
         }
     }
 
+    /// Turns the deferrals of a message that is past its lifetime into expiries.
     func expireIfPastLifetime(
-        _ settlement: inout Settlement, _ queue: inout MessageQueue, _ router: Router, _ clock: ClockState,
+        _ settlement: inout Settlement, of job: Job, _ queue: inout MessageQueue, _ router: Router, _ clock: ClockState,
         _ configuration: NodeConfiguration, _ now: Now
     ) {
-        guard settlement.verdicts.contains(where: { $0.verdict.isDeferred }), let job = settlement.job,
+        guard
             lifetimes.isExpired(
-                queue[settlement.message], route: router.lifetime(route: queue.jobs[job].route),
-                begun: queue.jobs[job].tryStartedAt, clock, now)
+                queue[settlement.message], route: router.lifetime(route: job.route),
+                begun: job.tryStartedAt, clock, now)
         else { return }
         for position in settlement.verdicts.indices {
             switch settlement.verdicts[position].verdict {
@@ -113,10 +114,10 @@ struct WaitingMail: Sendable {
         }
     }
 
-    func isAffectedByNewRule(_ key: JobKey, _ queue: borrowing MessageQueue, _ rules: MailRules) -> Bool {
-        let (generation, message) = (queue.jobs[key].routingGeneration, queue.jobs[key].message)
+    func isAffectedByNewRule(_ job: Job, _ queue: borrowing MessageQueue, _ rules: MailRules) -> Bool {
+        let (generation, message) = (job.routingGeneration, job.message)
         return generation != review.generation
-            && queue.jobs[key].recipients.contains {
+            && job.recipients.contains {
                 review.hasRuleChanged(for: queue[message].recipients[Int($0)].address.domainKey, since: generation)
                     || rules.senderHold(on: queue[message].recipients[Int($0)], of: message, queue) != nil
             }

@@ -67,9 +67,9 @@ extension Node {
         sharing.applyRecords(&router, records, now)
         applyQuarantine()
         readRules()
-        for lane in outbound.lanes.upstreamIDs {
+        for lane in outbound.upstreamIDs {
             let isOff =
-                records.value(RecordKey.disabledUpstream(outbound.lanes[lane].upstream.name), at: now.wall) != nil
+                records.value(RecordKey.disabledUpstream(outbound[lane].upstream.name), at: now.wall) != nil
             if router.monitor.health[lane].isDisabled != isOff { enableUpstream(lane, !isOff) }
         }
         applyGivenUpDisks()

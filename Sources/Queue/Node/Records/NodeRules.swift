@@ -18,7 +18,7 @@ extension Node {
         let domains = rules.changedDomains(since: before)
         let holdsSender = !rules.senders.scopes.isSubset(of: before.senders.scopes)
         guard !domains.isEmpty || holdsSender, state == .serving else { return }
-        waits.review.recordRuleChange(for: domains, queue)
+        waits.review.recordRuleChange(for: domains, jobs)
         waits.stalled.beginPass(returned: .max)
         // A sender's hold can begin while a transaction's results are being processed, so leave its jobs to the next turn.
         guard !domains.isEmpty else { return }
@@ -67,12 +67,11 @@ extension Node {
         for group in held { journals.appendHold(key, group.recipients, reason: group.reason, &queue, now) }
         guard !suppressed.isEmpty else { return }
         statistics.count(\.suppressed, suppressed.count)
-        let job = queue.add(
-            Job(
-                message: key, recipients: suppressed.map(\.recipient), route: 0, provider: .other, isRetry: false,
-                tryStartedAt: now.wall,
-                queued: now.instant, fairKey: queue[key].fairKey(to: 0)))
-        end(job, with: suppressed)
+        let job = Job(
+            message: key, recipients: suppressed.map(\.recipient), route: 0, provider: .other, isRetry: false,
+            tryStartedAt: now.wall, queued: now.instant, fairKey: queue[key].fairKey(to: 0))
+        var settlement = Settlement(message: key, job: jobs.create(job, &queue), verdicts: suppressed)
+        finishSettlement(&settlement)
     }
 
 }

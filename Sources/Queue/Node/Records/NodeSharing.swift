@@ -22,7 +22,7 @@ extension Node {
         divideLimits(among: names)
         let isIdle =
             sharing.isAlone(router, cluster)
-            && outbound.lanes.upstreamIDs.allSatisfy { !outbound.lanes[$0].hasRateLimitedJobs }
+            && outbound.upstreamIDs.allSatisfy { !jobs.hasRateLimitedJobs(at: $0) }
         let interval =
             isIdle ? Node.maximumSharingInterval : min(cluster.settings.heartbeatInterval, Node.maximumSharingInterval)
         sharing.schedule(at: now.instant + interval)
@@ -31,11 +31,11 @@ extension Node {
         // Read only live peers, because a dead one's last report would be taken as current.
         for peer in peers { mergePeerGossip(peer) }
         router.updateDailyBudgetLimits(at: now)
-        outbound.publishDemand(&router)
-        sharing.publish(&router, &cluster, &clients, now)
+        jobs.publishDemand(to: &router.limits)
+        publishRouting()
         // This node's share of a limit may have grown since waiting jobs were given their retry time, so ask again.
         if !sharing.isAlone(router, cluster) {
-            for lane in outbound.lanes.upstreamIDs { outbound.lanes[lane].recheckLimits(at: now.instant) }
+            for lane in outbound.upstreamIDs { jobs.recheckLimits(of: lane, at: now.instant) }
         }
         writeRoutingRecords()
         applyProviderBlockChanges()
@@ -70,12 +70,12 @@ extension Node {
 
     private mutating func applyProviderBlockChanges() {
         for event in router.monitor.takeBlockChanges() {
-            let upstream = outbound.lanes[event.upstream].upstream.name
+            let upstream = outbound[event.upstream].upstream.name
             let provider = router.providers.name(event.provider)
             switch event.change {
             case .blocked(let reply):
                 turn.log(.upstreamBlocked(upstream, provider: provider, reply: reply))
-                rerouteBlockedJobs(event.upstream, event.provider)
+                for job in jobs.dequeueAll(at: event.upstream, of: event.provider) { reroute(job) }
             case .returning(let percent):
                 turn.log(.upstreamRampingUp(upstream, provider: provider, percent: percent))
             case .unblocked: turn.log(.upstreamUnblocked(upstream, provider: provider))
@@ -83,10 +83,13 @@ extension Node {
         }
     }
 
-    /// Routes the jobs in an upstream's lane again after their provider has blocked that upstream.
-    private mutating func rerouteBlockedJobs(_ lane: UpstreamID, _ provider: ProviderID) {
-        let blocked = outbound.lanes[lane].remove(of: provider) { [jobs = queue.jobs] in jobs[$0].provider == provider }
-        reroute(blocked, from: lane)
+    private mutating func publishRouting() {
+        for (key, value) in router.monitor.publishReputation(providers: router.providers, at: now.instant) {
+            cluster.publishGossip(key, value)
+        }
+        for (key, value) in router.limits.publish(at: now) { cluster.publishGossip(key, value) }
+        if let value = clients.makeGossipValue(at: now.wall) { cluster.publishGossip(ClientUsage.gossipKey, value) }
+        for (key, value) in router.monitor.publishFailures(at: now.instant) { cluster.publishGossip(key, value) }
     }
 
     // MARK: Cluster records

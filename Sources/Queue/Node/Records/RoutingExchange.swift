@@ -38,15 +38,6 @@ struct RoutingExchange: Sendable {
         router.updateDailyBudgetLimits(at: now)
     }
 
-    func publish(_ router: inout Router, _ cluster: inout ClusterNode, _ clients: inout ClientUsage, _ now: Now) {
-        for (key, value) in router.monitor.publishReputation(providers: router.providers, at: now.instant) {
-            cluster.publishGossip(key, value)
-        }
-        for (key, value) in router.limits.publish(at: now) { cluster.publishGossip(key, value) }
-        if let value = clients.makeGossipValue(at: now.wall) { cluster.publishGossip(ClientUsage.gossipKey, value) }
-        for (key, value) in router.monitor.publishFailures(at: now.instant) { cluster.publishGossip(key, value) }
-    }
-
     func isAlone(_ router: Router, _ cluster: ClusterNode) -> Bool {
         cluster.otherNodes.isEmpty && router.limits.isAlone
     }

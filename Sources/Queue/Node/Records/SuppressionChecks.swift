@@ -73,12 +73,12 @@ extension SuppressionList {
     }
 
     /// Whether a recipient may have unsubscribed while the job waited for a connection.
-    func mayHaveUnsubscribed(_ job: JobKey, _ queue: borrowing MessageQueue) -> Bool {
-        let message = queue.jobs[job].message
-        guard queue[message].mailingList != nil, index.lastUnsubscriptionAt >= queue.jobs[job].queued else {
+    func mayHaveUnsubscribed(_ job: Job, _ queue: borrowing MessageQueue) -> Bool {
+        let message = job.message
+        guard queue[message].mailingList != nil, index.lastUnsubscriptionAt >= job.queued else {
             return false
         }
-        return queue.jobs[job].recipients.contains {
+        return job.recipients.contains {
             !index.unsubscriptionKeys(of: Int($0), queue[message], includingErased: false).isEmpty
         }
     }

@@ -21,9 +21,9 @@ extension Node {
 
     // MARK: Bounces and complaints
 
-    mutating func countBounce(to address: Address, of job: JobKey, isDomainDead: Bool = false) {
-        let key = queue.jobs[job].message
-        guard senders.blamesSender(address, queue.jobs[job].provider, router, records, configuration, now) else {
+    mutating func countBounce(to address: Address, of job: Job, isDomainDead: Bool = false) {
+        let key = job.message
+        guard senders.blamesSender(address, job.provider, router, records, configuration, now) else {
             return
         }
         senders.countBounceOrComplaint(

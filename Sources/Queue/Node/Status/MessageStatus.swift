@@ -43,15 +43,18 @@ package struct MessageStatus: Sendable {
 extension Node {
     package func message(_ id: MessageID, at now: Now) -> MessageStatus? {
         queue.key(of: id).flatMap {
-            queue[$0].isFinishedButKept ? nil : queue.status(of: queue[$0], waits.destinations, at: now)
+            queue[$0].isFinishedButKept ? nil : queue.status(of: queue[$0], jobs, waits.destinations, at: now)
         }
     }
 }
 
 extension MessageQueue {
-    func status(of message: borrowing Message, _ destinations: DestinationBackOffs, at now: Now) -> MessageStatus {
+    func status(
+        of message: borrowing Message, _ jobs: borrowing JobTable, _ destinations: DestinationBackOffs, at now: Now
+    ) -> MessageStatus {
         MessageStatus(
-            id: message.id, journal: message.journal, state: state(of: message, at: now), accepted: message.accepted,
+            id: message.id, journal: message.journal, state: state(of: message, jobs, at: now),
+            accepted: message.accepted,
             sender: message.reversePath?.description ?? "<>", user: message.userName,
             recipients: message.recipients.enumerated().map { position, recipient in
                 MessageStatus.RecipientStatus(
@@ -66,7 +69,7 @@ extension MessageQueue {
             content: content(of: message), acceptFrameOffset: message.acceptFrameOffset)
     }
 
-    func state(of message: borrowing Message, at now: Now) -> MessageStatus.State {
+    func state(of message: borrowing Message, _ jobs: borrowing JobTable, at now: Now) -> MessageStatus.State {
         if message.isCancelled { return .cancelled }
         var state = MessageStatus.State.held
         for recipient in message.recipients {

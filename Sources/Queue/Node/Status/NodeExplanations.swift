@@ -66,7 +66,7 @@ extension Node {
         return RouteExplanation(
             subject, mxHost: mxHost, route: route,
             matched: redirection == nil ? configuration.routeMatch(route, router) : .redirected, router,
-            idle: outbound.lanes.idleMask, random: random, at: now)
+            idle: outbound.idleMask, random: random, at: now)
     }
 
     /// Nil if the upstream or the requested provider is unknown.
@@ -86,13 +86,13 @@ extension Node {
         }
         for index in router.upstreams.upstreamIDs where upstream == nil || router.upstreams[index].name == upstream {
             router.monitor.reset(index, provider: id, at: now.instant)
-            outbound.lanes[index].sites.forgetFailuresAndLookups()
+            jobs[sites: index].forgetFailuresAndLookups()
             waits.upstreams.endWaits(for: index, now)
             guard id == nil else { continue }
             resetConfirmations(of: index)
             checks.reset(index)
             router.monitor.probeNow(index, at: now.instant)
-            outbound.probe(index, queue, &router, state, &random, &turn)
+            probeIfDue(index)
         }
     }
 }

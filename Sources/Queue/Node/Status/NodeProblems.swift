@@ -6,7 +6,7 @@ extension Node {
     func problems(_ counts: QueueStatus, at now: Now) -> [Problem] {
         let diskProblem = diskWatch.problem(isWithdrawn: state == .stalled)
         var problems: [Problem] = []
-        for lane in outbound.lanes.upstreamIDs {
+        for lane in outbound.upstreamIDs {
             let report = report(onUpstream: lane, at: now)
             let found = report.problems(
                 denial: egress.denialProblem(lane, peers: placement(at: now).candidates, router, at: now),

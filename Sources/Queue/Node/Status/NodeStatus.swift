@@ -175,7 +175,7 @@ extension Node {
     package mutating func status(at now: Now, counted: IncrementalQueueCount? = nil) -> NodeStatus {
         let count = counted ?? countQueue(at: now)
         let queue = count.status
-        let sent = outbound.lanes.upstreamIDs.reduce(0) { $0 + outbound.lanes[$1].recent.total(.sent, at: now.instant) }
+        let sent = outbound.upstreamIDs.reduce(0) { $0 + outbound[$1].recent.total(.sent, at: now.instant) }
         return NodeStatus(
             state: state, isReady: admissionRefusal(at: now) == nil, time: now.wall, queue: queue,
             recent: RecentTotals(statistics.recent, at: now.instant),
@@ -187,7 +187,7 @@ extension Node {
             },
             reducedTrustScores: router.monitor.reputation.degradedPairs(at: now.instant).map {
                 NodeStatus.UpstreamProviderTrust(
-                    upstream: outbound.lanes[$0.upstream].upstream.name, provider: router.providers.name($0.provider),
+                    upstream: outbound[$0.upstream].upstream.name, provider: router.providers.name($0.provider),
                     trust: $0.trust.score)
             },
             backedOffDestinations: waits.destinations.mostBacklogged(NodeStatus.maximumDestinationsShown, at: now),
@@ -209,7 +209,7 @@ extension Node {
 
     func report(onUpstream lane: UpstreamID, at now: Now) -> UpstreamSnapshot {
         UpstreamSnapshot(
-            lane: lane, router: router, checks: checks, load: .init(outbound.lanes[lane]),
+            lane: lane, router: router, checks: checks, load: .init(of: lane, jobs, outbound[lane]),
             stalledMessageCount: waits.stalled.count(for: lane), now: now)
     }
 }

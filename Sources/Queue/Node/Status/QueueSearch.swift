@@ -98,7 +98,8 @@ package struct QueueSearch: Sendable {
 
     /// Builds the status of about `most` recipients. Returns true when no match is left.
     mutating func buildMatchStatuses(
-        in queue: borrowing MessageQueue, _ destinations: DestinationBackOffs, _ providers: Providers, most: Int,
+        in queue: borrowing MessageQueue, _ jobs: borrowing JobTable, _ destinations: DestinationBackOffs,
+        _ providers: Providers, most: Int,
         at now: Now
     ) -> Bool {
         var budget = most
@@ -107,7 +108,7 @@ package struct QueueSearch: Sendable {
                 budget -= 1
                 continue
             }
-            var status = queue.status(of: queue[key], destinations, at: now)
+            var status = queue.status(of: queue[key], jobs, destinations, at: now)
             let isKept = filter.state == .unconfirmed
             let selected = status.recipients.indices.filter {
                 queue[key].recipients.state($0).isFinished == isKept && matches($0, of: queue[key], providers, at: now)
@@ -187,7 +188,7 @@ extension Node {
                 queue, listed: journals.journalsReportedHere(at: now, cluster), router.providers, most: most, at: now)
         }
         return !walk.isScanning
-            && walk.buildMatchStatuses(in: queue, waits.destinations, router.providers, most: most, at: now)
+            && walk.buildMatchStatuses(in: queue, jobs, waits.destinations, router.providers, most: most, at: now)
     }
 
     /// The result of a search. It has no messages unless the search is complete.

@@ -126,7 +126,7 @@ extension Node {
                 return
             }
             survey.count(message, of: self, into: &overdue)
-            let state = queue.state(of: message, at: now)
+            let state = queue.state(of: message, jobs, at: now)
             status.add(message, in: state, at: now)
             if state != .scheduled, oldest.map({ message.id < $0.id }) ?? true { oldest = (message.id, key) }
         }

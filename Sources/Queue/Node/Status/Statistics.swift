@@ -77,7 +77,7 @@ struct Statistics: Sendable {
         recent.add(kind, at: turn.now.instant)
         if let lane {
             // The upstream's statistics count a 5xx reply as a bounce, even if the mail fails over or is held.
-            outbound.lanes[lane].countResult(status, as: result.code >= 500 ? .bounced : kind, at: turn.now.instant)
+            outbound[lane].countResult(status, as: result.code >= 500 ? .bounced : kind, at: turn.now.instant)
         }
         let recipient = queue[key].recipients.read(Int(result.recipientIndex)) { $0.address }
         add(ResultKind(lane: lane, provider: provider, status: status, replyClass: replyClass))

@@ -116,12 +116,11 @@ struct UpstreamSnapshot {
 }
 
 extension UpstreamSnapshot.LaneLoad {
-    init(_ lane: borrowing Lane) {
+    init(of lane: UpstreamID, _ jobs: borrowing JobTable, _ upstream: borrowing UpstreamState) {
         self.init(
-            connections: lane.pool.openCount, ready: lane.readyCount, waiting: lane.countWaiting(),
-            hasRateLimitedJobs: lane.hasRateLimitedJobs,
-            isDownForConcurrency: lane.isDownForConcurrency, lastQuotaExhaustion: lane.lastQuotaExhaustion,
-            recent: lane.recent,
-            totals: lane.totals)
+            connections: upstream.pool.openCount, ready: jobs.readyCount(at: lane),
+            waiting: jobs.waitingCount(at: lane),
+            hasRateLimitedJobs: jobs.hasRateLimitedJobs(at: lane), isDownForConcurrency: upstream.isDownForConcurrency,
+            lastQuotaExhaustion: upstream.lastQuotaExhaustion, recent: upstream.recent, totals: upstream.totals)
     }
 }

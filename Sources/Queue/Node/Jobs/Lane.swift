@@ -1,7 +1,7 @@
 internal import Primitives
 internal import Routing
 
-/// The jobs that are ready for one upstream, and the connections to it.
+/// The jobs that are ready for one upstream. Only `JobTable` changes it.
 ///
 /// First tries and retries have separate queues. Each is ordered by priority, and fairly among users, authors and
 /// destinations.
@@ -14,7 +14,7 @@ struct Lane: ~Copyable, Sendable {
         case awaitingNewConnection
         case awaitingReservedConnection
         case paced(ProviderID?, PriorityQueue<JobKey>.Handle)
-        case site(MXSites.JobPosition)
+        case site(SiteQueues.Position)
     }
 
     /// Jobs that wait for the same limits.
@@ -29,26 +29,20 @@ struct Lane: ~Copyable, Sendable {
     /// The share of connections that retries may use while first tries are waiting.
     private static let maximumRetryConnectionShare = 0.7
 
-    /// The upstream's index in the router.
-    let index: UpstreamID
-    private(set) var upstream: Upstream
+    private var configuredRecipientLimit: Int
     /// The recipients per transaction that the upstream announced on its latest connection (RFC 9422).
     private var announcedRecipientLimit = Int.max
-    /// Whether reports must be sent with a non-null MAIL FROM, because the upstream is configured or known to refuse the null
-    /// reverse-path.
-    private(set) var replacesNullSender: Bool
     /// The recipient count of the last transaction that the upstream rejected for having too many.
     private var recipientCountRefusedAsTooMany = Int.max
     /// The number of jobs that were dequeued since the last tick but could not be sent. When it reaches
     /// `QueueReview.slotsPerTurn`, the lane pauses until the next tick, because the rest of the queue may be just as
     /// unsendable.
     private var withdrawnSinceTick = 0
-    /// When mail was last postponed because a daily limit at this upstream was reached, and that mail's mailbox provider.
-    private(set) var lastQuotaExhaustion: (provider: ProviderID, at: Instant)?
     var hasSpentWithdrawalBudget: Bool { withdrawnSinceTick >= QueueReview.slotsPerTurn }
     let isDirect: Bool
-    /// With direct delivery, jobs wait here, and not in the queues below.
     var sites = MXSites()
+    /// With direct delivery, jobs wait here, and not in the queues below.
+    private(set) var siteQueues = SiteQueues()
     private var firstTries = PriorityQueue<JobKey>()
     private var retries = PriorityQueue<JobKey>()
     /// Jobs whose reused connection turned out to be dead. They need a new connection.
@@ -61,97 +55,98 @@ struct Lane: ~Copyable, Sendable {
     private(set) var retriesPausedUntil: Instant?
     /// How often retries were paused since the last delivery.
     private var retryPauseCount = 0
-    /// Whether the upstream was last marked down because it allowed no further connection.
-    var isDownForConcurrency = false
     /// The non-empty queues of jobs that wait for limits, at most one per provider. The most recently served is last.
     private var pacedQueues: [PacedQueue] = []
     private var pacedRotationCount = 0
     /// The number of queued jobs per provider, used to divide sending limits among the nodes. There are so few providers that a
     /// linear search beats hashing.
     private(set) var jobCountsByProvider: [(provider: ProviderID, count: Int)] = []
-    var pool = ConnectionPool()
-    private var inFlightRetryCount = 0
-    /// Delivery statistics: recent counts and totals.
-    private(set) var recent = RecentCounts()
-    private(set) var totals = ResultTotals()
+    private(set) var inFlightRetryCount = 0
     /// Counts dequeues, so that retries get at most 7 of 10 even with a single connection.
     private var dequeueCount = 0
     private let layout = InPlaceAccessMarker()
 
-    init(_ upstream: Upstream, index: UpstreamID) {
-        self.index = index
-        self.upstream = upstream
-        replacesNullSender = !upstream.nullSender
+    init(_ upstream: Upstream) {
+        configuredRecipientLimit = upstream.maximumRecipients
         isDirect = upstream.kind == .mx
     }
 
-    /// Applies new settings, and forgets what was learned under the old ones. The upstream's name and type do not
-    /// change.
+    /// Applies new settings, and forgets what was learned under the old ones. The upstream's type does not change.
     mutating func reconfigure(_ new: Upstream) {
-        upstream = new
-        replacesNullSender = !new.nullSender
+        configuredRecipientLimit = new.maximumRecipients
         announcedRecipientLimit = .max
         recipientCountRefusedAsTooMany = .max
     }
 
     var maximumRecipients: Int {
-        max(1, min(upstream.maximumRecipients, announcedRecipientLimit, recipientCountRefusedAsTooMany / 2))
+        max(1, min(configuredRecipientLimit, announcedRecipientLimit, recipientCountRefusedAsTooMany / 2))
     }
     /// The number of jobs that a connection can take now.
     var readyCount: Int {
         isDirect
-            ? (hasRateLimitedJobs ? 0 : sites.jobCount)
+            ? (hasRateLimitedJobs ? 0 : siteQueues.jobCount)
             : firstTries.count + retries.count + jobsNeedingNewConnection.count
     }
     /// The number of ready jobs plus those that wait for a limit.
     func countWaiting() -> Int {
-        if isDirect { return sites.jobCount }
+        if isDirect { return siteQueues.jobCount }
         return pacedQueues.isEmpty ? readyCount : pacedQueues.reduce(readyCount) { $0 + $1.queue.count }
     }
-    func hasReady() -> Bool { (isDirect ? sites.jobCount : readyCount) > 0 }
+    func hasReady() -> Bool { (isDirect ? siteQueues.jobCount : readyCount) > 0 }
     var newConnectionJobCount: Int { jobsNeedingNewConnection.count }
     /// The number of jobs that a previously used connection can take.
     var reusedConnectionJobCount: Int { firstTries.count + (retriesPausedUntil == nil ? retries.count : 0) }
 
-    /// Whether an idle connection could take any message at once.
-    var hasIdleRelayConnection: Bool { !isDirect && !pool.idle.isEmpty }
-    /// Whether a probe connection may be opened and, with direct delivery, has a domain to connect to.
-    var mayProbe: Bool {
-        pool.connectingCount == 0 && pool.openCount < upstream.maximumConnections
-            && (!isDirect || sites.outageDetector.hasProbeDomains)
+    // MARK: Entering
+
+    mutating func enqueue(_ key: JobKey, _ job: Job, atHead: Bool) -> QueuePosition {
+        assert(!isDirect)
+        if job.needsFreshConnection {
+            jobsNeedingNewConnection.append(key)
+            return .awaitingNewConnection
+        }
+        return atHead ? enqueueFirst(key, job) : enqueueLast(key, job)
     }
 
-    func connectionCapacity(allowed: Int) -> ConnectionCapacity {
-        ConnectionCapacity(allowed: allowed, busy: pool.busyCount, slowOpeningCount: sites.slowOpeningCount)
+    /// Queues a job ahead of all others of its priority.
+    mutating func enqueueFirst(_ key: JobKey, _ job: Job) -> QueuePosition {
+        job.isRetry
+            ? .retry(retries.prepend(key, priority: job.priority))
+            : .firstTry(firstTries.prepend(key, priority: job.priority))
     }
 
     /// Queues a job behind those of the same user and destination.
-    mutating func enqueue(_ job: JobKey, for key: FairKey, priority: Int8, isRetry: Bool) -> QueuePosition {
-        isRetry
-            ? .retry(retries.append(job, for: key, priority: priority))
-            : .firstTry(firstTries.append(job, for: key, priority: priority))
+    mutating func enqueueLast(_ key: JobKey, _ job: Job) -> QueuePosition {
+        job.isRetry
+            ? .retry(retries.append(key, for: job.fairKey, priority: job.priority))
+            : .firstTry(firstTries.append(key, for: job.fairKey, priority: job.priority))
     }
 
-    private mutating func enqueueForNewConnection(_ job: JobKey) -> QueuePosition {
-        jobsNeedingNewConnection.append(job)
-        return .awaitingNewConnection
-    }
-
-    mutating func reserve(_ connection: ConnectionID, for job: JobKey) -> QueuePosition {
-        jobsWithReservedConnection.append((job, connection))
+    mutating func enqueue(_ key: JobKey, awaiting connection: ConnectionID) -> QueuePosition {
+        jobsWithReservedConnection.append((key, connection))
         return .awaitingReservedConnection
     }
 
-    mutating func takeReserved(_ connection: ConnectionID) -> JobKey? {
+    mutating func enqueueAtSite(_ key: JobKey, _ job: Job, domain: String, atHead: Bool) -> QueuePosition {
+        assert(isDirect)
+        let site = sites.admit(job, to: job.direct.map { .hosts($0.hosts.site) } ?? .unresolved(domain: domain))
+        return .site(siteQueues.append(key, job, to: site, atHead: atHead))
+    }
+
+    mutating func recordGreylisted(_ key: JobKey) { lastGreylisted = key }
+    mutating func takeLastGreylisted() -> JobKey? { lastGreylisted.take() }
+
+    // MARK: Leaving
+
+    mutating func dequeue(awaiting connection: ConnectionID) -> JobKey? {
         jobsWithReservedConnection.firstIndex { $0.connection == connection }.map {
             jobsWithReservedConnection.remove(at: $0).job
         }
     }
 
-    /// Queues a job ahead of all others of its priority.
-    mutating func enqueueFirst(_ job: JobKey, priority: Int8, isRetry: Bool) -> QueuePosition {
-        isRetry
-            ? .retry(retries.prepend(job, priority: priority)) : .firstTry(firstTries.prepend(job, priority: priority))
+    mutating func dequeueFirstAtSite(of position: QueuePosition) -> JobKey? {
+        guard case .site(let place) = position else { return nil }
+        return siteQueues.popFirst(of: place)
     }
 
     /// The next job for a connection. `allowed` is the current connection limit, of which retries may use
@@ -174,11 +169,55 @@ struct Lane: ~Copyable, Sendable {
             jobsWithReservedConnection.map(\.job) + pacedQueues.indices.flatMap { pacedQueues[$0].queue.drain() }
         jobsWithReservedConnection = []
         pacedQueues = []
-        if isDirect { return sites.removeAll { _ in true } + waiting }
+        if isDirect { return removeFromSites { _ in true } + waiting }
         return jobsNeedingNewConnection.drain() + retries.drain() + firstTries.drain() + waiting
     }
 
+    mutating func remove(of provider: ProviderID, _ jobs: Slab<Job>) -> [JobKey] {
+        func isOfProvider(_ key: JobKey) -> Bool { jobs[key].provider == provider }
+        var waiting = jobsWithReservedConnection.map(\.job).filter(isOfProvider)
+        for index in pacedQueues.indices where pacedQueues[index].provider ?? provider == provider {
+            waiting += pacedQueues[index].queue.removeAll(where: isOfProvider)
+        }
+        jobsWithReservedConnection.removeAll { isOfProvider($0.job) }
+        pacedQueues.removeAll { $0.queue.isEmpty }
+        if isDirect { return removeFromSites(where: isOfProvider) + waiting }
+        let begun = jobsNeedingNewConnection.drain()
+        for job in begun where !isOfProvider(job) { jobsNeedingNewConnection.append(job) }
+        return begun.filter(isOfProvider) + firstTries.removeAll(where: isOfProvider)
+            + retries.removeAll(where: isOfProvider) + waiting
+    }
+
+    mutating func remove(_ job: JobKey, at position: QueuePosition) {
+        switch position {
+        case .none: break
+        case .firstTry(let handle): firstTries.remove(handle)
+        case .retry(let handle): retries.remove(handle)
+        // These two searches are linear, but the lists never have more entries than there are connections.
+        case .awaitingNewConnection: jobsNeedingNewConnection.removeAll { $0 == job }
+        case .awaitingReservedConnection: jobsWithReservedConnection.removeAll { $0.job == job }
+        case .paced(let provider, let handle):
+            guard let index = pacedQueues.firstIndex(where: { $0.provider == provider }) else { break }
+            pacedQueues[index].queue.remove(handle)
+            if pacedQueues[index].queue.isEmpty { pacedQueues.remove(at: index) }
+        case .site(let place):
+            siteQueues.remove(at: place)
+            sites.markForDispatch(place.site)
+        }
+    }
+
+    private mutating func removeFromSites(where isMeant: (JobKey) -> Bool) -> [JobKey] {
+        sites.activeSites(siteQueues).flatMap { site in
+            sites.markForDispatch(site)
+            return siteQueues.removeAll(at: site, where: isMeant)
+        }
+    }
+
+    mutating func forgetIfIdle(_ site: SiteKey, at now: Instant) { sites.forgetIfIdle(site, &siteQueues, at: now) }
+
     // MARK: Limits
+
+    func demand(of provider: ProviderID) -> Int { jobCountsByProvider.first { $0.provider == provider }?.count ?? 0 }
 
     mutating func adjustDemand(_ change: Int, of provider: ProviderID) {
         if let index = jobCountsByProvider.firstIndex(where: { $0.provider == provider }) {
@@ -188,33 +227,17 @@ struct Lane: ~Copyable, Sendable {
         }
     }
 
-    mutating func remove(of provider: ProviderID, where isOfProvider: (JobKey) -> Bool) -> [JobKey] {
-        var waiting = jobsWithReservedConnection.map(\.job).filter(isOfProvider)
-        for index in pacedQueues.indices where pacedQueues[index].provider ?? provider == provider {
-            waiting += pacedQueues[index].queue.removeAll(where: isOfProvider)
-        }
-        jobsWithReservedConnection.removeAll { isOfProvider($0.job) }
-        pacedQueues.removeAll { $0.queue.isEmpty }
-        if isDirect { return sites.removeAll(where: isOfProvider) + waiting }
-        let begun = jobsNeedingNewConnection.drain()
-        for job in begun where !isOfProvider(job) { jobsNeedingNewConnection.append(job) }
-        return begun.filter(isOfProvider) + firstTries.removeAll(where: isOfProvider)
-            + retries.removeAll(where: isOfProvider) + waiting
-    }
-
     /// Queues a job behind the others that wait for the same limits.
-    mutating func pace(
-        _ job: JobKey, of provider: ProviderID?, for key: FairKey, priority: Int8, until: Instant
-    ) -> QueuePosition {
+    mutating func pace(_ key: JobKey, _ job: Job, of provider: ProviderID?, until: Instant) -> QueuePosition {
         let index = pacedIndex(of: provider, until: until)
-        return .paced(provider, pacedQueues[index].queue.append(job, for: key, priority: priority))
+        return .paced(provider, pacedQueues[index].queue.append(key, for: job.fairKey, priority: job.priority))
     }
 
     /// Returns a job that the limits refused to the head of its queue.
-    mutating func paceAtHead(_ job: JobKey, of provider: ProviderID?, priority: Int8, until: Instant) -> QueuePosition {
+    mutating func paceAtHead(_ key: JobKey, _ job: Job, of provider: ProviderID?, until: Instant) -> QueuePosition {
         let index = pacedIndex(of: provider, until: until)
         pacedQueues[index].nextCheckAt = until
-        return .paced(provider, pacedQueues[index].queue.prepend(job, priority: priority))
+        return .paced(provider, pacedQueues[index].queue.prepend(key, priority: job.priority))
     }
 
     private mutating func pacedIndex(of provider: ProviderID?, until: Instant) -> Int {
@@ -227,7 +250,7 @@ struct Lane: ~Copyable, Sendable {
 
     /// Removes the next job that is due for another check of its limits. The queues share the upstream's own limits, so they are
     /// served round-robin; nine times out of ten, a queue with a higher priority goes first.
-    mutating func popPaced(at now: Instant) -> (job: JobKey, queue: ProviderID?)? {
+    mutating func dequeuePaced(at now: Instant) -> (job: JobKey, queue: ProviderID?)? {
         let due = pacedQueues.indices.filter { pacedQueues[$0].nextCheckAt <= now }
         let chosen =
             pacedRotationCount == 9
@@ -261,53 +284,13 @@ struct Lane: ~Copyable, Sendable {
     /// Whether any job waits for a limit.
     var hasRateLimitedJobs: Bool { nextLimitCheck() != nil }
 
-    func waitsForLimit(_ standing: QueuePosition) -> Bool {
-        switch standing {
+    func waitsForLimit(_ position: QueuePosition) -> Bool {
+        switch position {
         case .paced: true
         case .site(let place): sites.scheduler.need(of: place.site)?.isLimit == true
         default: false
         }
     }
-
-    mutating func remove(_ job: JobKey, at standing: QueuePosition) {
-        switch standing {
-        case .none: break
-        case .firstTry(let handle): firstTries.remove(handle)
-        case .retry(let handle): retries.remove(handle)
-        // These two searches are linear, but the lists never have more entries than there are connections.
-        case .awaitingNewConnection: jobsNeedingNewConnection.removeAll { $0 == job }
-        case .awaitingReservedConnection: jobsWithReservedConnection.removeAll { $0.job == job }
-        case .paced(let provider, let handle):
-            guard let index = pacedQueues.firstIndex(where: { $0.provider == provider }) else { break }
-            pacedQueues[index].queue.remove(handle)
-            if pacedQueues[index].queue.isEmpty { pacedQueues.remove(at: index) }
-        case .site(let place): sites.remove(at: place)
-        }
-    }
-
-    // MARK: Entering
-
-    /// Counts a job that was routed here. It must then enter a queue.
-    mutating func countRoutedJob(_ key: JobKey, _ job: inout Job) {
-        job.move(to: .ready(upstream: index))
-        adjustDemand(1, of: job.provider)
-        if job.greylisting != nil { lastGreylisted = key }
-    }
-
-    mutating func enter(_ key: JobKey, _ job: inout Job, atHead: Bool) {
-        assert(!isDirect)
-        let standing =
-            if job.needsFreshConnection {
-                enqueueForNewConnection(key)
-            } else if atHead {
-                enqueueFirst(key, priority: job.priority, isRetry: job.isRetry)
-            } else {
-                enqueue(key, for: job.fairKey, priority: job.priority, isRetry: job.isRetry)
-            }
-        job.wait(at: standing)
-    }
-
-    mutating func takeLastGreylisted() -> JobKey? { lastGreylisted.take() }
 
     // MARK: Pauses
 
@@ -344,18 +327,4 @@ struct Lane: ~Copyable, Sendable {
 
     mutating func record(recipientLimit: Int?) { self.announcedRecipientLimit = recipientLimit ?? .max }
     mutating func recordTooManyRecipients(_ count: Int) { recipientCountRefusedAsTooMany = count }
-    mutating func recordLackOfQuota(for provider: ProviderID, at now: Instant) { lastQuotaExhaustion = (provider, now) }
-    mutating func countLateFailure(at now: Instant) { recent.add(.failedAfterAcceptance, at: now) }
-
-    mutating func countResult(_ status: LogEvent.Result.Status, as kind: RecentCounts.Kind, at now: Instant) {
-        recent.add(kind, at: now)
-        totals.add(status)
-    }
-
-    /// Switches the sender of reports after a rejection, and returns whether to repeat the transaction. If the substitute is
-    /// rejected too, the null reverse-path was not the cause.
-    mutating func switchReportSender() -> Bool {
-        replacesNullSender.toggle()
-        return replacesNullSender
-    }
 }

@@ -1,0 +1,74 @@
+internal import Primitives
+internal import Routing
+
+/// Why a job that has waited in a lane may not start after all.
+enum JobObstacle {
+    case newRule, closedWindow, quota
+    /// All its recipients have been parked.
+    case backOff
+}
+
+/// Ends jobs before their transaction, or stops that.
+extension Node {
+    /// Checks whether, while the job was queued, a rule has come to apply, its destinations were backed off, or its window has
+    /// closed. Parks the recipients of such destinations.
+    mutating func findObstacle(to key: JobKey, at lane: UpstreamID) -> JobObstacle? {
+        if mayRuleApply(to: jobs.job(key), at: lane) { return .newRule }
+        if !waits.destinations.isEmpty, parkBackedOffRecipients(of: key) { return .backOff }
+        if router.hasDeliveryWindows, router.hasWindowClosed(for: jobs.job(key), now) { return .closedWindow }
+        return nil
+    }
+
+    /// Whether a new rule or an unsubscription may apply to the job, or its journal is paused.
+    private mutating func mayRuleApply(to job: Job, at lane: UpstreamID) -> Bool {
+        guard
+            waits.isAffectedByNewRule(job, queue, rules) || transfers.waitsForJournal(job, at: lane, queue, journals)
+                || suppressions.mayHaveUnsubscribed(job, queue)
+        else { return false }
+        return queue[job.message].pendingCommand == nil
+    }
+
+    /// Ends a dequeued job. Recipients that are not parked are routed again in the next turn.
+    mutating func withdraw(_ key: JobKey, because obstacle: JobObstacle) {
+        guard obstacle != .backOff else {
+            jobs.withdraw(key, &router.limits, now)
+            return removeJob(key)
+        }
+        let message = jobs.message(of: key)
+        withdrawAndUndoTry(key)
+        queue.scheduleAfterJob(message, at: now.instant)
+    }
+
+    /// Ends a job without counting its try, and makes its recipients due. Returns false if the job is already running.
+    @discardableResult
+    mutating func withdrawAndUndoTry(_ key: JobKey) -> Bool {
+        guard jobs.withdraw(key, &router.limits, now) else { return false }
+        let job = jobs.job(key)
+        queue[job.message].undoTry(of: job.recipients, until: now.instant)
+        removeJob(key)
+        return true
+    }
+
+    /// Withdraws the message's queued jobs and aborts its transactions. Those that have sent the final dot run to their outcome.
+    mutating func stopJobs(of key: MessageKey) {
+        waits.unpark(key, in: &queue, now)
+        for recipient in queue[key].recipients.indices {
+            guard case .busy(let job) = queue[key].recipients[recipient].state else { continue }
+            if !withdrawAndUndoTry(job), case .running(let id) = jobs.job(job).phase {
+                outbound.interrupt(job, on: id, &turn)
+            }
+        }
+    }
+
+    /// Removes the jobs of a message whose journal this node has lost. Their transactions become orphans.
+    mutating func abandonJobs(of key: MessageKey, _ epoch: UInt64) {
+        for recipient in queue[key].recipients.indices {
+            guard case .busy(let job) = queue[key].recipients[recipient].state, jobs.contains(job) else { continue }
+            if !jobs.withdraw(job, &router.limits, now), case .running(let id) = jobs.job(job).phase {
+                outbound.orphanTransaction(job, of: queue[key].id, in: queue[key].journal, epoch: epoch, on: id)
+                outbound.interrupt(job, on: id, &turn)
+            }
+            removeJob(job)
+        }
+    }
+}

@@ -34,7 +34,7 @@ package enum ClusterRequest: Sendable {
 
     case disk(DiskRequest)
 
-    /// Makes a test connection to the peer's listener, to see whether its process is dead. Answered by `.knocked`.
+    /// Makes a test connection to the peer's listener, to see whether its process is dead. Answered by `.portProbed`.
     case probePort(ReplicaID)
     /// A peer's disk was seen for the first time. The host persists the disk's id, so that new journals can use it as a replica.
     case rememberPeerDisk(ReplicaID)

@@ -119,7 +119,7 @@ package enum NodeEvent: Sendable {
 
     // Operators.
     indirect case command(Ticket, Command)
-    /// Writes a cluster record, such as `drain/NODE`. Answered by `.recorded` once a majority of the known nodes has
+    /// Writes a cluster record, such as `drain/NODE`. Answered by `.writeAnswer` once a majority of the known nodes has
     /// it.
     indirect case record(Ticket, key: String, value: [UInt8]?, expiry: WallTime?)
     /// Writes several cluster records, either all or none. `by` names the operator for the log.
@@ -130,13 +130,13 @@ package enum NodeEvent: Sendable {
     /// Like `compactJournals`, but only for the journals that this node owns. Sent on behalf of a peer that waits for
     /// their checkpoints.
     case compactOwnedJournals
-    /// `baton node forget`: the named node is permanently gone. Answered by `.recorded`.
+    /// `baton node forget`: the named node is permanently gone. Answered by `.writeAnswer`.
     case forgetNode(Ticket, String, acceptsLoss: Bool = false)
     /// `baton journal salvage`: these disks are permanently lost, and their journals continue with whatever copies
-    /// remain. Answered by `.recorded`.
+    /// remain. Answered by `.writeAnswer`.
     case declareDisksLost(Ticket, [ReplicaID])
     /// `baton cluster finalize`: all nodes are to write this version. `reason` is stored with it. Answered by
-    /// `.recorded`.
+    /// `.writeAnswer`.
     case finalizeVersion(Ticket, version: UInt32, reason: [UInt8])
     /// Publishes a key and value in this node's gossip.
     case publishGossip(String, [UInt8])

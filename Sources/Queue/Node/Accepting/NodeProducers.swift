@@ -3,7 +3,7 @@ package import Journal
 package import Primitives
 internal import SMTP
 
-/// A producer's request. The node responds with `.recorded`: after the commit, or at once if it refuses the request.
+/// A producer's request. The node responds with `.writeAnswer`: after the commit, or at once if it refuses the request.
 package enum ProducerRequest: Sendable {
     /// Opens the producer's journal. The id must be new.
     case open(JournalID, ProducerCursorRecord)

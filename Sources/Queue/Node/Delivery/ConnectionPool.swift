@@ -4,8 +4,9 @@ struct ConnectionPool: Sendable {
     private(set) var idle: [ConnectionID] = []
     /// The connections that have sent a final dot, so that the next transaction can be pipelined behind it.
     private var pipelinable: [ConnectionID] = []
-    /// All connections, including those that are `connectingCount`.
+    /// All connections, including those that are not ready yet.
     private(set) var openCount = 0
+    /// The connections that are not ready yet.
     private(set) var connectingCount = 0
 
     var busyCount: Int { openCount - idle.count }

@@ -41,7 +41,7 @@ struct DeliveryLogDetails: Sendable {
 struct HeldJournal: Sendable {
     enum Role: Sendable {
         case replica
-        /// This node owns the journal, from the cluster effect `won` until `lost`.
+        /// This node owns the journal, from the cluster effect `ownershipWon` until `ownershipLost`.
         case owner
         /// A single node's damaged journal. It takes no frames, and its messages are accepted again into another journal. The
         /// damaged journal is removed once that other journal is committed up to `moved`.

@@ -20,7 +20,7 @@ package enum SuppressionEvent: Sendable {
     case keysLoaded
     /// Whether other nodes may have keys that this node's store lacks. Every address then needs a lookup.
     case storeBehind(Bool)
-    /// Some keys in the preceding `.keys` event belong to unsubscriptions.
+    /// Some keys in the preceding `.keysStored` event belong to unsubscriptions.
     case unsubscribed
     /// These cluster records are now durable in the store, and can be dropped.
     case recordsMigrated([ClusterRecord])

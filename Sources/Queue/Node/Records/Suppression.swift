@@ -2,7 +2,8 @@ package import Cluster
 package import Primitives
 package import SMTP
 
-/// An address that gets no mail, or a whole domain: a cluster record `suppression/ADDRESS`.
+/// An address or a whole domain that gets no mail. It is kept in the store or, before cluster version 2, in the cluster record
+/// `suppression/ADDRESS` (`store.md`, 'Suppressions').
 package struct Suppression: Hashable, Sendable {
     package enum Cause: String, Hashable, Sendable, CaseIterable {
         /// Added through the API, by an operator or a program.

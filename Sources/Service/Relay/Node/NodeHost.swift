@@ -283,9 +283,6 @@ package final class NodeHost: @unchecked Sendable {
 
     // MARK: Log and events
 
-    /// Queues a log entry without adding it to the event ring.
-    func queueLogEntry(_ entry: LogWriter.Entry) { logEntries.append(entry) }
-
     /// Logs an event, and adds it to the event ring.
     func log(_ event: StaticString, _ level: LogWriter.Level = .info, _ fields: [LogWriter.Field] = []) {
         logEntries.append(.event(event, level, fields, Clock.wall()))

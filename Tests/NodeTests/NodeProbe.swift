@@ -94,10 +94,16 @@ final class NodeProbe {
         perform { node.handle(event, at: now, into: &$0) }
     }
 
+    /// Skips large queues, whose tests would take quadratic time.
+    private func checkJobs() {
+        if node.jobInvariantCost <= 100, let broken = node.brokenJobInvariant() { Issue.record("\(broken)") }
+    }
+
     private func perform(_ body: (inout [NodeEffect]) -> Void) {
         var effects: [NodeEffect] = []
         body(&effects)
         node.endTurn(at: now, into: &effects)
+        checkJobs()
         for effect in effects { carryOut(effect) }
         if diskAnswers == .atOnce { answerDisk() }
     }

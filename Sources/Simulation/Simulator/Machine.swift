@@ -70,6 +70,7 @@ final class Machine {
     /// The start of the period in which `ticksInWindow` counts ticks, to detect a busy loop.
     var tickWindowStart = Instant(nanoseconds: 0)
     var ticksInWindow = 0
+    var eventsSinceJobCheck = 0
     /// The maximum duration of a normal sync.
     var maximumSyncTime = Duration.milliseconds(10)
     /// An extra delay for every sync.

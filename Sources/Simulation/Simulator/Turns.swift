@@ -21,6 +21,7 @@ extension Simulation {
             totals.nodeEventsHandled += 1
             mixIntoDeterminismHash(UInt64(bitPattern: scheduler.now.nanoseconds) ^ UInt64(machine.index))
             checkOwnershipAndCommits(machine)
+            checkJobs(machine)
             perform(effects, machine)
             // End the node's turn at random, so that some turns have one event and others have several.
             if machine.inbox.isEmpty || random.chance(0.5) { endTurn(machine) }
@@ -35,7 +36,17 @@ extension Simulation {
         machine.node?.endTurn(at: machine.now(scheduler.now), into: &effects)
         guard !effects.isEmpty else { return }
         checkOwnershipAndCommits(machine)
+        checkJobs(machine)
         perform(effects, machine)
+    }
+
+    /// Checks a small queue after each event. A large one is checked at intervals, so that the cost per event stays the same.
+    private func checkJobs(_ machine: Machine) {
+        machine.eventsSinceJobCheck += 1
+        let cost = machine.withNode { $0.jobInvariantCost } ?? 0
+        guard cost <= 100 || machine.eventsSinceJobCheck >= cost / 10 else { return }
+        machine.eventsSinceJobCheck = 0
+        if let broken = machine.withNode({ $0.brokenJobInvariant() }) ?? nil { fail("\(machine.name): \(broken)") }
     }
 
     func perform(_ effects: [NodeEffect], _ machine: Machine) {

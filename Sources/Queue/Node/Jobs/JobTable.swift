@@ -180,7 +180,10 @@ struct JobTable: ~Copyable, Sendable {
         let result = router.limits.reserve(
             upstream: lane, provider: jobs[key].provider, recipients: nextRecipientCount(of: key, at: lane),
             isPaced: !router.limits.hasThrottles || isThrottled(key, at: lane, queue, router, now), at: now.instant)
-        if result == .granted { jobs[key].holdReservation() }
+        if result == .granted {
+            jobs[key].holdReservation()
+            lanes[lane].adjustReserved(recipients: nextRecipientCount(of: key, at: lane))
+        }
         return result
     }
 
@@ -226,6 +229,7 @@ struct JobTable: ~Copyable, Sendable {
         limits.giveBack(
             upstream: lane, provider: jobs[key].provider, recipients: nextRecipientCount(of: key, at: lane),
             at: now.instant)
+        lanes[lane].adjustReserved(recipients: -nextRecipientCount(of: key, at: lane))
         jobs[key].releaseReservation()
     }
 
@@ -240,6 +244,7 @@ struct JobTable: ~Copyable, Sendable {
     ) {
         assert(jobs[key].phase == .dequeued(upstream: lane) && jobs[key].hasLimitReservation)
         lanes[lane].adjustDemand(-1, of: jobs[key].provider)
+        lanes[lane].adjustReserved(recipients: -nextRecipientCount(of: key, at: lane))
         if let batch { split(key, at: lane, after: batch, &queue, &router, now) }
         jobs[key].releaseReservation()
         jobs[key].begin(on: connection)

@@ -61,6 +61,8 @@ struct Lane: ~Copyable, Sendable {
     /// The number of queued jobs per provider, used to divide sending limits among the nodes. There are so few providers that a
     /// linear search beats hashing.
     private(set) var jobCountsByProvider: [(provider: ProviderID, count: Int)] = []
+    /// The recipients that the limits have granted to jobs which have not started.
+    private(set) var reservedRecipientCount = 0
     private(set) var inFlightRetryCount = 0
     /// Counts dequeues, so that retries get at most 7 of 10 even with a single connection.
     private var dequeueCount = 0
@@ -96,6 +98,24 @@ struct Lane: ~Copyable, Sendable {
     var newConnectionJobCount: Int { jobsNeedingNewConnection.count }
     /// The number of jobs that a previously used connection can take.
     var reusedConnectionJobCount: Int { firstTries.count + (retriesPausedUntil == nil ? retries.count : 0) }
+
+    /// The number of jobs in all queues.
+    var queuedCount: Int { countWaiting() + jobsWithReservedConnection.count }
+
+    func holds(_ key: JobKey, at position: QueuePosition) -> Bool {
+        switch position {
+        case .none: return false
+        case .firstTry(let handle): return firstTries[handle] == key
+        case .retry(let handle): return retries[handle] == key
+        case .awaitingNewConnection:
+            var waiting = jobsNeedingNewConnection
+            return waiting.drain().contains(key)
+        case .awaitingReservedConnection: return jobsWithReservedConnection.contains { $0.job == key }
+        case .paced(let provider, let handle):
+            return pacedQueues.first { $0.provider == provider }?.queue[handle] == key
+        case .site(let place): return siteQueues[place] == key
+        }
+    }
 
     // MARK: Entering
 
@@ -218,6 +238,10 @@ struct Lane: ~Copyable, Sendable {
     // MARK: Limits
 
     func demand(of provider: ProviderID) -> Int { jobCountsByProvider.first { $0.provider == provider }?.count ?? 0 }
+
+    mutating func adjustReserved(recipients change: Int) {
+        reservedRecipientCount += change
+    }
 
     mutating func adjustDemand(_ change: Int, of provider: ProviderID) {
         if let index = jobCountsByProvider.firstIndex(where: { $0.provider == provider }) {

@@ -24,6 +24,8 @@ struct SiteQueues: Sendable {
         queues[QueueKey(site: site, isAtNextHost: isAtNextHost)]?.first
     }
 
+    subscript(position: Position) -> JobKey? { queues[position.queue]?[position.handle] }
+
     func hasJobs(at site: SiteKey) -> Bool { QueueKey.both(of: site).contains { queues[$0]?.isEmpty == false } }
 
     mutating func append(_ key: JobKey, _ job: Job, to site: SiteKey, atHead: Bool) -> Position {

@@ -138,6 +138,9 @@ struct FairQueue<Element: Sendable>: Sendable {
         return entries[Int(handle.slot)].serialNumber == handle.serialNumber && entries[Int(handle.slot)].element != nil
     }
 
+    /// Nil if the element has left the queue.
+    subscript(handle: Handle) -> Element? { contains(handle) ? entries[Int(handle.slot)].element : nil }
+
     /// Removes and returns an element from any position; nil if it has already left the queue.
     @discardableResult
     mutating func remove(_ handle: Handle) -> Element? { contains(handle) ? removeEntry(handle.slot) : nil }

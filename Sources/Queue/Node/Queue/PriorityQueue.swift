@@ -31,6 +31,13 @@ struct PriorityQueue<Element: Sendable>: Sendable {
         Handle(priority: priority, queueHandle: with(priority) { $0.prepend(element) })
     }
 
+    /// Nil if the element has left the queue.
+    subscript(handle: Handle) -> Element? {
+        handle.priority == 0
+            ? defaultPriorityQueue[handle.queueHandle]
+            : nonDefaultQueues.first { $0.priority == handle.priority }?.queue[handle.queueHandle]
+    }
+
     /// The element that `popFirst` would return.
     var first: Element? {
         let priority = nonDefaultQueues.isEmpty ? 0 : priority(at: dequeueCount &+ 1)

@@ -3,6 +3,12 @@ package import Primitives
 
 /// Internal state that the simulator reads to check its invariants. No decision of the node depends on these queries.
 extension Node {
+    /// Describes an invariant of jobs and lanes that does not hold; nil if all do.
+    package func brokenJobInvariant() -> String? { jobs.brokenInvariant(queue, outbound, router.limits) }
+
+    /// The number of slots that `brokenJobInvariant` visits.
+    package var jobInvariantCost: Int { jobs.slotCount + queue.slotCount }
+
     /// Visits each journal that this node owns or is taking over.
     package func forEachOwnedJournal(_ body: (JournalID, [ReplicaID], _ epoch: UInt64) -> Void) {
         cluster.journals.forEachOwned(body)

@@ -29,6 +29,15 @@ extension Limits {
         limitUses(upstream: upstream, at: now).contains { $0.name == "connections" && $0.used >= $0.limit }
     }
 
+    /// The reservations that count against a provider's `maximumConnections` on this node. Nil if there is no such limit, or if other
+    /// upstreams share it.
+    package func openTransactionCount(upstream: UpstreamID, provider: ProviderID) -> Int? {
+        guard scopes[scopeIndexByUpstream[upstream]].upstreamIndices.count == 1 else { return nil }
+        return upstreamProviderPairs[Limits.pairIndex(upstream, provider)].transactionLimiterIndex.map {
+            limiters[$0].openCount
+        }
+    }
+
     /// The limits, other than on connections, that `status` may advise raising. This excludes the pace, which Baton sets when
     /// a provider throttles it, and the warm-up limit, which protects the sender's reputation.
     package func adjustableLimits(upstream: UpstreamID, at now: Instant) -> [LimitUse] {

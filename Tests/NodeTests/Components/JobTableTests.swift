@@ -9,6 +9,8 @@ import Testing
 
 @Suite(.timeLimited)
 struct JobTableTests: ComponentTests {
+    enum Change: CaseIterable { case lowerLimit, higherLimit, parking }
+
     /// One job for two recipients, ready in the lane of an upstream with a daily quota.
     private final class Fixture: ComponentTests {
         var queue = MessageQueue()
@@ -52,7 +54,7 @@ struct JobTableTests: ComponentTests {
         func startJob() {
             let job = jobs.job(key)
             let limit = jobs.maximumRecipients(at: 0)
-            let batch = RecipientBatch(firstOf: job.recipients, queue[job.message], limit: limit, domainLimit: nil)
+            let batch = RecipientBatch(firstOf: job, queue[job.message], limit: limit, domainLimit: nil)
             jobs.start(key, at: 0, on: ConnectionID(1), batch: batch, &queue, &router, now)
         }
     }
@@ -75,6 +77,37 @@ struct JobTableTests: ComponentTests {
         table.startJob()
         #expect(!table.withdraw())
         #expect(table.quotaUsed == 2)
+    }
+
+    @Test(
+        "the quota gets back what was reserved, although the upstream's recipient limit has changed",
+        arguments: [true, false])
+    func changedLimit(isLowered: Bool) {
+        let table = Fixture()
+        table.jobs.record(recipientLimit: isLowered ? nil : 1, at: 0)
+        table.dequeueAndReserve()
+        table.requeue()
+        table.jobs.record(recipientLimit: isLowered ? 1 : nil, at: 0)
+        #expect(table.brokenInvariant == nil)
+        #expect(table.withdraw())
+        #expect(table.quotaUsed == 0)
+    }
+
+    @Test(
+        "a transaction uses as much quota as it has recipients, whatever changed since the reservation",
+        arguments: Change.allCases)
+    func exactCharge(change: Change) {
+        let table = Fixture()
+        if change == .higherLimit { table.jobs.record(recipientLimit: 1, at: 0) }
+        table.dequeueAndReserve()
+        switch change {
+        case .lowerLimit: table.jobs.record(recipientLimit: 1, at: 0)
+        case .higherLimit: table.jobs.record(recipientLimit: nil, at: 0)
+        case .parking: table.jobs.restrict(table.key, to: [0])
+        }
+        table.startJob()
+        let recipients = table.jobs.job(table.key).recipients
+        #expect(recipients == [0] && table.quotaUsed == 1)
     }
 
     @Test("the check finds a job that is in no place, and a recipient that has left its job")

@@ -40,7 +40,7 @@ extension Node {
             limit = max(1, min(limit, capabilities.recipientLimit ?? .max, refused / 2))
         }
         return RecipientBatch(
-            firstOf: job.recipients, queue[job.message], limit: limit, domainLimit: capabilities.recipientDomainLimit)
+            firstOf: job, queue[job.message], limit: limit, domainLimit: capabilities.recipientDomainLimit)
     }
 
     package mutating func permitsFinalDot(transaction: UInt64, at now: Now) -> Bool {

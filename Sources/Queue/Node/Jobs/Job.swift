@@ -66,8 +66,8 @@ struct Job: Sendable {
     private(set) var stalledUpstreams: Router.UpstreamMask = 0
     /// Whether all rejections in this try were permanent.
     private(set) var isRefusedPermanently = true
-    /// Whether the job holds a reservation of its upstream's limits.
-    private(set) var hasLimitReservation = false
+    /// The recipients for which the job has reserved its upstream's limits. Its next transaction has at most that many.
+    private(set) var reservedRecipientCount: UInt32 = 0
     /// The upstream and source address that this try prefers.
     private(set) var greylisting: GreylistedSource?
     /// How often the job was repeated in this try because of a concurrency limit.
@@ -79,6 +79,8 @@ struct Job: Sendable {
 }
 
 extension Job {
+    var hasLimitReservation: Bool { reservedRecipientCount > 0 }
+
     /// The source address that the job should use at this upstream, as an index into `sourceAddresses`.
     func requiredSourceIndex(at lane: UpstreamID) -> Int? {
         greylisting?.lane == lane ? greylisting?.sourceAddressIndex : nil
@@ -89,7 +91,7 @@ extension Job {
         var part = self
         part.recipients = recipients
         part.leaveLane()
-        part.hasLimitReservation = false
+        part.reservedRecipientCount = 0
         part.backedOffDestination = nil
         if let destination { part.fairKey.destination = destination }
         return part
@@ -99,8 +101,8 @@ extension Job {
 
     mutating func move(to next: Phase) { phase = next }
     mutating func restrict(to remaining: [UInt32]) { recipients = remaining }
-    mutating func holdReservation() { hasLimitReservation = true }
-    mutating func releaseReservation() { hasLimitReservation = false }
+    mutating func holdReservation(for recipients: Int) { reservedRecipientCount = UInt32(recipients) }
+    mutating func takeReservation() -> Int { Int(exchange(&reservedRecipientCount, with: 0)) }
 
     mutating func wait(at position: Lane.QueuePosition, in lane: UpstreamID) {
         phase = .ready(upstream: lane)

@@ -22,7 +22,7 @@ extension JobTable {
             recounts[lane].jobs += 1
             recounts[lane].demand[job.provider, default: 0] += 1
             guard job.hasLimitReservation else { return }
-            recounts[lane].reservedRecipients += nextRecipientCount(of: key, at: lane)
+            recounts[lane].reservedRecipients += Int(job.reservedRecipientCount)
             recounts[lane].reservations[job.provider, default: 0] += 1
         }
         outbound.connections.forEach { _, connection in

@@ -177,12 +177,13 @@ struct JobTable: ~Copyable, Sendable {
         _ key: JobKey, at lane: UpstreamID, _ queue: borrowing MessageQueue, _ router: inout Router, _ now: Now
     ) -> Limits.ReservationResult {
         assert(jobs[key].phase.lane == lane && !jobs[key].hasLimitReservation)
+        let recipients = nextRecipientCount(of: key, at: lane)
         let result = router.limits.reserve(
-            upstream: lane, provider: jobs[key].provider, recipients: nextRecipientCount(of: key, at: lane),
+            upstream: lane, provider: jobs[key].provider, recipients: recipients,
             isPaced: !router.limits.hasThrottles || isThrottled(key, at: lane, queue, router, now), at: now.instant)
         if result == .granted {
-            jobs[key].holdReservation()
-            lanes[lane].adjustReserved(recipients: nextRecipientCount(of: key, at: lane))
+            jobs[key].holdReservation(for: recipients)
+            lanes[lane].adjustReserved(recipients: recipients)
         }
         return result
     }
@@ -226,16 +227,19 @@ struct JobTable: ~Copyable, Sendable {
 
     private mutating func returnReservation(of key: JobKey, at lane: UpstreamID, to limits: inout Limits, _ now: Now) {
         guard jobs[key].hasLimitReservation else { return }
-        limits.giveBack(
-            upstream: lane, provider: jobs[key].provider, recipients: nextRecipientCount(of: key, at: lane),
-            at: now.instant)
-        lanes[lane].adjustReserved(recipients: -nextRecipientCount(of: key, at: lane))
-        jobs[key].releaseReservation()
+        let recipients = takeReservation(of: key, at: lane)
+        limits.giveBack(upstream: lane, provider: jobs[key].provider, recipients: recipients, at: now.instant)
+    }
+
+    private mutating func takeReservation(of key: JobKey, at lane: UpstreamID) -> Int {
+        let recipients = jobs[key].takeReservation()
+        lanes[lane].adjustReserved(recipients: -recipients)
+        return recipients
     }
 
     // MARK: Starting
 
-    /// Starts a job on a connection. Its reservation passes to the transaction.
+    /// Starts a job on a connection. Its reservation passes to the transaction, less what that does not need.
     ///
     /// - Parameter batch: Set if the transaction cannot take all recipients. The others become jobs at the head of the lane.
     mutating func start(
@@ -244,9 +248,13 @@ struct JobTable: ~Copyable, Sendable {
     ) {
         assert(jobs[key].phase == .dequeued(upstream: lane) && jobs[key].hasLimitReservation)
         lanes[lane].adjustDemand(-1, of: jobs[key].provider)
-        lanes[lane].adjustReserved(recipients: -nextRecipientCount(of: key, at: lane))
         if let batch { split(key, at: lane, after: batch, &queue, &router, now) }
-        jobs[key].releaseReservation()
+        let unused = takeReservation(of: key, at: lane) - jobs[key].recipients.count
+        assert(unused >= 0)
+        if unused > 0 {
+            router.limits.reduceReservation(
+                upstream: lane, provider: jobs[key].provider, recipients: unused, at: now.instant)
+        }
         jobs[key].begin(on: connection)
         if jobs[key].isRetry { lanes[lane].countRetryInFlight() }
     }
@@ -255,9 +263,6 @@ struct JobTable: ~Copyable, Sendable {
         _ key: JobKey, at lane: UpstreamID, after batch: RecipientBatch, _ queue: inout MessageQueue,
         _ router: inout Router, _ now: Now
     ) {
-        router.limits.reduceReservation(
-            upstream: lane, provider: jobs[key].provider,
-            recipients: nextRecipientCount(of: key, at: lane) - batch.recipients.count, at: now.instant)
         let chosen = Set(batch.recipients)
         let rest = jobs[key].recipients.filter { !chosen.contains($0) }
         jobs[key].restrict(to: batch.recipients)

@@ -7,7 +7,9 @@ struct RecipientBatch {
     let limit: Int
 
     /// Nil if all fit.
-    init?(firstOf all: [UInt32], _ message: borrowing Message, limit: Int, domainLimit: Int?) {
+    init?(firstOf job: Job, _ message: borrowing Message, limit: Int, domainLimit: Int?) {
+        // The upstream's limit may have risen since the job's reservation.
+        let (all, limit) = (job.recipients, min(limit, Int(job.reservedRecipientCount)))
         guard all.count > limit || domainLimit != nil else { return nil }
         var first = Array(all.prefix(limit))
         if let domainLimit {

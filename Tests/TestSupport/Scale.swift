@@ -7,7 +7,7 @@ private let isFullRun = ["BATON_FULL_TESTS", "BATON_SLOW_TESTS"].contains {
 
 /// The seeds or the size for this run. `few` must still reach the behaviour, and be quick in an unoptimised build.
 ///
-/// Call it in the file of the test: `ops/test --full` runs the files again that use `scaled`, `fullOnly` or `needs`.
+/// `ops/test --all` and `ops/unit` use `full`. `ops/test --full` runs only the files again that use `fullOnly` or `needs`.
 package func scaled<Value>(_ few: Value, full: Value) -> Value {
     isFullRun ? full : few
 }

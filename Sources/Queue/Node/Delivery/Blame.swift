@@ -6,7 +6,7 @@ internal import SMTP
 extension Node {
     /// Counts the job's earlier failures against their upstreams, now that the upstream `witness` has accepted the same job.
     mutating func blameEarlierFailures(of key: JobKey, witness: UpstreamID) {
-        guard let failures = jobs.job(key).failures else { return }
+        guard let failures = jobs.read(key, { $0.failures }) else { return }
         jobs.record(.failuresBlamed, for: key)
         for failure in failures where failure.upstream != witness { blame(failure, key, witness: witness) }
     }

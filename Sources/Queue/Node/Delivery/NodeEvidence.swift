@@ -28,8 +28,7 @@ extension Node {
         found.evidence.began = assignment.began
         found.evidence.failedRecipientCount = found.failoverCandidates.count
         found.evidence.isOverdue = assignment.stallReply != nil
-        let job = jobs.job(assignment.job)
-        let key = job.message
+        let key = jobs.message(of: assignment.job)
         if !found.failoverCandidates.isEmpty {
             let first = queue[key].recipients[Int(assignment.recipients[0])]
             found.evidence.isFirstTry = first.tries <= 1
@@ -53,7 +52,8 @@ extension Node {
             router.limits.recordRateLimitReply(
                 upstream: lane, provider: stage == .mail ? nil : assignment.provider, at: now.instant)
         }
-        return router.monitor.record(found.evidence, of: lane, for: queue.mailKey(of: job), at: now)
+        let mail = jobs.read(assignment.job) { queue.mailKey(of: $0) }
+        return router.monitor.record(found.evidence, of: lane, for: mail, at: now)
     }
 
     private mutating func countSent(_ recipients: Int, to provider: ProviderID, _ lane: UpstreamID) {

@@ -8,31 +8,35 @@ internal import SMTP
 extension Node {
     /// Starts a job on a connection: appends the `attempt` frame, and begins the dialogue without waiting for its commit.
     mutating func beginTransaction(_ key: JobKey, at lane: UpstreamID, on id: ConnectionID) {
-        let batch = firstRecipientBatch(of: jobs.job(key), at: lane, on: id)
+        let batch = firstRecipientBatch(of: key, at: lane, on: id)
         jobs.start(key, at: lane, on: id, batch: batch, &queue, &router, now)
-        let job = jobs.job(key)
-        let (message, upstream) = (job.message, outbound[lane].upstream.name)
+        let (message, recipients) = jobs.read(key) { ($0.message, $0.recipients) }
+        let upstream = outbound[lane].upstream.name
         let journal = queue[message].journal
-        let attempt = queue[message].beginAttempt(for: job.recipients, at: upstream)
-        let transaction = outbound.assign(key, job, attempt: attempt, in: journal, to: id, at: now.instant)
+        let attempt = queue[message].beginAttempt(for: recipients, at: upstream)
+        let transaction = jobs.read(key) {
+            outbound.assign(key, $0, attempt: attempt, in: journal, to: id, at: now.instant)
+        }
         let record = AttemptRecord(
             message: queue[message].id, number: attempt, time: now.wall, upstream: upstream,
-            recipientIndices: job.recipients)
+            recipientIndices: recipients)
         _ = journals.append(record, to: journal)
         let offset = queue[message].offset
         journals.withAnsweredOffsets(in: journal) { $0.record(upTo: offset &+ 1) }
         journals.followCommit(journal, by: .attempt(id, transaction: transaction))
         let mail = queue[message].transaction(
-            transaction, attempt: attempt, to: job.recipients, content: queue.content(of: queue[message]),
+            transaction, attempt: attempt, to: recipients, content: queue.content(of: queue[message]),
             senderOfReports: outbound[lane].replacesNullSender ? configuration.senderOfReports : nil)
         turn.emit(.transact(id, mail))
         if isMutationEnabled(.dotWithoutAttempt) { turn.emit(.attemptCommitted(id, transaction: transaction)) }
     }
 
     /// Nil if all recipients fit one transaction on this connection.
-    private mutating func firstRecipientBatch(of job: Job, at lane: UpstreamID, on id: ConnectionID) -> RecipientBatch?
+    private mutating func firstRecipientBatch(of key: JobKey, at lane: UpstreamID, on id: ConnectionID)
+        -> RecipientBatch?
     {
-        guard job.recipients.count > 1 else { return nil }
+        guard jobs.read(key, { $0.recipients.count }) > 1 else { return nil }
+        let job = jobs.job(key)
         let capabilities = outbound.connections[id.key].capabilities
         var limit = jobs.maximumRecipients(at: lane)
         if let site = outbound.connections[id.key].direct?.site {

@@ -13,19 +13,20 @@ extension Node {
     /// Checks whether, while the job was queued, a rule has come to apply, its destinations were backed off, or its window has
     /// closed. Parks the recipients of such destinations.
     mutating func findObstacle(to key: JobKey, at lane: UpstreamID) -> JobObstacle? {
-        if mayRuleApply(to: jobs.job(key), at: lane) { return .newRule }
+        if mayRuleApply(to: key, at: lane) { return .newRule }
         if !waits.destinations.isEmpty, parkBackedOffRecipients(of: key) { return .backOff }
         if router.hasDeliveryWindows, router.hasWindowClosed(for: jobs.job(key), now) { return .closedWindow }
         return nil
     }
 
     /// Whether a new rule or an unsubscription may apply to the job, or its journal is paused.
-    private mutating func mayRuleApply(to job: Job, at lane: UpstreamID) -> Bool {
-        guard
-            waits.isAffectedByNewRule(job, queue, rules) || transfers.waitsForJournal(job, at: lane, queue, journals)
-                || suppressions.mayHaveUnsubscribed(job, queue)
-        else { return false }
-        return queue[job.message].pendingCommand == nil
+    private mutating func mayRuleApply(to key: JobKey, at lane: UpstreamID) -> Bool {
+        let isAffected = jobs.read(key) { job in
+            if waits.isAffectedByNewRule(job, queue, rules) { return true }
+            if transfers.waitsForJournal(job, at: lane, queue, journals) { return true }
+            return suppressions.mayHaveUnsubscribed(job, queue)
+        }
+        return isAffected && queue[jobs.message(of: key)].pendingCommand == nil
     }
 
     /// Ends a dequeued job. Recipients that are not parked are routed again in the next turn.

@@ -9,7 +9,7 @@ extension Node {
 
     /// Reserves capacity for a dequeued job. Returns false if the job must wait, or has left the lane for lack of quota.
     mutating func reserveCapacity(for key: JobKey, at lane: UpstreamID) -> Bool {
-        if jobs.job(key).hasLimitReservation { return true }
+        if jobs.read(key, { $0.hasLimitReservation }) { return true }
         guard !lacksQuota(key, at: lane) else {
             withdrawForLackOfQuota(key, from: lane)
             return false

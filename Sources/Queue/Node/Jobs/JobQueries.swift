@@ -15,6 +15,10 @@ extension JobTable {
     @inline(__always)
     func job(_ key: JobKey) -> Job { jobs[key] }
 
+    /// Reads a job without the copy, for the path that every message takes.
+    @inline(__always)
+    func read<Value>(_ key: JobKey, _ part: (borrowing Job) -> Value) -> Value { part(jobs[key]) }
+
     @inline(__always)
     func message(of key: JobKey) -> MessageKey { jobs[key].message }
 

@@ -10,16 +10,18 @@ internal import SMTP
 /// | --- | --- | --- |
 /// | `create` | | unassigned |
 /// | `enqueue` | unassigned | ready |
-/// | `dequeue` | ready | dequeued |
-/// | `requeue`, `reserveOrPace` | dequeued | ready, in the same lane |
+/// | `dequeue…` | ready | dequeued |
+/// | `requeue…` | dequeued | ready, in the same lane |
+/// | `reserve` | dequeued; with direct delivery, ready | the same |
+/// | `reserveOrPace` | dequeued | dequeued with a reservation, or else ready |
 /// | `start` | dequeued, with a reservation | running |
-/// | `awaitContentRead` | running, unassigned | awaitingContentRead |
-/// | `failOver` | running, awaitingContentRead, unassigned | unassigned |
-/// | `withdraw` | ready, dequeued | unassigned |
-/// | `finish` | running, awaitingContentRead, unassigned | |
+/// | `withdraw` | ready, dequeued or unassigned | unassigned |
+/// | `awaitContentRead` | in no lane | awaitingContentRead |
+/// | `failOver` | in no lane | unassigned |
+/// | `finish` | in no lane | |
 ///
 /// A job is *in a lane* while it is ready or dequeued. Exactly then it counts as that lane's demand, and only then may it hold a
-/// reservation. Between events, no job is unassigned or dequeued (`JobInvariants.swift`).
+/// reservation. Between events, no job is unassigned or dequeued (`JobInvariants.swift`). `record` and `restrict` keep its phase.
 struct JobTable: ~Copyable, Sendable {
     // Only this folder reads these two. Other code asks (`JobQueries.swift`).
     private(set) var jobs = Slab<Job>()
@@ -44,10 +46,10 @@ struct JobTable: ~Copyable, Sendable {
         return key
     }
 
-    /// Records what the try has shown. That does not move the job.
+    /// Records what the try has shown, such as a rejection or a stall. That affects only where the job is routed and queued next.
     mutating func record(_ finding: Job.Finding, for key: JobKey) { jobs[key].record(finding) }
 
-    /// Takes the other recipients from a job that has had no transaction, because they were parked.
+    /// Takes the other recipients from a job before its transaction, because they were parked.
     mutating func restrict(_ key: JobKey, to remaining: [UInt32]) {
         assert(!jobs[key].hasHadTransaction && !remaining.isEmpty)
         jobs[key].restrict(to: remaining)
@@ -77,7 +79,7 @@ struct JobTable: ~Copyable, Sendable {
         lanes[lane].adjustDemand(1, of: jobs[key].provider)
     }
 
-    /// Returns a job to its lane's queues. One that has already had a transaction goes to the head.
+    /// Returns a job to its lane's queues. The remainder of a transaction goes ahead of other jobs (`Job.hasHadTransaction`).
     mutating func requeue(
         _ key: JobKey, at lane: UpstreamID, atHead: Bool = false, _ queue: borrowing MessageQueue,
         _ router: inout Router, _ now: Now
@@ -323,7 +325,8 @@ struct JobTable: ~Copyable, Sendable {
         return true
     }
 
-    /// Removes a job that is in no lane. What becomes of its recipients is for the caller to record.
+    /// Removes a job that is in no lane. Call it through `Node.removeJob`, which also frees the job's place in its
+    /// destination's window. What becomes of its recipients is for the caller to record.
     mutating func finish(_ key: JobKey, _ queue: inout MessageQueue) -> Job? {
         assert(jobs[key].phase.lane == nil && !jobs[key].hasLimitReservation)
         queue.countJobEnd(of: jobs[key].message)
@@ -350,7 +353,7 @@ struct JobTable: ~Copyable, Sendable {
         lanes[lane].pauseRetries(random: &random, at: now.instant)
     }
 
-    /// What a direct lane knows about its sites. Their jobs are not part of it.
+    /// What a direct lane knows about its sites, and whose turn it is. Their jobs are not part of it.
     subscript(sites lane: UpstreamID) -> MXSites {
         _read { yield lanes[lane].sites }
         _modify { yield &lanes[lane].sites }

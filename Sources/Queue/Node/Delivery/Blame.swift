@@ -15,7 +15,7 @@ extension Node {
         let job = jobs.job(key)
         let names = router.senderAndDestinationNames(of: job.message, job.recipients[0], job.provider, queue)
         let ejected = router.monitor.blame(
-            failure, for: queue.mailKey(of: job), names, witness: witness,
+            failure, for: jobs.mailKey(of: key, &queue), names, witness: witness,
             alternatives: router.usableUpstreams(for: job, queue), at: now.instant)
         if let ejected { announceEjection(ejected, after: failure) }
     }

@@ -81,7 +81,7 @@ extension Node {
             }
             if rerouteIfIncapable(key, at: lane, on: id) { continue }
             guard reserveCapacity(for: key, at: lane) else { continue }
-            if key != reserved, let source = jobs.read(key, { $0.requiredSourceIndex(at: lane) }),
+            if key != reserved, let source = jobs.requiredSourceIndex(of: key, at: lane),
                 source != outbound.connections[id.key].resultOrigin.sourceAddressIndex
             {
                 if startOnIdleConnection(key, at: lane, from: source) { continue }
@@ -89,7 +89,7 @@ extension Node {
             }
             return beginTransaction(key, at: lane, on: id)
         }
-        markSiteForDispatch(of: id)
+        markSiteForDispatch(of: id, at: lane)
         outbound.returnToPool(id)
     }
 
@@ -108,16 +108,15 @@ extension Node {
 
     /// Routes a job again if the connection cannot carry its message. Returns true if it did.
     private mutating func rerouteIfIncapable(_ key: JobKey, at lane: UpstreamID, on id: ConnectionID) -> Bool {
-        let lack = jobs.read(key) { job in
-            outbound.connections[id.key].missingCapabilityReply(
-                for: queue[job.message], to: job.recipients, mayDowngrade: job.mayDowngradeToASCII)
-        }
+        let (message, recipients, mayDowngrade) = jobs.read(key) { ($0.message, $0.recipients, $0.mayDowngradeToASCII) }
+        let lack = outbound.connections[id.key].missingCapabilityReply(
+            for: queue[message], to: recipients, mayDowngrade: mayDowngrade)
         guard let lack else { return false }
         // A large message must not bypass a scanner. The operator's own `maximumMessageSize` does send mail elsewhere.
         let limit = outbound[lane].upstream.maximumMessageSize?.bytes ?? .max
         let isFinal =
             router.monitor.authoritativeUpstreams.has(upstream: lane)
-            && queue[jobs.message(of: key)].contentByteCount <= limit
+            && queue[message].contentByteCount <= limit
         jobs.record(.missingCapability(lack, at: isFinal ? .max : .only(lane)), for: key)
         reroute(key)
         return true

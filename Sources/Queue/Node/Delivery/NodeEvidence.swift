@@ -52,7 +52,7 @@ extension Node {
             router.limits.recordRateLimitReply(
                 upstream: lane, provider: stage == .mail ? nil : assignment.provider, at: now.instant)
         }
-        let mail = jobs.read(assignment.job) { queue.mailKey(of: $0) }
+        let mail = jobs.mailKey(of: assignment.job, &queue)
         return router.monitor.record(found.evidence, of: lane, for: mail, at: now)
     }
 

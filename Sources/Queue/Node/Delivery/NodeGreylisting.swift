@@ -16,6 +16,8 @@ struct GreylistedSource: Hashable, Sendable {
     /// An index into the upstream's `sourceAddresses`; nil if any will do.
     var sourceAddressIndex: Int? { sourceIndex < 0 ? nil : Int(sourceIndex) }
 
+    func sourceAddressIndex(at upstream: UpstreamID) -> Int? { upstream == lane ? sourceAddressIndex : nil }
+
     /// One failed connection may mean an upstream outage. After two, stop requiring the source address: it may be unusable.
     mutating func failedToConnect() {
         if hasFailedToConnect { sourceIndex = -1 }

@@ -8,7 +8,7 @@ extension Node {
     mutating func openConnection(_ lane: UpstreamID, to target: DirectTarget? = nil, for job: JobKey? = nil)
         -> ConnectionID
     {
-        let source = job.flatMap { jobs.contains($0) ? jobs.job($0).requiredSourceIndex(at: lane) : nil }
+        let source = job.flatMap { jobs.contains($0) ? jobs.requiredSourceIndex(of: $0, at: lane) : nil }
         let id = outbound.open(lane, to: target, from: source, for: job, &turn)
         outbound.updateConnectionUsage(lane, &router, now)
         return id

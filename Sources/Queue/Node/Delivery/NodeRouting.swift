@@ -57,16 +57,11 @@ extension Node {
     mutating func prepareRoutingRequest(for key: JobKey) -> (request: RoutingRequest, withoutQuota: Router.UpstreamMask)
     {
         for lane in outbound.upstreamIDs { router.record(ready: jobs.waitingCount(at: lane), at: lane) }
-        let job = jobs.job(key)
-        let isNullSender = queue[job.message].reversePath == nil
-        let withoutQuota = jobs.upstreamsWithoutQuota(for: key, isNullSender: isNullSender, router)
-        var request = RoutingRequest(route: job.route, mail: queue.mailKey(of: job), isNullSender: isNullSender)
-        request.triedUpstreams = job.tried
-        request.incapableUpstreams = job.incapableUpstreams | withoutQuota
-        request.stalledUpstreams = job.stalledUpstreams
-        request.preferredUpstream = job.greylisting?.lane
+        var request = jobs.routingRequest(for: key, &queue)
+        let withoutQuota = jobs.upstreamsWithoutQuota(for: key, isNullSender: request.isNullSender, router)
+        request.incapableUpstreams |= withoutQuota
         if !router.monitor.placementRestrictions.isEmpty {
-            request.senderDomain = queue[job.message].reversePath?.withASCIIDomain.domainKey
+            request.senderDomain = queue[jobs.message(of: key)].reversePath?.withASCIIDomain.domainKey
         }
         return (request, withoutQuota)
     }

@@ -14,9 +14,7 @@ extension Node {
         let upstream = outbound[lane].upstream.name
         let journal = queue[message].journal
         let attempt = queue[message].beginAttempt(for: recipients, at: upstream)
-        let transaction = jobs.read(key) {
-            outbound.assign(key, $0, attempt: attempt, in: journal, to: id, at: now.instant)
-        }
+        let transaction = outbound.assign(key, jobs, attempt: attempt, in: journal, to: id, at: now.instant)
         let record = AttemptRecord(
             message: queue[message].id, number: attempt, time: now.wall, upstream: upstream,
             recipientIndices: recipients)
@@ -53,7 +51,7 @@ extension Node {
 
     mutating func dotSent(_ id: ConnectionID) {
         guard let lane = outbound.recordFinalDotSent(on: id, now) else { return }
-        markSiteForDispatch(of: id)
+        markSiteForDispatch(of: id, at: lane)
         dispatchJobs(lane)
     }
 
@@ -61,7 +59,7 @@ extension Node {
         guard outbound.connections.contains(id.key) else { return }
         let source = outbound.connections[id.key].resultOrigin
         let lane = source.lane
-        markSiteForDispatch(of: id)
+        markSiteForDispatch(of: id, at: lane)
         if let next = outbound.connections[id.key].takeNext(result.id) {
             // The pipelined transaction was aborted before any of it was sent. The current one continues.
             return settleTransaction(next, source, results: result.recipients, isStale: result.staleConnection)
@@ -111,10 +109,10 @@ extension Node {
     /// Whether to assign a connection's next message when its current transaction begins, instead of at the final dot.
     /// If the upstream is faster than a commit, two attempts then commit concurrently (`queue.md`, 'Uncertain').
     private mutating func mayAssignAhead(to id: ConnectionID, at lane: UpstreamID) -> Bool {
-        guard let current = outbound.jobAwaitingCommit(on: id) else { return false }
         let open = outbound[lane].pool.openCount
         // Only if no other connection would take the job sooner, and the current message is not large.
-        guard jobs.reusedConnectionJobCount(at: lane) > open, outbound[lane].upstream.pipelining, isSmall(current),
+        guard jobs.reusedConnectionJobCount(at: lane) > open, outbound[lane].upstream.pipelining,
+            let current = outbound.jobAwaitingCommit(on: id), isSmall(current),
             router.monitor.connectionAllowance(to: lane, at: now.instant).isUsable,
             !router.monitor.health[lane].isRefusing
         else { return false }

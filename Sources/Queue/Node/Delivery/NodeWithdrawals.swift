@@ -21,12 +21,12 @@ extension Node {
 
     /// Whether a new rule or an unsubscription may apply to the job, or its journal is paused.
     private mutating func mayRuleApply(to key: JobKey, at lane: UpstreamID) -> Bool {
-        let isAffected = jobs.read(key) { job in
-            if waits.isAffectedByNewRule(job, queue, rules) { return true }
-            if transfers.waitsForJournal(job, at: lane, queue, journals) { return true }
-            return suppressions.mayHaveUnsubscribed(job, queue)
-        }
-        return isAffected && queue[jobs.message(of: key)].pendingCommand == nil
+        guard
+            waits.isAffectedByNewRule(key, jobs, queue, rules)
+                || transfers.waitsForJournal(key, at: lane, jobs, queue, journals)
+                || suppressions.mayHaveUnsubscribed(key, jobs, queue)
+        else { return false }
+        return queue[jobs.message(of: key)].pendingCommand == nil
     }
 
     /// Ends a dequeued job. Recipients that are not parked are routed again in the next turn.

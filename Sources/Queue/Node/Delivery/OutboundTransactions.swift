@@ -9,13 +9,17 @@ internal import SMTP
 extension Outbound {
     /// Gives a connection its next transaction, and returns that transaction's id.
     mutating func assign(
-        _ key: JobKey, _ job: Job, attempt: UInt32, in journal: JournalID, to id: ConnectionID, at now: Instant
+        _ key: JobKey, _ jobs: borrowing JobTable, attempt: UInt32, in journal: JournalID, to id: ConnectionID,
+        at now: Instant
     ) -> UInt64 {
         assert(connections[id.key].pipelinedAssignment == nil)
         let transaction = transactions.insert(TransactionState(connection: id, journal: journal)).number
+        let (recipients, provider, isRetry, queued) = jobs.read(key) {
+            ($0.recipients, $0.provider, $0.isRetry, $0.queued)
+        }
         let assignment = LaneConnection.AssignedTransaction(
-            id: transaction, job: key, attempt: attempt, recipients: job.recipients, provider: job.provider,
-            isRetry: job.isRetry, began: now, queued: job.queued,
+            id: transaction, job: key, attempt: attempt, recipients: recipients, provider: provider,
+            isRetry: isRetry, began: now, queued: queued,
             isAwaitingStart: connections[id.key].currentAssignment?.isDotSent == false)
         if connections[id.key].currentAssignment == nil {
             connections[id.key].currentAssignment = assignment

@@ -32,7 +32,7 @@ extension ClientUsage {
     mutating func decideSecondOpinion(
         for job: Job, after lane: UpstreamID, _ queue: inout MessageQueue, _ router: inout Router, _ now: Now
     ) -> FailoverPolicy.Decision {
-        let mail = queue.mailKey(of: job)
+        let mail = queue.mailKey(of: job.message, recipient: Int(job.recipients[0]), job.provider)
         if router.monitor.rejectsGoodMail(lane, like: mail, at: now.instant) { return .failOver }
         let sender = secondOpinionKey(job, rejectedBy: lane, queue, router)
         // Retries prove nothing: deferred spam is all that a filter sees while ordinary mail pauses.

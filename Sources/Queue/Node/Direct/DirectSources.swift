@@ -28,7 +28,7 @@ extension Node {
         let unblocked = router.monitor.sourceAddressMonitors[lane].unblockedAddresses(
             all, at: router.receiver(of: job, mail), now.instant)
         let sources = (unblocked.isEmpty ? all : unblocked).filter { $0 != mail.fallbackState?.blockedSource }
-        if let greylisted = outbound[lane].sourceAddress(at: job.requiredSourceIndex(at: lane)),
+        if let greylisted = outbound[lane].sourceAddress(at: job.greylisting?.sourceAddressIndex(at: lane)),
             sources.contains(greylisted)
         {
             return [greylisted]

@@ -31,9 +31,9 @@ extension Node {
     mutating func resetSites() { for lane in outbound.upstreamIDs { jobs[sites: lane].forgetFailuresAndLookups() } }
 
     /// Lets the jobs at a direct connection's site look at that connection again.
-    mutating func markSiteForDispatch(of id: ConnectionID) {
-        guard let site = outbound.connections[id.key].direct?.site else { return }
-        jobs[sites: outbound.connections[id.key].lane].markForDispatch(site)
+    mutating func markSiteForDispatch(of id: ConnectionID, at lane: UpstreamID) {
+        guard outbound[lane].isDirect, let site = outbound.connections[id.key].direct?.site else { return }
+        jobs[sites: lane].markForDispatch(site)
     }
 
     /// When `dispatchDirectJobs` has something to do, apart from limits.

@@ -81,11 +81,6 @@ struct Job: Sendable {
 extension Job {
     var hasLimitReservation: Bool { reservedRecipientCount > 0 }
 
-    /// The source address that the job should use at this upstream, as an index into `sourceAddresses`.
-    func requiredSourceIndex(at lane: UpstreamID) -> Int? {
-        greylisting?.lane == lane ? greylisting?.sourceAddressIndex : nil
-    }
-
     /// A job in the same try, without this one's place, reservation or share of a window.
     func splitJob(for recipients: [UInt32], destination: UInt64? = nil) -> Job {
         var part = self

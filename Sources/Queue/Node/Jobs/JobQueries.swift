@@ -15,7 +15,7 @@ extension JobTable {
     @inline(__always)
     func job(_ key: JobKey) -> Job { jobs[key] }
 
-    /// Reads a job without the copy, for the path that every message takes.
+    /// Reads fields of a job without the copy, for the path that every message takes. Passing the whole job on would copy it.
     @inline(__always)
     func read<Value>(_ key: JobKey, _ part: (borrowing Job) -> Value) -> Value { part(jobs[key]) }
 
@@ -23,6 +23,27 @@ extension JobTable {
     func message(of key: JobKey) -> MessageKey { jobs[key].message }
 
     func forEach(in slots: Range<Int>, _ body: (JobKey, borrowing Job) -> Void) { jobs.forEach(in: slots, body) }
+
+    func mailKey(of key: JobKey, _ queue: inout MessageQueue) -> SenderDestinationKey {
+        let (message, first, provider) = read(key) { ($0.message, Int($0.recipients[0]), $0.provider) }
+        return queue.mailKey(of: message, recipient: first, provider)
+    }
+
+    func routingRequest(for key: JobKey, _ queue: inout MessageQueue) -> RoutingRequest {
+        let mail = mailKey(of: key, &queue)
+        let (message, route) = read(key) { ($0.message, $0.route) }
+        var request = RoutingRequest(route: route, mail: mail, isNullSender: queue[message].reversePath == nil)
+        (request.triedUpstreams, request.incapableUpstreams, request.stalledUpstreams) = read(key) {
+            ($0.tried, $0.incapableUpstreams, $0.stalledUpstreams)
+        }
+        request.preferredUpstream = jobs[key].greylisting?.lane
+        return request
+    }
+
+    /// The source address that the job should use at this upstream, as an index into `sourceAddresses`.
+    func requiredSourceIndex(of key: JobKey, at lane: UpstreamID) -> Int? {
+        jobs[key].greylisting?.sourceAddressIndex(at: lane)
+    }
 
     /// The first job that waits at a site.
     func first(at site: SiteKey, _ lane: UpstreamID, isAtNextHost: Bool) -> JobKey? {
@@ -86,7 +107,8 @@ extension JobTable {
     }
 
     func lacksQuota(_ key: JobKey, at lane: UpstreamID, _ router: Router) -> Bool {
-        router.isQuotaExhausted(
+        guard router.limits.hasLimits(upstream: lane) else { return false }
+        return router.isQuotaExhausted(
             upstream: lane, provider: jobs[key].provider, recipients: nextRecipientCount(of: key, at: lane),
             priority: jobs[key].priority)
     }

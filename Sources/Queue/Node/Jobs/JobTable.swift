@@ -40,9 +40,9 @@ struct JobTable: ~Copyable, Sendable {
 
     /// Adds a job, and marks its recipients as busy with it.
     mutating func create(_ job: Job, _ queue: inout MessageQueue) -> JobKey {
-        assert(job.phase == .unassigned && !job.hasLimitReservation && !job.recipients.isEmpty)
         let key = jobs.insert(job)
-        queue.markBusy(job.recipients, of: job.message, with: key)
+        assert(jobs[key].phase == .unassigned && !jobs[key].hasLimitReservation && !jobs[key].recipients.isEmpty)
+        queue.markBusy(jobs[key].recipients, of: jobs[key].message, with: key)
         return key
     }
 
@@ -86,7 +86,7 @@ struct JobTable: ~Copyable, Sendable {
     ) {
         let isFirst = atHead || jobs[key].hasHadTransaction
         if lanes[lane].isDirect { return requeueAtSite(key, at: lane, atHead: isFirst, queue, &router, now) }
-        place(key, lane, at: lanes[lane].enqueue(key, jobs[key], atHead: isFirst))
+        place(key, lane, at: lanes[lane].enqueue(entry(key), atHead: isFirst))
     }
 
     /// Lets a job wait, with its reservation, for the connection that is being opened for it.
@@ -119,6 +119,14 @@ struct JobTable: ~Copyable, Sendable {
     private mutating func place(_ key: JobKey, _ lane: UpstreamID, at position: Lane.QueuePosition) {
         assert(jobs[key].phase == .dequeued(upstream: lane))
         jobs[key].wait(at: position, in: lane)
+    }
+
+    private func entry(_ key: JobKey) -> Lane.Entry {
+        read(key) {
+            Lane.Entry(
+                key: key, fairKey: $0.fairKey, priority: $0.priority, isRetry: $0.isRetry,
+                needsFreshConnection: $0.needsFreshConnection)
+        }
     }
 
     /// The first result is the original job.
@@ -211,9 +219,9 @@ struct JobTable: ~Copyable, Sendable {
         switch reserve(key, at: lane, queue, &router, now) {
         case .granted:
             lanes[lane].rotatePacedQueue(source)
-            place(key, lane, at: lanes[lane].enqueueLast(key, jobs[key]))
+            place(key, lane, at: lanes[lane].enqueueLast(entry(key)))
         case .wait(let until) where pacedQueueProvider(of: key, at: lane, router.limits) == source:
-            place(key, lane, at: lanes[lane].paceAtHead(key, jobs[key], of: source, until: until))
+            place(key, lane, at: lanes[lane].paceAtHead(entry(key), of: source, until: until))
         case .wait(let until):
             // The job's provider has gained or lost a limit, so the job changes queues. A whole backlog may do the same, so
             // count each move against the lane's work limit per tick.
@@ -224,7 +232,7 @@ struct JobTable: ~Copyable, Sendable {
 
     private mutating func pace(_ key: JobKey, at lane: UpstreamID, until: Instant, _ limits: Limits) {
         let provider = pacedQueueProvider(of: key, at: lane, limits)
-        place(key, lane, at: lanes[lane].pace(key, jobs[key], of: provider, until: until))
+        place(key, lane, at: lanes[lane].pace(entry(key), of: provider, until: until))
     }
 
     private mutating func returnReservation(of key: JobKey, at lane: UpstreamID, to limits: inout Limits, _ now: Now) {
@@ -275,7 +283,7 @@ struct JobTable: ~Copyable, Sendable {
             if lanes[lane].isDirect {
                 requeueAtSite(part, at: lane, atHead: true, queue, &router, now)
             } else {
-                place(part, lane, at: lanes[lane].enqueueFirst(part, jobs[part]))
+                place(part, lane, at: lanes[lane].enqueueFirst(entry(part)))
             }
         }
     }

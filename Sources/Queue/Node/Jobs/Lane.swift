@@ -17,6 +17,15 @@ struct Lane: ~Copyable, Sendable {
         case site(SiteQueues.Position)
     }
 
+    /// What decides a job's place in the queues.
+    struct Entry {
+        let key: JobKey
+        let fairKey: FairKey
+        let priority: Int8
+        let isRetry: Bool
+        let needsFreshConnection: Bool
+    }
+
     /// Jobs that wait for the same limits.
     struct PacedQueue: Sendable {
         /// Nil for all providers without limits of their own, so that their mail is scheduled as one queue.
@@ -119,27 +128,27 @@ struct Lane: ~Copyable, Sendable {
 
     // MARK: Entering
 
-    mutating func enqueue(_ key: JobKey, _ job: Job, atHead: Bool) -> QueuePosition {
+    mutating func enqueue(_ job: Entry, atHead: Bool) -> QueuePosition {
         assert(!isDirect)
         if job.needsFreshConnection {
-            jobsNeedingNewConnection.append(key)
+            jobsNeedingNewConnection.append(job.key)
             return .awaitingNewConnection
         }
-        return atHead ? enqueueFirst(key, job) : enqueueLast(key, job)
+        return atHead ? enqueueFirst(job) : enqueueLast(job)
     }
 
     /// Queues a job ahead of all others of its priority.
-    mutating func enqueueFirst(_ key: JobKey, _ job: Job) -> QueuePosition {
+    mutating func enqueueFirst(_ job: Entry) -> QueuePosition {
         job.isRetry
-            ? .retry(retries.prepend(key, priority: job.priority))
-            : .firstTry(firstTries.prepend(key, priority: job.priority))
+            ? .retry(retries.prepend(job.key, priority: job.priority))
+            : .firstTry(firstTries.prepend(job.key, priority: job.priority))
     }
 
     /// Queues a job behind those of the same user and destination.
-    mutating func enqueueLast(_ key: JobKey, _ job: Job) -> QueuePosition {
+    mutating func enqueueLast(_ job: Entry) -> QueuePosition {
         job.isRetry
-            ? .retry(retries.append(key, for: job.fairKey, priority: job.priority))
-            : .firstTry(firstTries.append(key, for: job.fairKey, priority: job.priority))
+            ? .retry(retries.append(job.key, for: job.fairKey, priority: job.priority))
+            : .firstTry(firstTries.append(job.key, for: job.fairKey, priority: job.priority))
     }
 
     mutating func enqueue(_ key: JobKey, awaiting connection: ConnectionID) -> QueuePosition {
@@ -252,16 +261,16 @@ struct Lane: ~Copyable, Sendable {
     }
 
     /// Queues a job behind the others that wait for the same limits.
-    mutating func pace(_ key: JobKey, _ job: Job, of provider: ProviderID?, until: Instant) -> QueuePosition {
+    mutating func pace(_ job: Entry, of provider: ProviderID?, until: Instant) -> QueuePosition {
         let index = pacedIndex(of: provider, until: until)
-        return .paced(provider, pacedQueues[index].queue.append(key, for: job.fairKey, priority: job.priority))
+        return .paced(provider, pacedQueues[index].queue.append(job.key, for: job.fairKey, priority: job.priority))
     }
 
     /// Returns a job that the limits refused to the head of its queue.
-    mutating func paceAtHead(_ key: JobKey, _ job: Job, of provider: ProviderID?, until: Instant) -> QueuePosition {
+    mutating func paceAtHead(_ job: Entry, of provider: ProviderID?, until: Instant) -> QueuePosition {
         let index = pacedIndex(of: provider, until: until)
         pacedQueues[index].nextCheckAt = until
-        return .paced(provider, pacedQueues[index].queue.prepend(key, priority: job.priority))
+        return .paced(provider, pacedQueues[index].queue.prepend(job.key, priority: job.priority))
     }
 
     private mutating func pacedIndex(of provider: ProviderID?, until: Instant) -> Int {

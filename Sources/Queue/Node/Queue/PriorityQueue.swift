@@ -11,12 +11,13 @@ struct PriorityQueue<Element: Sendable>: Sendable {
     private var defaultPriorityQueue = FairQueue<Element>()
     /// The non-empty queues of all priorities except 0, highest first.
     private var nonDefaultQueues: [(priority: Int8, queue: FairQueue<Element>)] = []
+    private var nonDefaultCount = 0
     private var dequeueCount: UInt = 0
     /// The highest handle number of the removed queues, from which new queues continue.
     private var lastHandleSerialNumber: UInt32 = 0
 
     var isEmpty: Bool { defaultPriorityQueue.isEmpty && nonDefaultQueues.isEmpty }
-    var count: Int { nonDefaultQueues.reduce(defaultPriorityQueue.count) { $0 + $1.queue.count } }
+    var count: Int { defaultPriorityQueue.count + nonDefaultCount }
     /// The highest priority with a waiting element; 0 if the queue is empty.
     var highestPriority: Int8 {
         guard let first = nonDefaultQueues.first else { return 0 }
@@ -80,6 +81,7 @@ struct PriorityQueue<Element: Sendable>: Sendable {
             lastHandleSerialNumber = max(lastHandleSerialNumber, other.queue.lastSerialNumber)
         }
         nonDefaultQueues = []
+        nonDefaultCount = 0
         return all
     }
 
@@ -90,7 +92,9 @@ struct PriorityQueue<Element: Sendable>: Sendable {
         if index == nonDefaultQueues.count || nonDefaultQueues[index].priority != priority {
             nonDefaultQueues.insert((priority, FairQueue(after: lastHandleSerialNumber)), at: index)
         }
+        let before = nonDefaultQueues[index].queue.count
         let result = change(&nonDefaultQueues[index].queue)
+        nonDefaultCount += nonDefaultQueues[index].queue.count - before
         if nonDefaultQueues[index].queue.isEmpty {
             lastHandleSerialNumber = max(lastHandleSerialNumber, nonDefaultQueues[index].queue.lastSerialNumber)
             nonDefaultQueues.remove(at: index)

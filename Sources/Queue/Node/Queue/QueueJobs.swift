@@ -10,9 +10,9 @@ extension MessageQueue {
 
     func domain(of job: Job) -> String { self[job.message].recipients[Int(job.recipients[0])].address.domainKey }
 
-    mutating func mailKey(of job: Job) -> SenderDestinationKey {
-        let domain = self[job.message].recipients.domainHash(at: Int(job.recipients[0]))
-        return SenderDestinationKey(senderHash: self[job.message].senderKey, domainHash: domain, provider: job.provider)
+    mutating func mailKey(of key: MessageKey, recipient: Int, _ provider: ProviderID) -> SenderDestinationKey {
+        let domain = self[key].recipients.domainHash(at: recipient)
+        return SenderDestinationKey(senderHash: self[key].senderKey, domainHash: domain, provider: provider)
     }
 
     /// Sets the upstream and source address that the next try of the job's recipients prefers.

@@ -88,7 +88,7 @@ extension Node {
         var outdated: [(id: MessageID, job: JobKey)] = []
         jobs.forEach(in: places) { key, job in
             if job.routingGeneration < waits.review.routeChangeGeneration
-                || waits.isAffectedByNewRule(job, queue, rules)
+                || waits.isAffectedByNewRule(key, jobs, queue, rules)
             {
                 outdated.append((queue[job.message].id, key))
             }

@@ -114,13 +114,15 @@ struct WaitingMail: Sendable {
         }
     }
 
-    func isAffectedByNewRule(_ job: Job, _ queue: borrowing MessageQueue, _ rules: MailRules) -> Bool {
-        let (generation, message) = (job.routingGeneration, job.message)
-        return generation != review.generation
-            && job.recipients.contains {
-                review.hasRuleChanged(for: queue[message].recipients[Int($0)].address.domainKey, since: generation)
-                    || rules.senderHold(on: queue[message].recipients[Int($0)], of: message, queue) != nil
-            }
+    func isAffectedByNewRule(
+        _ key: JobKey, _ jobs: borrowing JobTable, _ queue: borrowing MessageQueue, _ rules: MailRules
+    ) -> Bool {
+        let (generation, message) = jobs.read(key) { ($0.routingGeneration, $0.message) }
+        guard generation != review.generation else { return false }
+        return jobs.job(key).recipients.contains {
+            review.hasRuleChanged(for: queue[message].recipients[Int($0)].address.domainKey, since: generation)
+                || rules.senderHold(on: queue[message].recipients[Int($0)], of: message, queue) != nil
+        }
     }
 
     func mayResend(

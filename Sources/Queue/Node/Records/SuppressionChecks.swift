@@ -73,12 +73,10 @@ extension SuppressionList {
     }
 
     /// Whether a recipient may have unsubscribed while the job waited for a connection.
-    func mayHaveUnsubscribed(_ job: Job, _ queue: borrowing MessageQueue) -> Bool {
-        let message = job.message
-        guard queue[message].mailingList != nil, index.lastUnsubscriptionAt >= job.queued else {
-            return false
-        }
-        return job.recipients.contains {
+    func mayHaveUnsubscribed(_ key: JobKey, _ jobs: borrowing JobTable, _ queue: borrowing MessageQueue) -> Bool {
+        let (message, queued) = jobs.read(key) { ($0.message, $0.queued) }
+        guard queue[message].mailingList != nil, index.lastUnsubscriptionAt >= queued else { return false }
+        return jobs.job(key).recipients.contains {
             !index.unsubscriptionKeys(of: Int($0), queue[message], includingErased: false).isEmpty
         }
     }

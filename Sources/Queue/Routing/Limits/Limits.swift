@@ -236,6 +236,8 @@ package struct Limits: Sendable {
     /// Whether any upstream is currently throttled after a rate-limit reply.
     package var hasThrottles: Bool { !throttles.isEmpty }
 
+    package func hasLimits(upstream: UpstreamID) -> Bool { hasLimitsByUpstream[upstream] }
+
     /// Whether mail for this provider is subject to limits that the upstream's other mail is not.
     package func hasOwnLimits(upstream: UpstreamID, provider: ProviderID) -> Bool {
         upstreamProviderPairs[Limits.pairIndex(upstream, provider)].limiterIndices.contains {

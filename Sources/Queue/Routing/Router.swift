@@ -205,11 +205,12 @@ package struct Router: Sendable {
         table.firstTiers.filter { $0.contains(index) }.joined().filter { $0 != index }
     }
 
-    /// Whether any upstream has time-based accounting: rate limits, provider limits, a price or a warm-up plan.
+    /// Whether any upstream has time-based accounting: rate limits, provider limits, a price, a warm-up plan or a throttle.
     package var hasTimeBasedAccounting: Bool {
-        upstreams.contains {
-            !$0.rates.isEmpty || !$0.perProvider.isEmpty || $0.warmup != nil || $0.price != nil
-        }
+        limits.hasThrottles
+            || upstreams.contains {
+                !$0.rates.isEmpty || !$0.perProvider.isEmpty || $0.warmup != nil || $0.price != nil
+            }
     }
 
     /// The number of (route, provider) pairs with round-robin state, for checking the bound on memory.

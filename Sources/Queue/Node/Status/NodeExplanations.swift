@@ -86,6 +86,7 @@ extension Node {
         }
         for index in router.upstreams.upstreamIDs where upstream == nil || router.upstreams[index].name == upstream {
             router.monitor.reset(index, provider: id, at: now.instant)
+            router.limits.endThrottles(upstream: index, provider: id, at: now.instant)
             jobs[sites: index].forgetFailuresAndLookups()
             waits.upstreams.endWaits(for: index, now)
             guard id == nil else { continue }
@@ -93,6 +94,11 @@ extension Node {
             checks.reset(index)
             router.monitor.probeNow(index, at: now.instant)
             probeIfDue(index)
+        }
+        // The upstreams of an account share their throttles.
+        for lane in outbound.upstreamIDs where jobs.hasRateLimitedJobs(at: lane) {
+            jobs.recheckLimits(of: lane, at: now.instant)
+            dispatchJobs(lane)
         }
     }
 }

@@ -128,9 +128,12 @@ struct Limiter: Sendable {
         return until
     }
 
-    mutating func consume(_ amount: Int, at now: Instant) {
+    /// - Parameter isPaced: False for mail that throttles do not apply to. They only measure it, or the throttled senders would wait
+    ///   for its debt.
+    mutating func consume(_ recipients: Int, isPaced: Bool, at now: Instant) {
+        let amount = chargedAmount(recipients)
         switch kind {
-        case .rate: bucket.consume(Double(amount))
+        case .rate: if isPaced || !isThrottle { bucket.consume(Double(amount)) }
         case .day: dailyUsage.consume(min(amount, max(1, totalShares)))
         case .connections: return
         case .transactions: openCount += 1

@@ -263,11 +263,9 @@ package struct Limits: Sendable {
                 extendWaitForLimiter(index, recipients, &until, at: now)
             }
             if let until { return .wait(until: max(until, now + .milliseconds(1))) }
-            for index in scopes[scope].limiterIndices {
-                limiters[index].consume(limiters[index].chargedAmount(recipients), at: now)
-            }
+            for index in scopes[scope].limiterIndices { limiters[index].consume(recipients, isPaced: isPaced, at: now) }
             for index in upstreamProviderPairs[pair].limiterIndices {
-                limiters[index].consume(limiters[index].chargedAmount(recipients), at: now)
+                limiters[index].consume(recipients, isPaced: isPaced, at: now)
             }
         }
         scopes[scope].rateMeter.add(recipients, at: now)

@@ -11,6 +11,9 @@ struct RateThrottle: Sendable {
     /// The lowest rate: one recipient in five seconds. Some mail must flow to show that the rate can rise again.
     static let minimumRate = 0.2
 
+    /// A throttle ends this long after its last reduction even without deliveries, which its own debt may prevent.
+    static let lifetime = Duration.minutes(2)
+
     let limiterIndex: Int
     /// The allowed cluster-wide rate, in recipients per second.
     var allowedRate: Double
@@ -105,6 +108,20 @@ extension Limits {
         }
         for member in scope.upstreamIndices { markLimited(member) }
         applyShare(limiter, at: now)
+    }
+
+    /// Returns true if any has ended.
+    package mutating func endExpiredThrottles(at now: Instant) -> Bool {
+        let expired = throttles.filter { now - $0.value.loweredAt >= RateThrottle.lifetime }
+        for key in expired.keys { endThrottle(key, at: now) }
+        return !expired.isEmpty
+    }
+
+    /// `baton upstreams reset`. A nil provider means all of them.
+    package mutating func endThrottles(upstream: UpstreamID, provider: ProviderID?, at now: Instant) {
+        for key in throttles.keys where key.scopeIndex == scopeIndexByUpstream[upstream] {
+            if provider == nil || key.provider == provider { endThrottle(key, at: now) }
+        }
     }
 
     private mutating func endThrottle(_ key: ThrottleKey, at now: Instant) {

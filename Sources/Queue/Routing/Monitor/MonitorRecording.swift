@@ -78,7 +78,10 @@ extension UpstreamMonitor {
                 outliers[upstream].recordSuccess(mail.outlierScope, at: now.instant)
             }
         }
-        if evidence.throttledStage != nil { congestion[upstream].lastThrottled = now.instant }
+        if evidence.throttledStage != nil {
+            congestion[upstream].lastThrottled = now.instant
+            refusedSenders.add(mail.senderHash, at: .throttling(upstream), now.instant)
+        }
         if let reply = evidence.providerBlockReply, evidence.failedRecipientCount > evidence.deliveredRecipientCount {
             lowerReputation(of: upstream, for: mail, reply.description, isReported: false, at: now.instant)
         } else if evidence.deliveredRecipientCount > 0 {

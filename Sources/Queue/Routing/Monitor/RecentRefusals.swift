@@ -8,6 +8,8 @@ package struct RecentRefusals: Sendable {
     package enum RefusalSource: Hashable, Sendable {
         /// At an upstream, for any recipient.
         case upstream(UpstreamID)
+        /// At an upstream, for sending too fast. Unlike a refusal there, it outlasts the next delivery.
+        case throttling(UpstreamID)
         /// At a mailbox provider.
         case provider(ProviderID)
         /// At a domain without a known provider, identified by its `domainHash`.
@@ -16,6 +18,7 @@ package struct RecentRefusals: Sendable {
         package var hashKey: UInt64 {
             switch self {
             case .upstream(let upstream): UInt64(upstream.number) | 1 << 62
+            case .throttling(let upstream): UInt64(upstream.number) | 1 << 61
             case .provider(let provider): UInt64(provider.number) | 1 << 63
             case .domain(let key): key
             }

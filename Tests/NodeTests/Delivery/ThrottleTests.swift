@@ -1,0 +1,73 @@
+import Node
+import Primitives
+import Routing
+import SMTP
+import TestSupport
+import Testing
+
+@Suite("An upstream that says 'too much mail'", .timeLimited)
+struct ThrottleTests {
+    private static let tooFast = UpstreamResult(
+        .deferred(Reply(450, 4, 7, 1, "Error: too much mail from 192.0.2.7")), at: .mail)
+    private let probe = NodeProbe("up") { $0.retry = [.hours(1)] }.started()
+
+    /// The upstream throttles the shop's first message.
+    init() throws {
+        probe.submit(from: "shop@a.example")
+        try probe.connect("up")
+        probe.end(try probe.transaction(), Self.tooFast)
+    }
+
+    private func delivered(within duration: Duration) throws -> Int { try probe.deliverAll(for: duration)["up"] ?? 0 }
+
+    /// Leaves a debt of many minutes at the throttled rate.
+    private func sendLargeMessageOfShop() throws {
+        let recipients = (0..<100).map { Address(parsed: Array("r\($0)@b.example".utf8)) }
+        probe.submit(from: "shop@a.example") { $0.envelope.recipients = recipients }
+        #expect(try delivered(within: .seconds(3)) == 1)
+    }
+
+    @Test("another sender's mail is not slowed, and the throttled sender does not wait for it")
+    func otherSender() throws {
+        for _ in 0..<150 { probe.submit(from: "news@b.example") }
+        #expect(try delivered(within: .seconds(1)) == 150)
+        for _ in 0..<3 { probe.submit(from: "shop@a.example") }
+        #expect(try delivered(within: .seconds(15)) == 3)
+    }
+
+    @Test("one delivery does not free the throttled sender, but a minute of them does")
+    func stepwise() throws {
+        for _ in 0..<100 { probe.submit(from: "shop@a.example") }
+        let early = try delivered(within: .seconds(10))
+        #expect((1...10).contains(early))
+        #expect(try delivered(within: .seconds(50)) == 100 - early)
+    }
+
+    @Test("a throttle ends after two minutes, although it lets no mail pass")
+    func expires() throws {
+        try sendLargeMessageOfShop()
+        probe.submit(from: "shop@a.example")
+        #expect(try delivered(within: .seconds(30)) == 0)
+        #expect(try delivered(within: .seconds(95)) == 1)
+    }
+
+    @Test("a throttle stays while the upstream keeps saying so")
+    func renewed() throws {
+        for _ in 0..<300 { probe.submit(from: "shop@a.example") }
+        for _ in 0..<600 {
+            while let upstream = probe.wanted.first { try probe.connect(upstream) }
+            while let transaction = probe.runningTransactions.first { probe.end(transaction, Self.tooFast) }
+            probe.advance(.seconds(1))
+        }
+        // At most one in five seconds, but never none for long.
+        #expect((30...120).contains(probe.transactions.count))
+    }
+
+    @Test("a reset ends it at once, unless it is for one provider", arguments: [nil, "google"])
+    func reset(provider: String?) throws {
+        try sendLargeMessageOfShop()
+        probe.submit(from: "shop@a.example")
+        probe.feed(.resetTrust(upstream: "up", provider: provider))
+        #expect(try delivered(within: .seconds(1)) == (provider == nil ? 1 : 0))
+    }
+}

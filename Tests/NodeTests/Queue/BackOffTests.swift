@@ -25,6 +25,33 @@ struct BackOffTests {
         return (probe, Array(ids.prefix(5)), Array(ids.dropFirst(5)))
     }
 
+    @Test("greylisting in unknown words does not starve the parked mail")
+    func greylisting() throws {
+        let (probe, tried, parked) = try closed(messages: 20) { $0.retry = [.seconds(5), .seconds(5), .hours(1)] }
+        var known = Set(tried)
+        for _ in 0..<30 {
+            for upstream in probe.wanted { try probe.connect(upstream) }
+            while let transaction = probe.runningTransactions.first {
+                probe.end(transaction, known.insert(transaction.message).inserted ? Self.dead : .delivered)
+            }
+            probe.advance(.seconds(1))
+        }
+        #expect((tried + parked).allSatisfy { probe.results($0) == ["deferred", "sent"] })
+    }
+
+    @Test("retries that fail for ever do not starve the mail that was never tried")
+    func failingRetries() throws {
+        let (probe, tried, parked) = try closed(messages: 20) { $0.retry = [.seconds(1), .seconds(1), .hours(1)] }
+        for _ in 0..<30 {
+            for upstream in probe.wanted { try probe.connect(upstream) }
+            while let transaction = probe.runningTransactions.first {
+                probe.end(transaction, tried.contains(transaction.message) ? Self.dead : .delivered)
+            }
+            probe.advance(.seconds(1))
+        }
+        #expect(parked.allSatisfy { probe.results($0) == ["sent"] })
+    }
+
     /// Answers everything that is tried, for so long; returns what was tried.
     @discardableResult
     private func run(
@@ -75,22 +102,20 @@ struct BackOffTests {
 
     @Test("one goes as the probe, the oldest, and each that is deferred makes the next one wait longer")
     func probes() throws {
-        let (probe, _, parked) = try closed()
+        let (probe, tried, parked) = try closed()
         let since = probe.now.instant
         var times: [Double] = []
         var order: [MessageID] = []
         while order.count < 4, probe.now.instant - since < .minutes(5) {
             probe.advance(.milliseconds(100))
             for upstream in probe.wanted { try probe.connect(upstream) }
-            guard let transaction = probe.runningTransactions.first, parked.contains(transaction.message) else {
-                if let own = probe.runningTransactions.first { probe.end(own, BackOffTests.dead) }
-                continue
-            }
+            guard let transaction = probe.runningTransactions.first else { continue }
             order.append(transaction.message)
             times.append((probe.now.instant - since).inSeconds)
             probe.end(transaction, BackOffTests.dead)
         }
-        #expect(order == Array(parked.prefix(4)))
+        // The first retries are due after a minute.
+        #expect(order.prefix(3) == parked.prefix(3) && tried.contains(order[3]))
         for (time, wanted) in zip(times, [5.0, 15, 35, 75]) { #expect(abs(time - wanted) < wanted * 0.15) }
     }
 

@@ -10,7 +10,7 @@ typealias ParkedKey = SlabKey
 /// *parked*: they have no job and occupy no lane. After a wait, one message is sent as a *probe*. If that is deferred,
 /// the domain closes for twice as long. If it succeeds, the domain **opens** with a window of two concurrent jobs,
 /// which doubles with each success until the domain is forgotten, and halves with each failure. Parked messages leave
-/// oldest first, fairly by user.
+/// in the order of `ParkedQueue`.
 ///
 /// A relay host's deferral may be its own fault. New mail for such a domain is therefore let through, as
 /// `admitUntriedMessage` describes.
@@ -57,7 +57,7 @@ struct DestinationBackOffs: Sendable {
         /// Whether the last deferral came from a relay host, and not from the domain itself.
         var wasDeferredByRelay = false
         /// The parked messages, and heaps of them by age for expiry and delay warnings.
-        var parked = FairQueue<ParkedKey>()
+        var parked = ParkedQueue()
         var parkedByAge: [MinimumHeap<AgeHeapEntry>] = []
     }
 
@@ -68,7 +68,7 @@ struct DestinationBackOffs: Sendable {
     struct Parked: Sendable {
         let message: MessageKey
         let destination: DestinationKey
-        var handle: FairQueue<ParkedKey>.Handle?
+        var handle: ParkedQueue.Handle?
     }
 
     struct AgeHeapEntry: Comparable, Sendable {
@@ -141,7 +141,8 @@ struct DestinationBackOffs: Sendable {
     ///   - longest: The longest retry interval. Probes are no further apart, so parking never delays a lone message.
     ///   - spread: A random number from 0 to 1, for jitter.
     mutating func recordDeferral(
-        _ address: Address, _ reply: Reply, isRelayed: Bool = false, isProbe: Bool, longest: Duration, spread: Double,
+        _ address: Address, _ reply: Reply, isRelayed: Bool = false, isRetry: Bool = false, isProbe: Bool,
+        longest: Duration, spread: Double,
         at now: Instant
     ) {
         guard let key = trackedDestination(address) ?? startTracking(address, reply, at: now) else { return }
@@ -153,6 +154,7 @@ struct DestinationBackOffs: Sendable {
         all[key].lastHeard = now
         all[key].lastReply = reply.shortened
         all[key].wasDeferredByRelay = isRelayed
+        all[key].parked.recordDeferral(ofRetry: isRetry)
         switch all[key].phase {
         case .belowThreshold where all[key].failures >= DestinationBackOffs.backOffThreshold:
             close(key, longest: longest, spread: spread, at: now)
@@ -205,10 +207,11 @@ struct DestinationBackOffs: Sendable {
     /// Parks a due message. `isWarned` is true if its sender needs no further delay warning.
     mutating func park(
         _ message: MessageKey, for fairKey: FairKey, accepted: WallTime, hasSender: Bool, isWarned: Bool,
+        isRetry: Bool = false,
         at key: DestinationKey, _ now: Instant
     ) -> ParkedKey {
         let entry = parked.insert(Parked(message: message, destination: key, handle: nil))
-        parked[entry].handle = all[key].parked.append(entry, for: fairKey)
+        parked[entry].handle = all[key].parked.append(entry, for: fairKey, isRetry: isRetry)
         if all[key].parkedByAge.isEmpty { all[key].parkedByAge = AgeHeapKind.allCases.map { _ in MinimumHeap() } }
         let age = AgeHeapEntry(accepted: accepted, key: entry)
         all[key].parkedByAge[hasSender ? AgeHeapKind.withSender.rawValue : AgeHeapKind.withoutSender.rawValue].insert(
@@ -369,7 +372,8 @@ struct DestinationBackOffs: Sendable {
             known
             ?? park(
                 key, for: message.fairKey(to: 0), accepted: message.accepted, hasSender: message.reversePath != nil,
-                isWarned: message.isDelayWarningDone, at: destination, now)
+                isWarned: message.isDelayWarningDone, isRetry: message.recipients[position].hasEarlierTry,
+                at: destination, now)
         message.park(position, at: domain, under: entry)
     }
 

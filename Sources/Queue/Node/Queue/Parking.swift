@@ -84,7 +84,8 @@ extension Node {
         router.monitor.recordRefusal(
             of: queue[job.message].senderKey, at: .domain(address.domainHash), now.instant)
         waits.destinations.recordDeferral(
-            address, deferral, isRelayed: isRelayed, isProbe: isProbe,
+            address, deferral, isRelayed: isRelayed,
+            isRetry: queue[job.message].recipients[Int(job.recipients[0])].hasEarlierTry, isProbe: isProbe,
             longest: configuration.retry.max() ?? .minutes(5),
             spread: random.fraction(), at: now.instant)
         if isProbe, let destination = job.backedOffDestination {

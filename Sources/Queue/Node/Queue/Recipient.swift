@@ -42,6 +42,8 @@ struct Recipient: Sendable {
         state = .waiting(until: due)
     }
 
+    /// `tries` includes the current try of a busy recipient.
+    var hasEarlierTry: Bool { if case .busy = state { tries > 1 } else { tries > 0 } }
     var isFinished: Bool { state.isFinished }
 }
 

@@ -68,7 +68,7 @@ package struct Router: Sendable {
     private mutating func setRoutes(_ routes: [Route]) {
         nullSenderMask = UpstreamMask(upstreams.upstreamIDs) { upstreams[$0].nullSender }
         weights = upstreams.map { max($0.weight, Router.minimumWeight) }
-        lowestRatesPerSecond = upstreams.map { $0.rates.map(\.perSecond).min() ?? .greatestFiniteMagnitude }
+        lowestRatesPerSecond = upstreams.map { $0.rates.lowestPace }
         hasProviderLimits = upstreams.map { !$0.perProvider.isEmpty }
         candidates.reserveCapacity(upstreams.count)
         table.replace(by: routes, upstreams: upstreams.map(\.name))

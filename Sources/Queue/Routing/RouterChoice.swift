@@ -174,12 +174,12 @@ extension Router {
         }
     }
 
-    /// The upstream's lowest configured rate, per second, for this provider's mail.
+    /// The upstream's lowest configured rate, per second, for this provider's mail. Daily quotas do not count.
     package func lowestRatePerSecond(_ index: UpstreamID, _ provider: ProviderID) -> Double {
         guard hasProviderLimits[index] else { return lowestRatesPerSecond[index] }
         let limits = upstreams[index].perProvider
         let special = limits[providers.name(provider)] ?? limits["*"]
-        return min(lowestRatesPerSecond[index], special?.rates.map(\.perSecond).min() ?? .greatestFiniteMagnitude)
+        return min(lowestRatesPerSecond[index], special?.rates.lowestPace ?? .greatestFiniteMagnitude)
     }
 
     private func nextProbe(of allowed: UpstreamMask, _ provider: ProviderID, at now: Instant) -> Instant {

@@ -97,7 +97,9 @@ extension Router {
         guard let restriction = monitor.placementRestriction(of: upstream, for: request),
             restriction.share == 0 || request.preferredUpstream != upstream && random.fraction() >= restriction.share
         else { return nil }
-        let avoided = avoidedUpstreams(request, &random, at: now) | ~restriction.alternatives
+        let avoided =
+            avoidedUpstreams(request, &random, at: now) | ~restriction.alternatives
+            | upstreamsWithoutSpareQuota(for: request.mail.provider)
         let choice = choose(
             route: request.route, provider: request.mail.provider,
             excluding: ~alternatives(for: request, to: avoided, at: now),

@@ -125,7 +125,7 @@ extension JobTable {
     /// Whether the upstream's rate-limited backlog exceeds a minute. Mail that failed over to it could wait longer than an outage.
     func hasLongBacklog(at lane: UpstreamID, for provider: ProviderID, _ router: Router) -> Bool {
         guard lanes[lane].hasRateLimitedJobs else { return false }
-        let rate = router.upstreams[lane].rates.map(\.perSecond).min() ?? .infinity
+        let rate = router.upstreams[lane].rates.lowestPace
         let ofProvider = Double(lanes[lane].demand(of: provider)) / router.lowestRatePerSecond(lane, provider)
         return max(Double(lanes[lane].countWaiting()) / rate, ofProvider) > 60
     }

@@ -56,6 +56,16 @@ extension Limits {
 }
 
 extension Router {
+    /// The share of a daily quota or budget that mail leaves unused if it moves only for a better placement. An outage needs it more.
+    private static let quotaKeptForOutages = 2.0 / 3
+
+    /// The upstreams that have no quota to spare for a better placement.
+    func upstreamsWithoutSpareQuota(for provider: ProviderID) -> UpstreamMask {
+        UpstreamMask(upstreams.upstreamIDs) {
+            limits.isQuotaExhausted(upstream: $0, provider: provider, recipients: 1, reserve: Self.quotaKeptForOutages)
+        }
+    }
+
     /// Sets each budget's limit for today, which depends on what earlier days of the month have cost.
     package mutating func updateDailyBudgetLimits(at now: Now) {
         for upstream in limits.budgetLimiterIndices.upstreamIDs {
@@ -80,4 +90,11 @@ extension Router {
 extension Price {
     /// How many messages or recipients it takes to spend `amount`, rounded up. Subtracting 1e-6 absorbs floating-point error.
     fileprivate func unitCount(for amount: Double) -> Double { max(0, (amount / each - 1e-6).rounded(.up)) }
+}
+
+extension [Rate] {
+    /// The lowest of these rates, per second. A daily quota is no rate: all of it can be used at once.
+    package var lowestPace: Double {
+        lazy.filter { $0.period < .days(1) }.map(\.perSecond).min() ?? .greatestFiniteMagnitude
+    }
 }

@@ -35,8 +35,8 @@ extension Node {
             queueDuration: assignment.began - assignment.queued, transactionDuration: now.instant - assignment.began,
             provider: assignment.provider)
         var reason = isStale ? nil : reasonToRepeat(results, of: assignment.job, at: lane)
-        if source.isDirect, let id = transaction?.connection,
-            retireSessionIfUnsuitable(id, assignment.job, results)
+        if let id = transaction?.connection,
+            retireSessionIfUnsuitable(id, assignment.job, results, isDirect: source.isDirect)
         {
             reason = "too many messages for one session"
         }

@@ -61,21 +61,4 @@ extension Node {
         return actions
     }
 
-    /// Retires a connection that later mail should not use: its host has deferred MAIL, or is a backup that took nothing. Returns
-    /// true if the host only limits the messages in one session, so that the job should get a new one.
-    mutating func retireSessionIfUnsuitable(_ id: ConnectionID, _ key: JobKey, _ results: [SMTP.RecipientResult])
-        -> Bool
-    {
-        guard !results.contains(where: \.isDelivered), let first = results.first, let reply = first.reply else {
-            return false
-        }
-        let isUsedUp = reply.isTransient && reply.mentionsSessionMessageLimit
-        let isBackup = outbound.connection(id)?.direct.map { !$0.hosts.prefers($0.host) } == true
-        if isUsedUp || isBackup || reply.isTransient && first.stage == .mail { retireConnection(id) }
-        guard isUsedUp, results.allSatisfy({ $0.reply == reply }), !jobs.job(key).hadStaleConnection else {
-            return false
-        }
-        jobs.record(.staleConnection, for: key)
-        return true
-    }
 }

@@ -1,0 +1,44 @@
+import Node
+import Primitives
+import Routing
+import SMTP
+import TestSupport
+import Testing
+
+@Suite("A relay host that limits the messages in one session", .timeLimited)
+struct SessionLimitTests {
+    private static let usedUp = Reply(452, 4, 5, 3, "Too many messages in this session")
+    private let probe = NodeProbe("up") { $0.upstreams[0].maximumConnections = 1 }.started()
+
+    private func run(_ result: (_ earlierInSession: Int) -> UpstreamResult) throws {
+        var counts: [ConnectionID: Int] = [:]
+        while !probe.wanted.isEmpty || probe.runningCount > 0 {
+            if let upstream = probe.wanted.first { try probe.connect(upstream) }
+            let transaction = try probe.transaction()
+            let id = probe.connection(of: transaction)
+            probe.end(transaction, result(counts[id, default: 0]))
+            counts[id, default: 0] += 1
+        }
+    }
+
+    @Test("the mail continues at once in new sessions", arguments: [Stage.mail, .rcpt, .finalDot])
+    func continues(stage: Stage) throws {
+        let ids = (0..<30).map { _ in probe.submit().id }
+        try run { $0 < 10 ? .delivered : UpstreamResult(.deferred(Self.usedUp), at: stage) }
+        #expect(ids.allSatisfy { probe.message($0) == nil } && probe.connects.count == 3)
+    }
+
+    @Test("a message that a new session refuses too waits for its retry")
+    func refusedAgain() throws {
+        let id = probe.submit().id
+        try run { _ in UpstreamResult(.deferred(Self.usedUp), at: .mail) }
+        #expect(probe.message(id)?.state == .retrying && probe.transactions.count == 2)
+    }
+
+    @Test("another deferral keeps the session")
+    func otherDeferral() throws {
+        for _ in 0..<3 { probe.submit() }
+        try run { $0 == 1 ? .deferred(451, .mail) : .delivered }
+        #expect(probe.transactions.count == 3 && probe.connects.count == 1)
+    }
+}

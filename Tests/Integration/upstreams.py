@@ -74,6 +74,44 @@ def deliver_through_limit(stage, limited_step, code):
     until(lambda: len(upstream.mail) == 45, f"all messages arrive with the limit at {limited_step}")
 
 
+def several_addresses():
+    """An address that does not greet or refuses the login comes last, and a wrong password is not tried at all addresses"""
+    with Stage() as stage:
+        steps, repaired = defaultdict(list), threading.Event()
+        stage.cleanups.append(repaired.set)
+
+        def host(name, **replies):
+            def script(_, step, __):
+                steps[name].append(step)
+                if name == "silent":
+                    repaired.wait()
+                return replies.get(step)
+
+            return Upstream(stage, script, offers=["AUTH PLAIN"])
+
+        def start(*hosts):
+            node = stage.node([hosts[0].port], delivery={"checkInterval": "off"})
+            configure(
+                [node], address=[f"127.0.0.1:{one.port}" for one in hosts], user="app", authenticationWithoutTls=True,
+                passwordFile=write_file(stage, "password", "secret"), timeouts={"greeting": "1s"},
+                maximumMessagesPerConnection=1)
+            return node.start()
+
+        refusal = "535 5.7.8 Authentication credentials invalid"
+        working = host("working")
+        node = start(host("silent"), host("broken", AUTH=refusal), working)
+        for count in 1, 2, 3:
+            submit(node, MESSAGE)
+            until(lambda count=count: len(working.mail) == count, f"message {count} arrives")
+        equal([steps["silent"], steps["broken"].count("AUTH")], [["connect"], 1], "attempts at the failing addresses")
+        node.stop()
+
+        node = start(*[host("wrong", AUTH=refusal) for _ in range(6)])
+        submit(node, MESSAGE)
+        until(lambda: "upstream-login-failed" in node.problems(), "status reports the login")
+        equal(steps["wrong"].count("AUTH"), 2, "failed logins at six addresses")
+
+
 def token_file():
     """An unusable token file is a problem in status until it is fixed, and a long token works"""
     logins = []
@@ -215,4 +253,4 @@ def oauth_login():
 
 
 if __name__ == "__main__":
-    main(greylisting, concurrency_limit, undeliverable, incidents, long_envelope, token_file, oauth_login)
+    main(greylisting, concurrency_limit, undeliverable, incidents, long_envelope, several_addresses, token_file, oauth_login)

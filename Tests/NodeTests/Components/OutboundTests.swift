@@ -21,7 +21,7 @@ struct OutboundTests: ComponentTests {
         let failure = ConnectionSetupFailure(stage: .greeting, reply: Reply(421, 4, 3, 2, "Shutting down"), text: "")
         let refused = LaneConnection(lane: 0, isDirect: false, at: start)
         let meaning = outbound.judgeFailure(failure, of: refused, &router, turn.now)
-        #expect(meaning == (hasOther ? .inferredConnectionLimit : .outage(isAccess: false, isConcurrency: false)))
+        #expect(meaning == (hasOther ? .inferredConnectionLimit : .outage(.unreachable)))
     }
 
     @Test("an idle connection times out, and one that is still opening does not")

@@ -209,6 +209,8 @@ package struct ConnectionSetupFailure: Error, Hashable, Sendable, CustomStringCo
     package var text: String
     /// The login failed without a rejection from the upstream, for example for lack of a common mechanism.
     package var isLoginNegotiationFailure: Bool
+    /// Whether the server has refused a login, which may count towards locking the account. With 421 it is only closing.
+    package var isFailedLogin: Bool { stage == .login && reply.map { $0.code != 421 } == true }
 
     package init(stage: Stage, reply: Reply? = nil, text: String, isLoginNegotiationFailure: Bool = false) {
         self.isLoginNegotiationFailure = isLoginNegotiationFailure

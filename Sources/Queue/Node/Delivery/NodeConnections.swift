@@ -45,9 +45,7 @@ extension Node {
         switch meaning {
         case .reportedConnectionLimit: dispatchJobs(lane)
         case .inferredConnectionLimit: break
-        case .outage(let isAccess, let isConcurrency):
-            markUpstreamDown(
-                lane, failure.description, stage: failure.stage, isAccess: isAccess, isConcurrency: isConcurrency)
+        case .outage(let cause): markUpstreamDown(lane, failure.description, stage: failure.stage, cause)
         }
     }
 
@@ -60,22 +58,20 @@ extension Node {
             return
         }
         markUpstreamDown(
-            lane, "\(connection.resultOrigin.remote): packets are not acknowledged", stage: .connect, isAccess: false)
+            lane, "\(connection.resultOrigin.remote): packets are not acknowledged", stage: .connect, .unreachable)
     }
 
     /// Marks an upstream as down and routes its queued jobs again.
-    ///
-    /// - Parameters:
-    ///   - isAccess: Whether the upstream denied access, for example by rejecting the login.
-    ///   - isConcurrency: Whether it replied that it has too many connections.
-    mutating func markUpstreamDown(
-        _ lane: UpstreamID, _ reason: String, stage: Stage, isAccess: Bool, isConcurrency: Bool = false
-    ) {
-        outbound[lane].markDown(forConcurrency: isConcurrency)
+    mutating func markUpstreamDown(_ lane: UpstreamID, _ reason: String, stage: Stage, _ cause: OutageCause) {
+        outbound[lane].markDown(forConcurrency: cause == .connectionLimit)
         let wasUp = router.monitor.health[lane].condition == .up
-        router.monitor.record(
-            isAccess ? .loginRefused(reason, stage) : .unreachable(reason, stage, spread: random.fraction()), of: lane,
-            at: now.instant)
+        let observation: UpstreamObservation =
+            switch cause {
+            case .accessDenied: .loginRefused(reason, stage)
+            case .loginDeferred: .loginDeferred(reason)
+            case .unreachable, .connectionLimit: .unreachable(reason, stage, spread: random.fraction())
+            }
+        router.monitor.record(observation, of: lane, at: now.instant)
         if wasUp {
             let wait = router.monitor.health[lane].timeUntilNextProbe(at: now.instant)
             turn.log(.upstreamDown(outbound[lane].upstream.name, reason: reason, next: wait))

@@ -22,7 +22,7 @@ extension Node {
         {
             closeConnection(used)
         }
-        while outbound[lane].pool.openCount < allowed,
+        while outbound[lane].pool.openCount < allowed, outbound[lane].mayBeginLogin,
             outbound[lane].pool.connectingCount
                 < jobs.reusedConnectionJobCount(at: lane) + jobs.newConnectionJobCount(at: lane)
         {

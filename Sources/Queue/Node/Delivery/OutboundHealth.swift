@@ -11,7 +11,17 @@ enum ConnectionFailure: Equatable {
     case reportedConnectionLimit
     /// It gave no such reason, but its other connections work.
     case inferredConnectionLimit
-    case outage(isAccess: Bool, isConcurrency: Bool)
+    case outage(OutageCause)
+}
+
+enum OutageCause {
+    case unreachable
+    /// The upstream rejects the login, or this client.
+    case accessDenied
+    /// It answers the login with 4xx.
+    case loginDeferred
+    /// It has too many connections, none of them from this node.
+    case connectionLimit
 }
 
 /// What connections and transactions show about an upstream, and when one that is down is probed.
@@ -45,12 +55,13 @@ extension Outbound {
         }
         // If other connections are open, treat this failure as the upstream's connection limit, but only if the upstream replied or
         // was recently active. Otherwise those connections may be hanging, and further jobs should go elsewhere.
+        let isLogin = failure.isFailedLogin && against != .concurrency
         let working = self[lane].pool.openCount - self[lane].pool.connectingCount
         let isAlive =
             failure.reply != nil
             || router.monitor.health[lane].lastTransactionReplyAt.map { $0 >= connection.idleSince } ?? false
         if working > 0, isAlive, router.monitor.health[lane].condition == .up {
-            router.monitor.record(.connectionRefused(working: working), of: lane, at: now.instant)
+            router.monitor.record(.connectionRefused(working: working, isLogin: isLogin), of: lane, at: now.instant)
             return .inferredConnectionLimit
         }
         // A permanent rejection before MAIL, or a failed login, means that access is denied. Such an upstream is probed less
@@ -58,7 +69,8 @@ extension Outbound {
         let isRefusal = failure.reply.map {
             $0.isPermanent && against != .concurrency || against?.deniesAccess == true
         }
-        return .outage(isAccess: isRefusal ?? failure.isLoginNegotiationFailure, isConcurrency: against == .concurrency)
+        if isRefusal ?? failure.isLoginNegotiationFailure { return .outage(.accessDenied) }
+        return .outage(against == .concurrency ? .connectionLimit : isLogin ? .loginDeferred : .unreachable)
     }
 
     func hasRecentContact(_ lane: UpstreamID, _ router: Router, _ now: Now) -> Bool {

@@ -35,6 +35,11 @@ struct UpstreamState: ~Copyable, Sendable {
     /// Whether an idle connection could take any message at once.
     var hasIdleRelayConnection: Bool { !isDirect && !pool.idle.isEmpty }
 
+    /// Connections that log in double as they become ready, so that a backlog does not send a wrong password many times at once.
+    var mayBeginLogin: Bool {
+        pool.connectingCount < max(2, pool.openCount - pool.connectingCount) || upstream.login == nil
+    }
+
     /// Whether a probe connection may be opened and, with direct delivery, has a domain to connect to.
     var mayProbe: Bool {
         pool.connectingCount == 0 && pool.openCount < upstream.maximumConnections

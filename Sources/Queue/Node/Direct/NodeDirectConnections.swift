@@ -100,7 +100,7 @@ extension Node {
         guard finding == .outage || site == nil && router.monitor.health[lane].condition != .up else { return }
         markUpstreamDown(
             lane, "several domains in a row did not respond, most recently \(domain): \(failure.reply)",
-            stage: .connect, isAccess: false)
+            stage: .connect, .unreachable)
     }
 
 }

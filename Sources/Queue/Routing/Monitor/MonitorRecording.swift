@@ -17,7 +17,9 @@ extension UpstreamMonitor {
         case .unreachable(let reason, let stage, let spread):
             _ = health[upstream].recordFailure(reason, stage: stage, spread: spread, at: now)
         case .loginRefused(let reply, let stage): _ = health[upstream].recordLoginRefusal(reply, stage: stage, at: now)
-        case .connectionRefused(let working): health[upstream].recordRefusalOfMoreConnections(than: working, at: now)
+        case .loginDeferred(let reply): health[upstream].recordLoginDeferral(reply, at: now)
+        case .connectionRefused(let working, let isLogin):
+            health[upstream].recordRefusalOfMoreConnections(than: working, isLogin: isLogin, at: now)
         case .concurrencyLimit(let others): health[upstream].recordConcurrencyLimit(others: others, at: now)
         case .probeBegan: health[upstream].recordProbeStart(at: now)
         case .timing(let total, let response, let isUsable):

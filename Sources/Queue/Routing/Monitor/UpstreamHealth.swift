@@ -27,6 +27,8 @@ package struct UpstreamHealth: Hashable, Sendable {
 
     /// The time between probes after a rejected login. Each attempt may count towards locking the account.
     private static let loginRetryInterval = Duration.minutes(1)
+    /// The first wait after a login that got 4xx. It doubles up to `loginRetryInterval`.
+    private static let firstLoginDeferralWait = Duration.seconds(15)
     /// The longest backoff for an upstream that accepts connections, but fails again before it answers a transaction.
     private static let maximumBackoff = Duration.seconds(30)
 
@@ -54,6 +56,8 @@ package struct UpstreamHealth: Hashable, Sendable {
     package private(set) var failingStage: Stage?
     /// The reply that refused the login; kept until a login succeeds.
     package private(set) var loginRefusal: String?
+    /// How many rounds of logins in a row got 4xx.
+    private var loginDeferralCount = 0
     /// Whether the upstream has refused many transactions in a row.
     package var isRefusing = false {
         didSet { if isRefusing { allowedConnections = 1 } }
@@ -135,6 +139,7 @@ package struct UpstreamHealth: Hashable, Sendable {
         }
         // After this failure it is unknown whether the login would still be rejected.
         loginRefusal = nil
+        loginDeferralCount = 0
         probes.probeInterval = UpstreamProbes.shortProbeInterval
         goDown(notBefore: failedRecoveryBackoff(spread: spread).map { now + $0 }, at: now)
         return timeUntilNextProbe(at: now)
@@ -153,6 +158,21 @@ package struct UpstreamHealth: Hashable, Sendable {
         probes.probeInterval = UpstreamHealth.loginRetryInterval
         goDown(notBefore: now + UpstreamHealth.loginRetryInterval, at: now)
         return timeUntilNextProbe(at: now)
+    }
+
+    /// Marks the upstream down because it answered the login with 4xx. The credentials may be right, but these attempts can lock the
+    /// account too.
+    package mutating func recordLoginDeferral(_ reply: String, at now: Instant) {
+        if condition == .up { averages.recordConnectionFailure(at: now) }
+        lastFailureReason = reply
+        failingStage = .login
+        // Connections that were opened together count once.
+        if condition != .up, loginDeferralCount > 0, let wait = probes.earliestProbeAt, now < wait { return }
+        let wait = min(Self.firstLoginDeferralWait * (1 << min(loginDeferralCount, 2)), Self.loginRetryInterval)
+        loginDeferralCount += 1
+        loginRefusal = nil
+        probes.probeInterval = UpstreamProbes.shortProbeInterval
+        goDown(notBefore: now + wait, at: now)
     }
 
     /// The exponential backoff for an upstream that fails again before it answers a transaction; nil for other
@@ -186,11 +206,12 @@ package struct UpstreamHealth: Hashable, Sendable {
         return max(.zero, probe - now)
     }
 
-    /// Handles a refused connection while `open` other connections work: lowers the limit to `open`, and opens no more for 5 s.
-    package mutating func recordRefusalOfMoreConnections(than open: Int, at now: Instant) {
+    /// Handles a refused connection while `open` other connections work: lowers the limit to `open`, and opens no more for 5 s,
+    /// or for a minute after a failed login.
+    package mutating func recordRefusalOfMoreConnections(than open: Int, isLogin: Bool = false, at now: Instant) {
         averages.recordConnectionFailure(at: now)
         allowedConnections = max(1, open)
-        newConnectionsPausedUntil = now + .seconds(5)
+        newConnectionsPausedUntil = now + (isLogin ? Self.loginRetryInterval : .seconds(5))
     }
 
     /// Lowers the connection limit to `others`, the number of other connections open when the upstream reported its limit.
@@ -238,6 +259,7 @@ package struct UpstreamHealth: Hashable, Sendable {
         lastFailureReason = nil
         failingStage = nil
         loginRefusal = nil
+        loginDeferralCount = 0
         allowedConnections = isRefusing ? 1 : min(2, maximumConnections)
         probes.outageEnded()
     }
@@ -297,7 +319,7 @@ package struct UpstreamHealth: Hashable, Sendable {
         else { return }
         let lastAttempt = probes.lastProbeAt ?? since
         if loginRefusal == nil {
-            guard failedRecoveryCount == 0 else { return }
+            guard failedRecoveryCount == 0, loginDeferralCount == 0 else { return }
             probes.outOfTurnProbeAt = max(now, lastAttempt + .seconds(1))
         } else {
             // A peer that has worked all along says nothing new about this node's password or address.

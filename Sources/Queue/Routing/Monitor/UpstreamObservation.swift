@@ -11,8 +11,10 @@ package enum UpstreamObservation {
     /// `spread` is a random number from 0 to 1, for jitter.
     case unreachable(String, Stage?, spread: Double)
     case loginRefused(String, Stage)
-    /// The upstream refused a connection while others worked.
-    case connectionRefused(working: Int)
+    /// The upstream answered the login with 4xx.
+    case loginDeferred(String)
+    /// The upstream refused a connection, or its login, while others worked.
+    case connectionRefused(working: Int, isLogin: Bool)
     /// The upstream said that it allows no connection beyond the others that are open.
     case concurrencyLimit(others: Int)
     case probeBegan

@@ -81,17 +81,17 @@ extension UpstreamConnection {
                 let reserved = host == names.last ? 0 : left / 2
                 for target in route.addresses.ordered(targets, for: direct.sourceAddresses.first)
                 where left > reserved && route.addresses.mayConnect(to: target.address, from: direct.sourceAddresses) {
-                    if exchangers.isUnreachable(target.address) {
+                    if route.addresses.isFailing(target.address) {
                         later.append(target)
                         continue
                     }
                     left -= 1
-                    if await tryAddress(target, exchangers) { return }
+                    if await tryMXAddress(target) { return }
                 }
             }
         }
         for target in later.prefix(left) {
-            if await tryAddress(target, exchangers) { return }
+            if await tryMXAddress(target) { return }
         }
         if mxFailures.reportableFailure == nil, !mxFailures.hasLocalCause {
             let reason = "No MX host can be reached from the configured source addresses"
@@ -100,24 +100,8 @@ extension UpstreamConnection {
     }
 
     /// Tries one address. Returns true if no other is needed: the connection is ready, or no longer wanted.
-    private func tryAddress(_ target: UpstreamAddresses.Target, _ exchangers: MXResolver) async -> Bool {
-        if isQuitting { return true }
-        mxFailures.connectionError = nil
-        let mode = target.tls?.mode ?? route.upstream.tls
-        let began = Clock.instant()
-        var opening = await open(target, tls: mode)
-        // Opportunistic TLS falls back to plaintext (RFC 7435).
-        if opening == .tlsFailed, mode == .opportunistic, !isQuitting { opening = await open(target, tls: .off) }
-        switch mxFailures.connectionError {
-        case .cancelled?: break
-        case .timedOut?, .unreachable?: exchangers.markUnreachable(target.address)
-        case nil
-        where opening == .failed && failure?.stage == .greeting
-            && Clock.instant() - began >= route.upstream.timeouts.greeting:
-            exchangers.markUnreachable(target.address)
-        default: exchangers.markReachable(target.address)
-        }
-        if opening == .ready || isQuitting { return true }
+    private func tryMXAddress(_ target: UpstreamAddresses.Target) async -> Bool {
+        if await tryAddress(target, tls: target.tls?.mode ?? route.upstream.tls) { return true }
         mxFailures.add(
             failure ?? ConnectionSetupFailure(stage: .connect, text: "\(target.displayName): no response"), at: target,
             from: usedSourceAddress)

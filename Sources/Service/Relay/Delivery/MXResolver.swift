@@ -21,9 +21,6 @@ final class MXResolver {
 
     /// Limits the addresses tried for one connection, because each may take the whole connect timeout.
     static let maximumAddressAttempts = 8
-    /// How long an unreachable address is tried only after all other addresses.
-    private static let unreachablePeriod = Duration.minutes(5)
-    private static let maximumUnreachableAddresses = 10_000
     private static let policyFetchThreadCount = 16
 
     private(set) var settings: Settings
@@ -33,7 +30,6 @@ final class MXResolver {
     private let stsPolicies: STSPolicyCache
     /// Threads for the blocking HTTPS requests that fetch MTA-STS policies.
     private let policyFetchThreads = (0..<MXResolver.policyFetchThreadCount).map { _ in WorkThread("policies") }
-    private var unreachableSince: [SocketAddress: Instant] = [:]
 
     init(_ settings: Settings, _ resolver: DNSResolver, host: NodeHost, directory: String) {
         self.settings = settings
@@ -224,23 +220,6 @@ final class MXResolver {
     func isOwnListener(_ local: SocketAddress, _ target: SocketAddress) -> Bool {
         local.address == target.address && target.port.map(settings.ownPorts.contains) == true
     }
-
-    // MARK: Unreachable addresses
-
-    func isUnreachable(_ address: SocketAddress) -> Bool {
-        unreachableSince[address].map { Clock.instant() - $0 < MXResolver.unreachablePeriod } ?? false
-    }
-
-    func markUnreachable(_ address: SocketAddress) {
-        if unreachableSince.count >= MXResolver.maximumUnreachableAddresses {
-            let now = Clock.instant()
-            unreachableSince = unreachableSince.filter { now - $0.value < MXResolver.unreachablePeriod }
-            if unreachableSince.count >= MXResolver.maximumUnreachableAddresses { unreachableSince = [:] }
-        }
-        unreachableSince[address] = Clock.instant()
-    }
-
-    func markReachable(_ address: SocketAddress) { if !unreachableSince.isEmpty { unreachableSince[address] = nil } }
 
     // MARK: Diagnostics
 

@@ -210,24 +210,43 @@ final class UpstreamConnection {
     }
 
     private func open(_ targets: [UpstreamAddresses.Target]) async {
-        let mode = route.tls.mode
-        for target in route.addresses.ordered(targets, for: requestedSourceAddress) where !isQuitting {
+        let ordered = route.addresses.ordered(targets, for: requestedSourceAddress)
+        let failing = ordered.filter { route.addresses.isFailing($0.address) }
+        var failedLogins = 0
+        for target in ordered.filter({ !route.addresses.isFailing($0.address) }) + failing {
             saslExchange = nil
-            switch await open(target, tls: mode) {
-            case .tlsFailed where mode == .opportunistic:
-                // Opportunistic TLS falls back to plaintext (RFC 7435).
-                _ = await open(target, tls: .off)
-            default: break
-            }
-            if isReady || isQuitting { return }
+            if await tryAddress(target, tls: route.tls.mode) { return }
             // The other addresses have the same account, and every failed login may count towards locking it.
             if sendersToCheck != nil || observer != nil, failure?.stage == .login || failure?.stage == .mail { return }
+            if failure?.isFailedLogin == true { failedLogins += 1 }
+            // The second attempt covers one host with a broken user database.
+            if failedLogins == 2 { return }
         }
     }
 
-    enum OpenResult { case ready, failed, tlsFailed }
+    /// Tries one address of a relay host or an MX host. Returns true if no other is needed: the connection is ready, or no longer
+    /// wanted.
+    func tryAddress(_ target: UpstreamAddresses.Target, tls mode: Upstream.TLSMode) async -> Bool {
+        if isQuitting { return true }
+        mxFailures.connectionError = nil
+        let began = Clock.instant()
+        var opening = await open(target, tls: mode)
+        // Opportunistic TLS falls back to plaintext (RFC 7435).
+        if opening == .tlsFailed, mode == .opportunistic, !isQuitting { opening = await open(target, tls: .off) }
+        switch mxFailures.connectionError {
+        case .cancelled?: break
+        case .timedOut?, .unreachable?: route.addresses.record(isFailing: true, target.address)
+        case nil where opening == .failed:
+            let isSilent = failure?.stage == .greeting && Clock.instant() - began >= route.upstream.timeouts.greeting
+            route.addresses.record(isFailing: isSilent || failure?.isFailedLogin == true, target.address)
+        default: route.addresses.record(isFailing: false, target.address)
+        }
+        return opening == .ready || isQuitting
+    }
 
-    func open(_ target: UpstreamAddresses.Target, tls: Upstream.TLSMode) async -> OpenResult {
+    private enum OpenResult { case ready, failed, tlsFailed }
+
+    private func open(_ target: UpstreamAddresses.Target, tls: Upstream.TLSMode) async -> OpenResult {
         let upstream = route.upstream
         let opened: Connection
         let began = Clock.instant()

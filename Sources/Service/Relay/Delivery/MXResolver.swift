@@ -17,6 +17,8 @@ final class MXResolver {
         var ownHostNames: Set<String>
         /// This relay's SMTP ports, for detecting connections to itself.
         var ownPorts: Set<UInt16>
+        /// Those of them that listen on every address.
+        var wildcardPorts: Set<UInt16>
     }
 
     /// Limits the addresses tried for one connection, because each may take the whole connect timeout.
@@ -162,10 +164,9 @@ final class MXResolver {
                 DomainFailure(
                     Reply(550, 5, hosts.isImplicit ? 1 : 4, hosts.isImplicit ? 2 : 4, "\(domain) \(text)")))
         }
-        // A local address means a mail loop. Ports other than 25 are exempt, because only tests use them.
-        if upstream.port == 25, let own = addresses.first(where: \.isLoopbackOrUnspecified) {
+        if let own = addresses.first(where: { isLocal($0, port: upstream.port) }) {
             var loop = MailHost.mailLoopFailure(domain)
-            loop.remote = "\(host)[\(own)]:25"
+            loop.remote = "\(host)[\(own)]:\(upstream.port)"
             return .failure(loop)
         }
         let tls: TLSPolicy
@@ -214,6 +215,14 @@ final class MXResolver {
             TLSPolicy(
                 mode: upstream.tls, verification: upstream.tls == .verify ? .full : .none, serverName: host,
                 isMXAuthenticated: hosts.isDNSSECValidated))
+    }
+
+    /// Whether an MX host's address means a mail loop. A loopback address may be another server on a port other than 25.
+    private func isLocal(_ address: IPAddress, port: UInt16) -> Bool {
+        let forms = [address, address.ipv4MappedCounterpart].compactMap(\.self)
+        return forms.contains {
+            $0.isUnspecified || $0.isLoopback && (port == 25 || settings.wildcardPorts.contains(port))
+        }
     }
 
     /// Whether a connection leads to one of this relay's own listeners.
@@ -302,11 +311,11 @@ extension DNSAnswer {
 }
 
 extension IPAddress {
-    /// Whether this is a loopback or the unspecified address, both of which reach the local machine.
-    fileprivate var isLoopbackOrUnspecified: Bool {
+    /// As a destination, the unspecified address reaches the local machine.
+    fileprivate var isUnspecified: Bool {
         switch self {
         case .v4(0), .v6(high: 0, low: 0, scope: _): true
-        default: isLoopback
+        default: false
         }
     }
 }
@@ -323,8 +332,10 @@ extension DomainFailure {
 extension MXResolver.Settings {
     init(_ configuration: Configuration) {
         let names = [configuration.smtp.hostname] + configuration.upstreams.flatMap(\.heloNames)
+        let listeners = configuration.smtp.listeners.map(\.address)
         self.init(
             dns: configuration.dns, ownHostNames: Set(names.map { $0.lowercased() }),
-            ownPorts: Set(configuration.smtp.listeners.map(\.address.port)))
+            ownPorts: Set(listeners.map(\.port)),
+            wildcardPorts: Set(listeners.filter { IPAddress($0.host)?.isUnspecified == true }.map(\.port)))
     }
 }

@@ -58,6 +58,7 @@ extension Node {
 
     private mutating func countSent(_ recipients: Int, to provider: ProviderID, _ lane: UpstreamID) {
         jobs.resetRetryPauses(at: lane)
+        outbound[lane].throttledMailboxes.recordDelivery()
         router.cost.recordSent(upstream: lane, recipients: recipients, at: now)
         let wasPaced = router.limits.hasThrottles
         router.limits.recordSuccess(upstream: lane, provider: provider, at: now.instant)

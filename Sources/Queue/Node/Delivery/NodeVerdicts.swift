@@ -139,7 +139,7 @@ extension Node {
             let isOutage =
                 router.monitor.results[lane].defersEverything && jobs.job(assignment.job).backedOffDestination == nil
             let mayBlame = source.isDirect ? settlement.continuingRecipients.isEmpty : !failsOver && !isOutage
-            recordDomainResults(assignment, results, isDirect: source.isDirect, mayBlame: mayBlame)
+            recordDomainResults(assignment, results, at: lane, mayBlame: mayBlame)
         }
         finishSettlement(&settlement)
     }
@@ -153,9 +153,13 @@ extension Node {
         let key = job.message
         let meaning = router.classify(reply, at: stage, job.provider, key, recipient, queue, configuration)
         queue.recordGreylisting(meaning, of: recipient, key, by: lane, from: source.sourceAddressIndex)
-        let judgement = FailoverPolicy.judge(
-            reply, at: stage, meaning,
-            router.failoverContext(of: recipient, job, source, queue, cluster, configuration, now))
+        let address = queue[key].recipients[Int(recipient)].address
+        var context = router.failoverContext(of: recipient, job, source, queue, cluster, configuration, now)
+        if meaning.attribution == .pace, stage == .rcpt, reply.hasRecipientStatus {
+            outbound[lane].throttledMailboxes.add(address)
+            context.isOnlyThrottledMailbox = outbound[lane].throttledMailboxes.isOnly(address)
+        }
+        let judgement = FailoverPolicy.judge(reply, at: stage, meaning, context)
 
         if judgement.objection == .spam || judgement.objection == .policy {
             // A retry stays with this upstream, like a greylisted one. By weight it could evade the verdict.
@@ -176,7 +180,6 @@ extension Node {
                 .recipientResult(isUnexplained: reply.isPermanent && isSuspect), of: lane, at: now.instant)
         }
         if judgement.startsBounceGracePeriod { queue[key].beginAccessDenialGrace(of: Int(recipient), at: now.instant) }
-        let address = queue[key].recipients[Int(recipient)].address
         let isUnknownUser = meaning.replyClass == .badRecipient && stage != .mail
         switch judgement.action {
         case .bounce: return .failed(reply)

@@ -8,6 +8,7 @@ struct UpstreamState: ~Copyable, Sendable {
     var pool = ConnectionPool()
     /// With direct delivery, tells a dead network from dead domains.
     var outageDetector = NetworkOutageDetector()
+    var throttledMailboxes = ThrottledMailboxes.none
     /// Whether the upstream was last marked down because it allowed no further connection.
     private(set) var isDownForConcurrency = false
     /// Whether reports must be sent with a non-null MAIL FROM, because the upstream is configured or known to refuse the null

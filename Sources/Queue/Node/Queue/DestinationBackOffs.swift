@@ -12,6 +12,8 @@ typealias ParkedKey = SlabKey
 /// which doubles with each success until the domain is forgotten, and halves with each failure. Parked messages leave
 /// in the order of `ParkedQueue`.
 ///
+/// While all deferrals are for one mailbox, this applies only to the mail for that mailbox.
+///
 /// A relay host's deferral may be its own fault. New mail for such a domain is therefore let through, as
 /// `admitUntriedMessage` describes.
 ///
@@ -56,6 +58,8 @@ struct DestinationBackOffs: Sendable {
         var isInReadyQueue = false
         /// Whether the last deferral came from a relay host, and not from the domain itself.
         var wasDeferredByRelay = false
+        /// Set while only one mailbox is known to defer. Mail to the others is then not restricted.
+        var onlyMailbox: UInt64?
         /// The parked messages, and heaps of them by age for expiry and delay warnings.
         var parked = ParkedQueue()
         var parkedByAge: [MinimumHeap<AgeHeapEntry>] = []
@@ -115,7 +119,7 @@ struct DestinationBackOffs: Sendable {
 
     func backedOffDestination(_ address: Address) -> DestinationKey? {
         guard let key = trackedDestination(address), all[key].phase != .belowThreshold else { return nil }
-        return key
+        return all[key].onlyMailbox.map { $0 == address.mailboxHash } ?? true ? key : nil
     }
 
     /// The time until the next probe of this entry's destination; nil unless the destination is closed.
@@ -137,11 +141,13 @@ struct DestinationBackOffs: Sendable {
     /// Records a transaction that the destination deferred.
     ///
     /// - Parameters:
+    ///   - isAtMailbox: Whether only this recipient was deferred, at `RCPT`.
     ///   - isProbe: Whether the job counted against the destination's window.
     ///   - longest: The longest retry interval. Probes are no further apart, so parking never delays a lone message.
     ///   - spread: A random number from 0 to 1, for jitter.
     mutating func recordDeferral(
-        _ address: Address, _ reply: Reply, isRelayed: Bool = false, isRetry: Bool = false, isProbe: Bool,
+        _ address: Address, _ reply: Reply, isRelayed: Bool = false, isRetry: Bool = false, isAtMailbox: Bool = false,
+        isProbe: Bool,
         longest: Duration, spread: Double,
         at now: Instant
     ) {
@@ -149,7 +155,13 @@ struct DestinationBackOffs: Sendable {
         if all[key].phase == .belowThreshold, now - all[key].lastHeard > DestinationBackOffs.idleRetention {
             all[key].failures = 0
         }
-        if all[key].failures == 0 { all[key].firstFailureAt = now }
+        let mailbox = isAtMailbox ? address.mailboxHash : nil
+        if all[key].failures == 0 {
+            all[key].firstFailureAt = now
+            if all[key].phase == .belowThreshold { all[key].onlyMailbox = mailbox }
+        } else if all[key].onlyMailbox != mailbox {
+            all[key].onlyMailbox = nil
+        }
         all[key].failures += 1
         all[key].lastHeard = now
         all[key].lastReply = reply.shortened
@@ -396,6 +408,10 @@ struct DestinationBackOffs: Sendable {
             add(FailedProbe(destination: key, reply: reply, begun: time, isCausedByUpstream: true))
         }
     }
+}
+
+extension Address {
+    var mailboxHash: UInt64 { caseInsensitiveHash(bytes) }
 }
 
 extension Reply {

@@ -4,8 +4,9 @@ internal import SMTP
 
 /// What one transaction shows about each of its recipient domains.
 struct DomainResults {
-    /// One recipient of each domain, and the domain's deferral; nil if the domain works.
-    private(set) var domains: [(address: Address, deferral: Reply?)] = []
+    /// One recipient of each domain, and the domain's deferral; nil if the domain works. `isAtMailbox` says that
+    /// only this recipient was deferred, at `RCPT`.
+    private(set) var domains: [(address: Address, deferral: Reply?, isAtMailbox: Bool)] = []
     private var positions: [UInt64: Int] = [:]
 
     /// A normal response for one recipient outweighs the deferrals of the others.
@@ -14,16 +15,18 @@ struct DomainResults {
         guard works || deferral != nil else { return }
         if let known = positions[address.domainHash] {
             if works { domains[known].deferral = nil }
+            domains[known].isAtMailbox = false
         } else {
             positions[address.domainHash] = domains.count
-            domains.append((address, works ? nil : deferral))
+            domains.append((address, works ? nil : deferral, result.stage == .rcpt))
         }
     }
 
     /// The result's reply if it is a deferral caused by the recipient's domain. At a relay host, throttling counts only for
-    /// domains without a known provider, because providers have rate limits of their own.
+    /// domains without a known provider, because providers have rate limits of their own, or if it is for one mailbox.
     static func deferral(
-        in result: SMTP.RecipientResult, _ provider: ProviderID, isDirect: Bool, classify: (Reply) -> Classification
+        in result: SMTP.RecipientResult, _ provider: ProviderID, isDirect: Bool, isThrottledMailbox: Bool,
+        classify: (Reply) -> Classification
     ) -> Reply? {
         if isDirect, let reply = result.directDeferral { return reply }
         guard case .deferred(let reply) = result.outcome,
@@ -32,7 +35,7 @@ struct DomainResults {
         switch classify(reply).attribution {
         case .destination, .domain: return reply
         case .pace where isDirect: return reply.hasRecipientStatus ? nil : reply
-        case .pace: return provider == .other ? reply : nil
+        case .pace: return provider == .other || isThrottledMailbox ? reply : nil
         case .concurrency: return isDirect ? reply : nil
         case .nothing: return concernsDestination(reply, at: result.stage) ? reply : nil
         default: return nil

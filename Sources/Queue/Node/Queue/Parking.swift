@@ -49,7 +49,7 @@ extension Node {
 
     /// Records for each recipient domain of a transaction whether it responded normally or, if `mayBlame`, deferred.
     mutating func recordDomainResults(
-        _ assignment: LaneConnection.AssignedTransaction, _ results: [SMTP.RecipientResult], isDirect: Bool,
+        _ assignment: LaneConnection.AssignedTransaction, _ results: [SMTP.RecipientResult], at lane: UpstreamID,
         mayBlame: Bool
     ) {
         // Fast path: everything was delivered, and no domain is being tracked.
@@ -57,8 +57,11 @@ extension Node {
             return
         }
         let (provider, message) = (jobs.job(assignment.job).provider, jobs.message(of: assignment.job))
+        let isDirect = outbound[lane].isDirect
         let deferrals = zip(assignment.recipients, results).map { recipient, result in
-            DomainResults.deferral(in: result, provider, isDirect: isDirect) {
+            let isThrottled = outbound[lane].throttledMailboxes.isOnly(
+                queue[message].recipients[Int(recipient)].address)
+            return DomainResults.deferral(in: result, provider, isDirect: isDirect, isThrottledMailbox: isThrottled) {
                 router.classify($0, at: result.stage, provider, message, recipient, queue, configuration)
             }
         }
@@ -68,13 +71,16 @@ extension Node {
             let address = queue[message].recipients.read(Int(recipient)) { $0.address }
             found.add(result, for: address, deferral: mayBlame ? deferral : nil)
         }
-        for (address, deferral) in found.domains {
-            recordDomainResult(address, deferral: deferral, isRelayed: !isDirect, assignment.job)
+        for (address, deferral, isAtMailbox) in found.domains {
+            recordDomainResult(
+                address, deferral: deferral, isRelayed: !isDirect, isAtMailbox: isAtMailbox, assignment.job)
         }
     }
 
     /// Records a job's result for one domain. A nil `deferral` means that the domain works.
-    mutating func recordDomainResult(_ address: Address, deferral: Reply?, isRelayed: Bool = false, _ key: JobKey) {
+    mutating func recordDomainResult(
+        _ address: Address, deferral: Reply?, isRelayed: Bool = false, isAtMailbox: Bool = false, _ key: JobKey
+    ) {
         let job = jobs.job(key)
         let isProbe =
             job.backedOffDestination != nil
@@ -85,7 +91,8 @@ extension Node {
             of: queue[job.message].senderKey, at: .domain(address.domainHash), now.instant)
         waits.destinations.recordDeferral(
             address, deferral, isRelayed: isRelayed,
-            isRetry: queue[job.message].recipients[Int(job.recipients[0])].hasEarlierTry, isProbe: isProbe,
+            isRetry: queue[job.message].recipients[Int(job.recipients[0])].hasEarlierTry, isAtMailbox: isAtMailbox,
+            isProbe: isProbe,
             longest: configuration.retry.max() ?? .minutes(5),
             spread: random.fraction(), at: now.instant)
         if isProbe, let destination = job.backedOffDestination {

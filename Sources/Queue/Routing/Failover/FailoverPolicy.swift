@@ -10,6 +10,8 @@ package enum FailoverPolicy {
         /// For direct delivery, whether the route has another usable upstream.
         package var hasOtherUpstream = false
         package var hasKnownProvider = false
+        /// Whether the reply has a mailbox's status code, and no other mailbox has got such a reply since the last delivery.
+        package var isOnlyThrottledMailbox = false
         package var isAuthoritative = false
         /// Whether the upstream still accepts other mail to this provider (`RejectionWatch`).
         package var deliversOtherMail = false
@@ -85,6 +87,9 @@ package enum FailoverPolicy {
             // Only the site or the domain is slowed down.
             result.action = context.hasOtherUpstream ? .failOver(.permission, isPermanent: false) : .retryLater
         case .concurrency: result.action = .failOver(.permission, isPermanent: false)
+        case .pace where context.isOnlyThrottledMailbox:
+            result.mayBeUpstreamFault = false
+            result.action = .retryLater
         case _ where meaning.attribution.isThrottling && !context.hasKnownProvider && stage != .mail:
             // One small domain's limit must not slow the mail to all domains without a known provider (NodeBackOff.swift).
             result.action = .failOver(.permission, isPermanent: false)

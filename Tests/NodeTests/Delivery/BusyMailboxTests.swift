@@ -1,0 +1,43 @@
+import Node
+import Primitives
+import Routing
+import SMTP
+import TestSupport
+import Testing
+
+@Suite("450 4.2.1 for one mailbox, and for all", .timeLimited)
+struct BusyMailboxTests {
+    private static let busy = UpstreamResult(
+        .deferred(Reply(450, 4, 2, 1, "The user you are trying to contact is receiving mail too quickly")), at: .rcpt)
+    private static let domains = ["gmail.com", "firm.example"]
+    private let probe = NodeProbe("up") { $0.upstreams[0].maximumConnections = 1 }.started()
+
+    private func answer(isBusy: (String) -> Bool) throws {
+        while !probe.wanted.isEmpty || probe.runningCount > 0 {
+            if let upstream = probe.wanted.first { try probe.connect(upstream) }
+            guard let transaction = probe.runningTransactions.first else { continue }
+            probe.end(transaction, isBusy(transaction.request.recipients[0].description) ? Self.busy : .delivered)
+        }
+    }
+
+    @Test("mail to other people leaves at once", arguments: domains)
+    func otherPeople(domain: String) throws {
+        for number in 0..<58 {
+            for _ in 0..<(number == 0 ? 8 : number % 10 == 0 ? 1 : 0) { probe.submit(to: "busy@\(domain)") }
+            try answer { $0.hasPrefix("busy") }
+            let id = probe.submit(to: "p\(number)@\(domain)").id
+            try answer { $0.hasPrefix("busy") }
+            #expect(probe.results(id) == ["sent"])
+        }
+    }
+
+    @Test("Baton still backs off from a flood, to that mailbox or to many", arguments: domains, [1, 100])
+    func flood(domain: String, mailboxes: Int) throws {
+        for number in 0..<100 { probe.submit(to: "r\(number % mailboxes)@\(domain)") }
+        for _ in 0..<30 {
+            try answer { _ in true }
+            probe.advance(.seconds(1))
+        }
+        #expect((2...12).contains(probe.transactions.count))
+    }
+}

@@ -20,11 +20,13 @@ struct ThrottleTests {
 
     private func delivered(within duration: Duration) throws -> Int { try probe.deliverAll(for: duration)["up"] ?? 0 }
 
-    /// Leaves a debt of many minutes at the throttled rate.
+    /// Lets a large message through, and throttles the next. That leaves a debt of many minutes.
     private func sendLargeMessageOfShop() throws {
         let recipients = (0..<100).map { Address(parsed: Array("r\($0)@b.example".utf8)) }
         probe.submit(from: "shop@a.example") { $0.envelope.recipients = recipients }
-        #expect(try delivered(within: .seconds(3)) == 1)
+        #expect(try delivered(within: .seconds(1)) == 1)
+        probe.submit(from: "shop@a.example")
+        probe.end(try probe.transaction(), Self.tooFast)
     }
 
     @Test("another sender's mail is not slowed, and the throttled sender does not wait for it")
@@ -35,12 +37,10 @@ struct ThrottleTests {
         #expect(try delivered(within: .seconds(15)) == 3)
     }
 
-    @Test("one delivery does not free the throttled sender, but a minute of them does")
-    func stepwise() throws {
+    @Test("a stray reply does not slow the batch that follows it")
+    func stray() throws {
         for _ in 0..<100 { probe.submit(from: "shop@a.example") }
-        let early = try delivered(within: .seconds(10))
-        #expect((1...10).contains(early))
-        #expect(try delivered(within: .seconds(50)) == 100 - early)
+        #expect(try delivered(within: .seconds(10)) == 100)
     }
 
     @Test("a throttle ends after two minutes, although it lets no mail pass")

@@ -176,6 +176,6 @@ extension Router {
     var overdueThreshold: Duration { settings.targetDelay + settings.targetDelay }
 
     func isThrottled(_ sender: UInt64, at lane: UpstreamID, _ now: Instant) -> Bool {
-        limits.hasThrottles && monitor.refusedSenders.contains(sender, at: .throttling(lane), now)
+        limits.hasThrottles && monitor.refusedSenders.contains(sender, at: .upstream(lane), now)
     }
 }

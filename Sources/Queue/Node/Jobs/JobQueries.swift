@@ -106,6 +106,16 @@ extension JobTable {
         router.isThrottled(queue[jobs[key].message].senderKey, at: lane, now.instant)
     }
 
+    /// A sender waits for a throttle until its next delivery, so that a stray reply costs little. Its mail stays charged to the
+    /// throttle, so the next such reply makes it wait for what it has sent since. Other senders' mail is neither.
+    func throttling(of key: JobKey, at lane: UpstreamID, _ queue: borrowing MessageQueue, _ router: Router, _ now: Now)
+        -> (isPaced: Bool, isCharged: Bool)
+    {
+        if isThrottled(key, at: lane, queue, router, now) { return (true, true) }
+        let sender = queue[jobs[key].message].senderKey
+        return (false, router.monitor.refusedSenders.contains(sender, at: .throttling(lane), now.instant))
+    }
+
     func lacksQuota(_ key: JobKey, at lane: UpstreamID, _ router: Router) -> Bool {
         guard router.limits.hasLimits(upstream: lane) else { return false }
         return router.isQuotaExhausted(

@@ -188,9 +188,11 @@ struct JobTable: ~Copyable, Sendable {
     ) -> Limits.ReservationResult {
         assert(jobs[key].phase.lane == lane && !jobs[key].hasLimitReservation)
         let recipients = nextRecipientCount(of: key, at: lane)
+        let (isPaced, isCharged) =
+            router.limits.hasThrottles ? throttling(of: key, at: lane, queue, router, now) : (true, true)
         let result = router.limits.reserve(
             upstream: lane, provider: jobs[key].provider, recipients: recipients,
-            isPaced: !router.limits.hasThrottles || isThrottled(key, at: lane, queue, router, now), at: now.instant)
+            isPaced: isPaced, isCharged: isCharged, at: now.instant)
         if result == .granted {
             jobs[key].holdReservation(for: recipients)
             lanes[lane].adjustReserved(recipients: recipients)

@@ -248,8 +248,10 @@ package struct Limits: Sendable {
     /// Reserves capacity for one transaction from every limit that applies, or from none if one of them is exhausted.
     ///
     /// - Parameter isPaced: Whether to honour throttling after rate-limit replies. Other senders' mail may have caused those.
+    /// - Parameter isCharged: Whether the mail counts against that throttling, so that paced mail waits for it.
     package mutating func reserve(
-        upstream: UpstreamID, provider: ProviderID, recipients: Int, isPaced: Bool = true, at now: Instant
+        upstream: UpstreamID, provider: ProviderID, recipients: Int, isPaced: Bool = true, isCharged: Bool = true,
+        at now: Instant
     ) -> ReservationResult {
         if now >= nextShareUpdateAt { updateShareMode(at: now) }
         let scope = scopeIndexByUpstream[upstream]
@@ -263,9 +265,11 @@ package struct Limits: Sendable {
                 extendWaitForLimiter(index, recipients, &until, at: now)
             }
             if let until { return .wait(until: max(until, now + .milliseconds(1))) }
-            for index in scopes[scope].limiterIndices { limiters[index].consume(recipients, isPaced: isPaced, at: now) }
+            for index in scopes[scope].limiterIndices {
+                limiters[index].consume(recipients, isCharged: isCharged, at: now)
+            }
             for index in upstreamProviderPairs[pair].limiterIndices {
-                limiters[index].consume(recipients, isPaced: isPaced, at: now)
+                limiters[index].consume(recipients, isCharged: isCharged, at: now)
             }
         }
         scopes[scope].rateMeter.add(recipients, at: now)

@@ -104,6 +104,11 @@ def several_addresses():
             submit(node, MESSAGE)
             until(lambda count=count: len(working.mail) == count, f"message {count} arrives")
         equal([steps["silent"], steps["broken"].count("AUTH")], [["connect"], 1], "attempts at the failing addresses")
+        working.script = lambda _, step, __: "451 4.3.0 later" if step == "." else None
+        for _ in range(2):
+            submit(node, MESSAGE)
+            until(lambda: "status=deferred" in node.log(), "the working address defers")
+        until(lambda: steps["silent"].count("connect") > 1, "the first address is tried again")
         node.stop()
 
         node = start(*[host("wrong", AUTH=refusal) for _ in range(6)])

@@ -125,6 +125,8 @@ final class UpstreamAddresses {
         failedAt[address].map { Clock.instant() - $0 < Self.failurePeriod } ?? false
     }
 
+    func forgetFailures() { failedAt = [:] }
+
     func record(isFailing: Bool, _ address: SocketAddress) {
         guard isFailing else { return failedAt[address] = nil }
         let now = Clock.instant()

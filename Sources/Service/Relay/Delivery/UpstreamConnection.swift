@@ -461,6 +461,8 @@ final class UpstreamConnection {
                 saveDialogue(of: assignedTransactions.remove(at: index).transaction, result)
             }
             if !result.connectionUsable { isEndReported = true }
+            // This address may be no better than the ones that it has replaced.
+            if directTarget == nil, result.recipients.allSatisfy(\.isDeferred) { route.addresses.forgetFailures() }
             report(.transactionEnded(id, result))
         case .failed(let failure): self.failure = failure
         case .close:
@@ -496,4 +498,8 @@ final class UpstreamConnection {
     func transactionIndex(_ transaction: UInt64) -> Int? {
         assignedTransactions.firstIndex { $0.transaction.request.id == transaction }
     }
+}
+
+extension SMTP.RecipientResult {
+    fileprivate var isDeferred: Bool { if case .deferred = outcome { true } else { false } }
 }

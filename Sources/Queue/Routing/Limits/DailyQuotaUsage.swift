@@ -85,7 +85,7 @@ struct DailyQuotaUsage: Hashable, Sendable {
             guard isIdle, reserved - next > ahead else { return nil }
             durableReservation = next
         } else {
-            guard next > reserved, used + (ahead + 1) / 2 > reserved else { return nil }
+            guard next > reserved, isWaiting || used + (ahead + 1) / 2 > reserved else { return nil }
             pendingReservation = (next, now)
         }
         writtenAt = now

@@ -52,8 +52,9 @@ struct Limiter: Sendable {
     private(set) var largestRefusedAmount = 0
     /// When this node last had demand for the limit. Only limits with recent demand or a grant are published.
     var lastDemandAt: Instant?
-    /// The demand at the last `publish`.
+    /// The demand and the largest refused amount at the last `publish`.
     private(set) var lastPublishedDemand = 0
+    private(set) var lastPublishedNeed = 0
 
     init(key: String, kind: Kind, countedUnit: Rate.CountedUnit, period: Duration, limit: Double) {
         self.key = key
@@ -166,6 +167,7 @@ struct Limiter: Sendable {
             largestRefusedAmount = 0
         }
         lastPublishedDemand = max(waitingCount, refusalCount)
-        return (lastPublishedDemand, largestRefusedAmount)
+        lastPublishedNeed = largestRefusedAmount
+        return (lastPublishedDemand, lastPublishedNeed)
     }
 }

@@ -27,14 +27,14 @@ extension Limits {
             if let final = limiters[index].unwrittenPreviousDayCount.take() { write(final.record, day: final.day) }
             let rate = limiter.rateMeter.rate(at: now.instant)
             let part = max(1, limiter.totalShares / 200 / max(1, knownNodeCount))
-            let waiting = max(limiter.lastPublishedDemand, limiter.largestRefusedAmount)
+            let need = max(limiter.lastPublishedNeed, limiter.largestRefusedAmount)
+            let waiting = max(limiter.lastPublishedDemand, need)
             let soon = max(Int(min(rate * 10, 1e9)), waiting)
             // Reserve little in advance, so that a crash wastes at most a twentieth of the limit, or one large transaction.
-            let ahead = max(part, min(soon, limiter.largestReservation), limiter.largestRefusedAmount)
+            let ahead = max(part, min(soon, limiter.largestReservation), need)
             let value = limiters[index].dailyUsage.takeReservationToWrite(
                 ahead: ahead, allotment: max(limiter.share, limiter.dailyUsage.used),
-                need: limiter.largestRefusedAmount,
-                isIdle: waiting == 0, at: now.instant)
+                need: need, isIdle: waiting == 0, at: now.instant)
             guard let value, value > 0 else { continue }
             write(
                 DailyUsageRecord(

@@ -69,8 +69,8 @@ def options() -> argparse.Namespace:
     if given.seed is None:
         is_fresh = given.tier is Tier.ALL and not os.environ.get("CI")
         given.seed = random.randrange(2, 10**9) if is_fresh else USUAL_SEED
-    elif given.seed < 1:
-        parser.error("--from must be at least 1")
+    elif not 1 <= given.seed < 10**18:
+        parser.error("--from must be at least 1, and have at most 18 digits")
     if (program := os.environ.get("BATON_BINARY")) and not shutil.which(os.path.abspath(program)):
         parser.error(f"BATON_BINARY names {program}, which is not a program; unset it to test a build of this tree")
     try:

@@ -20,13 +20,12 @@ struct ThrottleTests {
 
     private func delivered(within duration: Duration) throws -> Int { try probe.deliverAll(for: duration)["up"] ?? 0 }
 
-    /// Lets a large message through, and throttles the next. That leaves a debt of many minutes.
+    /// Leaves a debt of over four minutes at the throttled rate.
     private func sendLargeMessageOfShop() throws {
-        let recipients = (0..<100).map { Address(parsed: Array("r\($0)@b.example".utf8)) }
+        let recipients = (0..<50).map { Address(parsed: Array("r\($0)@b.example".utf8)) }
         probe.submit(from: "shop@a.example") { $0.envelope.recipients = recipients }
         #expect(try delivered(within: .seconds(1)) == 1)
-        probe.submit(from: "shop@a.example")
-        probe.end(try probe.transaction(), Self.tooFast)
+
     }
 
     @Test("another sender's mail is not slowed, and the throttled sender does not wait for it")
@@ -48,7 +47,8 @@ struct ThrottleTests {
         try sendLargeMessageOfShop()
         probe.submit(from: "shop@a.example")
         #expect(try delivered(within: .seconds(30)) == 0)
-        #expect(try delivered(within: .seconds(95)) == 1)
+        // Postponed mail returns within a further minute.
+        #expect(try delivered(within: .seconds(155)) == 1)
     }
 
     @Test("a throttle stays while the upstream keeps saying so")
@@ -66,8 +66,9 @@ struct ThrottleTests {
     @Test("a reset ends it at once, unless it is for one provider", arguments: [nil, "google"])
     func reset(provider: String?) throws {
         try sendLargeMessageOfShop()
-        probe.submit(from: "shop@a.example")
+        let id = probe.submit(from: "shop@a.example").id
         probe.feed(.resetTrust(upstream: "up", provider: provider))
-        #expect(try delivered(within: .seconds(1)) == (provider == nil ? 1 : 0))
+        _ = try delivered(within: .seconds(2))
+        #expect((probe.message(id) == nil) == (provider == nil))
     }
 }

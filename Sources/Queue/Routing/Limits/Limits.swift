@@ -292,6 +292,10 @@ package struct Limits: Sendable {
             let expected = max(min(wait - now, .days(1)) * part, Limits.retryInterval)
             wait = min(wait, now + min(expected, .minutes(1)))
         }
+        // Mail may be postponed until this time, which must not lie beyond the throttle's end.
+        if limiters[index].isThrottle, let throttle = throttles.values.first(where: { $0.limiterIndex == index }) {
+            wait = min(wait, max(throttle.end, now + Limits.retryInterval))
+        }
         until = max(until ?? wait, wait)
     }
 

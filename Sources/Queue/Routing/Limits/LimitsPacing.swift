@@ -12,7 +12,7 @@ struct RateThrottle: Sendable {
     static let minimumRate = 0.2
 
     /// A throttle ends this long after its last reduction even without deliveries, which its own debt may prevent.
-    static let lifetime = Duration.minutes(2)
+    private static let lifetime = Duration.minutes(2)
 
     let limiterIndex: Int
     /// The allowed cluster-wide rate, in recipients per second.
@@ -21,6 +21,8 @@ struct RateThrottle: Sendable {
     var rateAtRefusal: Double
     var loweredAt: Instant
     var raisedAt: Instant
+
+    var end: Instant { loweredAt + RateThrottle.lifetime }
 
     /// Whether the throttling can end. The rate takes half a minute to return to `peak`, and another half to reach 150%
     /// of it.
@@ -112,7 +114,7 @@ extension Limits {
 
     /// Returns true if any has ended.
     package mutating func endExpiredThrottles(at now: Instant) -> Bool {
-        let expired = throttles.filter { now - $0.value.loweredAt >= RateThrottle.lifetime }
+        let expired = throttles.filter { $0.value.end <= now }
         for key in expired.keys { endThrottle(key, at: now) }
         return !expired.isEmpty
     }

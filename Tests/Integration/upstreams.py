@@ -75,7 +75,7 @@ def deliver_through_limit(stage, limited_step, code):
 
 
 def several_addresses():
-    """An address that does not greet or refuses the login comes last, and a wrong password is not tried at all addresses"""
+    """An address that does not greet or refuses the login comes last, and only two addresses see a wrong password"""
     with Stage() as stage:
         steps, repaired = defaultdict(list), threading.Event()
         stage.cleanups.append(repaired.set)
@@ -258,4 +258,6 @@ def oauth_login():
 
 
 if __name__ == "__main__":
-    main(greylisting, concurrency_limit, undeliverable, incidents, long_envelope, several_addresses, token_file, oauth_login)
+    main(
+        greylisting, concurrency_limit, undeliverable, incidents, long_envelope, several_addresses, token_file,
+        oauth_login)

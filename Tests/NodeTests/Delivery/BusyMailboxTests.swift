@@ -31,6 +31,18 @@ struct BusyMailboxTests {
         }
     }
 
+    @Test("the mail fails over, since the limit may be the account's", arguments: domains)
+    func failover(domain: String) throws {
+        let probe = NodeProbe("main", "spare") {
+            $0.routes = [Route(upstreams: ["main"])]
+            $0.routes[0].fallback = [["spare"]]
+        }.started()
+        probe.submit(to: "busy@\(domain)")
+        try probe.connect("main")
+        probe.end(try probe.transaction(), Self.busy)
+        #expect(try probe.deliverAll(for: .seconds(1)) == ["spare": 1])
+    }
+
     @Test("Baton still backs off from a flood, to that mailbox or to many", arguments: domains, [1, 100])
     func flood(domain: String, mailboxes: Int) throws {
         for number in 0..<100 { probe.submit(to: "r\(number % mailboxes)@\(domain)") }

@@ -158,6 +158,7 @@ extension Node {
         if meaning.attribution == .pace, stage == .rcpt, reply.hasRecipientStatus {
             outbound[lane].throttledMailboxes.add(address)
             context.isOnlyThrottledMailbox = outbound[lane].throttledMailboxes.isOnly(address)
+            context.hasOtherUpstream = router.hasOtherUpstream(for: job, than: lane, queue, now)
         }
         let judgement = FailoverPolicy.judge(reply, at: stage, meaning, context)
 

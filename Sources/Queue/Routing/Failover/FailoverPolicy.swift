@@ -7,7 +7,7 @@ package enum FailoverPolicy {
     /// The circumstances of one recipient's rejection.
     package struct Context: Sendable {
         package var isDirect = false
-        /// For direct delivery, whether the route has another usable upstream.
+        /// For direct delivery and a throttled mailbox, whether the route has another usable upstream.
         package var hasOtherUpstream = false
         package var hasKnownProvider = false
         /// Whether the reply has a mailbox's status code, and no other mailbox has got such a reply since the last delivery.
@@ -89,7 +89,8 @@ package enum FailoverPolicy {
         case .concurrency: result.action = .failOver(.permission, isPermanent: false)
         case .pace where context.isOnlyThrottledMailbox:
             result.mayBeUpstreamFault = false
-            result.action = .retryLater
+            // It may be the account's limit after all, with no mail to a second mailbox to show that.
+            result.action = context.hasOtherUpstream ? .failOver(.permission, isPermanent: false) : .retryLater
         case _ where meaning.attribution.isThrottling && !context.hasKnownProvider && stage != .mail:
             // One small domain's limit must not slow the mail to all domains without a known provider (NodeBackOff.swift).
             result.action = .failOver(.permission, isPermanent: false)

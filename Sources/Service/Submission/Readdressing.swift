@@ -55,8 +55,11 @@ extension Pipeline {
         let unchecked = envelope.recipients.filter { !checked.contains($0) }
         let keys = unchecked.flatMap { node.suppressionKeys(of: $0) }
         let stored = keys.isEmpty ? SuppressionLookupResult() : await node.lookUpSuppressions(keys)
+        let isAlert = submission.clientAddress == Node.systemActorName
         for address in unchecked {
-            guard let entry = node.suppression(of: address, stored: stored) else { continue }
+            guard let entry = node.suppression(of: address, stored: stored), !(isAlert && entry.sparesAlerts) else {
+                continue
+            }
             suppressed[address] = entry.refusal(for: submission.user)
         }
         let kept = Set(envelope.recipients)

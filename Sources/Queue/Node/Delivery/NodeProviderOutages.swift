@@ -35,10 +35,13 @@ extension Node {
         let finding = outages.recordRejection(
             of: address, reply, provider, named: name, submitted: submitted, isOutage: isOutage, now)
         if finding == .newOutage { beginOutage(at: name, reply) }
-        guard finding == .unknownUser else { return false }
+        guard finding == .unknownUser || finding == .doubtful else { return false }
+        let limit =
+            finding == .doubtful
+            ? KnownRecipients.briefSuppression : isOutage ? Node.maximumSuppressionDuringOutage : nil
         recordHardBounce(
             address, reply, upstream: upstream, user: user, isConfirmed: isConfirmed,
-            expiry: isOutage ? min(Node.maximumSuppressionDuringOutage, configuration.suppressions.expiry) : nil)
+            expiry: limit.map { min($0, configuration.suppressions.expiry) })
         return true
     }
 

@@ -6,7 +6,11 @@ internal import SMTP
 /// What a node knows about providers that reject valid addresses.
 struct ProviderOutages: Sendable {
     /// What a reply of "no such user" means.
-    enum RejectionCause { case unknownUser, knownOutage, newOutage }
+    enum RejectionCause {
+        case unknownUser, knownOutage, newOutage
+        /// The address has just worked, so its server may have a passing fault.
+        case doubtful
+    }
 
     /// The most suppressions that one `takeAddressesToUnsuppress` withdraws, and the most expired rejections that it
     /// drops per provider.
@@ -31,15 +35,15 @@ struct ProviderOutages: Sendable {
         of address: Address, _ reply: Reply, _ provider: ProviderID, named name: String, submitted: WallTime?,
         isOutage: Bool, _ now: Now
     ) -> RejectionCause {
-        guard let state = known.recordRejection(address, submitted: submitted, at: now.wall) else {
+        guard let history = known.recordRejection(address, submitted: submitted, at: now.wall) else {
             return .unknownUser
         }
         let place = RecentRefusals.RefusalSource(address, provider)
         surges.recordRejection(at: place, named: name, reply, now.wall)
         if isOutage { return .knownOutage }
-        let isNew = state == .accepted || state == .reaccepted && submitted == nil
-        return isNew && surges.countTowardsSurge(address, at: place, isReported: submitted != nil, now)
-            ? .newOutage : .unknownUser
+        let isNew = history.state == .accepted || history.state == .reaccepted && submitted == nil
+        if isNew, surges.countTowardsSurge(address, at: place, isReported: submitted != nil, now) { return .newOutage }
+        return history.mayBePassing ? .doubtful : .unknownUser
     }
 
     mutating func requestReview(at now: Instant) { nextReview = now }

@@ -136,7 +136,7 @@ extension Node {
     }
 
     /// The name recorded in place of an operator's when Baton acts by itself.
-    static let systemActorName = "baton"
+    package static let systemActorName = "baton"
 
     mutating func commandCommitted(
         _ key: MessageKey, _ verb: Command.Verb, _ record: CommandRecord, _ pendingAnswer: PendingCommandAnswer?

@@ -114,7 +114,9 @@ extension Node {
             let address = queue[key].recipients[position].address
             var reply = submission.suppressedRecipients?[address]
             if submission.suppressedRecipients == nil,
-                let entry = stored.entry(named: address.description, orIn: records, at: now), entry.isAutomatic
+                let entry = stored.entry(named: address.description, orIn: records, at: now), entry.isAutomatic,
+                !(queue[key].isAlert && entry.sparesAlerts)
+
             {
                 reply = entry.refusal
             }

@@ -83,6 +83,11 @@ package struct Suppression: Hashable, Sendable {
         by == Node.systemActorName && cause != .manual && !upstream.isEmpty && until != nil
     }
 
+    var isBrief: Bool { isAutomatic && until.map { $0 - at <= KnownRecipients.briefSuppression } == true }
+
+    /// Whether Baton's own alerts ignore the entry. The fault that caused it may be what they are about.
+    package var sparesAlerts: Bool { isAutomatic && cause == .bounce }
+
     /// Whether this user's mail caused the entry. An API key can see, delete and bypass only such entries.
     package func isCaused(by user: String) -> Bool { isAutomatic && !user.isEmpty && self.user == user }
 

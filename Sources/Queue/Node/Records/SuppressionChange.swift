@@ -22,7 +22,9 @@ package enum SuppressionChange: Sendable {
         case .add(var entry):
             if let old = keys.compactMap(existing).first {
                 // Extending the entry by a day or less is not worth a write to every disk of the cluster.
-                guard let end = old.until, let until = entry.until, end + .days(1) < until else { return nil }
+                guard let end = old.until, let until = entry.until,
+                    end + .days(1) < until || old.isBrief && !entry.isBrief
+                else { return nil }
                 // Extend an operator's entry instead of making it automatic, so that the address is still rejected at RCPT.
                 if !old.isAutomatic {
                     entry = old

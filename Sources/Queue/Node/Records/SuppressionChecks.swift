@@ -20,7 +20,8 @@ extension SuppressionList {
         _ queue: borrowing MessageQueue, _ records: ClusterRecords, _ configuration: NodeConfiguration
     ) -> Suppression? {
         guard queue[key].isOwnReport, configuration.suppressions.check != .routing else {
-            return suppression(of: address, stored: stored, at: now, records)
+            let entry = suppression(of: address, stored: stored, at: now, records)
+            return queue[key].isAlert && entry?.sparesAlerts == true ? nil : entry
         }
         return stored.entry(named: address.description, orIn: records, at: now).flatMap {
             $0.cause == .bounce ? $0 : nil

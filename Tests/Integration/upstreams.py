@@ -105,16 +105,47 @@ def several_addresses():
             until(lambda count=count: len(working.mail) == count, f"message {count} arrives")
         equal([steps["silent"], steps["broken"].count("AUTH")], [["connect"], 1], "attempts at the failing addresses")
         working.script = lambda _, step, __: "451 4.3.0 later" if step == "." else None
-        for _ in range(2):
-            submit(node, MESSAGE)
-            until(lambda: "status=deferred" in node.log(), "the working address defers")
-        until(lambda: steps["silent"].count("connect") > 1, "the first address is tried again")
+        submit(node, MESSAGE)
+        until(lambda: steps["broken"].count("AUTH") > 1, "a deferred message tries the address that answers")
+        equal(steps["silent"], ["connect"], "attempts at the silent address")
         node.stop()
 
         node = start(*[host("wrong", AUTH=refusal) for _ in range(6)])
         submit(node, MESSAGE)
         until(lambda: "upstream-login-failed" in node.problems(), "status reports the login")
         equal(steps["wrong"].count("AUTH"), 2, "failed logins at six addresses")
+
+
+@declare(guarantees=["Never worse than a plain relay"])
+def restraints():
+    """Mail leaves by a second address at once; `upstreams show` lists what is held back, and `reset` ends it"""
+    def refuse(_, step, address):
+        return "451 4.4.1 No answer from far.example" if step == "RCPT" and address.endswith("@far.example") else None
+
+    def listed():
+        shown = json.loads(command(node, "upstreams", "show", name, "--json").stdout)
+        return {restraint["kind"]: restraint for restraint in shown["restraints"]}
+
+    with Stage() as stage:
+        first = Upstream(stage, lambda _, step, __: "451 4.3.0 Queue file write error" if step == "RCPT" else None)
+        second = Upstream(stage, refuse)
+        node = stage.node([first.port], delivery={"retry": ["1h"], "checkInterval": "off"})
+        configure([node], address=[f"127.0.0.1:{host.port}" for host in (first, second)])
+        name = node.start().configuration["upstreams"][0]["name"]
+        submit(node, MESSAGE)
+        until(lambda: second.mail, "the message leaves by the second address")
+        address = until(lambda: listed().get("address"), "the first address is listed")
+        check(str(first.port) in address["subject"] and "Queue file" in address["reply"], f"listed as {address}")
+
+        for number in range(30):
+            submit(node, MESSAGE, to=[f"r{number}@far.example"])
+        until(lambda: "parking" in listed(), "the domain that defers is listed")
+        text = command(node, "upstreams", "show", name).stdout
+        check("mail to far.example; next test" in text and "\n    451 4." in text, text)
+        first.script = second.script = lambda *_: None
+        command(node, "upstreams", "reset", name)
+        until(lambda: len(first.mail) + len(second.mail) == 31, "the parked and the deferred mail leaves")
+        equal(listed(), {}, "restraints after the reset")
 
 
 def token_file():
@@ -259,5 +290,5 @@ def oauth_login():
 
 if __name__ == "__main__":
     main(
-        greylisting, concurrency_limit, undeliverable, incidents, long_envelope, several_addresses, token_file,
-        oauth_login)
+        greylisting, concurrency_limit, undeliverable, incidents, long_envelope, several_addresses, restraints,
+        token_file, oauth_login)

@@ -249,18 +249,21 @@ final class NodeProbe {
 
     /// Connections that the node wants and that are neither ready nor failed.
     var wanted: [String] { unanswered.map(\.upstream) }
+    var firstWanted: ConnectionID? { unanswered.first?.id }
 
     /// Lets the oldest connection that is wanted to this upstream succeed.
     @discardableResult
     func connect(
-        _ upstream: String, _ capabilities: Capabilities = everything, _ facts: ConnectionFacts = ConnectionFacts()
+        _ upstream: String, _ capabilities: Capabilities = everything, _ facts: ConnectionFacts = ConnectionFacts(),
+        remote: String? = nil
     ) throws -> ConnectionID {
         let index = try #require(
             unanswered.firstIndex { $0.upstream == upstream }, "no connection to \(upstream) wanted")
         let id = unanswered.remove(at: index).id
         feed(
             .connected(
-                id, capabilities, remote: "\(host(of: id) ?? upstream + ".example")[192.0.2.1]:25", tls: "", facts))
+                id, capabilities, remote: remote ?? "\(host(of: id) ?? upstream + ".example")[192.0.2.1]:25", tls: "",
+                facts))
         return id
     }
 

@@ -1,8 +1,9 @@
 import Primitives
-import Routing
 import SMTP
 import TestSupport
 import Testing
+
+@testable import Routing
 
 @Suite("Health of an upstream", .timeLimited)
 struct UpstreamHealthTests {
@@ -165,7 +166,7 @@ struct UpstreamHealthTests {
     @Test("a refusing upstream stays usable over one connection, and gets more once it accepts a message")
     func refusing() {
         var health = UpstreamHealth(maximumConnections: 20)
-        health.isRefusing = true
+        health.recordRefusing("451 no", at: now)
         _ = health.recordTransactionReply(at: now)
         #expect(health.isUsable && health.allowedConnections == 1)
         health.isRefusing = false

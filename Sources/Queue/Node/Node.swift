@@ -192,6 +192,7 @@ package struct Node: ~Copyable, Sendable {
         case .dotSent(let connection): dotSent(connection)
         case .transactionEnded(let connection, let result): transactionEnded(connection, result)
         case .connectionClosed(let connection): connectionClosed(connection)
+        case .addressFailed(let upstream, let address, let failure): addressFailed(address, of: upstream, failure)
         case .connectionSilent(let connection): connectionSilent(connection)
         case .transactionProgressed(let connection): outbound.recordProgress(on: connection, at: now.instant)
         case .connectionTokenExpiring(let connection): retireConnection(connection)

@@ -32,6 +32,9 @@ package struct ConnectionFacts: Hashable, Sendable {
     /// The entry of `sourceAddresses` that was used, if any.
     package var sourceAddress: String?
     package var tlsVerification = HostTLSVerification.unverified
+    /// Whether the relay host, or the domain's only MX host, has an address that this connection has not tried, and that is not
+    /// known to be silent.
+    package var hasOtherAddress = false
 
     package init(
         connectDuration: Duration? = nil, sessionSetupDuration: Duration? = nil, certificateExpiry: WallTime? = nil,
@@ -90,6 +93,8 @@ package enum NodeEvent: Sendable {
     indirect case connectionFailed(ConnectionID, ConnectionSetupFailure)
     /// Answers `.findHosts`.
     indirect case hostsFound(upstream: String, domain: String, Result<MailHosts, DomainFailure>)
+    /// One address has failed a `.connect`, which may continue at the next.
+    indirect case addressFailed(upstream: String, address: String, AddressFailure)
     /// A direct `.connect` failed because of the recipient domain or its hosts. Local failures use `.connectionFailed`.
     indirect case domainFailed(ConnectionID, DomainFailure)
     /// The final dot of the connection's current transaction was sent, so the next transaction may be pipelined.

@@ -58,9 +58,10 @@ extension Router {
     /// - Parameters:
     ///   - idle: The upstreams with an idle connection, which may get slightly ahead of their share.
     ///   - heedsOthers: Whether to apply provider blocks and throttling that other senders' mail caused.
+    ///   - wasRefused: See `RoutingRequest`.
     package mutating func choose(
         route: Int, provider: ProviderID, excluding excluded: UpstreamMask, isNullSender: Bool, idle: UpstreamMask = 0,
-        heedsOthers: Bool = true, random: inout SeededRandom, at now: Instant
+        heedsOthers: Bool = true, wasRefused: Bool = false, random: inout SeededRandom, at now: Instant
     ) -> Choice {
         let allowed = upstreamMask(route: route, isNullSender: isNullSender) & ~excluded
         if allowed == 0 { return .exhausted }
@@ -80,7 +81,8 @@ extension Router {
                 isAnyUsable = true
                 if factors.reputation <= 0 {
                     if factors.headroom > 0, factors.cost > 0,
-                        monitor.reputation.reserveProbeIfDue(upstream: index, provider: provider, at: now)
+                        monitor.reputation.reserveProbeIfDue(
+                            upstream: index, provider: provider, yields: wasRefused, at: now)
                     {
                         return .probe(index)
                     }

@@ -12,6 +12,8 @@ package struct RoutingRequest: Sendable {
     package var stalledUpstreams: Router.UpstreamMask = 0
     /// The upstream that should make this retry, as after greylisting.
     package var preferredUpstream: UpstreamID?
+    /// Whether an earlier try has failed. Such mail may be refused for good, so other mail tests a block first.
+    package var wasRefused = false
     /// The envelope sender's domain. Only a `PlacementRestriction` needs it.
     package var senderDomain: String?
 
@@ -36,12 +38,21 @@ extension Router {
         {
             (choice, isDiverted) = (better, true)
         }
+        if monitor.upstreamsAwaitingDemand != 0 { recordDemand(of: request, upTo: choice.upstream, at: now) }
         guard let upstream = choice.upstream else { return (choice, false) }
         if request.triedUpstreams != 0 { monitor.countFailover(to: upstream, for: request.mail.senderHash, at: now) }
         if monitor.upstreamsWithOverdueReports != 0, monitor.hasOverdueReports(upstream, for: request.mail) {
             monitor.confirmationWatches[upstream].recordProbe(at: now)
         }
         return (choice, isDiverted)
+    }
+
+    /// Tells the monitor which upstreams the mail would have tried: those of its route's tiers, as far as the chosen one's.
+    private mutating func recordDemand(of request: RoutingRequest, upTo chosen: UpstreamID?, at now: Instant) {
+        for tier in table.tiers(of: request.route) {
+            monitor.recordDemand(for: tier.reduce(0) { $0 | .only($1) }, at: now)
+            if let chosen, tier.contains(chosen) { return }
+        }
     }
 
     /// Whether an upstream that is neither stalled nor restricted could start the mail soon.
@@ -58,7 +69,7 @@ extension Router {
             self.choose(
                 route: request.route, provider: request.mail.provider, excluding: excluded,
                 isNullSender: request.isNullSender,
-                idle: idle, heedsOthers: heedsOthers, random: &random, at: now)
+                idle: idle, heedsOthers: heedsOthers, wasRefused: request.wasRefused, random: &random, at: now)
         }
         let excluded = request.triedUpstreams | request.incapableUpstreams
         let avoided = avoidedUpstreams(request, &random, at: now)
@@ -77,16 +88,24 @@ extension Router {
             return .upstream(chosen)
         }
         let choice = choose(excluding: excluded, idle: idle)
-        switch choice {
-        case .allBlocked where request.triedUpstreams == 0: break
-        case .allAtLimit where request.triedUpstreams == 0 && limits.hasThrottles: break
-        default: return choice
-        }
-        // The block or throttling may be specific to other senders. Ignore it unless this sender was rejected too.
-        if monitor.refusedSenders.contains(request.mail.senderHash, at: request.mail.refusalSource, now) {
+        guard choice.upstream == nil, request.triedUpstreams == 0, isCausedByOthers(choice, request.mail, at: now)
+        else {
             return choice
         }
         return choose(excluding: excluded, idle: idle, heedsOthers: false)
+    }
+
+    /// Whether the mail would wait only for a block or a throttle that its own sender has not met.
+    private func isCausedByOthers(_ choice: Choice, _ mail: SenderDestinationKey, at now: Instant) -> Bool {
+        switch choice {
+        case .allBlocked: !monitor.refusedSenders.contains(mail.senderHash, at: mail.refusalSource, now)
+        case .allAtLimit:
+            limits.hasThrottles
+                && !upstreams.upstreamIDs.contains {
+                    limits.isThrottled(mail.senderHash, upstream: $0, provider: mail.provider)
+                }
+        default: false
+        }
     }
 
     /// Another upstream for mail that this one would not bring to the inbox; nil if the mail stays. It never waits for one.

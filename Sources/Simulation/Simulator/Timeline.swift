@@ -38,6 +38,7 @@ extension NodeEvent {
         case .hostsFound(_, let domain, let result): "hosts of \(domain): \(result.map(\.hostsByPreference))"
         case .domainFailed(let connection, let failure): "connection \(connection.number) failed: \(failure.reply)"
         case .transactionProgressed(let id): "connection \(id.number) makes progress"
+        case .addressFailed(_, let address, _): "the address \(address) has failed"
         case .connectionSilent(let id): "connection \(id.number) is silent"
         case .connectionTokenExpiring(let id): "the login of connection \(id.number) expires"
         case .dotSent(let connection): "connection \(connection.number): dot written"

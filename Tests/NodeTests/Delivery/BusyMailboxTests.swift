@@ -12,11 +12,12 @@ struct BusyMailboxTests {
     private static let domains = ["gmail.com", "firm.example"]
     private let probe = NodeProbe("up") { $0.upstreams[0].maximumConnections = 1 }.started()
 
-    private func answer(isBusy: (String) -> Bool) throws {
+    private func answer(at stage: Stage = .rcpt, isBusy: (String) -> Bool) throws {
         while !probe.wanted.isEmpty || probe.runningCount > 0 {
             if let upstream = probe.wanted.first { try probe.connect(upstream) }
             guard let transaction = probe.runningTransactions.first else { continue }
-            probe.end(transaction, isBusy(transaction.request.recipients[0].description) ? Self.busy : .delivered)
+            let busy = UpstreamResult(Self.busy.outcome, at: stage)
+            probe.end(transaction, isBusy(transaction.request.recipients[0].description) ? busy : .delivered)
         }
     }
 
@@ -29,6 +30,15 @@ struct BusyMailboxTests {
             try answer { $0.hasPrefix("busy") }
             #expect(probe.results(id) == ["sent"])
         }
+    }
+
+    @Test("after the final dot too, the reply concerns only that mailbox", arguments: domains)
+    func afterFinalDot(domain: String) throws {
+        for _ in 0..<8 { probe.submit(to: "busy@\(domain)") }
+        try answer(at: .finalDot) { _ in true }
+        let ids = (0..<50).map { probe.submit(to: "p\($0)@\(domain)").id }
+        try answer(at: .finalDot) { $0.hasPrefix("busy") }
+        #expect(ids.allSatisfy { probe.results($0) == ["sent"] })
     }
 
     @Test("the mail fails over, since the limit may be the account's", arguments: domains)

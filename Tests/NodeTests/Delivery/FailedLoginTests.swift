@@ -35,11 +35,30 @@ struct FailedLoginTests {
         #expect(try probe.deliverAll(for: .seconds(62)) == ["up": 50])
     }
 
-    @Test("a single 454 costs 15 s, and a 421 no more than any outage", arguments: [(454, 17), (421, 3)])
+    @Test(
+        "one waiting message causes about as many as its retries would, and new mail tries again",
+        arguments: [wrong, later])
+    func oneMessage(reply: Reply) throws {
+        probe.submit()
+        #expect(try (6...8).contains(refuse(reply, seconds: 3600)))
+        probe.submit()
+        #expect(try probe.deliverAll(for: .seconds(62)) == ["up": 2])
+    }
+
+    @Test("a new password is tried within a minute")
+    func newPassword() throws {
+        probe.submit()
+        _ = try refuse(Self.wrong, seconds: 1200)
+        probe.call { $0.resetUpstreamCheck("up") }
+        #expect(try probe.deliverAll(for: .seconds(62)) == ["up": 1])
+    }
+
+    @Test("with new mail a single 454 costs 15 s, and a 421 no more than any outage", arguments: [(454, 17), (421, 3)])
     func blip(code: Int, seconds: Int) throws {
         probe.submit()
         try probe.refuse("up", .login, Reply(code, 4, 7, 0, "Temporary failure"))
-        #expect(try probe.deliverAll(for: .seconds(seconds)) == ["up": 1])
+        probe.submit()
+        #expect(try probe.deliverAll(for: .seconds(seconds)) == ["up": 2])
     }
 
     @Test("beside a connection that is logged in, they are as rare, and its mail goes on", arguments: [wrong, later])

@@ -30,15 +30,33 @@ struct SessionLimitTests {
 
     @Test("a message that a new session refuses too waits for its retry")
     func refusedAgain() throws {
+        probe.submit()
         let id = probe.submit().id
-        try run { _ in UpstreamResult(.deferred(Self.usedUp), at: .mail) }
-        #expect(probe.message(id)?.state == .retrying && probe.transactions.count == 2)
+        try run { _ in probe.transactions.count == 1 ? .delivered : UpstreamResult(.deferred(Self.usedUp), at: .mail) }
+        #expect(probe.message(id)?.state == .retrying && probe.transactions.count == 3)
+    }
+
+    @Test("at MAIL, the limit needs no words", arguments: ["Too many messages", "Not today"])
+    func anyWords(text: String) throws {
+        let ids = (0..<30).map { _ in probe.submit().id }
+        try run { $0 < 10 ? .delivered : UpstreamResult(.deferred(Reply(452, 4, 0, 0, text)), at: .mail) }
+        #expect(ids.allSatisfy { probe.message($0) == nil } && probe.connects.count == 3)
+    }
+
+    @Test("a sender that new sessions defer too gets no further ones")
+    func deferredSender() throws {
+        for number in 0..<20 { probe.submit(from: number.isMultiple(of: 2) ? "good@a.example" : "bad@b.example") }
+        try run { _ in
+            probe.runningTransactions[0].request.reversePath?.description == "bad@b.example"
+                ? .deferred(451, .mail) : .delivered
+        }
+        #expect(probe.transactions.count == 21 && probe.connects.count == 2)
     }
 
     @Test("another deferral keeps the session")
     func otherDeferral() throws {
         for _ in 0..<3 { probe.submit() }
-        try run { $0 == 1 ? .deferred(451, .mail) : .delivered }
+        try run { $0 == 1 ? .deferred(451, .rcpt) : .delivered }
         #expect(probe.transactions.count == 3 && probe.connects.count == 1)
     }
 }

@@ -181,6 +181,8 @@ struct SiteTests {
         let probe = probe(hasFallback: true)
         probe.submit(to: "a@one.example")
         let first = try probe.connect(for: "one.example")
+        probe.end(try probe.transaction(), .delivered)
+        probe.submit(to: "b@one.example")
         probe.end(try probe.transaction(), upstreamResult("452 4.3.2 Too many messages in this session", at: .mail))
         #expect(try session(probe, .delivered).host == "mx1.hoster.example" && probe.closed.contains(first))
     }

@@ -39,6 +39,24 @@ struct BackOffTests {
         #expect((tried + parked).allSatisfy { probe.results($0) == ["deferred", "sent"] })
     }
 
+    @Test("new mail that keeps coming does not put off the retries that greylisting waits for")
+    func greylistingBesideNewMail() throws {
+        let (probe, tried, parked) = try closed(messages: 30) { $0.retry = [.minutes(1), .minutes(5)] }
+        var firstSeen = Dictionary(uniqueKeysWithValues: tried.map { ($0, 0) })
+        var ids = tried + parked
+        for second in 0..<420 {
+            if second < 108, second.isMultiple(of: 9) { ids.append(probe.submit(to: "new\(second)@dead.example").id) }
+            for upstream in probe.wanted { try probe.connect(upstream) }
+            while let transaction = probe.runningTransactions.first {
+                let first = firstSeen[transaction.message] ?? second
+                firstSeen[transaction.message] = first
+                probe.end(transaction, second - first < 50 ? Self.dead : .delivered)
+            }
+            probe.advance(.seconds(1))
+        }
+        #expect(ids.count { probe.message($0) != nil } == 0)
+    }
+
     @Test("retries that fail for ever do not starve the mail that was never tried")
     func failingRetries() throws {
         let (probe, tried, parked) = try closed(messages: 20) { $0.retry = [.seconds(1), .seconds(1), .hours(1)] }

@@ -23,7 +23,8 @@ struct DestinationBackOffsTests {
         mutating func fail(_ times: Int = 1, isProbe: Bool = false, longest: Duration = .hours(4)) {
             for _ in 0..<times {
                 all.recordDeferral(
-                    dead, Reply(451, 4, 4, 1, "no answer"), isProbe: isProbe, longest: longest, spread: 0.5, at: now)
+                    dead, Reply(451, 4, 4, 1, "no answer"), from: .init(upstream: 0, kind: .site), isProbe: isProbe,
+                    longest: longest, spread: 0.5, at: now)
             }
         }
 
@@ -237,7 +238,8 @@ struct DestinationBackOffsTests {
         func fail(_ domain: String, _ times: Int) {
             for _ in 0..<times {
                 all.recordDeferral(
-                    address("r@\(domain)"), reply, isProbe: false, longest: .hours(1), spread: 0, at: Self.start)
+                    address("r@\(domain)"), reply, from: .init(upstream: 0, kind: .site), isProbe: false,
+                    longest: .hours(1), spread: 0, at: Self.start)
             }
         }
         fail("dead.example", 5)

@@ -17,10 +17,11 @@ struct ParkingCostTests {
         let small = try #require(found)
         let (sender, now) = (probe.node.queue[small].senderKey, probe.now.instant)
         for address in addresses.prefix(50) {
-            probe.node.router.monitor.recordRefusal(of: sender, at: .domain(address.domainHash), now)
+            probe.node.router.monitor.recordDeferral(of: sender, by: address.domainHash, isConclusive: true, at: now)
             for _ in 0..<DestinationBackOffs.backOffThreshold {
                 probe.node.waits.destinations.recordDeferral(
-                    address, Reply(451, 4, 4, 1, "later"), isProbe: false, longest: .hours(1), spread: 0, at: now)
+                    address, Reply(451, 4, 4, 1, "later"), from: .init(upstream: 0, kind: .throttlingSite),
+                    isProbe: false, longest: .hours(1), spread: 0, at: now)
             }
         }
         let id = probe.submit { $0.envelope.recipients = addresses }.id

@@ -40,9 +40,10 @@ struct LimitsPaceTests {
         var simulation = Self.simulation(.max, seed: 4)
         simulation.run(.seconds(20))
         simulation.withLimits(of: "b") { limits, now in
-            limits.recordRateLimitReply(upstream: 0, provider: nil, at: now.instant)
-            // Nearly simultaneous rate-limit replies count as one.
-            limits.recordRateLimitReply(upstream: 0, provider: nil, at: now.instant + .milliseconds(100))
+            // Nearly simultaneous rate-limit replies lower the rate once.
+            for _ in 0..<5 {
+                limits.recordRateLimitReply("too fast", to: 1, upstream: 0, provider: nil, at: now.instant)
+            }
         }
         let slowed = simulation.time
         simulation.run(.seconds(120))
@@ -57,12 +58,12 @@ struct LimitsPaceTests {
         var limits = Limits(upstreams: [LimitsClusterTests.upstream(rates: ["200/s"])], me: "a")
         let now = Instant(nanoseconds: 1_000_000_000_000)
         _ = limits.reserve(upstream: 0, provider: provider ?? .other, recipients: 1, at: now)
-        limits.recordRateLimitReply(upstream: 0, provider: provider, at: now)
+        limits.recordRateLimitReply("too fast", to: 1, upstream: 0, provider: provider, at: now)
         #expect(limits.limitUses(upstream: 0, at: now).contains { $0.name.hasPrefix("pace") })
         #expect(limits.adjustableLimits(upstream: 0, at: now).map(\.name) == ["recipients/s"])
     }
 
-    @Test("a pair's pace leaves other providers alone, and never falls below one in five seconds")
+    @Test("a pair's pace leaves other providers alone, and never falls below one in 30 seconds")
     func pair() {
         var limits = Limits(upstreams: [LimitsClusterTests.upstream()], me: "a")
         let google = ProviderID(number: 1)
@@ -70,7 +71,7 @@ struct LimitsPaceTests {
         for second in 0..<60 {
             let now = start + .seconds(Int64(second) * 2)
             _ = limits.reserve(upstream: 0, provider: google, recipients: 1, at: now)
-            limits.recordRateLimitReply(upstream: 0, provider: google, at: now)
+            limits.recordRateLimitReply("too fast", to: 1, upstream: 0, provider: google, at: now)
         }
         let now = start + .seconds(200)
         #expect(limits.reserve(upstream: 0, provider: google, recipients: 1, at: now) == .granted)
@@ -78,7 +79,7 @@ struct LimitsPaceTests {
             Issue.record("not slowed")
             return
         }
-        #expect(until - now <= .seconds(11))
+        #expect(until - now <= .seconds(61))
         for _ in 0..<1000 {
             #expect(limits.reserve(upstream: 0, provider: .other, recipients: 1, at: now) == .granted)
         }

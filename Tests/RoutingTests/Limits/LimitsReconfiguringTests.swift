@@ -93,7 +93,7 @@ struct LimitsReconfiguringTests {
     func paced() {
         var router = router([upstream("one")])
         _ = granted(&router, 0, of: 5)
-        router.limits.recordRateLimitReply(upstream: 0, provider: nil, at: Self.start.instant)
+        router.limits.recordRateLimitReply("too fast", to: 1, upstream: 0, provider: nil, at: Self.start.instant)
         let before = router.limits.limitUses(upstream: 0, at: Self.start.instant)
         router.reconfigure(
             upstreams: [upstream("one"), upstream("two")], routes: [], bounceUpstreams: [], at: Self.start.instant)

@@ -277,9 +277,10 @@ struct LimitsSimulation {
             if !isEndless { due[name]?[upstream]? -= recipients }
             sent.append(Sent(at: time, node: name, upstream: upstream, recipients: recipients))
             if let isTooFast, isTooFast(sent, time) {
-                machines[name]?.limits.recordRateLimitReply(upstream: upstream, provider: nil, at: now.instant)
+                machines[name]?.limits.recordRateLimitReply(
+                    "too fast", to: 1, upstream: upstream, provider: nil, at: now.instant)
             } else {
-                machines[name]?.limits.recordSuccess(upstream: upstream, provider: provider, at: now.instant)
+                machines[name]?.limits.recordSuccess(of: 1, upstream: upstream, provider: provider, at: now.instant)
             }
             machines[name]?.limits.finishTransaction(upstream: upstream, provider: provider, at: now.instant)
         }

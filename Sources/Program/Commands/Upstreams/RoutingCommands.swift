@@ -14,7 +14,7 @@ let routingCommands = [
         ] + AdminClient.options,
         examples: ["baton upstreams explain --to x@gmail.com"], run: explain),
     CommandSpec(
-        ["upstreams", "reset"], "resets an upstream's reputation on all nodes",
+        ["upstreams", "reset"], "ends an upstream's restraints and resets its reputation, on all nodes",
         arguments: "[NAME]",
         options: [
             OptionSpec("all", nil, "resets every upstream"),

@@ -105,8 +105,26 @@ enum UpstreamText {
         if upstream.state == .disabled {
             lines.append("disabled     by an operator; to undo, run: baton upstreams enable \(upstream.name)")
         }
+        lines += restraintLines(upstream)
         if let sources = upstream.sources { lines += [""] + table(sources) + [""] }
         return lines.joined(separator: "\n") + "\n"
+    }
+
+    private static func restraintLines(_ upstream: UpstreamStatus) -> [String] {
+        guard let restraints = upstream.restraints, !restraints.isEmpty else { return [] }
+        var lines = ["", "restraints   to end them all, run: baton upstreams reset \(upstream.name)"]
+        for restraint in restraints {
+            let isTested = ["down", "login-wait", "block", "parking"].contains(restraint.kind)
+            let time = restraint.endsSeconds < 1 ? "now" : "in \(formatSeconds(restraint.endsSeconds))"
+            let text =
+                "\(restraint.kind) at \(restraint.node): \(restraint.subject); \(isTested ? "next test" : "ends") \(time)"
+            lines.append("  " + printable(text))
+            if let reply = restraint.reply {
+                lines += wordWrapped(printable(reply), TextTable.textWrapWidth - 4).map { "    " + $0 }
+            }
+        }
+        if let more = upstream.omittedRestraints, more > 0 { lines.append("  and \(groupedDigits(more)) more") }
+        return lines
     }
 
     private static func table(_ sources: [SourceStatus]) -> [String] {

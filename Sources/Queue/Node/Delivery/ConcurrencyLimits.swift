@@ -16,21 +16,24 @@ extension Node {
         let (job, lane) = (jobs.job(assignment.job), source.lane)
         // A closure would copy the router for each recipient.
         var rejected: [UInt32] = []
+        var limitReply: Reply?
         for (recipient, result) in zip(assignment.recipients, results) {
             guard let reply = result.reply, !reply.isSuccess else { continue }
             let meaning = router.classify(
                 reply, at: result.stage, assignment.provider, job.message, recipient, queue, configuration)
-            if meaning.attribution == .concurrency { rejected.append(recipient) }
+            guard meaning.attribution == .concurrency else { continue }
+            rejected.append(recipient)
+            limitReply = reply
         }
-        guard !rejected.isEmpty else { return [] }
+        guard let limitReply else { return [] }
         closeAfterPipelined(id, lane)
         let closing = outbound.connections.contains(id.key) ? 1 : 0
         let mayRetry: Bool
         if source.isDirect {
-            mayRetry = reduceSiteConnections(for: job.direct, without: id, source)
+            mayRetry = reduceSiteConnections(for: job.direct, without: id, source, after: limitReply)
         } else {
             let others = outbound[lane].pool.openCount - closing
-            router.monitor.record(.concurrencyLimit(others: others), of: lane, at: now.instant)
+            router.monitor.record(.concurrencyLimit(limitReply.description, others: others), of: lane, at: now.instant)
             mayRetry = others > 0 || pauseRetries(for: job, lane)
         }
         guard mayRetry, job.concurrencyRetries < Lane.maximumConcurrencyRetries else { return [] }
@@ -56,7 +59,7 @@ extension Node {
 
     /// Limits the source address to its other connections at the job's site. Returns false if it has none.
     private mutating func reduceSiteConnections(
-        for mail: DirectTry?, without id: ConnectionID, _ source: LaneConnection.ResultOrigin
+        for mail: DirectTry?, without id: ConnectionID, _ source: LaneConnection.ResultOrigin, after reply: Reply
     ) -> Bool {
         guard let name = mail?.hosts.site else { return false }
         let lane = source.lane
@@ -66,7 +69,7 @@ extension Node {
             $0 != id && outbound.connections[$0.key].direct?.source == address
         }
         guard others > 0 else { return false }
-        jobs[sites: lane][health: site].limitConnections(of: address, to: others, at: now.instant)
+        jobs[sites: lane][health: site].limitConnections(of: address, to: others, after: reply, at: now.instant)
         return true
     }
 }

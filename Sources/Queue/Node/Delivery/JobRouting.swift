@@ -175,7 +175,4 @@ extension Router {
     /// Failover aims at `routing.targetDelay`, and may use all of it.
     var overdueThreshold: Duration { settings.targetDelay + settings.targetDelay }
 
-    func isThrottled(_ sender: UInt64, at lane: UpstreamID, _ now: Instant) -> Bool {
-        limits.hasThrottles && monitor.refusedSenders.contains(sender, at: .upstream(lane), now)
-    }
 }

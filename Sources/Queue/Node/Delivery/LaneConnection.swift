@@ -37,6 +37,10 @@ struct LaneConnection: Sendable {
         var sourceAddressIndex: Int?
         /// Whether the upstream supports DSN, and so sends success reports itself (RFC 3461 §5.2.1).
         var upstreamSupportsDSN = false
+        /// See `ConnectionFacts`.
+        var hasOtherAddress = false
+        /// Whether an earlier transaction of the session has got past `MAIL`.
+        var hasAcceptedSender = false
 
         var host: String { String(remote[..<(remote.lastIndex(of: "[") ?? remote.endIndex)]) }
     }
@@ -48,6 +52,8 @@ struct LaneConnection: Sendable {
     var resultOrigin: ResultOrigin
     /// The greylisted job whose source address was requested for this connection.
     var greylistedJob: JobKey?
+    /// The address that has deferred the job for which this connection is opened.
+    @BoxedOptional var avoidedAddress: DeferringAddress? = nil
     var isReady = false
     var capabilities = Capabilities()
     /// The lower of the announced and the configured message size limit.
@@ -82,6 +88,8 @@ extension LaneConnection {
         pipelinedAssignment?.id == transaction ? pipelinedAssignment.take() : nil
     }
     mutating func recordStall(_ reply: Reply) { currentAssignment?.stallReply = reply }
+    mutating func recordAcceptedSender() { resultOrigin.hasAcceptedSender = true }
+    mutating func avoid(_ address: DeferringAddress?) { avoidedAddress = address }
     mutating func endProbe() { probedDomain = nil }
 
     /// Whether another transaction may be pipelined behind the current one.

@@ -45,7 +45,11 @@ extension Node {
         switch meaning {
         case .reportedConnectionLimit: dispatchJobs(lane)
         case .inferredConnectionLimit: break
-        case .outage(let cause): markUpstreamDown(lane, failure.description, stage: failure.stage, cause)
+        case .outage(let cause):
+            markUpstreamDown(lane, failure.description, stage: failure.stage, cause)
+            if failure.reply != nil, cause != .unreachable, cause != .connectionLimit {
+                router.monitor.awaitDemand(for: lane, waitingMessages: waits.stalled.count(for: lane), at: now.instant)
+            }
         }
     }
 
@@ -69,7 +73,7 @@ extension Node {
             switch cause {
             case .accessDenied: .loginRefused(reason, stage)
             case .loginDeferred: .loginDeferred(reason)
-            case .unreachable, .connectionLimit: .unreachable(reason, stage, spread: random.fraction())
+            case .unreachable, .connectionLimit, .throttled: .unreachable(reason, stage, spread: random.fraction())
             }
         router.monitor.record(observation, of: lane, at: now.instant)
         if wasUp {

@@ -81,10 +81,8 @@ extension Node {
             }
             if rerouteIfIncapable(key, at: lane, on: id) { continue }
             guard reserveCapacity(for: key, at: lane) else { continue }
-            if key != reserved, let source = jobs.requiredSourceIndex(of: key, at: lane),
-                source != outbound.connections[id.key].resultOrigin.sourceAddressIndex
-            {
-                if startOnIdleConnection(key, at: lane, from: source) { continue }
+            if key != reserved, !suits(id, key, at: lane) {
+                if startOnIdleConnection(key, at: lane) { continue }
                 return reconnect(id, for: key, at: lane)
             }
             return beginTransaction(key, at: lane, on: id)

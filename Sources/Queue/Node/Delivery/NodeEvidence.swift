@@ -45,25 +45,50 @@ extension Node {
                 .senderRejected(kind, reply, sender: queue[key].senderKey, name: name), of: lane, at: now.instant)
         }
         if found.evidence.deliveredRecipientCount > 0 {
-            countSent(found.evidence.deliveredRecipientCount, to: assignment.provider, lane)
+            countSent(found.evidence.deliveredRecipientCount, of: key, to: assignment.provider, lane)
         }
-        if let stage = found.evidence.throttledStage {
-            // Throttling at MAIL applies to the whole upstream, not to one provider.
+        if let throttled = found.evidence.throttledMail {
             router.limits.recordRateLimitReply(
-                upstream: lane, provider: stage == .mail ? nil : assignment.provider, at: now.instant)
+                found.evidence.refusal?.description ?? "", to: queue[key].senderKey, upstream: lane,
+                provider: throttled == .account ? nil : assignment.provider, at: now.instant)
         }
         let mail = jobs.mailKey(of: assignment.job, &queue)
         return router.monitor.record(found.evidence, of: lane, for: mail, at: now)
     }
 
-    private mutating func countSent(_ recipients: Int, to provider: ProviderID, _ lane: UpstreamID) {
+    /// Notes a relay host's reply that mail comes too fast, and returns which mail it means.
+    mutating func recordThrottling(_ reply: Reply, at stage: Stage, of address: Address, _ job: Job, _ lane: UpstreamID)
+        -> FailoverPolicy.ThrottledMail
+    {
+        guard stage != .mail, !reply.namesAccountRate else { return .account }
+        if reply.hasRecipientStatus, stage == .rcpt || job.recipients.count == 1 {
+            outbound[lane].throttling.add(mailbox: address)
+            if outbound[lane].throttling.isOnly(address) { return .mailbox }
+        }
+        // Retries prove nothing: the mail for unrelated troubled domains becomes due together.
+        if !queue[job.message].recipients[Int(job.recipients[0])].hasEarlierTry {
+            outbound[lane].throttling.add(destination: .init(address, job.provider), at: now.instant)
+        }
+        return outbound[lane].throttling.isAccount ? .account : .destination
+    }
+
+    private mutating func countSent(_ recipients: Int, of key: MessageKey, to provider: ProviderID, _ lane: UpstreamID)
+    {
         jobs.resetRetryPauses(at: lane)
-        outbound[lane].throttledMailboxes.recordDelivery()
+        outbound[lane].throttling.recordDelivery(
+            isAccountThrottled: router.limits.hasThrottles && router.limits.hasAccountThrottle(upstream: lane),
+            at: now.instant)
         router.cost.recordSent(upstream: lane, recipients: recipients, at: now)
-        let wasPaced = router.limits.hasThrottles
-        router.limits.recordSuccess(upstream: lane, provider: provider, at: now.instant)
-        // The throttling has ended, so release the jobs that waited for it. They would delay later mail.
-        guard wasPaced, !router.limits.hasThrottles else { return }
+        guard router.limits.hasThrottles || !waits.throttled.isEmpty else { return }
+        let sender = queue[key].senderKey
+        for scope in [nil, provider] {
+            let group = ThrottledMessages.Group(upstream: lane, provider: scope, sender: sender)
+            waits.throttled.recordDelivery(in: group, &queue, at: now.instant)
+        }
+        guard router.limits.recordSuccess(of: sender, upstream: lane, provider: provider, at: now.instant) else {
+            return
+        }
+        // A throttle has ended, so release the jobs that waited for it. They would delay later mail.
         for lane in outbound.upstreamIDs { jobs.recheckLimits(of: lane, at: now.instant) }
     }
 }

@@ -28,18 +28,28 @@ struct GreylistedSource: Hashable, Sendable {
 /// A greylisting server recognizes a retry by client address, sender and recipient (RFC 6647 §5), so the retry uses the same
 /// upstream and source address. This is a preference: if either is unusable, the message takes any other.
 extension Node {
-    /// Starts the job on an idle connection that has its source address. Returns false if there is none.
-    mutating func startOnIdleConnection(_ key: JobKey, at lane: UpstreamID, from source: Int) -> Bool {
-        let match = outbound[lane].pool.idle.last {
-            outbound.connections[$0.key].resultOrigin.sourceAddressIndex == source
+    /// Whether a connection has the source address that the job needs, and does not lead to the address that has just deferred it.
+    func suits(_ id: ConnectionID, _ key: JobKey, at lane: UpstreamID) -> Bool {
+        if let source = jobs.requiredSourceIndex(of: key, at: lane),
+            source != outbound.connections[id.key].resultOrigin.sourceAddressIndex
+        {
+            return false
         }
-        guard let match, !jobs.job(key).needsFreshConnection else { return false }
+        guard let deferring = jobs.read(key, { $0.deferringAddress }) else { return true }
+        return deferring.address != outbound.connections[id.key].resultOrigin.remote
+    }
+
+    /// Starts the job on an idle connection that suits it. Returns false if there is none.
+    mutating func startOnIdleConnection(_ key: JobKey, at lane: UpstreamID) -> Bool {
+        guard let match = outbound[lane].pool.idle.last(where: { suits($0, key, at: lane) }),
+            !jobs.job(key).needsFreshConnection
+        else { return false }
         outbound[lane].pool.removeIdle(match)
         assignJob(to: match, reserved: key)
         return true
     }
 
-    /// Replaces a connection with one from the job's source address, so that no connection limit is exceeded. If the connection
+    /// Replaces a connection with one that suits the job, so that no connection limit is exceeded. If the connection
     /// is still busy, the job waits at the head of the queue.
     mutating func reconnect(_ id: ConnectionID, for key: JobKey, at lane: UpstreamID) {
         guard outbound.connections[id.key].currentAssignment == nil else {

@@ -3,27 +3,30 @@ internal import Routing
 
 /// Opens and closes connections.
 extension Node {
-    /// Opens a connection. If `job` was greylisted at this upstream, the connection uses the same source address.
+    /// Opens a connection. If `job` was greylisted at this upstream, the connection uses the same source address. If
+    /// an address has deferred it, the connection tries the others first.
     @discardableResult
     mutating func openConnection(_ lane: UpstreamID, to target: DirectTarget? = nil, for job: JobKey? = nil)
         -> ConnectionID
     {
         let source = job.flatMap { jobs.contains($0) ? jobs.requiredSourceIndex(of: $0, at: lane) : nil }
         let id = outbound.open(lane, to: target, from: source, for: job, &turn)
+        if let job, jobs.contains(job) { outbound.connections[id.key].avoid(jobs.job(job).deferringAddress) }
         outbound.updateConnectionUsage(lane, &router, now)
         return id
     }
 
     mutating func openConnectionsForReadyJobs(_ lane: UpstreamID, allowed: Int) {
+        let reserved = jobs.reservedConnectionCount(at: lane)
         // Close a used connection to make room for a job that needs a new one.
         while outbound[lane].pool.openCount >= allowed,
-            jobs.newConnectionJobCount(at: lane) > outbound[lane].pool.connectingCount,
+            jobs.newConnectionJobCount(at: lane) > outbound[lane].pool.connectingCount - reserved,
             let used = outbound[lane].pool.idle.first
         {
             closeConnection(used)
         }
-        while outbound[lane].pool.openCount < allowed, outbound[lane].mayBeginLogin,
-            outbound[lane].pool.connectingCount
+        while outbound[lane].pool.openCount < allowed, outbound[lane].mayBeginLogin(besides: reserved, at: now.instant),
+            outbound[lane].pool.connectingCount - reserved
                 < jobs.reusedConnectionJobCount(at: lane) + jobs.newConnectionJobCount(at: lane)
         {
             openConnection(lane, for: jobs.takeLastGreylisted(at: lane))

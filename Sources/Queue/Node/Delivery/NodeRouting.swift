@@ -109,7 +109,7 @@ extension Node {
         case .allBlocked, .allAtLimit, .noneUsable, .exhausted:
             let reply =
                 job.failures?.last?.reply ?? Reply(451, 4, 4, 4, "No upstream on its route can accept this message")
-            waits.awaitUnusableUpstreams(for: job, &queue, router)
+            waits.awaitUnusableUpstreams(for: job, &queue, &router, now)
             end(key, as: .deferred(reply))
         }
     }

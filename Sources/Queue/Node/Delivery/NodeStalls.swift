@@ -35,18 +35,21 @@ extension Node {
     }
 
     /// Aborts a stalled connection's transactions that have not sent the final dot, if their mail suffers and another upstream
-    /// can take it.
+    /// can take it. A pipelined one may also take another connection.
     private mutating func abortStalledTransactions(_ id: ConnectionID, after wait: Duration) {
         guard let connection = outbound.connection(id), let current = connection.currentAssignment else { return }
         let lane = connection.lane
         outbound[lane].pool.removePipelinable(id)
-        guard !router.monitor.authoritativeUpstreams.has(upstream: lane) else { return }
+        let mayLeave = !router.monitor.authoritativeUpstreams.has(upstream: lane)
+        let hasRoom =
+            outbound[lane].pool.busyCount < router.limits.allowedConnections(upstream: lane, at: now.instant)
+            && !router.monitor.health[lane].isRamping
         if let next = connection.pipelinedAssignment,
-            avoidStalledUpstream(lane, next.job), current.isDotSent
+            mayLeave && avoidStalledUpstream(lane, next.job) || hasRoom, current.isDotSent
         {
             abort(next.id, on: id)
         }
-        guard current.stallReply == nil, isStallTooLong(current, on: connection),
+        guard mayLeave, current.stallReply == nil, isStallTooLong(current, on: connection),
             avoidStalledUpstream(lane, current.job)
         else { return }
         let reply = Reply(

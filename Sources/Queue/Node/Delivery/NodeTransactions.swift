@@ -65,6 +65,9 @@ extension Node {
             return settleTransaction(next, source, results: result.recipients, isStale: result.staleConnection)
         }
         guard let current = outbound.connections[id.key].takeCurrent(result.id) else { return }
+        if !source.hasAcceptedSender, result.recipients.contains(where: { $0.stage != .mail }) {
+            outbound.connections[id.key].recordAcceptedSender()
+        }
         let wasPipelined = outbound.connections[id.key].pipelinedAssignment?.isAwaitingStart == false
         let stranded = advanceConnection(id, to: lane, from: current, isUsable: result.connectionUsable)
         settleTransaction(current, source, results: result.recipients, isStale: result.staleConnection)
@@ -133,24 +136,6 @@ extension Node {
             assignment, source, results: Array(repeating: result, count: assignment.recipients.count), isStale: true)
     }
 
-    /// Retires a connection that later mail should not use: it allows no more messages, or its MX host has deferred MAIL or is a backup
-    /// that took nothing. Returns true in the first case, in which the job should get a new one.
-    mutating func retireSessionIfUnsuitable(
-        _ id: ConnectionID, _ key: JobKey, _ results: [SMTP.RecipientResult], isDirect: Bool
-    ) -> Bool {
-        guard !results.contains(where: \.isDelivered), let first = results.first, let reply = first.reply else {
-            return false
-        }
-        let isUsedUp = reply.isTransient && reply.mentionsSessionMessageLimit
-        let isBackup = outbound.connection(id)?.direct.map { !$0.hosts.prefers($0.host) } == true
-        if isUsedUp || isBackup || isDirect && reply.isTransient && first.stage == .mail { retireConnection(id) }
-        guard isUsedUp, results.allSatisfy({ $0.reply == reply }), !jobs.job(key).hadStaleConnection else {
-            return false
-        }
-        jobs.record(.staleConnection, for: key)
-        return true
-    }
-
     /// The reason to repeat the transaction at once at the same upstream: it had too many recipients, or the null
     /// reverse-path was rejected. Nil if neither applies.
     mutating func reasonToRepeat(_ results: [SMTP.RecipientResult], of key: JobKey, at lane: UpstreamID) -> String? {
@@ -159,7 +144,7 @@ extension Node {
                 let site = jobs[sites: lane].markForDispatch(.hosts(name))
                 jobs[sites: lane][health: site].recordTooManyRecipients(results.count)
             } else {
-                jobs.recordTooManyRecipients(results.count, at: lane)
+                jobs.recordTooManyRecipients(results.count, at: lane, now)
             }
             return "too many recipients for one transaction"
         }

@@ -22,6 +22,7 @@ extension Node {
         let key = jobs.message(of: assignment.job)
         let mark = Activity.begin("delivery", of: queue[key].id)
         defer { mark.end() }
+        let results = overrulingSecondAddress(results, of: assignment.job, source)
         // A job is retried once after a dead connection without counting a failure; a second dead connection counts as a rejection.
         // A transaction that was only queued behind another does not use up that retry.
         let isStale = isStale && (assignment.isAwaitingStart || !jobs.job(assignment.job).hadStaleConnection)
@@ -35,8 +36,8 @@ extension Node {
             queueDuration: assignment.began - assignment.queued, transactionDuration: now.instant - assignment.began,
             provider: assignment.provider)
         var reason = isStale ? nil : reasonToRepeat(results, of: assignment.job, at: lane)
-        if let id = transaction?.connection,
-            retireSessionIfUnsuitable(id, assignment.job, results, isDirect: source.isDirect)
+        if !isStale, let id = transaction?.connection,
+            replaceUsedUpSession(id, after: results, of: assignment.job, source)
         {
             reason = "too many messages for one session"
         }
@@ -47,6 +48,11 @@ extension Node {
         }
         if let id = transaction?.connection, !results.allSatisfy(\.isDelivered) {
             settlement.continuingRecipients = applyConcurrencyLimit(results, assignment, on: id, source)
+        }
+        var whyRepeated = "too many connections"
+        if let id = transaction?.connection, !isStale, settlement.continuingRecipients.isEmpty {
+            settlement.continuingRecipients = tryNextAddress(after: results, assignment, on: id, source)
+            whyRepeated = "the next address is tried"
         }
         if watchesSenders, !isStale { senders.countTried(assignment, of: key, queue, journals, configuration, now) }
         var found = TransactionFindings()
@@ -74,7 +80,7 @@ extension Node {
                 }
                 settlement.verdicts.append((recipient, .delivered(reply)))
             case _ where limited?.contains(recipient) == true:
-                settlement.verdicts.append((recipient, .notSent(result.reply, "too many connections")))
+                settlement.verdicts.append((recipient, .notSent(result.reply, whyRepeated)))
             case .unanswered(let reason):
                 if recipient == assignment.recipients[0], assignment.stallReply == nil {
                     let failure = TransactionFailure(
@@ -131,7 +137,13 @@ extension Node {
             !found.failoverCandidates.isEmpty && failOver(found.failoverCandidates, of: assignment.job, &settlement)
         updateUpstreamHealth(&found, assignment, lane)
         if !failsOver, !found.failoverCandidates.isEmpty {
+            if let throttled = found.evidence.throttledMail {
+                waits.throttled.add(jobs.job(assignment.job), throttled, at: lane, queue, now.instant)
+            }
             waits.recordUndelivered(found, settlement, jobs.job(assignment.job), &queue, &router, now)
+        }
+        if limited != nil, !failsOver, !found.failoverCandidates.isEmpty {
+            jobs.record(.rejectionSettled(at: lane), for: assignment.job)
         }
         if limited == nil {
             // Blame the recipient's domain only if no other host or upstream is left that might still succeed, and a relay host
@@ -155,9 +167,8 @@ extension Node {
         queue.recordGreylisting(meaning, of: recipient, key, by: lane, from: source.sourceAddressIndex)
         let address = queue[key].recipients[Int(recipient)].address
         var context = router.failoverContext(of: recipient, job, source, queue, cluster, configuration, now)
-        if meaning.attribution == .pace, stage == .rcpt, reply.hasRecipientStatus {
-            outbound[lane].throttledMailboxes.add(address)
-            context.isOnlyThrottledMailbox = outbound[lane].throttledMailboxes.isOnly(address)
+        if meaning.attribution == .pace, !source.isDirect {
+            context.throttledMail = recordThrottling(reply, at: stage, of: address, job, lane)
             context.hasOtherUpstream = router.hasOtherUpstream(for: job, than: lane, queue, now)
         }
         let judgement = FailoverPolicy.judge(reply, at: stage, meaning, context)
@@ -167,6 +178,12 @@ extension Node {
             queue[key].setGreylisting(GreylistedSource(lane: lane, source: nil), of: Int(recipient))
         }
         found.add(judgement, reply, at: stage)
+        if judgement.lowersReputation {
+            found.evidence.isBlockRepeated =
+                job.failures?.contains { $0.cause == .block } == true
+                || queue[key].recipients[Int(recipient)].lastReply.hasPrefix("\(reply.code) ")
+                    && queue[key].recipients[Int(recipient)].hasEarlierTry
+        }
         // Denied access causes no bounce, so it does not count towards a bounce storm. Neither does mail that has already failed at
         // another upstream: a fallback upstream may get only such mail, which would distort its rejection rate.
         if judgement.deniesAccess {

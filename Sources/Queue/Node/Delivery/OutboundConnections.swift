@@ -10,6 +10,7 @@ extension Outbound {
     ) -> ConnectionID {
         let key = connections.insert(LaneConnection(lane: lane, isDirect: target != nil, at: turn.now.instant))
         self[lane].pool.beginConnecting()
+        self[lane].lastOpenedAt = turn.now.instant
         let source = self[lane].sourceAddress(at: source)
         if source != nil { connections[key].greylistedJob = job }
         turn.emit(.connect(ConnectionID(key), upstream: self[lane].upstream.name, target: target, source: source))
@@ -45,6 +46,7 @@ extension Outbound {
             $0.resultOrigin.sourceAddressIndex = localAddress
             $0.isReady = true
             $0.resultOrigin.remote = remote
+            $0.resultOrigin.hasOtherAddress = facts.hasOtherAddress
             $0.resultOrigin.upstreamSupportsDSN = capabilities.dsn
             $0.capabilities = capabilities
             $0.sizeLimit = sizeLimit
@@ -53,6 +55,7 @@ extension Outbound {
             $0.idleSince = now.instant
         }
         self[lane].pool.endConnecting()
+        self[lane].failingAddresses.recordSession(with: remote)
     }
 
     /// Records a direct connection's host and source address, and returns its session with those.

@@ -22,6 +22,8 @@ enum OutageCause {
     case loginDeferred
     /// It has too many connections, none of them from this node.
     case connectionLimit
+    /// It says that this client connects too often, or is blocked for now.
+    case throttled
 }
 
 /// What connections and transactions show about an upstream, and when one that is down is probed.
@@ -50,7 +52,8 @@ extension Outbound {
         let against = failure.reply.map { router.classifier.classify($0, at: failure.stage, provider: nil).attribution }
         // Connections that are still opening count too: a rejection is faster than TLS and a login.
         if against == .concurrency, self[lane].pool.openCount > 0, router.monitor.health[lane].condition == .up {
-            router.monitor.record(.concurrencyLimit(others: self[lane].pool.openCount), of: lane, at: now.instant)
+            router.monitor.record(
+                .concurrencyLimit(failure.description, others: self[lane].pool.openCount), of: lane, at: now.instant)
             return .reportedConnectionLimit
         }
         // If other connections are open, treat this failure as the upstream's connection limit, but only if the upstream replied or
@@ -61,7 +64,8 @@ extension Outbound {
             failure.reply != nil
             || router.monitor.health[lane].lastTransactionReplyAt.map { $0 >= connection.idleSince } ?? false
         if working > 0, isAlive, router.monitor.health[lane].condition == .up {
-            router.monitor.record(.connectionRefused(working: working, isLogin: isLogin), of: lane, at: now.instant)
+            router.monitor.record(
+                .connectionRefused(failure.description, working: working, isLogin: isLogin), of: lane, at: now.instant)
             return .inferredConnectionLimit
         }
         // A permanent rejection before MAIL, or a failed login, means that access is denied. Such an upstream is probed less
@@ -70,7 +74,8 @@ extension Outbound {
             $0.isPermanent && against != .concurrency || against?.deniesAccess == true
         }
         if isRefusal ?? failure.isLoginNegotiationFailure { return .outage(.accessDenied) }
-        return .outage(against == .concurrency ? .connectionLimit : isLogin ? .loginDeferred : .unreachable)
+        if against == .concurrency { return .outage(.connectionLimit) }
+        return .outage(isLogin ? .loginDeferred : against == .pace || against == .upstream ? .throttled : .unreachable)
     }
 
     func hasRecentContact(_ lane: UpstreamID, _ router: Router, _ now: Now) -> Bool {
@@ -80,10 +85,10 @@ extension Outbound {
 
     /// When to probe an upstream that is down; nil if it is up or no connection may be opened.
     func nextProbe(_ lane: UpstreamID, _ router: Router) -> Instant? {
-        guard case .down(_, let at) = router.monitor.health[lane].condition, self[lane].mayProbe,
+        guard case .down(_, let at) = router.monitor.health[lane].condition,
             !router.monitor.health[lane].isDisabledOrRemoved
         else { return nil }
-        return at
+        return self[lane].probeTime(notBefore: at)
     }
 
     func unreachableReply(_ lane: UpstreamID, _ router: Router) -> Reply {

@@ -3,12 +3,17 @@ internal import Routing
 
 /// One upstream's settings and connections, and what its transactions have shown. Its jobs wait in a `Lane`.
 struct UpstreamState: ~Copyable, Sendable {
+    /// A connection that is not ready after this time no longer keeps the next from being opened.
+    private static let hangingConnectionAge = Duration.seconds(30)
+
     private(set) var upstream: Upstream
     let isDirect: Bool
     var pool = ConnectionPool()
+    var lastOpenedAt = Instant(nanoseconds: 0)
     /// With direct delivery, tells a dead network from dead domains.
     var outageDetector = NetworkOutageDetector()
-    var throttledMailboxes = ThrottledMailboxes.none
+    var throttling = ThrottlingScope()
+    var failingAddresses = FailingAddresses()
     /// Whether the upstream was last marked down because it allowed no further connection.
     private(set) var isDownForConcurrency = false
     /// Whether reports must be sent with a non-null MAIL FROM, because the upstream is configured or known to refuse the null
@@ -37,14 +42,19 @@ struct UpstreamState: ~Copyable, Sendable {
     var hasIdleRelayConnection: Bool { !isDirect && !pool.idle.isEmpty }
 
     /// Connections that log in double as they become ready, so that a backlog does not send a wrong password many times at once.
-    var mayBeginLogin: Bool {
-        pool.connectingCount < max(2, pool.openCount - pool.connectingCount) || upstream.login == nil
+    ///
+    /// - Parameter reserved: The connections that are being opened for particular jobs, each in place of one that worked.
+    func mayBeginLogin(besides reserved: Int, at now: Instant) -> Bool {
+        pool.connectingCount - reserved < max(2, pool.openCount - pool.connectingCount) || upstream.login == nil
+            || now >= lastOpenedAt + Self.hangingConnectionAge
     }
 
-    /// Whether a probe connection may be opened and, with direct delivery, has a domain to connect to.
-    var mayProbe: Bool {
-        pool.connectingCount == 0 && pool.openCount < upstream.maximumConnections
-            && (!isDirect || outageDetector.hasProbeDomains)
+    /// When a probe connection may be opened; nil if there is no room for it or, with direct delivery, no domain to connect to.
+    func probeTime(notBefore due: Instant) -> Instant? {
+        guard pool.openCount < upstream.maximumConnections, !isDirect || outageDetector.hasProbeDomains else {
+            return nil
+        }
+        return pool.connectingCount == 0 ? due : isDirect ? nil : max(due, lastOpenedAt + Self.hangingConnectionAge)
     }
 
     /// Nil if the upstream has no such source address.

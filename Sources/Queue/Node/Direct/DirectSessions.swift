@@ -78,7 +78,8 @@ extension Node {
         let others = candidates.filter { $0.session.source == source }
         let hasTwin = others.contains { $0.session.usesNextMXHost == session.usesNextMXHost }
         if cause != .block, cause != .greylisting, hasTwin || isCrowded && !others.isEmpty {
-            jobs[sites: lane][health: site].limitConnections(of: source, to: others.count, at: now.instant)
+            jobs[sites: lane][health: site].limitConnections(
+                of: source, to: others.count, after: failure.reply, at: now.instant)
             jobs.requeueAtSite(key, at: lane, atHead: true, queue, &router, now)
             return nil
         }

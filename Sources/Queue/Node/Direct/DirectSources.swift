@@ -56,7 +56,8 @@ extension Node {
                 default: .busy
                 }
             let isSuitable =
-                state != .busy && (connection.transactionCount == 0 || !job.needsFreshConnection)
+                state != .busy && connection.resultOrigin.remote != job.deferringAddress?.address
+                && (connection.transactionCount == 0 || !job.needsFreshConnection)
                 && session.canCarry(mail, requiresTLS: requiresTLS, verifiesAll: verifiesAll, at: now.instant)
             return SiteConnectionChooser.Candidate(id: id, session: session, state: state, isSuitable: isSuitable)
         }

@@ -76,6 +76,13 @@ struct MXSites: Sendable {
         }
     }
 
+    func addRestraints(to list: inout RestraintList) {
+        sites.forEach { _, site in
+            guard site.healthGeneration == healthGeneration, case .hosts(let hosts) = site.name else { return }
+            site.health.addRestraints(at: hosts, to: &list)
+        }
+    }
+
     /// Forgets all failures and lookups.
     mutating func forgetFailuresAndLookups() {
         healthGeneration += 1

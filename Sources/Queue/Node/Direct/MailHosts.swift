@@ -17,6 +17,9 @@ package struct MailHosts: Hashable, Sendable {
         site = tiers.joined().sorted().joined(separator: " ")
     }
 
+    /// False also for the rest of a site that has several.
+    package var isSingleHost: Bool { site == first }
+
     var first: String { hostsByPreference.first?.first ?? "" }
 
     func prefers(_ host: String) -> Bool { hostsByPreference.first?.contains(host) == true }

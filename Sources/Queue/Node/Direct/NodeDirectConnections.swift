@@ -84,7 +84,7 @@ extension Node {
         } else if detour?.recipientsWithoutFailover.isEmpty != false {
             let address = queue[job.message].recipients[Int(job.recipients[0])].address
             let deferral = detour?.replies[job.recipients[0]] ?? (reply.isTransient ? reply : nil)
-            recordDomainResult(address, deferral: deferral, key)
+            recordDomainResult(address, deferral: deferral, at: lane, key)
         }
         finishSettlement(&settlement)
     }

@@ -31,7 +31,7 @@ struct SiteHealth: Sendable {
     private static let connectionLimitLifetime = Duration.minutes(1)
 
     private var backOffs: [String: BackOff] = [:]
-    private var connectionLimits: [String: (count: Int, until: Instant)] = [:]
+    private var connectionLimits: [String: (count: Int, reply: Reply, until: Instant)] = [:]
     private var nextHostFailed: Instant?
     /// The site has kept a connection waiting, and none has become ready since.
     private(set) var isSlow = false
@@ -73,8 +73,8 @@ struct SiteHealth: Sendable {
         backOffs[source] = nil
     }
 
-    mutating func limitConnections(of source: String, to count: Int, at now: Instant) {
-        connectionLimits[source] = (count, now + Self.connectionLimitLifetime)
+    mutating func limitConnections(of source: String, to count: Int, after reply: Reply, at now: Instant) {
+        connectionLimits[source] = (count, reply.shortened, now + Self.connectionLimitLifetime)
     }
 
     mutating func failedAtNextHost(at now: Instant) { nextHostFailed = now }
@@ -120,6 +120,20 @@ struct SiteHealth: Sendable {
         // A job waits for two addresses at most, since each may take a whole timeout.
         let isExhausted = isDead && pauses.count { $0.cause != .throttling && $0.lastFailedAt >= queued } >= 2
         return (isExhausted ? [] : sound + doubtful, pauses.first { !$0.remote.isEmpty } ?? pauses.first)
+    }
+
+    func addRestraints(at site: String, to list: inout RestraintList) {
+        func place(_ source: String) -> String { source.isEmpty ? site : "\(site) from \(source)" }
+        for (source, pause) in backOffs where list.now < pause.until {
+            list.add(.pause, "mail to \(place(source))", reply: pause.reply.description, until: pause.until)
+        }
+        for (source, limit) in connectionLimits where list.now < limit.until {
+            list.add(
+                .connections, "\(limit.count) to \(place(source))", reply: limit.reply.description, until: limit.until)
+        }
+        if let nextHostFailed, !mayTryNextMXHost(at: list.now) {
+            list.add(.address, "the backup hosts of \(site)", reply: nil, until: nextHostFailed + Self.failureRetention)
+        }
     }
 
     mutating func markSlow() { isSlow = true }

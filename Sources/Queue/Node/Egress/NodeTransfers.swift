@@ -11,6 +11,8 @@ internal import SMTP
 extension Node {
     /// How long a paused journal waits for transactions with an upstream to which no connection can be opened.
     private static let deadConnectionTimeout = Duration.seconds(5)
+    /// How long one slow transaction may keep the journal's other mail waiting.
+    private static let longestPause = Duration.seconds(20)
     /// The number of heartbeats allowed for a nomination to reach the replicas.
     private static let nominationHeartbeats = 3
     /// A successor that lags by more bytes catches up before the journal is paused.
@@ -42,9 +44,14 @@ extension Node {
                 prepareTransfer(id, for: transfer.successor)
                 continue
             }
-            guard now.instant - since >= cluster.settings.heartbeatInterval * Node.nominationHeartbeats,
-                quiesce(id, pausedSince: since), released < QueueReview.slotsPerTurn
-            else { continue }
+            let nominatedAt = since + cluster.settings.heartbeatInterval * Node.nominationHeartbeats
+            guard now.instant >= nominatedAt else { continue }
+            guard quiesce(id, pausedSince: since) else {
+                // The next review begins the transfer anew.
+                if now.instant - nominatedAt >= Node.longestPause { transfers.cancel(id, &queue, journals) }
+                continue
+            }
+            guard released < QueueReview.slotsPerTurn else { continue }
             released += journals[id]?.retainedMessageCount ?? 0
             release(id, to: transfer.successor)
         }

@@ -19,7 +19,9 @@ extension Node {
 
     /// Discards an upstream's findings, because its password or the interval has changed.
     package mutating func resetUpstreamCheck(_ upstream: String) {
-        if let lane = router.upstream(named: upstream) { checks.reset(lane) }
+        guard let lane = router.upstream(named: upstream) else { return }
+        checks.reset(lane)
+        router.monitor.recordDemand(for: .only(lane), at: now.instant)
     }
 
     /// The relay hosts to check now. The host asks every few seconds.

@@ -180,7 +180,7 @@ struct OverdueClassifier {
         var reason = FlowCounts.Reason(text: "no connection is ready", upstream: lane.name)
         var isMoving = node.router.monitor.results[index].hasDelivered(since: now.instant + (.zero - overdueThreshold))
         if node.jobs.waitsForLimit(job, at: index) {
-            let isThrottled = node.router.isThrottled(message.senderKey, at: index, now.instant)
+            let isThrottled = node.router.limits.isThrottled(message.senderKey, upstream: index, provider: nil)
             reason.text = isThrottled ? "throttled by the upstream" : "a sending limit is reached"
             isMoving = !isThrottled
         } else if job.hasLimitReservation || job.phase != .ready(upstream: index) {

@@ -74,6 +74,8 @@ struct Job: Sendable {
     private(set) var concurrencyRetries: UInt8 = 0
     /// The rejection from the last upstream that lacked a needed capability. It is reported if no upstream can carry the message.
     @BoxedOptional private(set) var missingCapabilityReply: Reply? = nil
+    /// The address that has deferred the job in this try, which therefore gets a session with the host's next one.
+    @BoxedOptional private(set) var deferringAddress: DeferringAddress? = nil
     /// With direct delivery, set once the domain's hosts are known.
     @BoxedOptional private(set) var direct: DirectTry? = nil
 }
@@ -131,6 +133,8 @@ extension Job {
     /// What a try shows about a job. It affects where the job goes next, but never its phase, demand or reservation.
     enum Finding {
         case rejected(by: UpstreamID)
+        /// The rejected recipients have got their verdicts, and the others continue at the same upstream.
+        case rejectionSettled(at: UpstreamID)
         /// These upstreams are left out. They might have accepted the job, which therefore cannot bounce in this try.
         case skipped(Router.UpstreamMask)
         case failed(TransactionFailure, isPermanent: Bool)
@@ -144,6 +148,7 @@ extension Job {
         case senderRefused
         case concurrencyLimit
         case staleConnection
+        case deferred(DeferringAddress)
         case missingCapability(Reply, at: Router.UpstreamMask)
         case missingCapabilitiesIgnored
         case downgradeAllowed
@@ -160,6 +165,9 @@ extension Job {
     mutating func record(_ finding: Finding) {
         switch finding {
         case .rejected(let upstream): tried |= .only(upstream)
+        case .rejectionSettled(let upstream):
+            tried &= ~Router.UpstreamMask.only(upstream)
+            failures = failures?.filter { $0.upstream != upstream }
         case .skipped(let upstreams):
             tried |= upstreams
             isRefusedPermanently = false
@@ -180,6 +188,9 @@ extension Job {
         case .staleConnection:
             hadStaleConnection = true
             needsFreshConnection = true
+        case .deferred(let address):
+            deferringAddress = address
+            hadStaleConnection = false
         case .missingCapability(let reply, let upstreams):
             incapableUpstreams |= upstreams
             missingCapabilityReply = reply

@@ -37,6 +37,9 @@ extension JobTable {
             ($0.tried, $0.incapableUpstreams, $0.stalledUpstreams)
         }
         request.preferredUpstream = jobs[key].greylisting?.lane
+        if jobs[key].isRetry {
+            request.wasRefused = queue[message].recipients[Int(jobs[key].recipients[0])].hasEarlierTry
+        }
         return request
     }
 
@@ -94,26 +97,23 @@ extension JobTable {
         -> Instant?
     {
         guard let until = lanes[lane].pacedUntil(pacedQueueProvider(of: key, at: lane, router.limits)),
-            until > now.instant, !router.limits.hasThrottles || isThrottled(key, at: lane, queue, router, now)
+            until > now.instant, !router.limits.hasThrottles || isThrottled(key, at: lane, queue, router)
         else { return nil }
         return until
     }
 
     /// Whether a rate learned from throttling applies to the job. It applies only to senders that were throttled themselves.
-    func isThrottled(_ key: JobKey, at lane: UpstreamID, _ queue: borrowing MessageQueue, _ router: Router, _ now: Now)
+    func isThrottled(_ key: JobKey, at lane: UpstreamID, _ queue: borrowing MessageQueue, _ router: Router)
         -> Bool
     {
-        router.isThrottled(queue[jobs[key].message].senderKey, at: lane, now.instant)
+        router.limits.isThrottled(queue[jobs[key].message].senderKey, upstream: lane, provider: jobs[key].provider)
     }
 
-    /// A sender waits for a throttle until its next delivery, so that a stray reply costs little. Its mail stays charged to the
-    /// throttle, so the next such reply makes it wait for what it has sent since. Other senders' mail is neither.
-    func throttling(of key: JobKey, at lane: UpstreamID, _ queue: borrowing MessageQueue, _ router: Router, _ now: Now)
-        -> (isPaced: Bool, isCharged: Bool)
-    {
-        if isThrottled(key, at: lane, queue, router, now) { return (true, true) }
-        let sender = queue[jobs[key].message].senderKey
-        return (false, router.monitor.refusedSenders.contains(sender, at: .throttling(lane), now.instant))
+    /// The connections that are being opened for particular jobs.
+    func reservedConnectionCount(at lane: UpstreamID) -> Int { lanes[lane].reservedConnectionCount }
+
+    func learnedRecipientLimit(at lane: UpstreamID) -> (count: Int, until: Instant)? {
+        lanes[lane].learnedRecipientLimit
     }
 
     func lacksQuota(_ key: JobKey, at lane: UpstreamID, _ router: Router) -> Bool {

@@ -188,11 +188,10 @@ struct JobTable: ~Copyable, Sendable {
     ) -> Limits.ReservationResult {
         assert(jobs[key].phase.lane == lane && !jobs[key].hasLimitReservation)
         let recipients = nextRecipientCount(of: key, at: lane)
-        let (isPaced, isCharged) =
-            router.limits.hasThrottles ? throttling(of: key, at: lane, queue, router, now) : (true, true)
+        let isPaced = !router.limits.hasThrottles || isThrottled(key, at: lane, queue, router)
         let result = router.limits.reserve(
             upstream: lane, provider: jobs[key].provider, recipients: recipients,
-            isPaced: isPaced, isCharged: isCharged, at: now.instant)
+            isPaced: isPaced, at: now.instant)
         if result == .granted {
             jobs[key].holdReservation(for: recipients)
             lanes[lane].adjustReserved(recipients: recipients)
@@ -221,7 +220,7 @@ struct JobTable: ~Copyable, Sendable {
         switch reserve(key, at: lane, queue, &router, now) {
         case .granted:
             lanes[lane].rotatePacedQueue(source)
-            place(key, lane, at: lanes[lane].enqueueLast(entry(key)))
+            place(key, lane, at: lanes[lane].enqueue(entry(key), atHead: false))
         case .wait(let until) where pacedQueueProvider(of: key, at: lane, router.limits) == source:
             place(key, lane, at: lanes[lane].paceAtHead(entry(key), of: source, until: until))
         case .wait(let until):
@@ -354,9 +353,10 @@ struct JobTable: ~Copyable, Sendable {
     mutating func record(recipientLimit: Int?, at lane: UpstreamID) {
         lanes[lane].record(recipientLimit: recipientLimit)
     }
-    mutating func recordTooManyRecipients(_ count: Int, at lane: UpstreamID) {
-        lanes[lane].recordTooManyRecipients(count)
+    mutating func recordTooManyRecipients(_ count: Int, at lane: UpstreamID, _ now: Now) {
+        lanes[lane].recordTooManyRecipients(count, at: now.instant)
     }
+    mutating func endRestraints(at lane: UpstreamID) { lanes[lane].endRestraints() }
     mutating func resetRetryPauses(at lane: UpstreamID) { lanes[lane].resetRetryPauses() }
 
     mutating func pauseRetries(at lane: UpstreamID, random: inout SeededRandom, _ now: Now) -> Bool {

@@ -41,8 +41,8 @@ struct Lane: ~Copyable, Sendable {
     private var configuredRecipientLimit: Int
     /// The recipients per transaction that the upstream announced on its latest connection (RFC 9422).
     private var announcedRecipientLimit = Int.max
-    /// The recipient count of the last transaction that the upstream rejected for having too many.
-    private var recipientCountRefusedAsTooMany = Int.max
+    /// Half the recipients of the last transaction that the upstream rejected for having too many.
+    private(set) var learnedRecipientLimit: (count: Int, until: Instant)?
     /// The number of jobs that were dequeued since the last tick but could not be sent. When it reaches
     /// `QueueReview.slotsPerTurn`, the lane pauses until the next tick, because the rest of the queue may be just as
     /// unsendable.
@@ -86,11 +86,11 @@ struct Lane: ~Copyable, Sendable {
     mutating func reconfigure(_ new: Upstream) {
         configuredRecipientLimit = new.maximumRecipients
         announcedRecipientLimit = .max
-        recipientCountRefusedAsTooMany = .max
+        learnedRecipientLimit = nil
     }
 
     var maximumRecipients: Int {
-        max(1, min(configuredRecipientLimit, announcedRecipientLimit, recipientCountRefusedAsTooMany / 2))
+        max(1, min(configuredRecipientLimit, announcedRecipientLimit, learnedRecipientLimit?.count ?? .max))
     }
     /// The number of jobs that a connection can take now.
     var readyCount: Int {
@@ -104,6 +104,7 @@ struct Lane: ~Copyable, Sendable {
         return pacedQueues.isEmpty ? readyCount : pacedQueues.reduce(readyCount) { $0 + $1.queue.count }
     }
     func hasReady() -> Bool { (isDirect ? siteQueues.jobCount : readyCount) > 0 }
+    var reservedConnectionCount: Int { jobsWithReservedConnection.count }
     var newConnectionJobCount: Int { jobsNeedingNewConnection.count }
     /// The number of jobs that a previously used connection can take.
     var reusedConnectionJobCount: Int { firstTries.count + (retriesPausedUntil == nil ? retries.count : 0) }
@@ -145,7 +146,7 @@ struct Lane: ~Copyable, Sendable {
     }
 
     /// Queues a job behind those of the same user and destination.
-    mutating func enqueueLast(_ job: Entry) -> QueuePosition {
+    private mutating func enqueueLast(_ job: Entry) -> QueuePosition {
         job.isRetry
             ? .retry(retries.append(job.key, for: job.fairKey, priority: job.priority))
             : .firstTry(firstTries.append(job.key, for: job.fairKey, priority: job.priority))
@@ -335,6 +336,7 @@ struct Lane: ~Copyable, Sendable {
     mutating func tick(at now: Instant) {
         withdrawnSinceTick = 0
         if let until = retriesPausedUntil, until <= now { retriesPausedUntil = nil }
+        if let until = learnedRecipientLimit?.until, until <= now { learnedRecipientLimit = nil }
     }
 
     mutating func countWithdrawn() { withdrawnSinceTick += 1 }
@@ -359,5 +361,14 @@ struct Lane: ~Copyable, Sendable {
     // MARK: What the upstream has shown
 
     mutating func record(recipientLimit: Int?) { self.announcedRecipientLimit = recipientLimit ?? .max }
-    mutating func recordTooManyRecipients(_ count: Int) { recipientCountRefusedAsTooMany = count }
+
+    mutating func recordTooManyRecipients(_ count: Int, at now: Instant) {
+        learnedRecipientLimit = (max(1, count / 2), now + .hours(1))
+    }
+
+    mutating func endRestraints() {
+        learnedRecipientLimit = nil
+        retriesPausedUntil = nil
+        retryPauseCount = 0
+    }
 }

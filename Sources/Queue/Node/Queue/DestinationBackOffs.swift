@@ -1,4 +1,5 @@
 internal import Primitives
+internal import Routing
 internal import SMTP
 
 typealias DestinationKey = SlabKey
@@ -14,8 +15,8 @@ typealias ParkedKey = SlabKey
 ///
 /// While all deferrals are for one mailbox, this applies only to the mail for that mailbox.
 ///
-/// A relay host's deferral may be its own fault. New mail for such a domain is therefore let through, as
-/// `admitUntriedMessage` describes.
+/// Only a site that itself throttles or blocks is spared new mail. Otherwise some is let through, as `admitUntriedMessage`
+/// describes.
 ///
 /// At most `maximumDomains` domains are tracked. At that limit, those that were never backed off are evicted.
 struct DestinationBackOffs: Sendable {
@@ -24,7 +25,7 @@ struct DestinationBackOffs: Sendable {
     /// The bounds of the wait before a probe. `maximumProbeInterval` applies even if the retry schedule has longer intervals.
     static let initialProbeInterval = Duration.seconds(5)
     static let maximumProbeInterval = Duration.minutes(15)
-    /// The time between two new messages that a relay host gets for a closed domain.
+    /// The time between two new messages for a closed domain.
     static let newMailInterval = Duration.seconds(10)
     /// The largest window. A domain that reaches it is no longer restricted.
     static let maximumConcurrencyWindow = 1024
@@ -32,6 +33,14 @@ struct DestinationBackOffs: Sendable {
     static let maximumDomains = 100_000
     /// An idle domain is forgotten this long after its last result.
     static let idleRetention = Duration.hours(1)
+
+    /// Who has deferred the mail.
+    struct DeferralSource: Sendable {
+        enum Kind { case relayHost, site, throttlingSite }
+
+        let upstream: UpstreamID
+        let kind: Kind
+    }
 
     enum Phase: Hashable, Sendable {
         /// The domain has deferred mail, but fewer than `backOffThreshold` times.
@@ -56,8 +65,8 @@ struct DestinationBackOffs: Sendable {
         /// The number of jobs in progress that count against the window.
         var inProgress = 0
         var isInReadyQueue = false
-        /// Whether the last deferral came from a relay host, and not from the domain itself.
-        var wasDeferredByRelay = false
+        var isExtraProbeScheduled = false
+        var lastSource: DeferralSource?
         /// Set while only one mailbox is known to defer. Mail to the others is then not restricted.
         var onlyMailbox: UInt64?
         /// The parked messages, and heaps of them by age for expiry and delay warnings.
@@ -87,6 +96,8 @@ struct DestinationBackOffs: Sendable {
     private struct ScheduledProbe: Comparable, Sendable {
         let at: Instant
         let key: DestinationKey
+        /// An extra probe is a first try. It neither replaces a regular one, nor lengthens the wait for that.
+        var isExtra = false
 
         static func < (a: ScheduledProbe, b: ScheduledProbe) -> Bool {
             a.at == b.at ? a.key.number < b.key.number : a.at < b.at
@@ -141,12 +152,13 @@ struct DestinationBackOffs: Sendable {
     /// Records a transaction that the destination deferred.
     ///
     /// - Parameters:
-    ///   - isAtMailbox: Whether only this recipient was deferred, at `RCPT`.
+    ///   - isAtMailbox: Whether only this recipient was deferred, and after `MAIL`.
     ///   - isProbe: Whether the job counted against the destination's window.
     ///   - longest: The longest retry interval. Probes are no further apart, so parking never delays a lone message.
     ///   - spread: A random number from 0 to 1, for jitter.
     mutating func recordDeferral(
-        _ address: Address, _ reply: Reply, isRelayed: Bool = false, isRetry: Bool = false, isAtMailbox: Bool = false,
+        _ address: Address, _ reply: Reply, from source: DeferralSource, isRetry: Bool = false,
+        isAtMailbox: Bool = false,
         isProbe: Bool,
         longest: Duration, spread: Double,
         at now: Instant
@@ -165,7 +177,7 @@ struct DestinationBackOffs: Sendable {
         all[key].failures += 1
         all[key].lastHeard = now
         all[key].lastReply = reply.shortened
-        all[key].wasDeferredByRelay = isRelayed
+        all[key].lastSource = source
         all[key].parked.recordDeferral(ofRetry: isRetry)
         switch all[key].phase {
         case .belowThreshold where all[key].failures >= DestinationBackOffs.backOffThreshold:
@@ -207,13 +219,21 @@ struct DestinationBackOffs: Sendable {
 
     // MARK: Parking
 
-    /// Whether a message that was never tried may go ahead of the parked ones: as an extra probe, or because a probe has succeeded.
+    /// Whether a new message may go ahead of the parked ones: as an extra probe, or because a probe has succeeded. If it comes too
+    /// soon for that, a parked first try becomes the next extra probe.
     mutating func admitUntriedMessage(to key: DestinationKey, at now: Instant) -> Bool {
-        guard all[key].wasDeferredByRelay else { return false }
+        guard all[key].lastSource?.kind != .throttlingSite else { return false }
         if case .open(2...) = all[key].phase { return true }
-        guard now - all[key].lastHeard >= DestinationBackOffs.newMailInterval else { return false }
-        all[key].lastHeard = now
-        return true
+        let next = all[key].lastHeard + DestinationBackOffs.newMailInterval
+        guard now < next else {
+            all[key].lastHeard = now
+            return true
+        }
+        if !all[key].isExtraProbeScheduled {
+            all[key].isExtraProbeScheduled = true
+            probes.insert(ScheduledProbe(at: next, key: key, isExtra: true))
+        }
+        return false
     }
 
     /// Parks a due message. `isWarned` is true if its sender needs no further delay warning.
@@ -271,10 +291,26 @@ struct DestinationBackOffs: Sendable {
     mutating func probeAll(onlyRelayed: Bool = false) {
         var closed: [DestinationKey] = []
         all.forEach { key, destination in
-            if case .closed = destination.phase, destination.wasDeferredByRelay || !onlyRelayed { closed.append(key) }
+            if case .closed = destination.phase, destination.lastSource?.kind == .relayHost || !onlyRelayed {
+                closed.append(key)
+            }
         }
         for key in closed {
             (all[key].phase, all[key].probeInterval) = (.open(1), .zero)
+            makeReady(key)
+        }
+    }
+
+    /// `baton upstreams reset`: releases the mail of the domains that this upstream has deferred.
+    mutating func release(deferredBy upstream: UpstreamID, where isMeant: (_ domain: String) -> Bool) {
+        var keys: [DestinationKey] = []
+        all.forEach { key, destination in
+            if destination.lastSource?.upstream == upstream, isMeant(destination.name) { keys.append(key) }
+        }
+        for key in keys {
+            all[key].failures = 0
+            all[key].probeInterval = .zero
+            if all[key].phase != .belowThreshold { all[key].phase = .open(Self.maximumConcurrencyWindow) }
             makeReady(key)
         }
     }
@@ -290,6 +326,10 @@ struct DestinationBackOffs: Sendable {
     mutating func unparkNext(at now: Instant) -> Parked? {
         while let probe = probes.first, probe.at <= now {
             _ = probes.popFirst()
+            if probe.isExtra {
+                guard let waiting = unparkExtraProbe(of: probe.key, at: now) else { continue }
+                return waiting
+            }
             guard all.contains(probe.key), case .closed(let until) = all[probe.key].phase, until <= now,
                 !all[probe.key].parked.isEmpty
             else { continue }
@@ -307,6 +347,15 @@ struct DestinationBackOffs: Sendable {
             if all.contains(key) { all[key].isInReadyQueue = false }
         }
         return nil
+    }
+
+    private mutating func unparkExtraProbe(of key: DestinationKey, at now: Instant) -> Parked? {
+        guard all.contains(key) else { return nil }
+        all[key].isExtraProbeScheduled = false
+        guard case .closed = all[key].phase, let entry = all[key].parked.popFirstTry() else { return nil }
+        all[key].lastHeard = now
+        all[key].inProgress += 1
+        return parked.remove(entry)
     }
 
     /// Counts a job against the window when `unparkNext` has not: a forced retry, or an additional job of a released message.
@@ -420,6 +469,8 @@ extension Reply {
 }
 
 extension DestinationBackOffs.Destination {
+    var name: String { String(decoding: domain, as: UTF8.self) }
+
     fileprivate func matchesDomain(_ other: ArraySlice<UInt8>) -> Bool {
         guard other.count == domain.count else { return false }
         for (a, b) in zip(domain, other) where a != (b >= 0x41 && b <= 0x5a ? b | 0x20 : b) { return false }

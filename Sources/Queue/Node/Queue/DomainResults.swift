@@ -5,7 +5,7 @@ internal import SMTP
 /// What one transaction shows about each of its recipient domains.
 struct DomainResults {
     /// One recipient of each domain, and the domain's deferral; nil if the domain works. `isAtMailbox` says that
-    /// only this recipient was deferred, at `RCPT`.
+    /// only this recipient was deferred, and after `MAIL`.
     private(set) var domains: [(address: Address, deferral: Reply?, isAtMailbox: Bool)] = []
     private var positions: [UInt64: Int] = [:]
 
@@ -18,16 +18,19 @@ struct DomainResults {
             domains[known].isAtMailbox = false
         } else {
             positions[address.domainHash] = domains.count
-            domains.append((address, works ? nil : deferral, result.stage == .rcpt))
+            domains.append((address, works ? nil : deferral, !result.stage.isBeforeMail && result.stage != .mail))
         }
     }
 
-    /// The result's reply if it is a deferral caused by the recipient's domain. At a relay host, throttling counts only for
-    /// domains without a known provider, because providers have rate limits of their own, or if it is for one mailbox.
+    /// The result's reply if it is a deferral caused by the recipient's domain.
+    ///
+    /// - Parameter isPaced: Whether a relay host's throttling of this recipient lowers a rate instead.
     static func deferral(
-        in result: SMTP.RecipientResult, _ provider: ProviderID, isDirect: Bool, isThrottledMailbox: Bool,
+        in result: SMTP.RecipientResult, isDirect: Bool, isPaced: Bool,
         classify: (Reply) -> Classification
     ) -> Reply? {
+        // Greylisting is no failure, and its clock starts only with a first try.
+        if let reply = result.reply, reply.isTransient, classify(reply).replyClass == .greylisted { return nil }
         if isDirect, let reply = result.directDeferral { return reply }
         guard case .deferred(let reply) = result.outcome,
             result.stage == .rcpt || result.stage == .data || result.stage == .finalDot
@@ -35,7 +38,7 @@ struct DomainResults {
         switch classify(reply).attribution {
         case .destination, .domain: return reply
         case .pace where isDirect: return reply.hasRecipientStatus ? nil : reply
-        case .pace: return provider == .other || isThrottledMailbox ? reply : nil
+        case .pace: return isPaced ? nil : reply
         case .concurrency: return isDirect ? reply : nil
         case .nothing: return concernsDestination(reply, at: result.stage) ? reply : nil
         default: return nil

@@ -26,6 +26,8 @@ struct ParkedQueue: Sendable {
         if handle.isRetry { retries.remove(handle.position) } else { firstTries.remove(handle.position) }
     }
 
+    mutating func popFirstTry() -> ParkedKey? { firstTries.popFirst() }
+
     mutating func popFirst() -> ParkedKey? {
         firstTries.isEmpty || prefersRetries && !retries.isEmpty ? retries.popFirst() : firstTries.popFirst()
     }

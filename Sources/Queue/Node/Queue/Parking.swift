@@ -13,7 +13,8 @@ extension Node {
             let address = queue[key].recipients[position].address
             // Park only mail of senders that this domain has deferred, because the cause may be specific to a sender.
             guard let destination = waits.destinations.backedOffDestination(address),
-                router.monitor.refusedSenders.contains(sender, at: .domain(address.domainHash), now.instant),
+                router.monitor.refusedSenders.contains(
+                    sender, at: .deferral(domain: address.domainHash, isRepeated: true), now.instant),
                 !isRecentAndUntried(position, of: key)
                     || !waits.destinations.admitUntriedMessage(to: destination, at: now.instant)
             else {
@@ -59,9 +60,10 @@ extension Node {
         let (provider, message) = (jobs.job(assignment.job).provider, jobs.message(of: assignment.job))
         let isDirect = outbound[lane].isDirect
         let deferrals = zip(assignment.recipients, results).map { recipient, result in
-            let isThrottled = outbound[lane].throttledMailboxes.isOnly(
-                queue[message].recipients[Int(recipient)].address)
-            return DomainResults.deferral(in: result, provider, isDirect: isDirect, isThrottledMailbox: isThrottled) {
+            let isPaced =
+                !outbound[lane].throttling.isOnly(queue[message].recipients[Int(recipient)].address)
+                && (provider != .other || outbound[lane].throttling.isAccount || result.reply?.namesAccountRate == true)
+            return DomainResults.deferral(in: result, isDirect: isDirect, isPaced: isPaced) {
                 router.classify($0, at: result.stage, provider, message, recipient, queue, configuration)
             }
         }
@@ -72,25 +74,34 @@ extension Node {
             found.add(result, for: address, deferral: mayBlame ? deferral : nil)
         }
         for (address, deferral, isAtMailbox) in found.domains {
-            recordDomainResult(
-                address, deferral: deferral, isRelayed: !isDirect, isAtMailbox: isAtMailbox, assignment.job)
+            recordDomainResult(address, deferral: deferral, at: lane, isAtMailbox: isAtMailbox, assignment.job)
         }
     }
 
     /// Records a job's result for one domain. A nil `deferral` means that the domain works.
     mutating func recordDomainResult(
-        _ address: Address, deferral: Reply?, isRelayed: Bool = false, isAtMailbox: Bool = false, _ key: JobKey
+        _ address: Address, deferral: Reply?, at lane: UpstreamID, isAtMailbox: Bool = false, _ key: JobKey
     ) {
         let job = jobs.job(key)
         let isProbe =
             job.backedOffDestination != nil
             && waits.destinations.trackedDestination(address) == job.backedOffDestination
         if isProbe { jobs.record(.destinationResult, for: key) }
-        guard let deferral else { return waits.destinations.recordSuccess(address, at: now.instant) }
-        router.monitor.recordRefusal(
-            of: queue[job.message].senderKey, at: .domain(address.domainHash), now.instant)
+        let sender = queue[job.message].senderKey
+        guard let deferral else {
+            // After a site's own throttling, this sender's mail too returns in steps.
+            if let known = waits.destinations.trackedDestination(address),
+                waits.destinations.all[known].lastSource?.kind != .throttlingSite
+            {
+                router.monitor.forgetDeferrals(of: sender, by: address.domainHash)
+            }
+            return waits.destinations.recordSuccess(address, at: now.instant)
+        }
+        let source = source(of: deferral, at: lane, for: job)
+        router.monitor.recordDeferral(
+            of: sender, by: address.domainHash, isConclusive: source.kind == .throttlingSite, at: now.instant)
         waits.destinations.recordDeferral(
-            address, deferral, isRelayed: isRelayed,
+            address, deferral, from: source,
             isRetry: queue[job.message].recipients[Int(job.recipients[0])].hasEarlierTry, isAtMailbox: isAtMailbox,
             isProbe: isProbe,
             longest: configuration.retry.max() ?? .minutes(5),
@@ -99,5 +110,14 @@ extension Node {
             waits.destinations.add(
                 FailedProbe(destination: destination, reply: deferral, begun: job.tryStartedAt))
         }
+    }
+
+    private func source(of deferral: Reply, at lane: UpstreamID, for job: Job) -> DestinationBackOffs.DeferralSource {
+        guard outbound[lane].isDirect else { return .init(upstream: lane, kind: .relayHost) }
+        let cause = router.classify(
+            deferral, at: nil, job.provider, job.message, job.recipients[0], queue, configuration
+        )
+        .attribution
+        return .init(upstream: lane, kind: cause.isThrottling || cause == .upstream ? .throttlingSite : .site)
     }
 }

@@ -105,11 +105,7 @@ struct UpstreamWaits: Sendable {
         }
         queue[key].setInUpstreamWaits(false)
         queue[key].stopAwaitingUpstreams()
-        for position in queue[key].recipients.indices {
-            guard case .waiting(let due) = queue[key].recipients[position].state, due > now.instant else { continue }
-            queue[key].wait(position, until: now.instant)
-        }
-        queue.schedule(key)
+        queue.retryEarly(key, at: now.instant)
         return true
     }
 }

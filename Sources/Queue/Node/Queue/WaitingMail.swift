@@ -10,6 +10,7 @@ struct WaitingMail: Sendable {
     var stalled: StalledMessages
     var destinations = DestinationBackOffs()
     var upstreams = UpstreamWaits()
+    var throttled = ThrottledMessages()
     var review = QueueReview()
     private(set) var lifetimes: Lifetimes
     private let layout = InPlaceAccessMarker()
@@ -59,13 +60,15 @@ struct WaitingMail: Sendable {
     }
 
     /// Records that a deferred job could not fail over to the upstreams that are down or disabled.
-    mutating func awaitUnusableUpstreams(for job: Job, _ queue: inout MessageQueue, _ router: Router) {
+    mutating func awaitUnusableUpstreams(for job: Job, _ queue: inout MessageQueue, _ router: inout Router, _ now: Now)
+    {
         let key = job.message
         let allowed = router.upstreamMask(route: job.route, isNullSender: queue[key].reversePath == nil)
         let missed =
             allowed
             & ~(router.usableUpstreams(for: job, queue) | job.tried | job.incapableUpstreams)
         guard missed != 0 else { return }
+        router.monitor.recordDemand(for: missed, at: now.instant)
         upstreams.recordMissedFailover(missed)
         upstreams.add(key, of: &queue, awaiting: missed)
     }
@@ -85,7 +88,7 @@ struct WaitingMail: Sendable {
         let awaited = job.tried & ~(isOfSite ? router.monitor.directUpstreams : 0)
         upstreams.add(settlement.message, of: &queue, awaiting: awaited)
         if found.isAccessRefused { upstreams.scheduleProbes(of: awaited, among: router.upstreams.upstreamIDs, now) }
-        awaitUnusableUpstreams(for: job, &queue, router)
+        awaitUnusableUpstreams(for: job, &queue, &router, now)
         if found.senderRejection?.kind == .spam, found.evidence.refusal == nil { return }
         guard found.evidence.deliveredRecipientCount == 0, !found.evidence.isKnownDestinationFault else { return }
         for failure in job.failures ?? [] where router.upstreams[failure.upstream].kind != .mx {

@@ -1,4 +1,5 @@
 internal import Primitives
+internal import Routing
 
 /// Reports backed-off destinations for `status`.
 extension DestinationBackOffs {
@@ -36,10 +37,21 @@ extension DestinationBackOffs {
         case .open(let window): if window == 1 { state = .probing }
         }
         return NodeStatus.DestinationStatus(
-            domain: String(decoding: destination.domain, as: UTF8.self), state: state,
+            domain: destination.name, state: state,
             parked: destination.parked.count, failures: destination.failures,
             since: now.wall + (destination.firstFailureAt - now.instant), nextProbe: nextProbe,
             lastReply: destination.lastReply.description)
+    }
+
+    /// Adds the domains whose mail is parked, or would be if it came now.
+    func addRestraints(of upstream: UpstreamID, to list: inout RestraintList) {
+        all.forEach { _, destination in
+            guard destination.lastSource?.upstream == upstream else { return }
+            let probe = if case .closed(let until) = destination.phase { until } else { list.now }
+            guard list.now < probe || !destination.parked.isEmpty else { return }
+            let mail = destination.onlyMailbox == nil ? "mail to" : "mail to one mailbox at"
+            list.add(.parking, "\(mail) \(destination.name)", reply: destination.lastReply.description, until: probe)
+        }
     }
 
     /// A single problem for all backed-off destinations, which names the worst and counts the others.

@@ -76,7 +76,7 @@ extension Node {
         UpstreamTrust(of: upstream, at: provider, router, now)
     }
 
-    /// Clears an upstream's bad reputation on all nodes, and retries the mail that waits for it. A nil upstream or
+    /// Clears an upstream's bad reputation on all nodes, ends its restraints (`Restraint`), and retries the mail that waits for it. A nil upstream or
     /// provider means all of them.
     mutating func resetTrust(of upstream: String?, at provider: String?) {
         var id: ProviderID?
@@ -89,14 +89,18 @@ extension Node {
             router.limits.endThrottles(upstream: index, provider: id, at: now.instant)
             jobs[sites: index].forgetFailuresAndLookups()
             waits.upstreams.endWaits(for: index, now)
+            let providers = router.providers
+            waits.destinations.release(deferredBy: index) { id == nil || providers.peekProvider($0) == id }
             guard id == nil else { continue }
+            jobs.endRestraints(at: index)
+            outbound[index].failingAddresses.removeAll()
             resetConfirmations(of: index)
             checks.reset(index)
             router.monitor.probeNow(index, at: now.instant)
             probeIfDue(index)
         }
         // The upstreams of an account share their throttles.
-        for lane in outbound.upstreamIDs where jobs.hasRateLimitedJobs(at: lane) {
+        for lane in outbound.upstreamIDs {
             jobs.recheckLimits(of: lane, at: now.instant)
             dispatchJobs(lane)
         }

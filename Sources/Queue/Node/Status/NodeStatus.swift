@@ -183,7 +183,7 @@ extension Node {
             sentPerSecond: statistics.recent.perSecond(.sent, at: now.instant),
             upstreams: outbound.lanesInStatus(router).map {
                 report(onUpstream: $0, at: now).status(
-                    sentByAll: sent, node: replica.node, hostname: configuration.hostname)
+                    sentByAll: sent, restraints(of: $0, at: now), node: replica.node, hostname: configuration.hostname)
             },
             reducedTrustScores: router.monitor.reputation.degradedPairs(at: now.instant).map {
                 NodeStatus.UpstreamProviderTrust(

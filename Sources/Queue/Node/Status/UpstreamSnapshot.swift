@@ -29,7 +29,7 @@ struct UpstreamSnapshot {
     var trouble: UpstreamStatus.Degradation? { .init(of: lane, router, isConnected: load.connections > 0, at: now) }
 
     /// - Parameter sentByAll: The recent deliveries through all upstreams.
-    func status(sentByAll: Int, node: String, hostname: String) -> UpstreamStatus {
+    func status(sentByAll: Int, _ restraints: RestraintList, node: String, hostname: String) -> UpstreamStatus {
         let counts = load.recent
         let sent = counts.total(.sent, at: now.instant)
         let deferred = counts.total(.deferred, at: now.instant)
@@ -57,6 +57,8 @@ struct UpstreamSnapshot {
         ]
         status.untested = tests.filter { !$0.1 }.map(\.0)
         status.trouble = trouble
+        status.restraints = restraints.restraints
+        status.omittedRestraints = restraints.omittedCount
         status.bounceStorm = bounceStormProblem(hasHeldMail: false).map { $0.remoteReply ?? "" }
         let moves = router.monitor.reroutedMail[lane].jobCountsByUpstream.map {
             (router.upstreams[$0.key].name, $0.value)

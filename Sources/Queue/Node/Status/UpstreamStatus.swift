@@ -99,6 +99,9 @@ package struct UpstreamStatus: Codable, Hashable, Sendable {
     /// The latest result for each seed, and the quota that scheduled canaries use; nil if the upstream gets none.
     package var canaries: [CanaryStatus]?
     package var canariesPerDay: Int?
+    /// What the nodes hold back, and how many more restraints there are than they list. Nodes of 0.4.0 omit both.
+    package var restraints: [Restraint]?
+    package var omittedRestraints: Int?
 
     /// The state in words for people. Scripts rely on `up` for an upstream that nothing has tried.
     package var stateWord: String {
@@ -170,6 +173,8 @@ extension UpstreamStatus {
         all.testedSeconds = upstreams.compactMap(\.testedSeconds).min()
         all.untested = all.untested?.filter { part in upstreams.allSatisfy { $0.untested?.contains(part) == true } }
         all.sources = upstreams.compactMap(\.sources).reduce(nil) { ($0 ?? []) + $1 }
+        all.restraints = upstreams.compactMap(\.restraints).reduce(nil) { ($0 ?? []) + $1 }
+        all.omittedRestraints = upstreams.compactMap(\.omittedRestraints).reduce(nil) { ($0 ?? 0) + $1 }
         all.canaries = upstreams.compactMap(\.canaries).first
         all.canariesPerDay = upstreams.compactMap(\.canariesPerDay).first
         all.state = state(of: upstreams, downAt: all.downAt)

@@ -4,14 +4,17 @@ package import SMTP
 /// What follows from a 4xx or 5xx reply (`ops/docs/reference/replies.md`, 'What follows from a refusal'). These
 /// functions have no state.
 package enum FailoverPolicy {
+    /// The mail that a relay host means when it says that mail comes too fast. A destination is a mailbox provider, or else a domain.
+    package enum ThrottledMail: Hashable, Sendable { case mailbox, destination, account }
+
     /// The circumstances of one recipient's rejection.
     package struct Context: Sendable {
         package var isDirect = false
         /// For direct delivery and a throttled mailbox, whether the route has another usable upstream.
         package var hasOtherUpstream = false
         package var hasKnownProvider = false
-        /// Whether the reply has a mailbox's status code, and no other mailbox has got such a reply since the last delivery.
-        package var isOnlyThrottledMailbox = false
+        /// What a throttling reply after `MAIL` concerns, by the upstream's other replies.
+        package var throttledMail = ThrottledMail.destination
         package var isAuthoritative = false
         /// Whether the upstream still accepts other mail to this provider (`RejectionWatch`).
         package var deliversOtherMail = false
@@ -50,7 +53,8 @@ package enum FailoverPolicy {
         package var mayBlockOnlyThisNode = false
         package var blamesDestination = false
         package var lowersReputation = false
-        package var throttles = false
+        /// The mail whose rate must fall.
+        package var throttledMail: ThrottledMail?
         /// Whether this permanent reply is believed only if it is repeated later.
         package var startsBounceGracePeriod = false
         /// What the upstream has against this sender or its mail.
@@ -87,16 +91,17 @@ package enum FailoverPolicy {
             // Only the site or the domain is slowed down.
             result.action = context.hasOtherUpstream ? .failOver(.permission, isPermanent: false) : .retryLater
         case .concurrency: result.action = .failOver(.permission, isPermanent: false)
-        case .pace where context.isOnlyThrottledMailbox:
+        case .pace where context.throttledMail == .mailbox:
             result.mayBeUpstreamFault = false
             // It may be the account's limit after all, with no mail to a second mailbox to show that.
             result.action = context.hasOtherUpstream ? .failOver(.permission, isPermanent: false) : .retryLater
-        case _ where meaning.attribution.isThrottling && !context.hasKnownProvider && stage != .mail:
+        case .pace where context.throttledMail == .destination && !context.hasKnownProvider && stage != .mail:
             // One small domain's limit must not slow the mail to all domains without a known provider (NodeBackOff.swift).
             result.action = .failOver(.permission, isPermanent: false)
         case .pace:
-            result.lowersReputation = true
-            result.throttles = true
+            result.throttledMail = stage == .mail ? .account : context.throttledMail
+            // A provider names the address that it distrusts. A relay host's own limit says nothing about that.
+            result.lowersReputation = reply.containsIPAddress
             result.mayBlockOnlyThisNode = reply.mentionsIPAddress
             result.action = .failOver(.permission, isPermanent: false)
         case _ where context.isAuthoritative && reply.isPermanent && !concernsRecipient:

@@ -73,6 +73,9 @@ extension Reply {
                 "this session", "one session", "per session", "this connection", "one connection", "per connection")
     }
 
+    /// Amazon SES says so after the final dot.
+    package var namesAccountRate: Bool { mentions("maximum sending rate") }
+
     package var containsIPAddress: Bool {
         text.split(whereSeparator: " []()".utf8.contains).contains {
             IPAddress(withoutInterface: String(decoding: $0, as: UTF8.self)) != nil

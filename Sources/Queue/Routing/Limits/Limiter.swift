@@ -129,11 +129,11 @@ struct Limiter: Sendable {
         return until
     }
 
-    /// - Parameter isCharged: See `Limits.reserve`. A throttle still measures mail that is not charged to it.
-    mutating func consume(_ recipients: Int, isCharged: Bool, at now: Instant) {
+    /// - Parameter isPaced: See `Limits.reserve`.
+    mutating func consume(_ recipients: Int, isPaced: Bool, at now: Instant) {
         let amount = chargedAmount(recipients)
         switch kind {
-        case .rate: if isCharged || !isThrottle { bucket.consume(Double(amount)) }
+        case .rate: if isPaced || !isThrottle { bucket.consume(Double(amount)) }
         case .day: dailyUsage.consume(min(amount, max(1, totalShares)))
         case .connections: return
         case .transactions: openCount += 1

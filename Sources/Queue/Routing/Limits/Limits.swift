@@ -247,10 +247,9 @@ package struct Limits: Sendable {
 
     /// Reserves capacity for one transaction from every limit that applies, or from none if one of them is exhausted.
     ///
-    /// - Parameter isPaced: Whether to honour throttling after rate-limit replies. Other senders' mail may have caused those.
-    /// - Parameter isCharged: Whether the mail counts against that throttling, so that paced mail waits for it.
+    /// - Parameter isPaced: Whether the mail waits for the throttles, and counts against them (`isThrottled`).
     package mutating func reserve(
-        upstream: UpstreamID, provider: ProviderID, recipients: Int, isPaced: Bool = true, isCharged: Bool = true,
+        upstream: UpstreamID, provider: ProviderID, recipients: Int, isPaced: Bool = true,
         at now: Instant
     ) -> ReservationResult {
         if now >= nextShareUpdateAt { updateShareMode(at: now) }
@@ -266,10 +265,10 @@ package struct Limits: Sendable {
             }
             if let until { return .wait(until: max(until, now + .milliseconds(1))) }
             for index in scopes[scope].limiterIndices {
-                limiters[index].consume(recipients, isCharged: isCharged, at: now)
+                limiters[index].consume(recipients, isPaced: isPaced, at: now)
             }
             for index in upstreamProviderPairs[pair].limiterIndices {
-                limiters[index].consume(recipients, isCharged: isCharged, at: now)
+                limiters[index].consume(recipients, isPaced: isPaced, at: now)
             }
         }
         scopes[scope].rateMeter.add(recipients, at: now)

@@ -6,39 +6,92 @@ struct ThrottleKey: Hashable, Sendable {
     var provider: ProviderID?
 }
 
-/// Throttling after a rate-limit reply: the cluster halves its rate, then raises it a little every second (AIMD).
+/// Throttling after a rate-limit reply: the cluster lowers its rate, then raises it a little every second (AIMD).
+///
+/// The reply may concern one sender, so the rate applies only to the senders that have got one on this node.
 struct RateThrottle: Sendable {
-    /// The lowest rate: one recipient in five seconds. Some mail must flow to show that the rate can rise again.
-    static let minimumRate = 0.2
-
+    /// The lowest rate: one recipient in 30 seconds. Some mail must flow to show that the rate can rise again.
+    static let minimumRate = 1.0 / 30
+    /// In recipients per second, every second.
+    private static let minimumIncrease = 0.05
     /// A throttle ends this long after its last reduction even without deliveries, which its own debt may prevent.
     private static let lifetime = Duration.minutes(2)
+    /// Stray replies, and those that really concern a recipient, seldom come this many in a row, or for this share of the mail.
+    private static let repliesToConfirm = 5
+    private static let significantShare = 0.2
+    /// Beyond this many senders, the rate applies to all.
+    private static let maximumSenders = 1000
 
-    let limiterIndex: Int
+    var limiterIndex: Int
     /// The allowed cluster-wide rate, in recipients per second.
-    var allowedRate: Double
+    private(set) var allowedRate: Double
     /// The rate at which the upstream started to refuse mail.
-    var rateAtRefusal: Double
-    var loweredAt: Instant
-    var raisedAt: Instant
+    private(set) var rateAtRefusal: Double
+    private var loweredAt: Instant
+    private(set) var reviewedAt: Instant
+    private var raisedAt: Instant
+    /// Empty if only a peer has got one.
+    private(set) var lastReply = ""
+    private(set) var senders: Set<UInt64> = []
+    private var replyCount = 0
+    /// The results since the rate was last reviewed.
+    private var recent = (accepted: 0.0, refused: 0.0)
+
+    init(limiterIndex: Int, allowedRate: Double, rateAtRefusal: Double, at now: Instant) {
+        self.limiterIndex = limiterIndex
+        self.allowedRate = allowedRate
+        self.rateAtRefusal = rateAtRefusal
+        loweredAt = now
+        reviewedAt = now
+        raisedAt = now
+    }
 
     var end: Instant { loweredAt + RateThrottle.lifetime }
 
-    /// Whether the throttling can end. The rate takes half a minute to return to `peak`, and another half to reach 150%
-    /// of it.
-    var hasRecovered: Bool { allowedRate >= rateAtRefusal * 1.5 }
+    /// Whether a delivery ends the throttling: it follows only a few replies, or the rate has risen to 150% of `rateAtRefusal`, which
+    /// takes up to a minute.
+    var hasRecovered: Bool { !isConfirmed || allowedRate >= rateAtRefusal * 1.5 }
 
-    mutating func lower(from used: Double, at now: Instant) {
-        rateAtRefusal = max(min(used, allowedRate), RateThrottle.minimumRate)
-        allowedRate = max(RateThrottle.minimumRate, min(allowedRate, max(used, RateThrottle.minimumRate)) / 2)
+    var isConfirmed: Bool { replyCount >= Self.repliesToConfirm }
+
+    func applies(to sender: UInt64) -> Bool { senders.contains(sender) || senders.count >= Self.maximumSenders }
+
+    mutating func recordReply(_ reply: String, to sender: UInt64) {
+        lastReply = String(reply.prefix(256))
+        if senders.count < Self.maximumSenders { senders.insert(sender) }
+        replyCount += 1
+        recent.refused += 1
+    }
+
+    /// A peer publishes only confirmed throttles.
+    mutating func confirm() { replyCount = max(replyCount, Self.repliesToConfirm) }
+
+    mutating func recordSuccess() { recent.accepted += 1 }
+
+    /// Lowers the rate by the share of mail that was refused, if that is significant: by half at most, and not below the rate that was
+    /// accepted meanwhile.
+    mutating func review(used: Double, at now: Instant) {
+        let share = recent.refused / (recent.accepted + recent.refused)
+        let accepted = min(allowedRate, recent.accepted / (now - reviewedAt).inSeconds)
+        recent = (0, 0)
+        reviewedAt = now
+        guard isConfirmed, share >= Self.significantShare else { return }
+        let rate = max(min(used, allowedRate), accepted, Self.minimumRate)
+        lower(to: max(rate * max(0.5, 1 - share), accepted, Self.minimumRate), from: rate, at: now)
+    }
+
+    mutating func lower(to rate: Double, from peak: Double, at now: Instant) {
+        allowedRate = rate
+        rateAtRefusal = peak
         loweredAt = now
+        reviewedAt = now
         raisedAt = now
     }
 
     mutating func raise(at now: Instant) {
         let since = min((now - raisedAt).inSeconds, 30)
-        guard since > 0 else { return }
-        allowedRate += since * max(rateAtRefusal / 60, RateThrottle.minimumRate / 4)
+        guard since >= 0.25 else { return }
+        allowedRate += since * max(rateAtRefusal / 60, Self.minimumIncrease)
         raisedAt = now
     }
 }
@@ -49,45 +102,72 @@ extension Limits {
     /// time to reach the other nodes.
     private static let reductionInterval = Duration.milliseconds(1500)
 
-    /// Halves the cluster's rate after a rate-limit reply. A nil provider throttles all of the upstream's mail.
-    package mutating func recordRateLimitReply(upstream: UpstreamID, provider: ProviderID?, at now: Instant) {
+    /// Whether a throttle applies to this sender's mail. A nil provider means any.
+    package func isThrottled(_ sender: UInt64, upstream: UpstreamID, provider: ProviderID?) -> Bool {
+        let scope = scopeIndexByUpstream[upstream]
+        guard let provider else {
+            return throttles.contains { $0.key.scopeIndex == scope && $0.value.applies(to: sender) }
+        }
+        return [nil, provider].contains {
+            throttles[ThrottleKey(scopeIndex: scope, provider: $0)]?.applies(to: sender) == true
+        }
+    }
+
+    /// The throttles that hold back mail on this node, the upstream's own first.
+    package func activeThrottles(upstream: UpstreamID)
+        -> [(provider: ProviderID?, rate: Double, senderCount: Int, reply: String, end: Instant)]
+    {
+        throttles.filter { $0.key.scopeIndex == scopeIndexByUpstream[upstream] && !$0.value.senders.isEmpty }
+            .sorted { $0.key.provider.map { Int($0.number) } ?? -1 < $1.key.provider.map { Int($0.number) } ?? -1 }
+            .map { ($0.key.provider, $0.value.allowedRate, $0.value.senders.count, $0.value.lastReply, $0.value.end) }
+    }
+
+    package func hasAccountThrottle(upstream: UpstreamID) -> Bool {
+        throttles[ThrottleKey(scopeIndex: scopeIndexByUpstream[upstream], provider: nil)]?.senders.isEmpty == false
+    }
+
+    /// Lowers the cluster's rate after a rate-limit reply. A nil provider throttles the mail to all of them.
+    package mutating func recordRateLimitReply(
+        _ reply: String, to sender: UInt64, upstream: UpstreamID, provider: ProviderID?, at now: Instant
+    ) {
         var key = ThrottleKey(scopeIndex: scopeIndexByUpstream[upstream], provider: provider)
         if throttles[key] == nil, throttles.count >= Limits.maximumThrottles { key.provider = nil }
-        guard var pace = throttles[key] else {
+        if throttles[key] == nil {
+            let pair = key.provider.map { findOrCreatePair(upstream, $0, at: now) }
+            let meter = pair.map { upstreamProviderPairs[$0].rateMeter } ?? scopes[key.scopeIndex].rateMeter
             // The other nodes' rates are not known yet, so assume that each sends as much as this node.
-            let used: Double
-            if let provider = key.provider {
-                let pair = findOrCreatePair(upstream, provider, at: now)
-                used =
-                    upstreamProviderPairs[pair].rateMeter.burstAwareRate(at: now) * Double(max(1, liveNodeNames.count))
-            } else {
-                used = scopes[key.scopeIndex].rateMeter.burstAwareRate(at: now) * Double(max(1, liveNodeNames.count))
-            }
-            beginThrottle(
-                key, ceiling: max(RateThrottle.minimumRate, used / 2), peak: max(RateThrottle.minimumRate, used),
-                at: now)
+            let used = max(1, meter.burstAwareRate(at: now) * Double(max(1, liveNodeNames.count)))
+            beginThrottle(key, ceiling: used / 2, peak: used, at: now)
+        }
+        throttles[key]?.recordReply(reply, to: sender)
+        guard let throttle = throttles[key], now - throttle.reviewedAt >= Limits.reductionInterval else { return }
+        let used = clusterUse(of: throttle.limiterIndex, at: now)
+        throttles[key]?.review(used: used, at: now)
+        applyThrottle(key, at: now)
+    }
+
+    /// Raises the rates that apply to a delivered message. Returns true if a throttle has ended.
+    @discardableResult
+    package mutating func recordSuccess(of sender: UInt64, upstream: UpstreamID, provider: ProviderID, at now: Instant)
+        -> Bool
+    {
+        let count = throttles.count
+        for scope in [nil, provider] {
+            let key = ThrottleKey(scopeIndex: scopeIndexByUpstream[upstream], provider: scope)
+            guard throttles[key].map({ $0.applies(to: sender) || $0.senders.isEmpty }) == true else { continue }
+            throttles[key]?.recordSuccess()
+            throttles[key]?.raise(at: now)
+            if throttles[key]?.hasRecovered == true { endThrottle(key, at: now) } else { applyThrottle(key, at: now) }
+        }
+        return throttles.count < count
+    }
+
+    private mutating func applyThrottle(_ key: ThrottleKey, at now: Instant) {
+        guard let throttle = throttles[key], limiters[throttle.limiterIndex].limit != throttle.allowedRate else {
             return
         }
-        guard now - pace.loweredAt >= Limits.reductionInterval else { return }
-        pace.lower(from: clusterUse(of: pace.limiterIndex, at: now), at: now)
-        throttles[key] = pace
-        limiters[pace.limiterIndex].limit = pace.allowedRate
-        applyShare(pace.limiterIndex, at: now)
-    }
-
-    package mutating func recordSuccess(upstream: UpstreamID, provider: ProviderID, at now: Instant) {
-        guard !throttles.isEmpty else { return }
-        raiseThrottledRate(ThrottleKey(scopeIndex: scopeIndexByUpstream[upstream], provider: nil), at: now)
-        raiseThrottledRate(ThrottleKey(scopeIndex: scopeIndexByUpstream[upstream], provider: provider), at: now)
-    }
-
-    private mutating func raiseThrottledRate(_ key: ThrottleKey, at now: Instant) {
-        guard var pace = throttles[key], now - pace.raisedAt >= .milliseconds(250) else { return }
-        pace.raise(at: now)
-        if pace.hasRecovered { return endThrottle(key, at: now) }
-        throttles[key] = pace
-        limiters[pace.limiterIndex].limit = pace.allowedRate
-        applyShare(pace.limiterIndex, at: now)
+        limiters[throttle.limiterIndex].limit = throttle.allowedRate
+        applyShare(throttle.limiterIndex, at: now)
     }
 
     mutating func beginThrottle(_ key: ThrottleKey, ceiling: Double, peak: Double, at now: Instant) {
@@ -96,8 +176,7 @@ extension Limits {
         let limiter = findOrCreateLimiter("\(owner) pace", .rate, .recipients, period: .seconds(1), limit: ceiling)
         limiters[limiter].limit = ceiling
         limiters[limiter].isThrottle = true
-        throttles[key] = RateThrottle(
-            limiterIndex: limiter, allowedRate: ceiling, rateAtRefusal: peak, loweredAt: now, raisedAt: now)
+        throttles[key] = RateThrottle(limiterIndex: limiter, allowedRate: ceiling, rateAtRefusal: peak, at: now)
         if let provider = key.provider {
             for member in scope.upstreamIndices {
                 let index = findOrCreatePair(member, provider, at: now)
@@ -141,7 +220,7 @@ extension Limits {
 
     func throttlesToPublish() -> LimitsThrottles {
         var published = LimitsThrottles()
-        let sorted = throttles.sorted {
+        let sorted = throttles.filter(\.value.isConfirmed).sorted {
             ($0.key.scopeIndex, $0.key.provider?.number ?? .max) < ($1.key.scopeIndex, $1.key.provider?.number ?? .max)
         }
         for (key, pace) in sorted.prefix(LimitsThrottles.maximumEntries) {
@@ -174,17 +253,14 @@ extension Limits {
 
     private mutating func lowerThrottledRate(_ key: ThrottleKey, to entry: LimitsThrottles.Entry, at now: Instant) {
         let ceiling = max(RateThrottle.minimumRate, Double(entry.allowedRate) / 1000)
-        guard var pace = throttles[key] else {
-            guard throttles.count < Limits.maximumThrottles else { return }
-            return beginThrottle(key, ceiling: ceiling, peak: max(ceiling, Double(entry.rateAtRefusal) / 1000), at: now)
+        let peak = max(ceiling, Double(entry.rateAtRefusal) / 1000)
+        defer { throttles[key]?.confirm() }
+        guard let current = throttles[key]?.allowedRate else {
+            if throttles.count < Limits.maximumThrottles { beginThrottle(key, ceiling: ceiling, peak: peak, at: now) }
+            return
         }
-        guard ceiling < pace.allowedRate else { return }
-        pace.allowedRate = ceiling
-        pace.rateAtRefusal = max(ceiling, Double(entry.rateAtRefusal) / 1000)
-        pace.loweredAt = now
-        pace.raisedAt = now
-        throttles[key] = pace
-        limiters[pace.limiterIndex].limit = ceiling
-        applyShare(pace.limiterIndex, at: now)
+        guard ceiling < current else { return }
+        throttles[key]?.lower(to: ceiling, from: peak, at: now)
+        applyThrottle(key, at: now)
     }
 }

@@ -80,8 +80,9 @@ extension Limits {
             guard let scope = scopes.firstIndex(where: { $0.name == name }) else { continue }
             let same = ThrottleKey(scopeIndex: scope, provider: key.provider)
             beginThrottle(same, ceiling: pace.allowedRate, peak: pace.rateAtRefusal, at: now)
-            throttles[same]?.loweredAt = pace.loweredAt
-            throttles[same]?.raisedAt = pace.raisedAt
+            var carried = pace
+            carried.limiterIndex = throttles[same]?.limiterIndex ?? pace.limiterIndex
+            throttles[same] = carried
         }
     }
 }

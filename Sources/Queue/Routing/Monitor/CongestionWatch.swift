@@ -31,6 +31,8 @@ package struct CongestionWatch: Sendable {
 
     package var medianTransaction: Duration? { transactionDurations.median }
 
+    mutating func endAvoidance() { congestedUntil = Instant(nanoseconds: 0) }
+
     mutating func recordTransaction(
         after total: Duration, response: Duration?, isConnectionUsable: Bool, at now: Instant
     ) {
@@ -75,6 +77,9 @@ extension UpstreamMonitor {
         congestion[upstream].stalledFor =
             sample.stallDurations.count * 2 >= sample.connections ? sample.stallDurations.max() : nil
         guard !directUpstreams.has(upstream: upstream) else { return false }
+        if sample.readyJobCount > 0, sample.connections > 0, sample.stallDurations.count == sample.connections {
+            health[upstream].recordAllStalled(open: sample.connections)
+        }
         let isThrottled =
             sample.isThrottled
             && congestion[upstream].lastThrottled.map { now - $0 < UpstreamMonitor.throttlingAttributionPeriod } == true

@@ -73,6 +73,7 @@ extension UpstreamMonitor {
     package mutating func connectionAllowance(to upstream: UpstreamID, at now: Instant) -> (
         isUsable: Bool, connections: Int, mayOpen: Bool
     ) {
-        (health[upstream].isUsable, health[upstream].allowedConnections, health[upstream].mayOpenConnection(at: now))
+        let mayOpen = health[upstream].mayOpenConnection(at: now)
+        return (health[upstream].isUsable, health[upstream].allowedConnections, mayOpen)
     }
 }

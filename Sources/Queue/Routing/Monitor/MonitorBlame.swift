@@ -70,7 +70,10 @@ extension UpstreamMonitor {
         let from = scope.sender == 0 ? "" : " from \(names.sender)"
         let to = scope.destination == 0 ? "" : " to \(names.destination)"
         let label = scope == .all ? "all mail" : "mail\(from)\(to)"
-        return (label, outliers[upstream].eject(scope, label: label, at: now))
+        return (
+            label,
+            outliers[upstream].eject(scope, label: label, reply: String(failure.reply.description.prefix(256)), at: now)
+        )
     }
 
     private func scopes(explaining failure: TransactionFailure, _ mail: SenderDestinationKey) -> [OutlierDetector.Scope]

@@ -18,9 +18,10 @@ extension UpstreamMonitor {
             _ = health[upstream].recordFailure(reason, stage: stage, spread: spread, at: now)
         case .loginRefused(let reply, let stage): _ = health[upstream].recordLoginRefusal(reply, stage: stage, at: now)
         case .loginDeferred(let reply): health[upstream].recordLoginDeferral(reply, at: now)
-        case .connectionRefused(let working, let isLogin):
-            health[upstream].recordRefusalOfMoreConnections(than: working, isLogin: isLogin, at: now)
-        case .concurrencyLimit(let others): health[upstream].recordConcurrencyLimit(others: others, at: now)
+        case .connectionRefused(let reason, let working, let isLogin):
+            health[upstream].recordRefusalOfMoreConnections(than: working, reason, isLogin: isLogin, at: now)
+        case .concurrencyLimit(let reply, let others):
+            health[upstream].recordConcurrencyLimit(others: others, reply, at: now)
         case .probeBegan: health[upstream].recordProbeStart(at: now)
         case .timing(let total, let response, let isUsable):
             congestion[upstream].recordTransaction(
@@ -80,12 +81,11 @@ extension UpstreamMonitor {
                 outliers[upstream].recordSuccess(mail.outlierScope, at: now.instant)
             }
         }
-        if evidence.throttledStage != nil {
-            congestion[upstream].lastThrottled = now.instant
-            refusedSenders.add(mail.senderHash, at: .throttling(upstream), now.instant)
-        }
+        if evidence.throttledMail != nil { congestion[upstream].lastThrottled = now.instant }
         if let reply = evidence.providerBlockReply, evidence.failedRecipientCount > evidence.deliveredRecipientCount {
-            lowerReputation(of: upstream, for: mail, reply.description, isReported: false, at: now.instant)
+            if isNews(evidence, of: upstream, at: mail.provider, now.instant) {
+                lowerReputation(of: upstream, for: mail, reply.description, isReported: false, at: now.instant)
+            }
         } else if evidence.deliveredRecipientCount > 0 {
             reputation.record(
                 .good, upstream: upstream, provider: mail.provider, reply: "", fromFeedback: false, at: now.instant)
@@ -97,7 +97,36 @@ extension UpstreamMonitor {
         }
         // With direct delivery, one domain's rejections say nothing about other domains.
         return directUpstreams.has(upstream: upstream)
-            ? changes : changes.union(updateRefusalState(evidence, of: upstream, for: mail))
+            ? changes : changes.union(updateRefusalState(evidence, of: upstream, for: mail, at: now.instant))
+    }
+
+    /// Records a deferral that counts towards a domain's back-off. That applies to the sender from its second in a row.
+    ///
+    /// - Parameter isConclusive: Whether the first suffices.
+    package mutating func recordDeferral(of sender: UInt64, by domain: UInt64, isConclusive: Bool, at now: Instant) {
+        let first = RecentRefusals.RefusalSource.deferral(domain: domain, isRepeated: false)
+        if isConclusive || refusedSenders.contains(sender, at: first, now) {
+            refusedSenders.add(sender, at: .deferral(domain: domain, isRepeated: true), now)
+        }
+        refusedSenders.add(sender, at: first, now)
+    }
+
+    package mutating func forgetDeferrals(of sender: UInt64, by domain: UInt64) {
+        for isRepeated in [false, true] {
+            refusedSenders.remove(sender, at: .deferral(domain: domain, isRepeated: isRepeated))
+        }
+    }
+
+    /// Whether a refusal says something about a block. Some recipients' servers refuse every upstream, every time. Their mail is all
+    /// that a fallback gets, and its retries become due together. So it keeps a block in force, but begins none.
+    private func isNews(
+        _ evidence: TransactionEvidence, of upstream: UpstreamID, at provider: ProviderID, _ now: Instant
+    ) -> Bool {
+        switch reputation.trust(upstream: upstream, provider: provider, at: now).state {
+        case .open: !evidence.isBlockRepeated
+        case .returning: !evidence.isBlockRepeated && evidence.isFirstTry
+        case .blocked: true
+        }
     }
 
     /// Records that a sender was rejected, so that the resulting slowdown does not affect other senders.
@@ -113,7 +142,7 @@ extension UpstreamMonitor {
     }
 
     private mutating func updateRefusalState(
-        _ evidence: TransactionEvidence, of upstream: UpstreamID, for mail: SenderDestinationKey
+        _ evidence: TransactionEvidence, of upstream: UpstreamID, for mail: SenderDestinationKey, at now: Instant
     )
         -> ConditionChanges
     {
@@ -128,9 +157,9 @@ extension UpstreamMonitor {
         // Retries prove nothing: the mail for dead domains becomes due together.
         if reply.isTransient, evidence.isFirstTry { results[upstream].recordDeferral(at: mail.domainHash) }
         if !evidence.isKnownDestinationFault { results[upstream].failureStreak.failures += 1 }
-        guard results[upstream].isRefusing, !wasRefusing else { return [] }
-        health[upstream].isRefusing = true
-        return .beganRefusing
+        guard results[upstream].isRefusing else { return [] }
+        health[upstream].recordRefusing(reply.description, at: now)
+        return wasRefusing ? [] : .beganRefusing
     }
 
     mutating func lowerReputation(

@@ -39,11 +39,15 @@ package struct OutlierDetector: Sendable {
     package struct Ejection: Sendable {
         /// The scope in words, such as `mail from shop@example.com`.
         package let label: String
+        /// The reply of the last failure before it.
+        package let reply: String
         package let until: Instant
         /// How often the scope was ejected before, without a recovery in between.
         let previousEjectionCount: Int
         /// Whether the upstream has accepted mail of the scope since `until`.
         var hasSucceeded = false
+
+        package var fullShareAt: Instant { until + OutlierDetector.rampUpDuration }
     }
 
     /// The last 64 results in one scope. The window is a count instead of a time span, so that it works at any mail volume.
@@ -151,11 +155,11 @@ package struct OutlierDetector: Sendable {
     // MARK: Ejections
 
     /// Ejects the upstream for this scope, twice as long as the last time if it has not recovered since. Returns the period.
-    package mutating func eject(_ scope: Scope, label: String, at now: Instant) -> Duration {
+    package mutating func eject(_ scope: Scope, label: String, reply: String = "", at now: Instant) -> Duration {
         let repeats = ejections[scope].map { $0.previousEjectionCount + 1 } ?? 0
         let period = min(Self.initialEjectionPeriod * (1 << min(repeats, 8)), Self.maximumEjectionPeriod)
         ejections = ejections.filter { !scope.contains($0.key) }
-        ejections[scope] = Ejection(label: label, until: now + period, previousEjectionCount: repeats)
+        ejections[scope] = Ejection(label: label, reply: reply, until: now + period, previousEjectionCount: repeats)
         // This ejection accounts for these failures, so forget them. Ejecting a wider scope needs new failures.
         records = records.filter { !scope.contains($0.key) && !$0.key.contains(scope) }
         return period
@@ -174,7 +178,7 @@ package struct OutlierDetector: Sendable {
 
     /// The ejections in force, and those after which the upstream's share is still being restored. The widest is first.
     package func activeEjections(at now: Instant) -> [Ejection] {
-        ejections.sorted { $0.key < $1.key }.map(\.value).filter { now < $0.until + Self.rampUpDuration }
+        ejections.sorted { $0.key < $1.key }.map(\.value).filter { now < $0.fullShareAt }
     }
 
     /// Forgets old failures. Does its work at most every ten seconds.

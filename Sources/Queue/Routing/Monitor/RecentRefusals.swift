@@ -2,25 +2,32 @@ package import Primitives
 
 /// Remembers which senders were recently rejected, and where.
 ///
-/// A rejection may concern a single sender. Its consequences (a lower rate, backing off a domain, waiting out a
+/// A rejection may concern a single sender. Its consequences (backing off a domain, waiting out a
 /// provider's block) therefore apply only to senders that were rejected there themselves.
 package struct RecentRefusals: Sendable {
     package enum RefusalSource: Hashable, Sendable {
         /// At an upstream, for any recipient.
         case upstream(UpstreamID)
-        /// At an upstream, for sending too fast. Unlike a refusal there, it outlasts the next delivery.
-        case throttling(UpstreamID)
+        /// In the first transaction of a session. `domain` is 0 for a relay host.
+        case newSession(UpstreamID, domain: UInt64)
         /// At a mailbox provider.
         case provider(ProviderID)
         /// At a domain without a known provider, identified by its `domainHash`.
         case domain(UInt64)
+        /// At any domain, by a deferral that counts towards its back-off, with no delivery there since.
+        case deferral(domain: UInt64, isRepeated: Bool)
+
+        var retention: Duration {
+            if case .newSession = self { RecentRefusals.refreshInterval } else { RecentRefusals.retention }
+        }
 
         package var hashKey: UInt64 {
             switch self {
             case .upstream(let upstream): UInt64(upstream.number) | 1 << 62
-            case .throttling(let upstream): UInt64(upstream.number) | 1 << 61
+            case .newSession(let upstream, let domain): (UInt64(upstream.number) | 1 << 61) ^ domain
             case .provider(let provider): UInt64(provider.number) | 1 << 63
             case .domain(let key): key
+            case .deferral(let domain, let isRepeated): domain ^ (isRepeated ? 1 << 60 : 1 << 59)
             }
         }
     }
@@ -56,7 +63,7 @@ package struct RecentRefusals: Sendable {
     }
 
     package func contains(_ subject: UInt64, at place: RefusalSource, _ now: Instant) -> Bool {
-        refusedAtByKey[RecentRefusals.key(subject, place)].map { now - $0 <= RecentRefusals.retention } ?? false
+        refusedAtByKey[RecentRefusals.key(subject, place)].map { now - $0 <= place.retention } ?? false
     }
 
     private static func key(_ subject: UInt64, _ place: RefusalSource) -> UInt64 {

@@ -40,6 +40,8 @@ package struct SourceAddressMonitor: Sendable {
         /// The transactions that were refused, or that took another address or upstream.
         package var affectedTransactionCount = 0
         fileprivate var lastBlockedAt: Instant
+
+        package var avoidedUntil: Instant { lastBlockedAt + SourceAddressMonitor.avoidancePeriod }
     }
 
     /// A blocked address gets mail again after this time, which shows whether the block has ended.
@@ -51,8 +53,14 @@ package struct SourceAddressMonitor: Sendable {
     private var blocks: [Receiver: [Block]] = [:]
 
     package func unblockedAddresses(_ addresses: [String], at receiver: Receiver, _ now: Instant) -> [String] {
-        let avoided = (blocks[receiver] ?? []).filter { $0.isExplicit && now - $0.lastBlockedAt < Self.avoidancePeriod }
+        let avoided = (blocks[receiver] ?? []).filter { $0.isExplicit && now < $0.avoidedUntil }
         return addresses.filter { address in !avoided.contains { $0.address == address } }
+    }
+
+    /// The blocks because of which mail takes another source address, if there is one.
+    package func avoidedAddresses(at now: Instant) -> [Block] {
+        blocks.values.joined().filter { $0.isExplicit && !$0.address.isEmpty && now < $0.avoidedUntil }
+            .sorted { ($0.receiver.name, $0.address) < ($1.receiver.name, $1.address) }
     }
 
     /// The recent blocks of an address, those that affected the most mail first.

@@ -6,11 +6,11 @@ package import SMTP
 /// Only this node's own failures before MAIL mark the upstream down. Peers' reports only decide whose turn it is to
 /// probe. The nodes that see the upstream down take turns, with one probe every 1.1 s in the whole cluster
 /// (`UpstreamProbes.swift`). When one node succeeds, the others retry at once. After a rejected login, a node probes
-/// at most once a minute.
+/// at most once a minute, and less often while no new mail needs the upstream.
 ///
 /// A reply to MAIL or a later command never marks the upstream down, because it may concern only one message. An
 /// upstream that refuses many consecutive transactions is limited to one connection until it accepts a message.
-package struct UpstreamHealth: Hashable, Sendable {
+package struct UpstreamHealth: Sendable {
     package enum Condition: Hashable, Sendable {
         case up
         case down(since: Instant, nextProbe: Instant)
@@ -29,6 +29,8 @@ package struct UpstreamHealth: Hashable, Sendable {
     private static let loginRetryInterval = Duration.minutes(1)
     /// The first wait after a login that got 4xx. It doubles up to `loginRetryInterval`.
     private static let firstLoginDeferralWait = Duration.seconds(15)
+    /// The longest wait between probes of an upstream that refuses sessions, while no new mail needs it.
+    private static let longestIdleProbeInterval = Duration.minutes(15)
     /// The longest backoff for an upstream that accepts connections, but fails again before it answers a transaction.
     private static let maximumBackoff = Duration.seconds(30)
 
@@ -36,6 +38,8 @@ package struct UpstreamHealth: Hashable, Sendable {
     /// one per `connectionIncreaseInterval`.
     private static let firstConnectionIncreaseDelay = Duration.seconds(5)
     private static let connectionIncreaseInterval = Duration.seconds(1)
+
+    private static let connectionReductionLifetime = Duration.minutes(10)
 
     private var maximumConnections: Int
     package private(set) var condition = Condition.up
@@ -58,10 +62,12 @@ package struct UpstreamHealth: Hashable, Sendable {
     package private(set) var loginRefusal: String?
     /// How many rounds of logins in a row got 4xx.
     private var loginDeferralCount = 0
+    /// When new mail last needed the upstream while it refused sessions.
+    private var lastDemandAt: Instant?
     /// Whether the upstream has refused many transactions in a row.
-    package var isRefusing = false {
-        didSet { if isRefusing { allowedConnections = 1 } }
-    }
+    package internal(set) var isRefusing = false
+    /// Why `allowedConnections` was last lowered, and when it is back at the maximum at the latest.
+    package private(set) var connectionReduction: (reason: String, until: Instant)?
     /// No new connection is opened before this time, because the upstream refused a connection while others were working.
     package private(set) var newConnectionsPausedUntil: Instant?
     /// When `allowedConnections` may grow next; nil unless a concurrency limit has reduced it.
@@ -208,16 +214,43 @@ package struct UpstreamHealth: Hashable, Sendable {
 
     /// Handles a refused connection while `open` other connections work: lowers the limit to `open`, and opens no more for 5 s,
     /// or for a minute after a failed login.
-    package mutating func recordRefusalOfMoreConnections(than open: Int, isLogin: Bool = false, at now: Instant) {
+    package mutating func recordRefusalOfMoreConnections(
+        than open: Int, _ reason: String = "", isLogin: Bool = false, at now: Instant
+    ) {
         averages.recordConnectionFailure(at: now)
-        allowedConnections = max(1, open)
+        reduceConnections(to: open, reason, at: now)
         newConnectionsPausedUntil = now + (isLogin ? Self.loginRetryInterval : .seconds(5))
     }
 
     /// Lowers the connection limit to `others`, the number of other connections open when the upstream reported its limit.
-    package mutating func recordConcurrencyLimit(others: Int, at now: Instant) {
-        allowedConnections = max(1, min(allowedConnections, others))
+    package mutating func recordConcurrencyLimit(others: Int, _ reply: String = "", at now: Instant) {
+        reduceConnections(to: min(allowedConnections, others), reply, at: now)
         nextConnectionIncreaseAt = now + UpstreamHealth.firstConnectionIncreaseDelay
+    }
+
+    /// Records one of many refusals in a row.
+    mutating func recordRefusing(_ reply: String, at now: Instant) {
+        isRefusing = true
+        reduceConnections(to: 1, reply, at: now)
+    }
+
+    private mutating func reduceConnections(to count: Int, _ reason: String, at now: Instant) {
+        allowedConnections = max(1, count)
+        connectionReduction = (String(reason.prefix(256)), now + Self.connectionReductionLifetime)
+    }
+
+    /// Lets a reduced limit grow although no transaction ends, because all `open` connections hang.
+    mutating func recordAllStalled(open: Int) {
+        if condition == .up, !isConcurrencyLimited {
+            allowedConnections = max(allowedConnections, min(open + 1, maximumConnections))
+        }
+    }
+
+    /// Allows all connections again, unless the upstream is down.
+    mutating func restoreConnections() {
+        connectionReduction = nil
+        nextConnectionIncreaseAt = nil
+        if condition == .up { allowedConnections = maximumConnections }
     }
 
     /// Records a connection that became ready. `connect` is the time for TCP and TLS, `greeting` for the greeting and
@@ -227,7 +260,7 @@ package struct UpstreamHealth: Hashable, Sendable {
         averages.recordConnectionSuccess(connect: connect, greeting: greeting, at: now)
         lastContact = now
         guard condition != .up else { return false }
-        comeUp()
+        comeUp(at: now)
         isRecoveryUnconfirmed = true
         return true
     }
@@ -242,7 +275,7 @@ package struct UpstreamHealth: Hashable, Sendable {
         failingSince = nil
         loginRefusal = nil
         if condition != .up {
-            comeUp()
+            comeUp(at: now)
             return true
         }
         if let nextConnectionIncreaseAt {
@@ -254,17 +287,33 @@ package struct UpstreamHealth: Hashable, Sendable {
         return false
     }
 
-    private mutating func comeUp() {
+    private mutating func comeUp(at now: Instant) {
         condition = .up
+        reduceConnections(to: isRefusing ? 1 : min(2, maximumConnections), lastFailureReason ?? "", at: now)
         lastFailureReason = nil
         failingStage = nil
         loginRefusal = nil
         loginDeferralCount = 0
-        allowedConnections = isRefusing ? 1 : min(2, maximumConnections)
+        lastDemandAt = nil
         probes.outageEnded()
     }
 
     // MARK: Probes
+
+    /// Postpones the next probe until new mail needs the upstream, because it counts attempts against this client. Meanwhile the
+    /// probes come about as often as the waiting messages would be retried.
+    mutating func awaitDemand(waitingMessages: Int, at now: Instant) {
+        guard case .down(let since, _) = condition, probes.idleProbeAt == nil else { return }
+        let retryInterval = max(.minutes(1), (now - (lastDemandAt ?? since)) * 3)
+        probes.idleProbeAt = now + min(retryInterval / max(1, waitingMessages), Self.longestIdleProbeInterval)
+        condition = .down(since: since, nextProbe: probes.nextProbeTime(at: now))
+    }
+
+    mutating func recordDemand(at now: Instant) {
+        probes.idleProbeAt = nil
+        lastDemandAt = now
+        rescheduleProbe(at: now)
+    }
 
     /// Records the start of a probe connection to an upstream that is down, and schedules the next probe.
     package mutating func recordProbeStart(at now: Instant) {
@@ -286,8 +335,9 @@ package struct UpstreamHealth: Hashable, Sendable {
     }
 
     /// Whether a new connection may be opened. Clears an expired `newConnectionsPausedUntil`, so that it no longer acts as a
-    /// deadline.
+    /// deadline, and an expired `connectionReduction`.
     package mutating func mayOpenConnection(at now: Instant) -> Bool {
+        if let until = connectionReduction?.until, until <= now { restoreConnections() }
         guard let until = newConnectionsPausedUntil else { return true }
         guard until <= now else { return false }
         newConnectionsPausedUntil = nil

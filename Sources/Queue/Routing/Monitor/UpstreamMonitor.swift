@@ -30,6 +30,8 @@ package struct UpstreamMonitor: Sendable {
     /// The upstreams that deliver to MX hosts.
     package private(set) var directUpstreams: Router.UpstreamMask = 0
     package private(set) var authoritativeUpstreams: Router.UpstreamMask = 0
+    /// The upstreams that refuse sessions, and are probed rarely until mail needs them.
+    private(set) var upstreamsAwaitingDemand: Router.UpstreamMask = 0
     /// The upstreams that report on mail after accepting it.
     private(set) var upstreamsWithFeedback: Router.UpstreamMask = 0
     /// The upstreams that some new mail avoids because their reports are overdue.
@@ -86,10 +88,27 @@ package struct UpstreamMonitor: Sendable {
         // A reset for one provider clears the upstream's failures too, unless it had a bounce storm or refuses all mail.
         let isGeneral = results[upstream].lastBounceStormHoldAt != nil || health[upstream].isRefusing
         if provider == nil || !isGeneral { forgetFailures(of: upstream) }
+        guard provider == nil else { return }
+        health[upstream].restoreConnections()
+        congestion[upstream].endAvoidance()
     }
 
     package mutating func setEnabled(_ isEnabled: Bool, _ upstream: UpstreamID) {
         health[upstream].isDisabled = !isEnabled
+    }
+
+    /// Spares an upstream that is down the probes that no mail needs, because it has refused a login, or throttles or blocks this client.
+    package mutating func awaitDemand(for upstream: UpstreamID, waitingMessages: Int, at now: Instant) {
+        health[upstream].awaitDemand(waitingMessages: waitingMessages, at: now)
+        upstreamsAwaitingDemand |= .only(upstream)
+    }
+
+    /// Records that mail would have used these upstreams if they were up.
+    package mutating func recordDemand(for upstreams: Router.UpstreamMask, at now: Instant) {
+        for upstream in health.upstreamIDs where (upstreams & upstreamsAwaitingDemand).has(upstream: upstream) {
+            health[upstream].recordDemand(at: now)
+        }
+        upstreamsAwaitingDemand &= ~upstreams
     }
 
     /// Allows a probe or a new connection at once.

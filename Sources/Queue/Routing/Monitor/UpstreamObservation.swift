@@ -14,9 +14,9 @@ package enum UpstreamObservation {
     /// The upstream answered the login with 4xx.
     case loginDeferred(String)
     /// The upstream refused a connection, or its login, while others worked.
-    case connectionRefused(working: Int, isLogin: Bool)
+    case connectionRefused(String, working: Int, isLogin: Bool)
     /// The upstream said that it allows no connection beyond the others that are open.
-    case concurrencyLimit(others: Int)
+    case concurrencyLimit(String, others: Int)
     case probeBegan
 
     // Transactions.
@@ -65,7 +65,10 @@ package struct TransactionEvidence {
     package var isKnownDestinationFault = false
     /// A rejection by the mailbox provider that counts against this upstream's reputation.
     package var providerBlockReply: Reply?
-    package var throttledStage: Stage?
+    /// Whether that mail has been refused so before, by another upstream or in an earlier try.
+    package var isBlockRepeated = false
+    /// The mail whose rate must fall.
+    package var throttledMail: FailoverPolicy.ThrottledMail?
     /// Whether the message was rejected as spam, or for no clear reason.
     package var isMessageRejected = false
     /// Whether a refusal concerns mail that has not been deferred before.

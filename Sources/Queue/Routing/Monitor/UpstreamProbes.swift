@@ -47,6 +47,8 @@ struct UpstreamProbes: Hashable, Sendable {
     var lastProbeAt: Instant?
     /// This node does not probe before this time.
     var earliestProbeAt: Instant?
+    /// Nor before this time, unless mail needs the upstream.
+    var idleProbeAt: Instant?
     /// The time at which this node may probe out of turn, because a peer reached the upstream or an operator asked.
     var outOfTurnProbeAt: Instant?
     /// True while a probe has begun and its result has not been recorded.
@@ -73,6 +75,7 @@ struct UpstreamProbes: Hashable, Sendable {
     mutating func recordProbeStart(at now: Instant) {
         lastProbeAt = now
         earliestProbeAt = nil
+        idleProbeAt = nil
         outOfTurnProbeAt = nil
         isProbing = true
         hasChanged = true
@@ -82,6 +85,7 @@ struct UpstreamProbes: Hashable, Sendable {
         probeInterval = UpstreamProbes.shortProbeInterval
         lastProbeAt = nil
         earliestProbeAt = nil
+        idleProbeAt = nil
         outOfTurnProbeAt = nil
         isProbing = false
         hasChanged = true
@@ -119,7 +123,7 @@ struct UpstreamProbes: Hashable, Sendable {
         if probeInterval > UpstreamProbes.longProbeInterval {
             next = min(next, (lastProbeAt ?? outageBeganAt) + step * (count + 1))
         }
-        next = max(next, earliestProbeAt ?? next)
+        next = max(next, earliestProbeAt ?? next, idleProbeAt ?? next)
         return min(next, outOfTurnProbeAt ?? next)
     }
 

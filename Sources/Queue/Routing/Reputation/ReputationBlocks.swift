@@ -23,9 +23,13 @@ extension Reputation {
     // MARK: Probes
 
     /// Returns true, and counts a probe, if the pair is blocked and this node's next message may serve as the probe.
-    package mutating func reserveProbeIfDue(upstream: UpstreamID, provider: ProviderID, at now: Instant) -> Bool {
+    ///
+    /// - Parameter yields: Whether other mail gets one interval in which to be the probe instead.
+    package mutating func reserveProbeIfDue(
+        upstream: UpstreamID, provider: ProviderID, yields: Bool = false, at now: Instant
+    ) -> Bool {
         guard let slot = slot(upstream, provider), pairs[slot].block.phase == .blocked,
-            earliestProbe(slot) <= now, nextProbe(slot, at: now) <= now
+            earliestProbe(slot) <= now, nextProbe(slot, at: now) + (yields ? settings.probeInterval : .zero) <= now
         else { return false }
         // If the upstream's feedback reports only failures, count the last probe as a success, since no failure was reported.
         if pairs[slot].block.probeCount > 0, unconfirmedAcceptWeights[upstream] < 1,

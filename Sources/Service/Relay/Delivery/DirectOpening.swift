@@ -57,7 +57,7 @@ struct MXFailureCollector {
 }
 
 extension UpstreamConnection {
-    /// Tries a domain's MX hosts by preference (RFC 5321 §5.1). Addresses that were recently unreachable come last.
+    /// Tries a domain's MX hosts by preference (RFC 5321 §5.1). Addresses that have recently failed come last.
     func open(for direct: DirectTarget, _ exchangers: MXResolver) async {
         let domain = direct.domain
         let found =
@@ -79,19 +79,21 @@ extension UpstreamConnection {
             case .success(let targets):
                 // One host with many dead addresses must leave attempts for the others.
                 let reserved = host == names.last ? 0 : left / 2
-                for target in route.addresses.ordered(targets, for: direct.sourceAddresses.first)
-                where left > reserved && route.addresses.mayConnect(to: target.address, from: direct.sourceAddresses) {
-                    if route.addresses.isFailing(target.address) {
-                        later.append(target)
-                        continue
-                    }
+                let usable = route.addresses.ordered(targets, for: direct.sourceAddresses.first).filter {
+                    route.addresses.mayConnect(to: $0.address, from: direct.sourceAddresses)
+                }
+                let failing = failingAddresses
+                later += usable.filter { failing.contains($0.displayName, at: Clock.instant()) }
+                var untried = usable.filter { !failing.contains($0.displayName, at: Clock.instant()) }[...]
+                while left > reserved, let target = untried.popFirst() {
                     left -= 1
-                    if await tryMXAddress(target) { return }
+                    if await tryMXAddress(target, before: untried + later, among: hosts) { return }
                 }
             }
         }
-        for target in later.prefix(left) {
-            if await tryMXAddress(target) { return }
+        var untried = failingAddresses.ordered(later, named: \.displayName, at: Clock.instant()).prefix(left)
+        while let target = untried.popFirst() {
+            if await tryMXAddress(target, before: untried, among: hosts) { return }
         }
         if mxFailures.reportableFailure == nil, !mxFailures.hasLocalCause {
             let reason = "No MX host can be reached from the configured source addresses"
@@ -100,8 +102,12 @@ extension UpstreamConnection {
     }
 
     /// Tries one address. Returns true if no other is needed: the connection is ready, or no longer wanted.
-    private func tryMXAddress(_ target: UpstreamAddresses.Target) async -> Bool {
-        if await tryAddress(target, tls: target.tls?.mode ?? route.upstream.tls) { return true }
+    private func tryMXAddress(
+        _ target: UpstreamAddresses.Target, before others: ArraySlice<UpstreamAddresses.Target>, among hosts: MailHosts
+    ) async -> Bool {
+        // A site with several hosts gets its second session at the next host.
+        let others = hosts.isSingleHost ? others : []
+        if await tryAddress(target, before: others, tls: target.tls?.mode ?? route.upstream.tls) { return true }
         mxFailures.add(
             failure ?? ConnectionSetupFailure(stage: .connect, text: "\(target.displayName): no response"), at: target,
             from: usedSourceAddress)

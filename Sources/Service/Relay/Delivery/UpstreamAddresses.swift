@@ -7,10 +7,6 @@ internal import Routing
 final class UpstreamAddresses {
     private static let cacheLifetime = Duration.seconds(60)
 
-    /// How long a failing address is tried only after all other addresses.
-    private static let failurePeriod = Duration.minutes(5)
-    private static let maximumFailingAddresses = 10_000
-
     struct Target {
         let address: SocketAddress
         let host: String
@@ -37,7 +33,6 @@ final class UpstreamAddresses {
     private var rotationIndex = 0
     private let sources: [Source]
     private var sourceRotationIndex = 0
-    private var failedAt: [SocketAddress: Instant] = [:]
 
     init(_ upstream: Upstream, _ resolver: Resolver) {
         self.upstream = upstream
@@ -118,23 +113,6 @@ final class UpstreamAddresses {
             if sources[sourceRotationIndex].address.isSameFamily(as: target) { return sources[sourceRotationIndex] }
         }
         return nil
-    }
-
-    /// Whether the address should come last, because trying it recently cost a timeout or a failed login.
-    func isFailing(_ address: SocketAddress) -> Bool {
-        failedAt[address].map { Clock.instant() - $0 < Self.failurePeriod } ?? false
-    }
-
-    func forgetFailures() { failedAt = [:] }
-
-    func record(isFailing: Bool, _ address: SocketAddress) {
-        guard isFailing else { return failedAt[address] = nil }
-        let now = Clock.instant()
-        if failedAt.count >= Self.maximumFailingAddresses {
-            failedAt = failedAt.filter { now - $0.value < Self.failurePeriod }
-            if failedAt.count >= Self.maximumFailingAddresses { failedAt = [:] }
-        }
-        failedAt[address] = now
     }
 
     private static func target(_ address: SocketAddress, host: String) -> Target {

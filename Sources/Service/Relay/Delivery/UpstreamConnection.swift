@@ -35,6 +35,8 @@ final class UpstreamConnection {
     /// The `sourceAddresses` entry that the node requested. `usedSourceAddress` is the entry that the last attempt actually used.
     var requestedSourceAddress: String?
     private(set) var usedSourceAddress: String?
+    /// For the address that is being tried. See `ConnectionFacts`.
+    var hasOtherAddress = false
 
     private(set) var session: ClientSession
     private(set) var connection: Connection?
@@ -253,6 +255,7 @@ final class UpstreamConnection {
             hasVerifiedCertificate: opened.tls?.verified ?? false && target.tls?.isMXAuthenticated ?? true,
             sourceAddress: usedSourceAddress)
         facts.tlsVerification = target.tls?.hostVerification ?? .unverified
+        facts.hasOtherAddress = hasOtherAddress
         self.connectionDetails = ConnectionDetails(
             remote: target.displayName, tlsDescription: UpstreamTLS.displayText(opened.tls), facts: facts)
         guard isReady else {
@@ -403,8 +406,6 @@ final class UpstreamConnection {
                 saveDialogue(of: assignedTransactions.remove(at: index).transaction, result)
             }
             if !result.connectionUsable { isEndReported = true }
-            // This address may be no better than the ones that it has replaced.
-            if directTarget == nil, result.recipients.allSatisfy(\.isDeferred) { route.addresses.forgetFailures() }
             report(.transactionEnded(id, result))
         case .failed(let failure): self.failure = failure
         case .close:
@@ -440,8 +441,4 @@ final class UpstreamConnection {
     func transactionIndex(_ transaction: UInt64) -> Int? {
         assignedTransactions.firstIndex { $0.transaction.request.id == transaction }
     }
-}
-
-extension SMTP.RecipientResult {
-    fileprivate var isDeferred: Bool { if case .deferred = outcome { true } else { false } }
 }

@@ -31,11 +31,12 @@ extension UpstreamConnection {
     }
 
     private func open(_ targets: [UpstreamAddresses.Target]) async {
-        let ordered = route.addresses.ordered(targets, for: requestedSourceAddress)
-        let failing = ordered.filter { route.addresses.isFailing($0.address) }
         var failedLogins = 0
-        for target in ordered.filter({ !route.addresses.isFailing($0.address) }) + failing {
-            if await tryAddress(target, tls: route.tls.mode) { return }
+        var untried = failingAddresses.ordered(
+            route.addresses.ordered(targets, for: requestedSourceAddress), named: \.displayName, at: Clock.instant())[
+                ...]
+        while let target = untried.popFirst() {
+            if await tryAddress(target, before: untried, tls: route.tls.mode) { return }
             // The other addresses have the same account, and every failed login may count towards locking it.
             if sendersToCheck != nil || observer != nil, failure?.stage == .login || failure?.stage == .mail { return }
             if failure?.isFailedLogin == true { failedLogins += 1 }
@@ -44,23 +45,35 @@ extension UpstreamConnection {
         }
     }
 
+    var failingAddresses: FailingAddresses {
+        let connection = sendersToCheck == nil && observer == nil ? id : nil
+        return deliveries.host.withNode { $0.failingAddresses(of: upstreamName, for: connection, at: Clock.instant()) }
+    }
+
     /// Tries one address of a relay host or an MX host. Returns true if no other is needed: the connection is ready, or no longer
     /// wanted.
-    func tryAddress(_ target: UpstreamAddresses.Target, tls mode: Upstream.TLSMode) async -> Bool {
+    ///
+    /// - Parameter others: The addresses for a second session, should this one defer the mail.
+    func tryAddress(
+        _ target: UpstreamAddresses.Target, before others: ArraySlice<UpstreamAddresses.Target>,
+        tls mode: Upstream.TLSMode
+    ) async -> Bool {
         if isQuitting { return true }
         mxFailures.connectionError = nil
         let began = Clock.instant()
+        hasOtherAddress = others.contains { !failingAddresses.isSilent($0.displayName, at: began) }
         var opening = await open(target, tls: mode)
         // Opportunistic TLS falls back to plaintext (RFC 7435).
         if opening == .tlsFailed, mode == .opportunistic, !isQuitting { opening = await open(target, tls: .off) }
-        switch mxFailures.connectionError {
-        case .cancelled?: break
-        case .timedOut?, .unreachable?: route.addresses.record(isFailing: true, target.address)
-        case nil where opening == .failed:
-            let isSilent = failure?.stage == .greeting && Clock.instant() - began >= route.upstream.timeouts.greeting
-            route.addresses.record(isFailing: isSilent || failure?.isFailedLogin == true, target.address)
-        default: route.addresses.record(isFailing: false, target.address)
+        if opening == .ready || isQuitting { return true }
+        let isSilent =
+            switch mxFailures.connectionError {
+            case .timedOut?, .unreachable?: true
+            default: failure?.reply == nil && Clock.instant() - began >= route.upstream.timeouts.greeting
+            }
+        if let found = failure.flatMap({ AddressFailure($0, isSilent: isSilent) }) {
+            deliveries.host.feed(.addressFailed(upstream: upstreamName, address: target.displayName, found))
         }
-        return opening == .ready || isQuitting
+        return false
     }
 }

@@ -175,6 +175,7 @@ def simulations() -> Iterator[Test]:
         "direct": (["--direct"], 0, 18, 2000),
         "status": (["--status", replies], 0, 15, 2000),
         "rejected_senders": (["--refusals", replies], 0, 4, 1000),
+        "worlds": (["--worlds", replies], 0, 20, 5000),
     }
     for name, (options, few, full, most) in table.items():
         command = [*options, "--seeds"]

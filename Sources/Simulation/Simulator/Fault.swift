@@ -127,6 +127,7 @@ package struct RunStatistics: Sendable {
     package var faultToleranceChecks = 0
     /// The nodes that were removed or forgotten.
     package var forgottenNodes = 0
+    var worlds = WorldStatistics()
 
     package init() {}
 
@@ -168,6 +169,7 @@ package struct RunStatistics: Sendable {
         statusReadsDuringDelays += other.statusReadsDuringDelays
         faultToleranceChecks += other.faultToleranceChecks
         forgottenNodes += other.forgottenNodes
+        worlds.add(other.worlds)
     }
 
     /// A human-readable summary of several lines.
@@ -187,8 +189,8 @@ package struct RunStatistics: Sendable {
             "egress: \(strandedJournalTransfers) journals with stranded mail handed over",
             "compaction: \(compactions) copies compacted, \(compactionGapsReceived) gaps sent to other nodes",
             "status: read \(statusReadsDuringDelays) times while mail suffered, \(faultToleranceChecks) claims that nodes may fail tested",
-            "faults:",
         ]
+        lines += worlds.lines + ["faults:"]
         for fault in Fault.allCases {
             if let count = faults[fault] { lines.append("  \(fault.rawValue): \(count)") }
         }

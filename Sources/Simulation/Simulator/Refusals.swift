@@ -8,21 +8,20 @@ package struct Refusal: Hashable, Sendable {
 
     package var stage: Stage
     package var reply: Reply
-    /// Whether the reply's class in the table says that it is about the recipient, or is greylisting.
-    var concernsRecipient = false
+    /// Set for a reply from the table.
+    var wording: Wording?
+
+    var concernsRecipient: Bool { wording?.concernsRecipient == true }
 
     /// Parses a table of replies (tab-separated: code, enhanced code, text, provider, stage, class …). A reply with an unknown
     /// stage is used at every stage.
     package static func parseTable(_ table: String) -> [Refusal] {
         table.split(separator: "\n").dropFirst().flatMap { line -> [Refusal] in
             let fields = line.split(separator: "\t", omittingEmptySubsequences: false)
-            guard fields.count > 5, let code = Int(fields[0]), (400..<600).contains(code) else { return [] }
-            let enhanced = EnhancedCode(leading: Array(fields[1].utf8))
-            let reply = Reply(code, enhanced, text: Array(fields[2].replacing("\\n", with: "\n").utf8))
+            guard let wording = Wording(row: fields) else { return [] }
             let stages =
                 Stage(rawValue: String(fields[4])).map { [$0] } ?? (fields[4] == "unknown" ? Stage.allCases : [])
-            let concernsRecipient = ["bad-", "mailbox-", "greylisted"].contains { fields[5].hasPrefix($0) }
-            return stages.map { Refusal(stage: $0, reply: reply, concernsRecipient: concernsRecipient) }
+            return stages.map { Refusal(stage: $0, reply: wording.reply, wording: wording) }
         }
     }
 }

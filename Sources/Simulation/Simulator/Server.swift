@@ -6,7 +6,9 @@ import SMTP
 extension Simulation {
     func greet(_ link: UpstreamLink) {
         let upstream = link.upstreamIndex
-        if applyIncident(at: nil, link) || applyHostBehaviour(at: nil, link) { return }
+        if applyIncident(at: nil, link) || applyHostBehaviour(at: nil, link) || applyTrouble(at: .greeting, link) {
+            return
+        }
         if rollUpstreamFault(.hang, upstream) { return link.server.phase = .silent }
         if rollUpstreamFault(.drop, upstream) { return hangUp(link) }
         if rollUpstreamFault(.greetPermanent, upstream) {
@@ -100,6 +102,8 @@ extension Simulation {
             handleEHLO(link, isExtended: text.hasPrefix("E"))
         } else if text == "STARTTLS" {
             reply(makeReply(220, 2, 0, 0, "go ahead"), link)
+        } else if text.hasPrefix("AUTH "), upstreams[upstream].settings.login != nil {
+            if !applyTrouble(at: .login, link) { reply(makeReply(235, 2, 7, 0, "welcome"), link) }
         } else if text == "RSET" {
             link.server.reset()
             reply(makeReply(250, 2, 0, 0, "ok"), link)
@@ -128,6 +132,7 @@ extension Simulation {
             if offers.eightBitMIME { lines.append("8BITMIME") }
             if offers.smtputf8 { lines.append("SMTPUTF8") }
             if offers.startTLS { lines.append("STARTTLS") }
+            if upstreams[link.upstreamIndex].settings.login != nil { lines.append("AUTH PLAIN") }
             if offers.chunking { lines.append("CHUNKING") }
             if offers.supportsSize { lines.append("SIZE " + (offers.sizeLimit.map { "\($0)" } ?? "0")) }
             if offers.dsn { lines.append("DSN") }
@@ -151,7 +156,8 @@ extension Simulation {
     private func handleMAIL(_ line: [UInt8], _ link: UpstreamLink) {
         let path = addressInAngleBrackets(line)
         let upstream = link.upstreamIndex
-        if applySenderRefusal(path, at: .mail, link) { return }
+        link.announceNextTransaction()
+        if applySenderRefusal(path, at: .mail, link) || applyTrouble(at: .mail, link) { return }
         if rollUpstreamFault(.mailTransient, upstream) { return reply(makeReply(451, 4, 3, 0, "not now"), link) }
         if rollUpstreamFault(.mailRights, upstream) {
             // With direct delivery, this reply is final for the transaction's recipients.
@@ -192,7 +198,7 @@ extension Simulation {
         let upstream = link.upstreamIndex
         guard link.server.hasMailCommand else { return reply(makeReply(503, 5, 5, 1, "MAIL first"), link) }
         if applySenderRefusal(link.server.reversePath, at: .rcpt, link) { return }
-        if applyHostBehaviour(address, link) { return }
+        if applyHostBehaviour(address, link) || applyTrouble(at: .rcpt, recipient: address, link) { return }
         if barrier(link) == .blockedAtRecipient {
             return reply(makeReply(554, 5, 7, 1, "<relay[192.0.2.7]>: Client host rejected: Access denied"), link)
         }
@@ -201,7 +207,7 @@ extension Simulation {
             markRefused(address, link)
             return reply(makeReply(554, 5, 7, 1, text), link)
         }
-        if address.starts(with: "dead".utf8) || rollUpstreamFault(.recipientPermanent, upstream) {
+        if world == nil && address.starts(with: "dead".utf8) || rollUpstreamFault(.recipientPermanent, upstream) {
             markRefused(address, link)
             return reply(makeReply(550, 5, 1, 1, "no such user"), link)
         }
@@ -248,7 +254,7 @@ extension Simulation {
             link.server.phase = .content
             return reply(Reply(354, text: Array("go ahead".utf8)), link)
         }
-        if applySenderRefusal(link.server.reversePath, at: .data, link) { return }
+        if applySenderRefusal(link.server.reversePath, at: .data, link) || applyTrouble(at: .data, link) { return }
         if rollUpstreamFault(.dataTransient, upstream) { return reply(makeReply(451, 4, 3, 0, "not now"), link) }
         if rollUpstreamFault(.dataPermanent, upstream) { return refuse(link, makeReply(554, 5, 7, 1, "no")) }
         link.server.phase = .content
@@ -280,7 +286,7 @@ extension Simulation {
         guard !link.server.recipients.isEmpty else {
             return reply(makeReply(554, 5, 5, 1, "no valid recipients"), link)
         }
-        if applySenderRefusal(link.server.reversePath, at: .eod, link) { return }
+        if applySenderRefusal(link.server.reversePath, at: .eod, link) || applyTrouble(at: .finalDot, link) { return }
         let domains = link.server.recipients.compactMap { text($0).split(separator: "@").last.map(String.init) }
         if let block = domains.lazy.compactMap({ self.upstreams[upstream].blockedDomainRepliesAtDot[$0] }).first {
             return refuse(link, block)
@@ -326,7 +332,7 @@ extension Simulation {
         self.reply(reply, link, after: work)
     }
 
-    private func markRefused(_ address: [UInt8], _ link: UpstreamLink) {
+    func markRefused(_ address: [UInt8], _ link: UpstreamLink) {
         upstreams[link.upstreamIndex].rejectedAddresses.insert(address)
         for transaction in link.transactions.values
         where transaction.request.recipients.contains(where: { $0.bytes == address }) {

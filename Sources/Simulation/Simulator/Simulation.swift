@@ -44,6 +44,7 @@ package final class Simulation {
     var strandedJournals: Set<JournalEpoch> = []
     var upstreams: [SimulatedUpstream]
     var internet = SimulatedInternet()
+    var world: RunningWorld?
     var links: [UpstreamLinkID: UpstreamLink] = [:]
     /// Whether any machine's wall clock has stepped.
     var hasAnyClockStepped = false

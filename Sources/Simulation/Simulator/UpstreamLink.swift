@@ -21,6 +21,12 @@ final class UpstreamLink {
     let target: DirectTarget?
     /// With direct delivery, the MX host that has accepted the connection.
     var mxHost: String?
+    /// In a `World`, the host or address that the link tries now, and those that come after it.
+    var host: String?
+    var untriedHosts: [String] = []
+    /// The transactions whose `MAIL` has not reached the server, in order, and the last whose `MAIL` has.
+    var unannouncedTransactions: [UInt64] = []
+    private(set) var announcedTransaction: Transaction?
     let processNumber: Int
     var session: ClientSession
     var server = ServerSessionState()
@@ -51,6 +57,24 @@ final class UpstreamLink {
         processNumber = machine.processNumber
     }
 
+    /// The same connection of the node, in a session with the next address.
+    func successor(with session: consuming ClientSession) -> UpstreamLink {
+        let next = UpstreamLink(
+            id: id, machine: machine, upstreamIndex: upstreamIndex, target: target, session: session)
+        next.untriedHosts = untriedHosts
+        return next
+    }
+
+    /// Notes which transaction a `MAIL` command begins.
+    func announceNextTransaction() {
+        unannouncedTransactions.removeAll { transactions[$0] == nil }
+        announcedTransaction =
+            unannouncedTransactions.isEmpty ? nil : transactions[unannouncedTransactions.removeFirst()]
+    }
+
+    func remoteName(_ host: String) -> String { "\(host)[192.0.2.1]:25" }
+
+    var announcedRecipients: [[UInt8]] { announcedTransaction?.request.recipients.map(\.bytes) ?? [] }
     var key: UpstreamLinkID { UpstreamLinkID(machine: machine.index, connection: id) }
     var sourceAddress: String? { target?.sourceAddresses.first }
     var name: String { "\(machine.name) connection \(id.number)" }
@@ -64,11 +88,7 @@ extension Simulation {
         guard let index = upstreams.firstIndex(where: { $0.name == name }) else { return fail("connect to \(name)?") }
         let settings = upstreams[index].settings
         let link = UpstreamLink(
-            id: id, machine: machine, upstreamIndex: index, target: target,
-            session: ClientSession(
-                ClientSession.Configuration(
-                    helo: "relay.example.com", tls: .opportunistic, pipelining: settings.pipelining,
-                    chunking: settings.chunking)))
+            id: id, machine: machine, upstreamIndex: index, target: target, session: newSession(to: index))
         links[link.key] = link
         upstreams[index].connections.insert(link.key)
         onConnect?(name, scheduler.now)
@@ -79,6 +99,7 @@ extension Simulation {
         if (target == nil) != (settings.kind == .smtp) {
             fail("a connection to \(name) for \(target?.domain ?? "no domain")")
         }
+        if world != nil { return connectInWorld(link) }
         if let (wait, failure) = barrierFailure(link) {
             return scheduleAfter(wait, link) { [unowned self] in failConnect(link, failure) }
         }
@@ -105,11 +126,19 @@ extension Simulation {
         }
     }
 
+    func newSession(to upstream: Int) -> ClientSession {
+        let settings = upstreams[upstream].settings
+        return ClientSession(
+            ClientSession.Configuration(
+                helo: "relay.example.com", tls: .opportunistic, pipelining: settings.pipelining,
+                chunking: settings.chunking, mechanisms: settings.login == nil ? [] : ["PLAIN"]))
+    }
+
     private func failConnect(_ link: UpstreamLink, _ text: String) {
         failConnect(link, ConnectionSetupFailure(stage: .connect, text: text))
     }
 
-    private func failConnect(_ link: UpstreamLink, _ failure: ConnectionSetupFailure) {
+    func failConnect(_ link: UpstreamLink, _ failure: ConnectionSetupFailure) {
         if link.target != nil { return failConnect(link, DomainFailure(failure, remote: link.mxHost ?? "mx")) }
         guard link.isOpen else { return }
         removeLink(link)
@@ -146,6 +175,7 @@ extension Simulation {
         checkTransaction(transaction, link)
         guard violation == nil else { return }
         link.transactions[transaction.request.id] = transaction
+        link.unannouncedTransactions.append(transaction.request.id)
         link.epochsByTransaction[transaction.request.id] = machine.node?.owner(of: transaction.content.journal)?.epoch
         driveSession(link) { session, actions in session.handle(.begin(transaction.request), &actions) }
     }
@@ -238,15 +268,17 @@ extension Simulation {
             send(.dot(transaction), link)
             enqueueEvent(link.machine, .dotSent(link.id))
         case .startTLS: send(.handshake, link)
-        case .authenticate: fail("a login that nobody configured")
+        case .authenticate:
+            driveSession(link) { session, actions in
+                session.handle(.authenticate("AGEAYg==", isComplete: true), &actions)
+            }
         case .ready(let capabilities):
             link.isReady = true
             let name = upstreams[link.upstreamIndex].name
-            enqueueEvent(
-                link.machine,
-                .connected(
-                    link.id, capabilities, remote: "\(link.mxHost ?? name + ".example")[192.0.2.1]:25", tls: "",
-                    ConnectionFacts(hasVerifiedCertificate: capabilities.requireTLS)))
+            let remote = link.remoteName(link.host ?? link.mxHost ?? name + ".example")
+            var facts = ConnectionFacts(hasVerifiedCertificate: capabilities.requireTLS)
+            facts.hasOtherAddress = hasOtherAddress(link)
+            enqueueEvent(link.machine, .connected(link.id, capabilities, remote: remote, tls: "", facts))
         case .wait(let kind): armTimeout(link, kind)
         case .finished(let result):
             link.transactions[result.id] = nil
@@ -254,6 +286,7 @@ extension Simulation {
             enqueueEvent(link.machine, .transactionEnded(link.id, result))
         case .failed(let failure):
             link.isEndKnownToNode = true
+            if continueAtNextHost(link, after: failure, isSilent: link.server.phase == .silent) { return }
             enqueueEvent(
                 link.machine,
                 link.target == nil

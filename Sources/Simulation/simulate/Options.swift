@@ -13,6 +13,7 @@ struct Options: Sendable {
         case refusals = "--refusals"
         case incidents = "--incidents"
         case status = "--status"
+        case worlds = "--worlds"
     }
 
     /// If not empty, only these seeds run.
@@ -79,6 +80,7 @@ struct Options: Sendable {
               --refusals F  upstreams reject some senders with the replies in table F; other mail must not be delayed
               --incidents F one upstream fails or stalls, with wordings from table F; mail must leave by another in 15 s
               --status F    compares the headline of baton status with what happens to mail; wordings from table F
+              --worlds F    ordinary days, with wordings from table F; Baton must be no worse than a plain relay
               --restraint   verdicts stay final, a slow upstream keeps its mail, and new mail leaves soon after an outage
               --direct      MX sites misbehave under every kind of limit; healthy sites are not delayed
               --membership  nodes are drained, removed and forgotten, and zones fail; what Baton allows strands no mail
@@ -111,7 +113,7 @@ struct Options: Sendable {
                 options.nodes = value(word) {
                     $0 == "mix" ? .variedBySeed : Int($0).flatMap { [1, 3, 5].contains($0) ? .fixed($0) : nil }
                 }
-            case "--refusals", "--incidents", "--status":
+            case "--refusals", "--incidents", "--status", "--worlds":
                 options.replyTableMode = ReplyTableMode(rawValue: word) ?? .refusals
                 options.refusals = value(word) { file in
                     let refusals = (try? String(contentsOfFile: file, encoding: .utf8)).map { Refusal.parseTable($0) }

@@ -78,6 +78,7 @@ enum SeedRunner {
                 case .refusals: Simulation.senderRefusalScenario
                 case .incidents: IncidentRun.run
                 case .status: StatusCheckRun.run
+                case .worlds: WorldRun.run
                 }
             return run(seed, options.refusals, options.printsTrace ? { printAndFlush($0) } : nil)
         }

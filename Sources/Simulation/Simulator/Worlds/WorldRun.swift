@@ -1,0 +1,87 @@
+import Node
+import Primitives
+import Routing
+import SMTP
+
+/// Runs a `World` through Baton and through the `PlainRelay`, and compares the results (`ops/docs/concepts/guarantees.md`, 'Never
+/// worse than a plain relay').
+package struct WorldRun {
+    /// How long after the world's end the plain relay still delivers, and Baton. Both cover a retry.
+    private static let plainRelayOvertime = Duration.hours(2)
+    private static let overtime = Duration.hours(7)
+
+    private let world: World
+    private let plain: PlainRelay
+    private let simulation: Simulation
+    private let start: Instant
+    private var ids: [MessageID?] = []
+
+    /// - Parameter refusals: The labelled replies from which the servers' wording is drawn.
+    package static func run(seed: UInt64, _ refusals: [Refusal], trace: ((String) -> Void)? = nil) -> Simulation {
+        var run = WorldRun(WorldDrawing.world(seed: seed, refusals.compactMap(\.wording)), trace: trace)
+        run.submitMail(seed: seed)
+        run.waitForDeliveries()
+        run.compare()
+        return run.simulation
+    }
+
+    private init(_ world: World, trace: ((String) -> Void)?) {
+        self.world = world
+        plain = PlainRelay(world, until: world.end + Self.plainRelayOvertime)
+        simulation = Simulation(scenario: world.configuration, nodes: world.nodeCount, turns: 30_000_000)
+        // The nodes first share out the limits.
+        simulation.run(for: world.configuration.replicas > 1 ? world.configuration.lease : .zero)
+        start = simulation.clock
+        simulation.world = RunningWorld(servers: WorldServers(world), start: start)
+        for domain in Set(world.mail.flatMap { $0.recipients + [$0.sender ?? ""] }.map(World.domain)) {
+            simulation.internet.mailHostsByDomain[domain] = MailHosts(World.mailHosts(of: domain).map { [$0] })
+        }
+        simulation.trace = trace
+        simulation.logTrace("world: \(world.setup), \(world.nodeCount) nodes, \(world.mail.count) messages")
+        for trouble in world.troubles { simulation.logTrace("world: \(trouble)") }
+    }
+
+    private mutating func submitMail(seed: UInt64) {
+        var random = SeededRandom(seed: seed)
+        for (number, mail) in world.mail.enumerated() where simulation.violation == nil {
+            simulation.run(until: start + mail.at)
+            let node = random.number(0...world.nodeCount - 1)
+            let id = simulation.send(from: mail.sender, to: mail.recipients, at: node, mayStream: false)
+            if let id { simulation.world?.mailNumbers[id] = number } else { simulation.fail("a client is refused") }
+            ids.append(id)
+        }
+    }
+
+    private func result(for addressee: PlainRelay.Addressee) -> TrackedMessage.Recipient? {
+        let message = ids[addressee.mailNumber].flatMap { simulation.oracle.messages[$0] }
+        return message?.recipients.first { $0.address.elementsEqual(addressee.recipient.utf8) }
+    }
+
+    private func waitForDeliveries() {
+        simulation.run(until: start + world.end)
+        var open = Array(plain.deliveries.keys)
+        while simulation.violation == nil, !open.isEmpty, simulation.clock < start + world.end + Self.overtime {
+            simulation.run(for: .seconds(20))
+            open.removeAll { result(for: $0).map { $0.finalState != nil || $0.isHeld } ?? true }
+        }
+    }
+
+    private func compare() {
+        guard simulation.violation == nil, let servers = simulation.world?.servers else { return }
+        var outcomes: [PlainRelay.Addressee: WorldComparison.Outcome] = [:]
+        for (number, mail) in world.mail.enumerated() {
+            for recipient in mail.recipients {
+                let addressee = PlainRelay.Addressee(mailNumber: number, recipient: recipient)
+                guard let id = ids[number], let found = result(for: addressee) else { continue }
+                outcomes[addressee] = WorldComparison.Outcome(
+                    id: id, deliveredAt: found.deliveries.first.map { $0.at - start },
+                    isBounced: found.finalState == .failed, isHeld: found.isHeld)
+            }
+        }
+        let comparison = WorldComparison(plain, servers, outcomes)
+        if let violation = comparison.check(countingIn: &simulation.totals.worlds) {
+            let troubles = world.troubles.filter { !$0.isNoise }
+            simulation.fail("\(violation). \(world.setup), troubles: \(troubles)")
+        }
+    }
+}

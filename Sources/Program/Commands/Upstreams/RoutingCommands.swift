@@ -14,7 +14,7 @@ let routingCommands = [
         ] + AdminClient.options,
         examples: ["baton upstreams explain --to x@gmail.com"], run: explain),
     CommandSpec(
-        ["upstreams", "reset"], "ends an upstream's restraints and resets its reputation, on all nodes",
+        ["upstreams", "reset"], "resets an upstream's restraints and reputation on all nodes",
         arguments: "[NAME]",
         options: [
             OptionSpec("all", nil, "resets every upstream"),

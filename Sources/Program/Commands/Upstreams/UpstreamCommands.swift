@@ -11,7 +11,7 @@ let upstreamCommands = [
         options: AdminClient.options,
         examples: ["baton upstreams list --json"], run: list),
     CommandSpec(
-        ["upstreams", "show"], "shows an upstream's last failure, restraints and reputation per provider",
+        ["upstreams", "show"], "shows an upstream's failures, restraints and reputation",
         arguments: "NAME",
         options: [OptionSpec("at", "PROVIDER", "only at this mailbox provider, given by name or by one of its domains")]
             + AdminClient.options,

@@ -25,9 +25,10 @@ extension Node {
         {
             closeConnection(used)
         }
-        while outbound[lane].pool.openCount < allowed, outbound[lane].mayBeginLogin(besides: reserved, at: now.instant),
-            outbound[lane].pool.connectingCount - reserved
-                < jobs.reusedConnectionJobCount(at: lane) + jobs.newConnectionJobCount(at: lane)
+        while outbound[lane].pool.openCount < allowed,
+            outbound[lane].needsConnection(
+                forJobs: jobs.reusedConnectionJobCount(at: lane) + jobs.newConnectionJobCount(at: lane),
+                besides: reserved, at: now.instant)
         {
             openConnection(lane, for: jobs.takeLastGreylisted(at: lane))
         }

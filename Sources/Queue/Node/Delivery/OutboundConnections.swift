@@ -55,6 +55,7 @@ extension Outbound {
             $0.idleSince = now.instant
         }
         self[lane].pool.endConnecting()
+        self[lane].lastReadyAt = now.instant
         self[lane].failingAddresses.recordSession(with: remote)
     }
 

@@ -64,10 +64,9 @@ extension Node {
         else {
             return false
         }
-        let job = jobs.job(key)
-        let sender = queue[job.message].senderKey
+        let sender = queue[jobs.message(of: key)].senderKey
         let place = RecentRefusals.RefusalSource.newSession(
-            source.lane, domain: source.isDirect ? job.fairKey.destination : 0)
+            address: caseInsensitiveHash(Array(source.remote.utf8)), isAtMail: result.stage == .mail)
         guard source.hasAcceptedSender else {
             router.monitor.recordRefusal(of: sender, at: place, now.instant)
             return false
@@ -143,7 +142,7 @@ extension Node {
             let meaning = router.classify(
                 reply, at: result.stage, job.provider, job.message, recipient, queue, configuration)
             let action = FailoverPolicy.judge(reply, at: result.stage, meaning, FailoverPolicy.Context()).action
-            guard case .failOver = action, !meaning.attribution.isThrottling else { return nil }
+            guard case .failOver = action, !meaning.attribution.isThrottling || meaning.isGuessed else { return nil }
             return reply
         }
     }

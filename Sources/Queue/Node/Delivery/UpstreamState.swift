@@ -10,6 +10,7 @@ struct UpstreamState: ~Copyable, Sendable {
     let isDirect: Bool
     var pool = ConnectionPool()
     var lastOpenedAt = Instant(nanoseconds: 0)
+    var lastReadyAt = Instant(nanoseconds: 0)
     /// With direct delivery, tells a dead network from dead domains.
     var outageDetector = NetworkOutageDetector()
     var throttling = ThrottlingScope()
@@ -41,12 +42,16 @@ struct UpstreamState: ~Copyable, Sendable {
     /// Whether an idle connection could take any message at once.
     var hasIdleRelayConnection: Bool { !isDirect && !pool.idle.isEmpty }
 
-    /// Connections that log in double as they become ready, so that a backlog does not send a wrong password many times at once.
+    /// Whether to open a connection for waiting jobs. Connections that log in double as they become ready, so that a backlog does not
+    /// send a wrong password many times at once.
     ///
     /// - Parameter reserved: The connections that are being opened for particular jobs, each in place of one that worked.
-    func mayBeginLogin(besides reserved: Int, at now: Instant) -> Bool {
-        pool.connectingCount - reserved < max(2, pool.openCount - pool.connectingCount) || upstream.login == nil
-            || now >= lastOpenedAt + Self.hangingConnectionAge
+    func needsConnection(forJobs count: Int, besides reserved: Int, at now: Instant) -> Bool {
+        guard count > 0 else { return false }
+        let opening = pool.connectingCount - reserved
+        // Connections that a later one has overtaken may never become ready.
+        if now >= lastOpenedAt + Self.hangingConnectionAge { return opening < count || lastReadyAt >= lastOpenedAt }
+        return opening < count && (opening < max(2, pool.openCount - pool.connectingCount) || upstream.login == nil)
     }
 
     /// When a probe connection may be opened; nil if there is no room for it or, with direct delivery, no domain to connect to.

@@ -8,8 +8,8 @@ package struct RecentRefusals: Sendable {
     package enum RefusalSource: Hashable, Sendable {
         /// At an upstream, for any recipient.
         case upstream(UpstreamID)
-        /// In the first transaction of a session. `domain` is 0 for a relay host.
-        case newSession(UpstreamID, domain: UInt64)
+        /// In the first transaction of a session with an address, given as a hash: at `MAIL`, or later.
+        case newSession(address: UInt64, isAtMail: Bool)
         /// At a mailbox provider.
         case provider(ProviderID)
         /// At a domain without a known provider, identified by its `domainHash`.
@@ -24,7 +24,7 @@ package struct RecentRefusals: Sendable {
         package var hashKey: UInt64 {
             switch self {
             case .upstream(let upstream): UInt64(upstream.number) | 1 << 62
-            case .newSession(let upstream, let domain): (UInt64(upstream.number) | 1 << 61) ^ domain
+            case .newSession(let address, let isAtMail): address ^ (isAtMail ? 1 << 61 : 1 << 58)
             case .provider(let provider): UInt64(provider.number) | 1 << 63
             case .domain(let key): key
             case .deferral(let domain, let isRepeated): domain ^ (isRepeated ? 1 << 60 : 1 << 59)

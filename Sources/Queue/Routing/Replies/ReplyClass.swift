@@ -90,6 +90,8 @@ package struct Classification: Hashable, Sendable {
     package var matchExplanation: String
     /// Whether more than general wording supports the class: a status code, a standard phrase, or a provider's or user's rule.
     package var isCertain = false
+    /// Whether the class rests on the word weights, and not on a rule.
+    package var isGuessed = false
     /// Whether a reply of the class `content` calls the message spam, and does not merely cite a policy or a defect.
     package var mentionsSpam = false
 

@@ -59,7 +59,8 @@ struct ReplyWordModel: Sendable {
         let found = Self.classes[best]
         return Classification(
             replyClass: found, attribution: found.defaultAttribution,
-            matchExplanation: "reply-words.tsv: " + strongestWords(in: text, for: best, ratherThan: ruled))
+            matchExplanation: "reply-words.tsv: " + strongestWords(in: text, for: best, ratherThan: ruled),
+            isGuessed: true)
     }
 
     /// The three words that most favour class `one` over class `other`.

@@ -55,7 +55,7 @@ extension Pipeline {
         let unchecked = envelope.recipients.filter { !checked.contains($0) }
         let keys = unchecked.flatMap { node.suppressionKeys(of: $0) }
         let stored = keys.isEmpty ? SuppressionLookupResult() : await node.lookUpSuppressions(keys)
-        let isAlert = submission.clientAddress == Node.systemActorName
+        let isAlert = envelope.reversePath != nil && submission.clientAddress == Node.systemActorName
         for address in unchecked {
             guard let entry = node.suppression(of: address, stored: stored), !(isAlert && entry.sparesAlerts) else {
                 continue

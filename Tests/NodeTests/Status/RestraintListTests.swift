@@ -64,6 +64,25 @@ struct RestraintListTests {
         #expect(restraints.isEmpty)
     }
 
+    @Test("an MX site's limit on recipients is listed too, and ends after an hour")
+    func siteRecipients() throws {
+        let probe = NodeProbe("up") { $0.upstreams[0].kind = .mx }.started()
+        func isListed() -> Bool { probe.status.upstreams[0].restraints?.contains { $0.kind == "recipients" } == true }
+        func firstTransactionSize() throws -> Int {
+            probe.submit(to: "a@b.example", "b@b.example")
+            try probe.connect(for: "b.example")
+            return try probe.transaction().request.recipients.count
+        }
+        #expect(try firstTransactionSize() == 2)
+        probe.end(
+            try probe.transaction(), UpstreamResult(.deferred(Reply(452, 4, 5, 3, "Too many recipients")), at: .rcpt))
+        #expect(try probe.transaction().request.recipients.count == 1 && isListed())
+        _ = try probe.deliverAll(for: .seconds(1))
+        probe.advance(.minutes(61))
+        #expect(!isListed())
+        #expect(try firstTransactionSize() == 2)
+    }
+
     @Test("a reset releases parked mail, unless it is for another provider", arguments: [nil, "google"])
     func releasesParkedMail(provider: String?) throws {
         try provoke(.parking)

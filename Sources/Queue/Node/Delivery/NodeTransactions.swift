@@ -38,8 +38,8 @@ extension Node {
         let capabilities = outbound.connections[id.key].capabilities
         var limit = jobs.maximumRecipients(at: lane)
         if let site = outbound.connections[id.key].direct?.site {
-            let refused = jobs[sites: lane][health: site].recipientCountRefusedAsTooMany
-            limit = max(1, min(limit, capabilities.recipientLimit ?? .max, refused / 2))
+            let learned = jobs[sites: lane][health: site].recipientLimit(at: now.instant)
+            limit = max(1, min(limit, capabilities.recipientLimit ?? .max, learned))
         }
         return RecipientBatch(
             firstOf: job, queue[job.message], limit: limit, domainLimit: capabilities.recipientDomainLimit)
@@ -142,7 +142,7 @@ extension Node {
         if results.count > 1, results.allSatisfy({ $0.reply?.rejectsRecipientCount == true }) {
             if let name = jobs.job(key).direct?.hosts.site {
                 let site = jobs[sites: lane].markForDispatch(.hosts(name))
-                jobs[sites: lane][health: site].recordTooManyRecipients(results.count)
+                jobs[sites: lane][health: site].recordTooManyRecipients(results.count, at: now.instant)
             } else {
                 jobs.recordTooManyRecipients(results.count, at: lane, now)
             }

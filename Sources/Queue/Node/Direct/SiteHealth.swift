@@ -35,12 +35,11 @@ struct SiteHealth: Sendable {
     private var nextHostFailed: Instant?
     /// The site has kept a connection waiting, and none has become ready since.
     private(set) var isSlow = false
-    /// The recipient count of the last transaction that the site rejected for having too many.
-    private(set) var recipientCountRefusedAsTooMany = Int.max
+    private var learnedRecipientLimit: LearnedRecipientLimit?
 
     var hasNoRestrictions: Bool {
         backOffs.isEmpty && connectionLimits.isEmpty && nextHostFailed == nil && !isSlow
-            && recipientCountRefusedAsTooMany == .max
+            && learnedRecipientLimit == nil
     }
 
     // MARK: Results
@@ -95,6 +94,10 @@ struct SiteHealth: Sendable {
         connectionLimits[source].flatMap { now < $0.until ? $0.count : nil } ?? .max
     }
 
+    func recipientLimit(at now: Instant) -> Int {
+        learnedRecipientLimit.flatMap { now < $0.until ? $0.count : nil } ?? .max
+    }
+
     /// False while the other hosts are known to be dead, as backup MX hosts often are.
     func mayTryNextMXHost(at now: Instant) -> Bool { nextHostFailed.map { now - $0 >= Self.failureRetention } ?? true }
 
@@ -131,11 +134,14 @@ struct SiteHealth: Sendable {
             list.add(
                 .connections, "\(limit.count) to \(place(source))", reply: limit.reply.description, until: limit.until)
         }
+        learnedRecipientLimit?.addRestraint(at: site, to: &list)
         if let nextHostFailed, !mayTryNextMXHost(at: list.now) {
             list.add(.address, "the backup hosts of \(site)", reply: nil, until: nextHostFailed + Self.failureRetention)
         }
     }
 
     mutating func markSlow() { isSlow = true }
-    mutating func recordTooManyRecipients(_ count: Int) { recipientCountRefusedAsTooMany = count }
+    mutating func recordTooManyRecipients(_ count: Int, at now: Instant) {
+        learnedRecipientLimit = LearnedRecipientLimit(refused: count, at: now)
+    }
 }

@@ -112,7 +112,7 @@ extension JobTable {
     /// The connections that are being opened for particular jobs.
     func reservedConnectionCount(at lane: UpstreamID) -> Int { lanes[lane].reservedConnectionCount }
 
-    func learnedRecipientLimit(at lane: UpstreamID) -> (count: Int, until: Instant)? {
+    func learnedRecipientLimit(at lane: UpstreamID) -> LearnedRecipientLimit? {
         lanes[lane].learnedRecipientLimit
     }
 

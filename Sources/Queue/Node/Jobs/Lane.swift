@@ -41,8 +41,7 @@ struct Lane: ~Copyable, Sendable {
     private var configuredRecipientLimit: Int
     /// The recipients per transaction that the upstream announced on its latest connection (RFC 9422).
     private var announcedRecipientLimit = Int.max
-    /// Half the recipients of the last transaction that the upstream rejected for having too many.
-    private(set) var learnedRecipientLimit: (count: Int, until: Instant)?
+    private(set) var learnedRecipientLimit: LearnedRecipientLimit?
     /// The number of jobs that were dequeued since the last tick but could not be sent. When it reaches
     /// `QueueReview.slotsPerTurn`, the lane pauses until the next tick, because the rest of the queue may be just as
     /// unsendable.
@@ -363,7 +362,7 @@ struct Lane: ~Copyable, Sendable {
     mutating func record(recipientLimit: Int?) { self.announcedRecipientLimit = recipientLimit ?? .max }
 
     mutating func recordTooManyRecipients(_ count: Int, at now: Instant) {
-        learnedRecipientLimit = (max(1, count / 2), now + .hours(1))
+        learnedRecipientLimit = LearnedRecipientLimit(refused: count, at: now)
     }
 
     mutating func endRestraints() {

@@ -116,7 +116,6 @@ extension Node {
             if submission.suppressedRecipients == nil,
                 let entry = stored.entry(named: address.description, orIn: records, at: now), entry.isAutomatic,
                 !(queue[key].isAlert && entry.sparesAlerts)
-
             {
                 reply = entry.refusal
             }

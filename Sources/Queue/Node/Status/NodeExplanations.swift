@@ -76,8 +76,8 @@ extension Node {
         UpstreamTrust(of: upstream, at: provider, router, now)
     }
 
-    /// Clears an upstream's bad reputation on all nodes, ends its restraints (`Restraint`), and retries the mail that waits for it. A nil upstream or
-    /// provider means all of them.
+    /// Clears an upstream's bad reputation on all nodes, ends its restraints (`Restraint`), and retries the mail that waits for it. A
+    /// nil upstream or provider means all of them.
     mutating func resetTrust(of upstream: String?, at provider: String?) {
         var id: ProviderID?
         if let provider {

@@ -48,13 +48,11 @@ struct RestraintList {
 }
 
 extension Node {
-    /// Everything that `resetTrust` ends, the widest first.
+    /// The widest first. `resetTrust` ends them all.
     func restraints(of lane: UpstreamID, at now: Now) -> RestraintList {
         var list = RestraintList(node: configuration.replica.node, at: now.instant)
         list.addConnectionRestraints(of: lane, router)
-        if let (count, until) = jobs.learnedRecipientLimit(at: lane) {
-            list.add(.recipients, "at most \(count) recipients in a transaction", reply: nil, until: until)
-        }
+        jobs.learnedRecipientLimit(at: lane)?.addRestraint(to: &list)
         list.addRoutingRestraints(of: lane, router)
         waits.destinations.addRestraints(of: lane, to: &list)
         for (address, reason, until) in outbound[lane].failingAddresses.all(at: now.instant)

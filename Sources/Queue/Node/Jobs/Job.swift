@@ -198,7 +198,9 @@ extension Job {
         case .downgradeAllowed:
             mayDowngradeToASCII = true
             incapableUpstreams = 0
-        case .nextSession(let next): direct = next
+        case .nextSession(let next):
+            direct = next
+            hadStaleConnection = false
         case .hostsOutdated: direct = nil
         case .sourceFailed: greylisting?.failedToConnect()
         case .destinationResult: hasDestinationResult = true

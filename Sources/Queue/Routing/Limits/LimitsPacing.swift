@@ -1,3 +1,4 @@
+internal import Glibc
 package import Primitives
 
 struct ThrottleKey: Hashable, Sendable {
@@ -17,8 +18,11 @@ struct RateThrottle: Sendable {
     /// A throttle ends this long after its last reduction even without deliveries, which its own debt may prevent.
     private static let lifetime = Duration.minutes(2)
     /// Stray replies, and those that really concern a recipient, seldom come this many in a row, or for this share of the mail.
-    private static let repliesToConfirm = 5
+    private static let repliesToConfirm = 5.0
     private static let significantShare = 0.2
+    /// Above the rate that was refused, the rate doubles in this many seconds. To end the throttle there would release a backlog all
+    /// at once, at a server that may still have its limit.
+    private static let doublingTime = 3.0
     /// Beyond this many senders, the rate applies to all.
     private static let maximumSenders = 1000
 
@@ -33,7 +37,10 @@ struct RateThrottle: Sendable {
     /// Empty if only a peer has got one.
     private(set) var lastReply = ""
     private(set) var senders: Set<UInt64> = []
-    private var replyCount = 0
+    /// The replies beyond their significant share of the mail, until they confirm the throttle.
+    private var excessReplies = 0.0
+    /// Until then, a delivery lifts the throttle, and the next reply brings it back.
+    private var isLifted = false
     /// The results since the rate was last reviewed.
     private var recent = (accepted: 0.0, refused: 0.0)
 
@@ -48,25 +55,38 @@ struct RateThrottle: Sendable {
 
     var end: Instant { loweredAt + RateThrottle.lifetime }
 
-    /// Whether a delivery ends the throttling: it follows only a few replies, or the rate has risen to 150% of `rateAtRefusal`, which
-    /// takes up to a minute.
-    var hasRecovered: Bool { !isConfirmed || allowedRate >= rateAtRefusal * 1.5 }
+    /// Whether deliveries have outweighed a few replies, or the rate has risen far above `rateAtRefusal`, which takes about a minute.
+    var hasRecovered: Bool { isConfirmed ? allowedRate >= rateAtRefusal * 8 : excessReplies <= 0 }
 
-    var isConfirmed: Bool { replyCount >= Self.repliesToConfirm }
+    var isConfirmed: Bool { excessReplies >= Self.repliesToConfirm }
 
-    func applies(to sender: UInt64) -> Bool { senders.contains(sender) || senders.count >= Self.maximumSenders }
+    /// Whether it holds back any mail on this node.
+    var isActive: Bool { !senders.isEmpty && !isLifted }
+
+    func concerns(_ sender: UInt64) -> Bool { senders.contains(sender) || senders.count >= Self.maximumSenders }
+
+    func applies(to sender: UInt64) -> Bool { !isLifted && concerns(sender) }
 
     mutating func recordReply(_ reply: String, to sender: UInt64) {
         lastReply = String(reply.prefix(256))
         if senders.count < Self.maximumSenders { senders.insert(sender) }
-        replyCount += 1
+        excessReplies += 1
+        isLifted = false
         recent.refused += 1
     }
 
     /// A peer publishes only confirmed throttles.
-    mutating func confirm() { replyCount = max(replyCount, Self.repliesToConfirm) }
+    mutating func confirm() {
+        excessReplies = max(excessReplies, Self.repliesToConfirm)
+        isLifted = false
+    }
 
-    mutating func recordSuccess() { recent.accepted += 1 }
+    mutating func recordSuccess() {
+        recent.accepted += 1
+        guard !isConfirmed else { return }
+        excessReplies -= Self.significantShare / (1 - Self.significantShare)
+        isLifted = true
+    }
 
     /// Lowers the rate by the share of mail that was refused, if that is significant: by half at most, and not below the rate that was
     /// accepted meanwhile.
@@ -91,7 +111,11 @@ struct RateThrottle: Sendable {
     mutating func raise(at now: Instant) {
         let since = min((now - raisedAt).inSeconds, 30)
         guard since >= 0.25 else { return }
-        allowedRate += since * max(rateAtRefusal / 60, Self.minimumIncrease)
+        if allowedRate < rateAtRefusal * 1.5 {
+            allowedRate += since * max(rateAtRefusal / 60, Self.minimumIncrease)
+        } else {
+            allowedRate *= exp2(since / Self.doublingTime)
+        }
         raisedAt = now
     }
 }
@@ -117,13 +141,13 @@ extension Limits {
     package func activeThrottles(upstream: UpstreamID)
         -> [(provider: ProviderID?, rate: Double, senderCount: Int, reply: String, end: Instant)]
     {
-        throttles.filter { $0.key.scopeIndex == scopeIndexByUpstream[upstream] && !$0.value.senders.isEmpty }
+        throttles.filter { $0.key.scopeIndex == scopeIndexByUpstream[upstream] && $0.value.isActive }
             .sorted { $0.key.provider.map { Int($0.number) } ?? -1 < $1.key.provider.map { Int($0.number) } ?? -1 }
             .map { ($0.key.provider, $0.value.allowedRate, $0.value.senders.count, $0.value.lastReply, $0.value.end) }
     }
 
     package func hasAccountThrottle(upstream: UpstreamID) -> Bool {
-        throttles[ThrottleKey(scopeIndex: scopeIndexByUpstream[upstream], provider: nil)]?.senders.isEmpty == false
+        throttles[ThrottleKey(scopeIndex: scopeIndexByUpstream[upstream], provider: nil)]?.isActive == true
     }
 
     /// Lowers the cluster's rate after a rate-limit reply. A nil provider throttles the mail to all of them.
@@ -146,20 +170,21 @@ extension Limits {
         applyThrottle(key, at: now)
     }
 
-    /// Raises the rates that apply to a delivered message. Returns true if a throttle has ended.
+    /// Raises the rates that apply to a delivered message. Returns true if a throttle no longer applies to its sender.
     @discardableResult
     package mutating func recordSuccess(of sender: UInt64, upstream: UpstreamID, provider: ProviderID, at now: Instant)
         -> Bool
     {
-        let count = throttles.count
+        var isReleased = false
         for scope in [nil, provider] {
             let key = ThrottleKey(scopeIndex: scopeIndexByUpstream[upstream], provider: scope)
-            guard throttles[key].map({ $0.applies(to: sender) || $0.senders.isEmpty }) == true else { continue }
+            guard let before = throttles[key], before.concerns(sender) || before.senders.isEmpty else { continue }
             throttles[key]?.recordSuccess()
             throttles[key]?.raise(at: now)
             if throttles[key]?.hasRecovered == true { endThrottle(key, at: now) } else { applyThrottle(key, at: now) }
+            if before.applies(to: sender), throttles[key]?.applies(to: sender) != true { isReleased = true }
         }
-        return throttles.count < count
+        return isReleased
     }
 
     private mutating func applyThrottle(_ key: ThrottleKey, at now: Instant) {

@@ -71,6 +71,7 @@ extension WorldComparison {
         if trouble.hangsTransactions, isOwn || areConnectionsHanging(at: hit) {
             return (timeout + (isOwn ? retry : .zero), .hang)
         }
+        if trouble.hosts != .all, hasAddressHung(before: hit) { return (retry, .hang) }
         if trouble.hangsTransactions,
             !trouble.covers(sender: mail.sender, recipients: mail.recipients, isSpam: mail.isSpam)
         {
@@ -104,6 +105,15 @@ extension WorldComparison {
         return hitsByTrouble[hit.troubleNumber, default: []].count {
             abs(($0.step.at - hit.step.at).inSeconds) < timeout.inSeconds
         } >= 5
+    }
+
+    /// Whether the other address of the hit's relay host has hung lately, and so gets no second sessions.
+    private func hasAddressHung(before hit: WorldServers.Hit) -> Bool {
+        world.setup == .twoAddresses
+            && hits.contains {
+                let avoided = $0.step.at...$0.step.at + ClientTimeouts().limit(at: $0.step.stage) + .minutes(5)
+                return $0.step.host != hit.step.host && trouble(of: $0).isSilent && avoided.contains(hit.step.at)
+            }
     }
 
     /// Whether a rejection justifies the suppression that has bounced this mail.

@@ -18,7 +18,11 @@ package struct WorldRun {
 
     /// - Parameter refusals: The labelled replies from which the servers' wording is drawn.
     package static func run(seed: UInt64, _ refusals: [Refusal], trace: ((String) -> Void)? = nil) -> Simulation {
-        var run = WorldRun(WorldDrawing.world(seed: seed, refusals.compactMap(\.wording)), trace: trace)
+        run(WorldDrawing.world(seed: seed, refusals.compactMap(\.wording)), seed: seed, trace: trace)
+    }
+
+    static func run(_ world: World, seed: UInt64, trace: ((String) -> Void)? = nil) -> Simulation {
+        var run = WorldRun(world, trace: trace)
         run.submitMail(seed: seed)
         run.waitForDeliveries()
         run.compare()

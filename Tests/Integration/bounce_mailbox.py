@@ -84,6 +84,21 @@ def bounce_events(service, count):
 
 
 @declare("all")
+def ignored():
+    """bounces that are all ignored are a problem, until one works; those of recipients' own servers then are none"""
+    with Stage() as stage:
+        mailbox = Dovecot(stage)
+        node = start(stage, mailbox)[0].node
+        send(node, *"abcdefgh")
+        mailbox.deliver("", OWNER, *[report(name, origin=FORGED) for name in "abc"])
+        await_problem(node, "were ignored", "feedback-failing")
+        foreign = [report(name, origin="From: mailer-daemon@example.net") for name in "efg"]
+        mailbox.deliver("", OWNER, report("d"), *foreign)
+        until(lambda: b'event="ignored"} 6' in node.get("/metrics")[1], "all reports are read")
+        check("feedback-failing" not in node.problems(), node.problems())
+
+
+@declare("all")
 def reports():
     """authentic failures suppress and resend; forged, unmatched and delay reports, and other mail, have no effect"""
     with Stage() as stage:
@@ -188,4 +203,4 @@ def oauth():
         check(revoked not in service.node.log(), "the token is logged")
 
 
-main(reports, position, restore, oauth)
+main(reports, ignored, position, restore, oauth)

@@ -242,6 +242,10 @@ def lookalikes():
         ):
             headers.append(header)
             equal(tested(node, "up1")["result"], result, header)
+        headers.append("From: filter@example.org\nSubject: Quarantined: {}")
+        for _ in range(3):
+            equal(tested(node, "up1")["result"], "unknown", "a canary in quarantine")
+        await_problem(node, "are unknown")
 
 
 @declare("all")

@@ -183,6 +183,26 @@ def expiry():
             equal(round(float(metric.split()[1]) / 86400), lifetime, "the lifetime in the metrics")
 
 
+@declare("all")
+def expired():
+    """the listener's certificate degrades the cluster at its expiry, until it is renewed"""
+    with Stage() as stage:
+        issue(stage, "short", left=20 / 86400)
+        issue(stage, "long")
+        link(stage, "short")
+        node = stage.node([Upstream(stage).port], api={"listen": f"127.0.0.1:{free_port()}", **pair(stage, "live")})
+        node.start()
+
+        def severities():
+            problems = json.loads(command(node, "status", "--json").stdout)["problems"]
+            return [problem["severity"] for problem in problems if problem["name"] == "certificate-expiry"]
+
+        equal(severities(), ["warning"], "before the expiry")
+        until(lambda: severities() == ["degraded"], "the certificate has expired", 60)
+        link(stage, "long")
+        until(lambda: not severities(), "the problem ends")
+
+
 @declare(needs="prometheus")
 def prometheus():
     """the alert follows the lifetime, and still fires for a node without that metric"""
@@ -216,4 +236,4 @@ def prometheus():
 
 
 if __name__ == "__main__":
-    main(renewal, expiry, prometheus)
+    main(renewal, expiry, expired, prometheus)

@@ -208,7 +208,7 @@ def feedback():
 
 @declare("all", needs="knot")
 def domains():
-    """SPF is checked for each upstream on a sender's route, and a DNS failure is no problem"""
+    """SPF is checked for each upstream on a sender's route, and a DNS failure is a problem only if it lasts"""
     with Stage() as stage:
         records = '@ TXT "v=spf1 ip4:203.0.113.1 {} -all"\n_dmarc TXT "v=DMARC1; p=reject"\n'
         dns = NameServer(stage, dict.fromkeys(["example.com", "example.org"], records.format("")))
@@ -219,11 +219,17 @@ def domains():
             dns={"servers": [f"127.0.0.1:{dns.port}"]}).start()
         for domain in "example.net", "example.org", "example.com":
             become_usual(node, f"app@{domain}")
-        check("example.com does not authorize spare" in await_problem(node, "check-failed")["summary"], node.problems())
+
+        def failed():
+            problems = json.loads(command(node, "status", "--json").stdout)["problems"]
+            return {problem["subject"]: problem["summary"] for problem in problems if problem["name"] == "check-failed"}
+
+        check("example.com does not authorize spare" in until(lambda: failed().get("example.com"), "SPF fails"), failed())
         until(lambda: [line[:4] for line in doctor(node, "domain")] == ["fail", "warn", "warn"], "all are checked", 90)
         check("unknown" in doctor(node, "domain")[1], doctor(node, "domain"))
         dns.zone("example.com", records.format("ip4:203.0.113.2"))
-        await_none(node)
+        until(lambda: list(failed()) == ["example.net"], "only the domain without an answer is reported", 90)
+        check("unknown" in failed()["example.net"], failed())
 
 
 @declare("all", needs="root")

@@ -53,6 +53,28 @@ struct StatusTests {
         #expect(simulation.violation == nil)
     }
 
+    @Test("rejections add up across the nodes, and a delivery at any node ends them")
+    func streak() throws {
+        let simulation = cluster()
+        simulation.upstreams[0].senderRefusal = Refusal(stage: .mail, reply: Reply(554, 5, 3, 0, "Out of order"))
+        simulation.upstreams[0].refusedSenders = [Array("app@small.example".utf8)]
+        simulation.run(for: .minutes(1))
+        for node in [0, 1, 1] {
+            #expect(simulation.clusterStatus()?.outcome?.delivery == .normal)
+            simulation.send(from: "app@small.example", to: ["r@example.org"], at: node)
+            simulation.run(for: .minutes(2))
+        }
+        #expect(simulation.clusterStatus(at: 2)?.outcome?.delivery == .stopped)
+        simulation.upstreams[0].senderRefusal = nil
+        simulation.send(from: "app@small.example", to: ["r@example.org"], at: 2)
+        simulation.run(for: .minutes(2))
+        #expect(simulation.clusterStatus()?.outcome?.delivery == .normal)
+        // That delivery is forgotten with its node.
+        simulation.kill(2)
+        simulation.run(for: .seconds(20))
+        #expect(simulation.clusterStatus()?.outcome?.delivery == .normal)
+    }
+
     @Test("overdue mail is not hidden by links that have just been cut", .fullOnly, arguments: [1641, 1785])
     func freshPartition(seed: UInt64) {
         #expect(StatusCheckRun.run(seed: seed, RefusalTests.refusals).violation == nil)

@@ -20,7 +20,7 @@ struct ActiveRuleReminders {
             problems.append(
                 problem(
                     .suspended, "\(rest) more mail rules", effect: "depends on the rule",
-                    remedy: "list them all: baton queue suspend --list"))
+                    remedy: [.step("list them all", run: "baton queue suspend --list")]))
         }
         return problems
     }
@@ -30,8 +30,10 @@ struct ActiveRuleReminders {
         var held = problem(
             .senderHeld, "\(rule.subject) is held \(origin(of: rule))",
             effect: "its queued and new mail is kept, but not delivered",
-            remedy: "see a sample and send it: baton reputation release \(scope.commandLineOptions)  ·  "
-                + "or fix the cause, then: baton reputation cancel \(scope.commandLineOptions)")
+            remedy: [
+                .step("see a sample and send it", run: "baton reputation release \(scope.commandLineOptions)"),
+                .step("or fix the cause, then", run: "baton reputation cancel \(scope.commandLineOptions)"),
+            ])
         held.subject = scope.key
         held.action = .init(
             label: "Release held mail", path: "reputation/release",
@@ -63,29 +65,42 @@ struct ActiveRuleReminders {
                 effect:
                     "its route is ignored while that upstream is configured; the mail "
                     + "waits if that upstream is unavailable",
-                remedy: "remove the rule: baton queue redirect --to-domain \(rule.value.shellQuoted) --off")
+                remedy: [
+                    .step("remove the rule", run: "baton queue redirect --to-domain \(rule.value.shellQuoted) --off")
+                ])
         case "hold":
             return problem(
                 .suspended, "\(rule.subject) is held \(who)",
                 effect: "the mail is accepted and held for an operator; it is neither delivered nor bounced",
                 remedy: rule.provider != nil
-                    ? "list it: baton queue list --state held \(commandLineOption(rule))  ·  remove the rule and "
-                        + "release the held mail: baton queue release \(commandLineOption(rule))"
+                    ? [
+                        .step("list it", run: "baton queue list --state held \(commandLineOption(rule))"),
+                        .step(
+                            "remove the rule and release the held mail",
+                            run: "baton queue release \(commandLineOption(rule))"),
+                    ]
                     : rule.mail == "toDomain"
-                        ? "remove the rule and release the held mail: "
-                            + "baton queue release --to-domain \(rule.value.shellQuoted)"
-                        : "list it: baton queue list --state held  ·  remove the rule: "
-                            + "baton queue resume \(commandLineOption(rule))")
+                        ? [
+                            .step(
+                                "remove the rule and release the held mail",
+                                run: "baton queue release --to-domain \(rule.value.shellQuoted)")
+                        ]
+                        : [
+                            .step("list it", run: "baton queue list --state held"),
+                            .step("remove the rule", run: "baton queue resume \(commandLineOption(rule))"),
+                        ])
         default:
             return problem(
                 .suspended, "\(rule.subject) is rejected \(who)",
                 effect: rule.until == nil
                     ? "clients get 550 5.7.1 and bounce the mail" : "clients get 450 4.7.1 and try again later",
-                remedy: "remove the rule: baton queue resume \(commandLineOption(rule))")
+                remedy: [.step("remove the rule", run: "baton queue resume \(commandLineOption(rule))")])
         }
     }
 
-    private func problem(_ kind: Problem.Kind, _ summary: String, effect: String, remedy: String) -> ProblemAnswer {
+    private func problem(_ kind: Problem.Kind, _ summary: String, effect: String, remedy: [Problem.Step])
+        -> ProblemAnswer
+    {
         ProblemAnswer(
             Problem(
                 kind, severity: .warning, summary: summary, effect: effect,

@@ -32,13 +32,13 @@ package struct ClusterProblems {
 
     private func problem(
         _ kind: Problem.Kind, _ severity: Problem.Severity, _ summary: String, effect: String, automaticAction: String,
-        remedy: String, nodes: [String], subject: String? = nil
+        remedy: [Problem.Step], nodes: [String], upstream: String? = nil
     ) -> ProblemAnswer {
-        ProblemAnswer(
-            Problem(
-                kind, severity: severity, subject: subject, summary: summary, effect: effect,
-                automaticAction: automaticAction, remedy: remedy),
-            nodes: nodes)
+        var problem = Problem(
+            kind, severity: severity, subject: upstream, summary: summary, effect: effect,
+            automaticAction: automaticAction, remedy: remedy)
+        problem.upstream = upstream
+        return ProblemAnswer(problem, nodes: nodes)
     }
 
     // MARK: Availability
@@ -54,8 +54,9 @@ package struct ClusterProblems {
             automaticAction:
                 "keeps trying the addresses in cluster.peers, and opens journals once enough nodes have joined",
             remedy: status.ready
-                ? "add a host: baton setup --print invitation"
-                : "start the other nodes; if they are already running: baton doctor", nodes: [status.from])
+                ? [.step("add a host", run: "baton setup --print invitation")]
+                : [.step("start the other nodes; if they are already running", run: "baton doctor")],
+            nodes: [status.from])
     }
 
     private var noMajority: ProblemAnswer? {
@@ -64,12 +65,17 @@ package struct ClusterProblems {
         let names = downNodes.map(\.name)
         let stopped = downNodes.filter(\.provedDead).map(\.name)
         // Silent peers may be serving without this node. Restarting them would then stop mail, and a salvage would duplicate it.
-        let advice =
+        let advice: [Problem.Step] =
             stopped.count + copies.liveNodes >= copies.needed
-            ? "start \(joinedWithConjunction(stopped, "or")): systemctl start baton  ·  if they are already running: baton doctor  ·  "
-                + "if their disks are permanently lost: baton journal salvage"
-            : "\(status.from) may be cut off: run baton status on \(joinedWithConjunction(names, "or")), and check the network with "
-                + "baton doctor; start only nodes that are stopped  ·  if they are lost: baton explain no-majority"
+            ? [
+                .step("start \(joinedWithConjunction(stopped, "or"))", run: "systemctl start baton"),
+                .step("if they are already running", run: "baton doctor"),
+                .step("if their disks are permanently lost", run: "baton journal salvage"),
+            ]
+            : [
+                "\(status.from) may be cut off: run baton status on \(joinedWithConjunction(names, "or")), and check the network with baton doctor; start only nodes that are stopped",
+                .step("if they are lost", run: "baton explain no-majority"),
+            ]
         return problem(
             .noMajority, .degraded,
             "\(copies.liveNodes) of \(copies.nodes) nodes respond, but \(copies.needed) are needed",
@@ -117,9 +123,9 @@ package struct ClusterProblems {
             .nodeDown, .degraded, "\(name) \(since)\(why.isEmpty ? "" : " (\(why.joined(separator: "; ")))")",
             effect: effect, automaticAction: "\(moved)\(name) catches up automatically when it returns",
             remedy: (node.provedDead
-                ? "restart it: systemctl start baton (on \(name))  ·  "
-                : "check its machine and the network: baton doctor  ·  ")
-                + "if permanently lost: baton node forget \(name)",
+                ? [.step("restart it on \(name)", run: "systemctl start baton")]
+                : [.step("check its machine and the network", run: "baton doctor")])
+                + [.step("if permanently lost", run: "baton node forget \(name)")],
             nodes: [name])
     }
 
@@ -134,9 +140,11 @@ package struct ClusterProblems {
             .journalOwnerless, .degraded, "\(journals.count) of \(status.journals.count) journals have no owner",
             effect: "their \(messages) messages are delayed",
             automaticAction: "takes them over as soon as a majority of their replicas responds, usually within seconds",
-            remedy: drained.map { "only drained nodes have their copies: baton resume \($0[0])" }
-                ?? "if this persists, start the nodes whose copies baton journals lists as missing  ·  "
-                + "if those disks are permanently lost: baton journal salvage", nodes: [])
+            remedy: drained.map { [.step("only drained nodes have their copies", run: "baton resume \($0[0])")] }
+                ?? [
+                    "if this persists, start the nodes whose copies baton journals lists as missing",
+                    .step("if those disks are permanently lost", run: "baton journal salvage"),
+                ], nodes: [])
     }
 
     // MARK: Connectivity
@@ -149,7 +157,7 @@ package struct ClusterProblems {
             "\(joinedWithConjunction(names, "and")) \(names.count == 1 ? "is" : "are") alive but did not respond in time",
             effect: "these figures omit \(names.count == 1 ? "its" : "their") mail, which may be delayed",
             automaticAction: "counts a node as down if its heartbeats stop or its port closes",
-            remedy: "try again; if this persists: baton doctor", nodes: names)
+            remedy: [.step("try again; if this persists", run: "baton doctor")], nodes: names)
     }
 
     /// Pairs of live nodes that cannot reach each other.
@@ -165,7 +173,7 @@ package struct ClusterProblems {
             .partition, .warning, cuts.joined(separator: "; "),
             effect: "journals may change owner, and may commit with fewer copies",
             automaticAction: "stops delivering on a node that cannot renew its lease",
-            remedy: "check the network between these nodes: baton doctor", nodes: [])
+            remedy: [.step("check the network between these nodes", run: "baton doctor")], nodes: [])
     }
 
     private var clockSkew: ProblemAnswer? {
@@ -200,7 +208,7 @@ package struct ClusterProblems {
         return problem(
             .clock, waiting.isEmpty ? .warning : .degraded, words.joined(separator: ", "), effect: effect,
             automaticAction: "does not use the wall clock for leases, so no mail is lost or sent twice",
-            remedy: "find the wrong clock: timedatectl (on each node)",
+            remedy: [.step("find the wrong clock, on each node", run: "timedatectl")],
             nodes: Set((corrected + off + waiting).map(\.name)).sorted())
     }
 
@@ -225,7 +233,7 @@ package struct ClusterProblems {
             automaticAction: canHeal
                 ? "rebuilds the lost copies"
                 : "rebuilds the lost copies once \(status.copies.wanted) nodes are available",
-            remedy: "before stopping another node: baton wait --for can-lose-one", nodes: lost)
+            remedy: [.step("before stopping another node", run: "baton wait --for can-lose-one")], nodes: lost)
     }
 
     private var singleCopyProblem: ProblemAnswer? {
@@ -239,7 +247,8 @@ package struct ClusterProblems {
             automaticAction: status.version?.active ?? 1 >= 4
                 ? "copies them to the other nodes"
                 : "fully replicates new mail, and retires the old journals as their messages leave the queue",
-            remedy: "list them: baton journals --lacking", nodes: Set(journals.compactMap(\.owner)).sorted())
+            remedy: [.step("list them", run: "baton journals --lacking")],
+            nodes: Set(journals.compactMap(\.owner)).sorted())
     }
 
     /// Reports that no node may fail although all are alive. If one is down, `node-down` is reported instead.
@@ -250,7 +259,8 @@ package struct ClusterProblems {
             return problem(
                 .noneMayFail, .degraded, "no node may fail, because \(reason)",
                 effect: "mail can stop if one more node fails", automaticAction: "keeps using the remaining nodes",
-                remedy: "fix that first; before stopping a node: baton wait --for can-lose-one", nodes: [])
+                remedy: [.step("fix that first; before stopping a node", run: "baton wait --for can-lose-one")],
+                nodes: [])
         }
         let isConfigured = copies.wanted < 3
         return problem(
@@ -262,8 +272,11 @@ package struct ClusterProblems {
             automaticAction: isConfigured
                 ? "keeps the configured number of copies" : "updates the other copies as soon as it can",
             remedy: isConfigured
-                ? "set cluster.replicas to 3 on every node"
-                : "find the copies that lag: baton journals  ·  before stopping a node: baton wait --for can-lose-one",
+                ? ["set cluster.replicas to 3 on every node"]
+                : [
+                    .step("find the copies that lag", run: "baton journals"),
+                    .step("before stopping a node", run: "baton wait --for can-lose-one"),
+                ],
             nodes: [])
     }
 
@@ -279,8 +292,8 @@ package struct ClusterProblems {
             effect: "the loss of a zone can stop mail, and lose what only that zone has stored",
             automaticAction: zones.isByDesign ? "keeps accepting mail" : "moves copies to the other zones",
             remedy: zones.isByDesign
-                ? "use three zones, each with less than half of the nodes, and 3 or 5 replicas"
-                : "before stopping a zone: baton wait --for can-lose-zone", nodes: [])
+                ? ["use three zones, each with less than half of the nodes, and 3 or 5 replicas"]
+                : [.step("before stopping a zone", run: "baton wait --for can-lose-zone")], nodes: [])
     }
 
     // MARK: Operator actions
@@ -291,8 +304,11 @@ package struct ClusterProblems {
             effect: "the other nodes handle its mail; it still stores its copies",
             automaticAction: "keeps it drained, even after a restart",
             remedy: NodeRemovalGuard(status).isLeaving(name)
-                ? "finish its removal: baton node remove \(name)  ·  to keep it: baton resume \(name)"
-                : "when maintenance is finished: baton resume \(name)", nodes: [name])
+                ? [
+                    .step("finish its removal", run: "baton node remove \(name)"),
+                    .step("to keep it", run: "baton resume \(name)"),
+                ]
+                : [.step("when maintenance is finished", run: "baton resume \(name)")], nodes: [name])
     }
 
     private func disabledUpstreamProblem(_ name: String) -> ProblemAnswer {
@@ -300,9 +316,8 @@ package struct ClusterProblems {
             .upstreamOff, .warning, "\(name) was disabled by an operator",
             effect: "its mail uses other upstreams, or waits",
             automaticAction: "keeps it disabled on all nodes, even after a restart",
-            remedy: "baton upstreams enable \(name)",
-            nodes: [],
-            subject: name)
+            remedy: [.run("baton upstreams enable \(name)")],
+            nodes: [], upstream: name)
     }
 
     private var versionMismatch: ProblemAnswer? {
@@ -315,7 +330,7 @@ package struct ClusterProblems {
             .versionSkew, .warning, "nodes run different versions: \(words.joined(separator: ", "))",
             effect: "data formats that the older nodes cannot read are not used",
             automaticAction: "uses the protocol version that all nodes support",
-            remedy: "finish the upgrade one node at a time; baton drain --check shows when the next can stop",
+            remedy: ["finish the upgrade one node at a time; baton drain --check shows when the next can stop"],
             nodes: liveNodes.map(\.name))
     }
 
@@ -330,8 +345,12 @@ package struct ClusterProblems {
             effect: "features that need the new data formats are off; older builds can still start with this data",
             automaticAction: "writes nothing that older builds cannot read",
             remedy: kept.isEmpty
-                ? "once you no longer need to downgrade: baton cluster finalize \(version.newest)"
-                : "upgrade \(joinedWithConjunction(kept, "and")), or remove nodes that no longer exist: baton node forget",
+                ? [.step("once you no longer need to downgrade", run: "baton cluster finalize \(version.newest)")]
+                : [
+                    .step(
+                        "upgrade \(joinedWithConjunction(kept, "and")), or remove nodes that no longer exist",
+                        run: "baton node forget")
+                ],
             nodes: liveNodes.map(\.name))
     }
 
@@ -359,8 +378,10 @@ package struct ClusterProblems {
             .configurationSkew, .warning, "the configuration differs between nodes: \(text)",
             effect: "who has access, and what happens to a message, depends on the node",
             automaticAction: "uses each node's own configuration file",
-            remedy:
-                "on a node with the right settings, run: baton config apply FILE; restart any node that shows restart-needed",
+            remedy: [
+                .step("on a node with the right settings, run", run: "baton config apply FILE"),
+                "restart any node that shows restart-needed",
+            ],
             nodes: known.map(\.name))
     }
 

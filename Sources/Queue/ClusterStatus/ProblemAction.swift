@@ -1,46 +1,50 @@
 internal import Node
+internal import Primitives
 
-extension ProblemAnswer.Action {
-    /// The remedy for a problem as an API request; nil if it lies outside Baton, as with disks, networks and accounts.
-    init?(_ problem: Problem, nodes: [String]) {
-        // If the problem is limited to one provider, its subject is `UPSTREAM at PROVIDER`.
-        let upstream = problem.subject.map { subject in
-            problem.provider.flatMap { subject.removing(suffix: " at \($0)") } ?? subject
+/// Turns the action and the pages of a problem's kind into requests and links.
+extension ProblemAnswer {
+    mutating func addActionAndLinks() {
+        action = action ?? traits.action.flatMap(request)
+        links = traits.pages.map(link)
+    }
+
+    private func request(for action: Problem.Traits.Action) -> Action? {
+        switch action {
+        case .resumeNode: nodes.first.map { Action(label: "Resume \($0)", path: "nodes/\($0)/resume", body: [:]) }
+        case .enableUpstream: upstream.map { Action(label: "Enable \($0)", path: "upstreams/\($0)/enable", body: [:]) }
+        case .resetUpstream:
+            upstream.map {
+                let query = provider.map { "?at=\($0.percentEncoded)" } ?? ""
+                return Action(
+                    label: "Mark as fixed and use \($0) again", path: "upstreams/\($0)/reset\(query)", body: [:])
+            }
         }
-        switch problem.kind {
-        case .nodeDrained:
-            guard let node = nodes.first else { return nil }
-            self.init(label: "Resume \(node)", path: "nodes/\(node)/resume", body: [:])
-        case .upstreamOff:
-            guard let upstream else { return nil }
-            self.init(label: "Enable \(upstream)", path: "upstreams/\(upstream)/enable", body: [:])
-        case .upstreamDown, .upstreamLoginFailed, .upstreamRefusing, .upstreamFailing, .upstreamBlocked, .sourceBlocked,
-            .bounceStorm:
-            guard let upstream else { return nil }
-            let provider = problem.provider.map { "?at=\($0.percentEncoded)" } ?? ""
-            self.init(
-                label: "Mark as fixed and use \(upstream) again", path: "upstreams/\(upstream)/reset\(provider)",
-                body: [:])
-        case .storeBehind, .storeDamaged, .webhookFailing, .eventsLost, .complaintRate, .oauthFailed, .dkimUnpublished,
-            .broadcastStalled, .quarantined, .nodeCrashed, .diskReverted, .mailRescued:
-            return nil
-        case .deliveryLate, .submissionsDeferred, .bouncesDropped, .feedbackFailing, .checkFailed: return nil
-        case .canaryFailed, .mailboxUnreadable: return nil
-        case .senderReputation, .senderHeld, .senderRejected, .alertFailing: return nil
-        case .diskSlow, .diskStalled, .deliveryStalled, .noneMayFail, .databaseFailed, .descriptorsExhausted,
-            .logBlocked, .historyTrimmed, .historyDamaged:
-            return nil
-        case .diskLow, .mailRefused, .credentialExpiring, .foreignFrom, .reloadRefused, .restartNeeded,
-            .certificateExpiry, .certificateUnusable, .diskBroken, .queueFull,
-            .destinationDeferred, .providerOutage,
-            .journalDamaged, .journalNewer, .nodeDown, .noMajority, .tooFewNodes, .journalOwnerless, .noAnswer,
-            .partition, .packetLoss,
-            .clock, .copyLacking, .singleCopy, .zoneAtRisk, .versionSkew, .configurationSkew, .peerRefused,
-            .nodeNameTaken,
-            .noUpstream, .upstreamSecretUnusable, .upstreamSilent, .upstreamSaturated,
-            .upstreamUnreachableHere, .upstreamCertificate, .upstreamBudgetSpent, .upstreamQuotaSpent, .suspended,
-            .redirected, .recordsFull:
-            return nil
-        }
+    }
+
+    private func link(to page: Problem.Traits.Page) -> Link {
+        let name = (subject ?? "").percentEncoded
+        let (label, url) =
+            switch page {
+            case .nodes: ("Nodes", "cluster")
+            case .quarantine: ("Quarantine", "cluster")
+            case .upstreams: ("Upstreams", "router")
+            case .domains: ("Domains", "domains")
+            case .users: ("Users and keys", "users")
+            case .rules: ("Rules for future mail", "queue")
+            case .suppressions: ("Suppressions", "suppressions")
+            case .webhooks: ("Webhooks", "webhooks")
+            case .alertChannels: ("Alert channels", "alerts")
+            case .ratesByUser: ("Rates by user", "report?by=user&since=1d")
+            case .queuedMail: ("Queued mail", "queue?by=reply")
+            case .heldMail: ("Held mail", "queue?state=held")
+            case .unconfirmedMail:
+                ("Unconfirmed mail", "queue?state=unconfirmed&upstream=\((upstream ?? "").percentEncoded)")
+            case .bouncedMail: ("Bounced mail", "mail?state=bounced&since=1d")
+            case .refusedMail: ("Refused mail", "mail?state=refused")
+            case .refusedMailOfSubject: ("Refused mail", "mail?state=refused&user=\(name)")
+            case .settingsOfSubject: ("Settings of \(subject ?? "")", "sender?name=\(name)")
+            case .broadcastOfSubject: ("The broadcast", "broadcast/\(name)")
+            }
+        return Link(label: label, url: "#" + url)
     }
 }

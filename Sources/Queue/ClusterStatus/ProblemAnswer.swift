@@ -8,6 +8,12 @@ package struct ProblemAnswer: Codable, Hashable, Sendable {
         package var body: [String: String]
     }
 
+    /// A page of the dashboard that shows more.
+    package struct Link: Codable, Hashable, Sendable {
+        package var label: String
+        package var url: String
+    }
+
     package var name: String
     package var severity: String
     package var summary: String
@@ -30,16 +36,24 @@ package struct ProblemAnswer: Codable, Hashable, Sendable {
     package var upstream: String?
     /// The problems that follow from this one, and are not listed separately.
     package var includes: [ProblemAnswer]?
+    /// Those of them that add to `effect`, in words.
+    package var consequences: [String]?
+    /// `remedy` in parts. Nodes of 0.4.0 omit it, and the links.
+    package var steps: [Problem.Step]?
+    package var links: [Link]?
+    /// See `Problem.isPast`.
+    var past: Bool?
 
     private enum CodingKeys: String, CodingKey {
         case name, severity, summary, says, effect
         case automaticAction = "baton"
         case remedy = "you"
-        case nodes, subject, provider, messages, action, upstream, includes
+        case nodes, subject, provider, messages, action, upstream, includes, consequences, steps, links, past
     }
 
     /// Nil for a problem of a newer version.
     package var kind: Problem.Kind? { Problem.Kind(rawValue: name) }
+    package var traits: Problem.Traits { kind?.traits ?? .unknown }
     package var isDegraded: Bool { severity == Problem.Severity.degraded.rawValue }
 }
 
@@ -57,12 +71,21 @@ extension ProblemAnswer {
         provider = problem.provider
         messages = problem.affectedMessageCount
         upstream = problem.upstream
-        action = Action(problem, nodes: nodes)
+        steps = problem.steps
+        past = problem.isPast ? true : nil
+        addActionAndLinks()
     }
 
     /// Merges the same problem of another node into this one.
     mutating func add(_ other: ProblemAnswer) {
         nodes += other.nodes.filter { !nodes.contains($0) }
+        // The node with a present failure describes it.
+        if past == true, other.past == nil {
+            let all = nodes
+            self = other
+            nodes = all
+            return
+        }
         if other.isDegraded { severity = other.severity }
         guard let count = other.messages else { return }
         // Replace the number at the start of `effect` with the sum of both counts. A missing count is treated as 0.

@@ -83,7 +83,14 @@ package struct StatusAnswer: Codable, Hashable, Sendable {
     package var flow: MailFlow?
     /// Nil from a node of 0.3.0, and in a node's report to a peer.
     package var outcome: MailFlowHealthAnswer?
+    /// Only in a node's report to a peer, and nil from a node of 0.4.0.
+    var outcomes: OutcomeReport?
     package var problems: [ProblemAnswer]
+
+    /// Whether the node that was asked has just started, and has no majority yet. The other nodes may be serving.
+    package var isFindingPeers: Bool {
+        !copies.majority && nodes.contains { $0.name == from && $0.upSeconds ?? .infinity < 3 }
+    }
 
     /// Whether the takeovers cannot have lost accepted mail: every journal is in sight, and has kept a majority of its copies.
     package var isAllMailAccountedFor: Bool {
@@ -137,6 +144,7 @@ extension StatusAnswer {
         suppressions = status.suppressions
         bans = status.bans
         flow = status.flow
+        outcomes = status.outcomes
         version = VersionAnswer(status.versions)
         problems = status.problems.map { ProblemAnswer($0, nodes: [me.node]) }
     }

@@ -17,6 +17,7 @@ package struct StatusMerge {
         reports = ([own] + others).map { report in
             var report = report
             report.ungroupJournals()
+            report.problems = report.problems.map(\.withCurrentFields)
             return report
         }
         self.unresponsiveNodeNames = unresponsiveNodeNames
@@ -39,9 +40,11 @@ package struct StatusMerge {
         all.disabledUpstreams = Set(reports.flatMap(\.disabledUpstreams)).sorted()
         all.version = VersionAnswer(reports.map(\.version), all.nodes)
         all.zones = ZonesAnswer(all)
-        let flow = reports.compactMap(\.flow).reduce(into: MailFlow()) { $0.add($1) }
-        all.flow = flow
-        let outcome = MailFlowHealthAnswer(all)
+        let outcomes = ClusterOutcomes(reports, nodes: all.nodes)
+        let flow = mergedFlow(outcomes)
+        (all.flow, all.outcomes) = (flow, nil)
+        let mailProblems = MailFlowProblems(all, flow, outcomes)
+        let outcome = MailFlowHealthAnswer(mailProblems, flow, isReady: all.ready)
         all.outcome = outcome
         // Under load the slowest copy often lags for a moment, or a node responds late, which is no problem.
         var lasting = all
@@ -51,10 +54,10 @@ package struct StatusMerge {
         }
         let detected = ClusterProblems(lasting).problems + nodeProblems(isOne: all.nodes.count == 1)
         // Nodes of 0.3.0 report `delivery-stalled` themselves.
-        let observed = MailFlowProblems(outcome: outcome, flow: flow).problems.filter { problem in
-            !detected.contains { $0.name == problem.name }
-        }
-        all.problems = (detected + observed).groupedByRootCause
+        let observed = mailProblems.problems.filter { problem in !detected.contains { $0.kind == problem.kind } }
+            .map { ProblemAnswer($0, nodes: []) }
+        // Until it has found its peers, a node knows only its own problems.
+        all.problems = (all.isFindingPeers ? nodeProblems(isOne: true) : detected + observed).groupedByRootCause
         // The most severe first; the order is otherwise kept.
         all.problems =
             all.problems.filter { $0.severity != "warning" } + all.problems.filter { $0.severity == "warning" }
@@ -65,7 +68,7 @@ package struct StatusMerge {
         }
         all.warnings = all.problems.count { $0.severity == "warning" }
         all.verdict = verdict(all)
-        all.summary = StatusSummary(all).text
+        all.summary = StatusSummary(status: all, outcome: outcome).text
         return all
     }
 
@@ -244,6 +247,23 @@ package struct StatusMerge {
         }
     }
 
+    private func mergedFlow(_ outcomes: ClusterOutcomes) -> MailFlow {
+        var flow = reports.compactMap(\.flow).reduce(into: MailFlow()) { $0.add($1) }
+
+        if outcomes.isComplete {
+            // One node's streak ends with a delivery at another.
+            if outcomes.all.rejectedCount < OutcomeReport.implausiblePlaceCount {
+                flow.rejectedInRow = outcomes.all.rejectedCount
+            }
+            if outcomes.all.failedCount < OutcomeReport.implausiblePlaceCount {
+                flow.all.stuck = outcomes.all.overdueCount
+            }
+        } else if flow.all.overdueOrRejectedCount == 0 {
+            flow.rejectedInRow = 0
+        }
+        return flow
+    }
+
     private func mergedRecentTotals() -> RecentTotals {
         var sum = reports[0].recent5m
         for report in reports.dropFirst() { sum.add(report.recent5m) }
@@ -294,6 +314,7 @@ package struct StatusMerge {
     }
 
     private func verdict(_ all: StatusAnswer) -> StatusAnswer.Verdict {
+        if all.isFindingPeers { return .starting }
         let isOne = all.nodes.count == 1
         if isOne, reports[0].verdict != .healthy { return reports[0].verdict }
         if all.problems.contains(where: { $0.severity == "degraded" }) { return .degraded }

@@ -3,17 +3,17 @@ internal import Primitives
 /// The first line of `baton status` without its time.
 struct StatusSummary {
     let status: StatusAnswer
-
-    init(_ status: StatusAnswer) { self.status = status }
+    let outcome: MailFlowHealthAnswer
 
     var text: String {
+        if status.isFindingPeers { return "starting: \(status.from) is looking for the other nodes" }
         let isWarned = status.verdict == .healthy && status.warnings > 0
         let count = isWarned ? ", \(status.warnings) warning\(status.warnings == 1 ? "" : "s")" : ""
         return "\(status.verdict.rawValue)\(count): \(mailText) · \(faultToleranceText(isWarned))"
     }
 
     private var mailText: String {
-        let outcome = MailFlowHealthAnswer(status)
+
         let isNormal = outcome.acceptance == .normal && outcome.delivery == .normal
         return isNormal && status.isMostlyUnknown ? "the state of most mail is unknown" : outcome.summary
     }

@@ -108,34 +108,18 @@ protocol NodeOperations: Sendable {
 }
 
 extension NodeSubsystems {
-    /// The node's status, including the problems of its SQLite databases.
+    /// The node's status, with the problems of all its features.
     func status() async -> NodeStatus {
-        let databases = [
-            (services.audit.legacyFile.health.failure, "operator actions are not recorded in this node's audit log"),
-            (
-                services.idempotencyLog.legacyFile.health.failure,
-                "this node recognises repeated API requests for only 15 minutes"
-            ),
-            (services.history?.failure, "this node's message history is incomplete"),
-        ]
         var status = await services.state.status()
         if services.audit.legacyFile.isMigrating || services.idempotencyLog.legacyFile.isMigrating {
             status.isStoreCurrent = false
         }
-        status.problems += complaints.problems + domains.problems + broadcasts.problems + rescue.problems
-        status.problems += alerts.problems + (periodicChecks?.problems(of: status.upstreams) ?? [])
         await canaries?.reportStatus(in: &status)
-        await bounceWatcher?.reportStatus(in: &status)
-        for case (let error?, let effect) in databases {
-            status.problems.append(
-                Problem(
-                    .databaseFailed, severity: .warning, summary: error.description, effect: effect,
-                    automaticAction: "accepts and delivers mail as usual; the queue does not depend on this file",
-                    remedy: error.isDamaged
-                        ? "stop the node, move the file and its -wal and -shm files away, and start the node"
-                        : "check the file's permissions and the free space: df -h"))
-        }
-        status.problems += services.history?.condition.problems(at: status.time) ?? []
+        let sources: [(any ProblemSource)?] = [
+            complaints, domains, broadcasts, rescue, alerts, periodicChecks, canaries, bounceWatcher,
+            DatabaseProblems(services: services),
+        ]
+        for case let source? in sources { status.problems += await source.problems(given: status) }
         return status
     }
 }

@@ -1,3 +1,4 @@
+internal import ClusterStatus
 internal import EventLoop
 internal import EventStore
 internal import MailEvents

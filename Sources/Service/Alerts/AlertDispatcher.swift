@@ -12,7 +12,7 @@ internal import Synchronization
 ///
 /// The first three live nodes by name watch the status and exchange their ledgers. For each channel, the watching node
 /// with the fewest failed attempts sends the alerts. Sending never waits for a disk or a majority.
-package final class AlertDispatcher: Sendable {
+package final class AlertDispatcher: ProblemSource {
     private struct ChannelState {
         let name: String
         var ledger = AlertLedger()
@@ -36,13 +36,13 @@ package final class AlertDispatcher: Sendable {
     /// This node's ledgers by channel id, which peers fetch.
     package var ledgers: [String: AlertLedger] { states.withLock { $0.mapValues(\.ledger) } }
 
-    package var problems: [Problem] {
+    package func problems(given status: NodeStatus) -> [Problem] {
         states.withLock { Array($0.values) }.filter(\.isFailing).map {
             Problem(
                 .alertFailing, severity: .warning, subject: $0.name, summary: "alerts cannot be sent to \($0.name)",
                 remoteReply: $0.ledger.lastError, effect: "this channel does not hear of problems",
                 automaticAction: "keeps trying, also from other nodes",
-                remedy: "check the receiver, then: baton alert test \($0.name.shellQuoted)")
+                remedy: [.step("check the receiver, then", run: "baton alert test \($0.name.shellQuoted)")])
         }
     }
 
@@ -66,13 +66,7 @@ package final class AlertDispatcher: Sendable {
             for name in status.drainedNodes where status.nodes.contains(where: { $0.name == name }) {
                 planned[name] = .hours(4)
             }
-            // That no mail is delivered is sent beside its cause, so that a receiver can page on that one name.
-            let folded = status.problems.flatMap { $0.includes ?? [] }
-            let announced = status.problems + folded.filter { $0.kind == .deliveryStalled }
-            sightings.observe(
-                announced.map { Alert($0, at: Clock.wall()) }, folded: folded.map { Alert($0, at: Clock.wall()).key },
-                planned: planned, silent: status.silent,
-                at: Clock.instant())
+            sightings.observe(status, planned: planned, at: Now(instant: Clock.instant(), wall: Clock.wall()))
             let answers = await services.gatherFromPeers(
                 Endpoints.alertLedgers, from: Array(live.prefix(AlertDispatcher.watchingNodeCount)),
                 timeout: PeerTimeout.listing)
@@ -131,32 +125,18 @@ package final class AlertDispatcher: Sendable {
 
     private func send(_ alerts: [Alert], to channel: AlertChannel) async {
         let (id, error) = (channel.endpoint.id, await channel.send(alerts, services))
-        let changed: [Alert.Key]? = states.withLock { states in
+        let changed: [Alert]? = states.withLock { states in
             guard var state = states[id] else { return nil }
             defer { states[id] = state }
             let before = state.ledger.unresolvedAlerts.map(\.key)
             if error == nil { state.ledger.record(alerts) }
             (state.isSending, state.ledger.lastError) = (false, error)
             state.ledger.failures = error == nil ? 0 : state.ledger.failures + 1
-            let after = state.ledger.unresolvedAlerts.map(\.key)
-            return after == before ? nil : after
+            let after = state.ledger.unresolvedAlerts
+            return after.map(\.key) == before ? nil : after
         }
-        guard var open = changed.map({ OpenAlerts(recordName: id, keys: $0) }) else { return }
-        while open.recordWrite.value.count > ClusterRecords.maximumValueBytes { open.keys.removeLast() }
+        guard let open = changed.map({ OpenAlerts(recordName: id, $0) }) else { return }
         // Ignore a failure: at worst, a restart of all nodes then repeats an alert or omits its resolution.
         _ = await services.records.write([open.keys.isEmpty ? open.removalWrite : open.recordWrite], by: "baton")
-    }
-}
-
-/// A channel's unresolved alerts. They are stored so that their resolution is still sent after all nodes restart.
-struct OpenAlerts: ClusterRecordValue {
-    static let kind = "alert-open"
-
-    /// The channel's id.
-    var recordName: String
-    var keys: [Alert.Key] = []
-
-    func alerts(at now: WallTime) -> [Alert] {
-        keys.map { Alert(key: $0, summary: $0.subject, started: now.milliseconds) }
     }
 }

@@ -1,3 +1,4 @@
+internal import ClusterStatus
 internal import Primitives
 
 /// The alerts already sent to a channel. Nodes exchange their ledgers, so that another can take over without duplicates.
@@ -35,7 +36,7 @@ package struct AlertLedger: Codable, Sendable {
                 // The alert was already sent, so only update its text and its list of nodes.
                 (alert.started, alert.version, alert.isFlapping) = (known.started, known.version, known.isFlapping)
                 sent[alert.key] = alert
-            } else if alert.key.severity == "degraded"
+            } else if alert.isDegraded
                 || !onlyDegraded && open.count < AlertLedger.maximumUnresolvedAlerts
             {
                 alert.isFlapping = sent[alert.key] != nil

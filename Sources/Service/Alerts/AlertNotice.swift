@@ -1,3 +1,4 @@
+internal import ClusterStatus
 internal import Primitives
 
 /// One notification about a batch of alerts, rendered in each channel format.

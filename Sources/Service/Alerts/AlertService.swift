@@ -1,4 +1,5 @@
 internal import Cluster
+internal import ClusterStatus
 internal import Configuration
 internal import MailAPI
 internal import MailEvents

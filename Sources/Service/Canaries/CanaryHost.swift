@@ -14,7 +14,7 @@ internal import Synchronization
 ///
 /// One node of the cluster starts the rounds and reads the seed mailboxes. Every node records the reports that reach it, and
 /// applies the results to its own router.
-package final class CanaryHost: Sendable {
+package final class CanaryHost: ProblemSource {
     static let tickSeconds = 1.0
 
     package let commands: CanaryCommands
@@ -81,29 +81,49 @@ package final class CanaryHost: Sendable {
             ])
     }
 
+    /// Adds the latest results to the upstreams.
     package func reportStatus(in status: inout NodeStatus) async {
+        let perDay = relay.currentConfiguration.canary.messagesPerDay
+        for (index, reports) in await reports(for: status) {
+            status.upstreams[index].add(reports.compactMap(\.status), perDay: perDay)
+        }
+    }
+
+    package func problems(given status: NodeStatus) async -> [Problem] {
+        var unreadable: [Address: Problem] = [:]
+        let seeds = relay.currentConfiguration.canary.seeds
+        for seed in seeds {
+            if let watch = seed.mailboxWatch { unreadable[seed.address] = await reader.problem(of: watch) }
+        }
+        var problems: [Problem] = []
+        for (index, reports) in await reports(for: status) where status.upstreams[index].state != .disabled {
+            var subjects: Set<String?> = []
+            let movingFirst = reports.sorted { $0.verdict?.share ?? -1 > $1.verdict?.share ?? -1 }
+            let unknown = reports.filter { unreadable[$0.seed.address] == nil }.compactMap(\.ignoranceProblem)
+            problems += (movingFirst.compactMap(\.failureProblem) + unknown).filter {
+                subjects.insert($0.subject).inserted
+            }
+        }
+        return problems + seeds.compactMap { unreadable[$0.address] }
+    }
+
+    /// The reports on each upstream that gets canaries, with its index in `status`.
+    private func reports(for status: NodeStatus) async -> [(index: Int, reports: [SeedReport])] {
         let configuration = relay.currentConfiguration
         let settings = configuration.canary
-        guard !settings.seeds.isEmpty else { return }
+        guard !settings.seeds.isEmpty else { return [] }
         let ledger = await store.ledger()
         // Applying them here keeps the status from announcing what the router does only at the next tick.
         let verdicts = await applyResults(configuration, ledger)
-        for upstream in configuration.canaryUpstreams {
-            guard let index = status.upstreams.firstIndex(where: { $0.name == upstream.name }) else { continue }
+        return configuration.canaryUpstreams.compactMap { upstream in
+            guard let index = status.upstreams.firstIndex(where: { $0.name == upstream.name }) else { return nil }
             let reports = settings.seeds.map { seed in
                 SeedReport(
                     upstream: upstream, isFallback: status.upstreams[index].wantedShare == 0, seed: seed,
                     settings: settings,
                     ledger: ledger, verdict: verdicts.first { $0.upstream == upstream.name && $0.seed == seed.address })
             }
-            status.upstreams[index].add(reports.compactMap(\.status), perDay: settings.messagesPerDay)
-            guard status.upstreams[index].state != .disabled else { continue }
-            var subjects: Set<String?> = []
-            let movingFirst = reports.sorted { $0.verdict?.share ?? -1 > $1.verdict?.share ?? -1 }
-            status.problems += movingFirst.compactMap(\.problem).filter { subjects.insert($0.subject).inserted }
-        }
-        for watch in settings.seeds.compactMap(\.mailboxWatch) {
-            if let problem = await reader.problem(of: watch) { status.problems.append(problem) }
+            return (index, reports)
         }
     }
 }

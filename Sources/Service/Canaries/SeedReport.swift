@@ -6,6 +6,8 @@ internal import SMTP
 
 /// What one upstream's canaries to one seed show in `status`.
 struct SeedReport {
+    private static let unknownResultsToReport = 3
+
     let upstream: Upstream
     let isFallback: Bool
     let seed: Configuration.Seed
@@ -23,7 +25,7 @@ struct SeedReport {
     }
 
     /// A refusal or a DMARC failure counts at once. Anything else can happen to a single message, and must repeat.
-    var problem: Problem? {
+    var failureProblem: Problem? {
         let known = history.filter { verdict == nil ? $0.outcome != .unknown : $0.showsPlacement }
         let failures = known.prefix { !$0.hasPassed }
         let isUnproven = isFallback && failures.count == known.count
@@ -38,8 +40,23 @@ struct SeedReport {
                 ? "the fallback \(upstream.name) is unproven: its canary" : "the canary of \(upstream.name)")
                 + " to \(seed.address) \(finding)",
             remoteReply: last.reason, effect: effect(of: last), automaticAction: automaticAction(after: last),
-            remedy: "\(advice), then: baton upstreams test \(upstream.name)")
-        if !isUpstreamsOwn { problem.provider = seed.provider }
+            remedy: [.step("\(advice), then", run: "baton upstreams test \(upstream.name)")])
+        if !isUpstreamsOwn { problem.provider = seed.providerOrDomain }
+        return problem.concerning(upstream: upstream.name)
+    }
+
+    /// Results that stay unknown could hide any failure.
+    var ignoranceProblem: Problem? {
+        let unknown = history.prefix { $0.outcome == .unknown }
+        guard unknown.count >= Self.unknownResultsToReport else { return nil }
+        var problem = Problem(
+            .canaryFailed, severity: .warning, subject: "\(upstream.name) at \(seed.providerOrDomain)",
+            summary:
+                "the results of the last \(unknown.count) canaries of \(upstream.name) to \(seed.address) are unknown",
+            remoteReply: unknown[0].reason, effect: "nothing shows that its mail arrives",
+            automaticAction: "moves no mail because of this, and tries again in the next round",
+            remedy: [.step("check the seed's mailbox, then", run: "baton upstreams test \(upstream.name)")])
+        problem.provider = seed.providerOrDomain
         return problem.concerning(upstream: upstream.name)
     }
 

@@ -9,7 +9,7 @@ package import Relay
 internal import Submission
 
 /// Passes the bounces in upstreams' sending mailboxes to the node (`ops/docs/reference/canaries.md`).
-package struct BounceWatcher: Sendable {
+package struct BounceWatcher: ProblemSource {
     private let services: NodeServices
     private let relay: RelayHandle
     private let reader: MailboxReader
@@ -49,10 +49,12 @@ package struct BounceWatcher: Sendable {
         }
     }
 
-    package func reportStatus(in status: inout NodeStatus) async {
+    package func problems(given status: NodeStatus) async -> [Problem] {
+        var problems: [Problem] = []
         for mailbox in mailboxes {
-            if let problem = await reader.problem(of: mailbox.watch) { status.problems.append(problem) }
+            if let problem = await reader.problem(of: mailbox.watch) { problems.append(problem) }
         }
+        return problems
     }
 }
 

@@ -140,7 +140,10 @@ package final class MailboxReader: Sendable {
                 : "the results of its canaries are unknown, and count against no upstream",
             automaticAction:
                 "keeps trying; after a refused login it waits 15 minutes or more, unless the secret changes",
-            remedy: "check the mailbox's settings and account, then: baton upstreams "
-                + (watch.isForBounces ? "reset \(watch.subject)" : "test NAME"))
+            remedy: [
+                .step(
+                    "check the mailbox's settings and account, then",
+                    run: "baton upstreams " + (watch.isForBounces ? "reset \(watch.subject)" : "test NAME"))
+            ])
     }
 }

@@ -46,14 +46,19 @@ package struct DomainCheck {
         await checkDKIMKeys()
         for sender in upstreamsBySenderDomain { await checkSPF(of: sender.domain, sender.upstreams) }
         for upstream in upstreams where upstream.replacesEnvelopeSender {
-            addFinding(
-                .pass, "spf", "\(upstream.name) replaces the envelope sender, so SPF is set up at that provider")
+            let text = "untested: \(upstream.name) replaces the envelope sender, so check SPF at that provider"
+            findings.append(.init(check: "spf", result: .pass, text: text, untested: true))
         }
         await checkDMARC()
     }
 
     mutating func addInconclusiveFinding(_ check: String, _ text: String, publish record: ZoneRecord? = nil) {
         findings.append(.init(check: check, result: .warn, text: "unknown: " + text, record: record, unknown: true))
+    }
+
+    mutating func addFailedLookup(_ check: String, _ text: String) {
+        addInconclusiveFinding(check, text)
+        findings[findings.count - 1].unanswered = true
     }
 
     mutating func addCertainFailure(_ check: String, _ text: String, publish record: ZoneRecord? = nil) {
@@ -75,7 +80,7 @@ package struct DomainCheck {
                 $0.lowercased().hasPrefix(beginning.lowercased())
             }
         } catch {
-            addInconclusiveFinding(check, "\(error)")
+            addFailedLookup(check, "\(error)")
             return nil
         }
     }
@@ -130,7 +135,7 @@ package struct DomainCheck {
         let record = ZoneRecord(name: key.record, value: key.text)
         let answer: DNSAnswer
         do throws(DNSError) { answer = try await lookUp(key.record, .txt) } catch {
-            return addInconclusiveFinding("dkim", "\(error)")
+            return addFailedLookup("dkim", "\(error)")
         }
         isKeyVerified[key] = false
         switch KeyRecord(text: key.text).publicationStatus(among: answer.texts) {

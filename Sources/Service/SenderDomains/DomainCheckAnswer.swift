@@ -10,6 +10,10 @@ package struct DomainCheckAnswer: Codable, Sendable {
         package var record: ZoneRecord?
         /// True if the check could not decide. Its result is then `warn`.
         package var unknown: Bool?
+        /// True if the reason for that is a failed DNS lookup.
+        package var unanswered: Bool?
+        /// True for what Baton cannot check, and has no reason to doubt. Its result is then `pass`.
+        package var untested: Bool?
         /// True for a failure that receivers are certain to see.
         package var certain: Bool?
     }

@@ -41,7 +41,7 @@ extension DomainCheck {
                     lost.count == hosts.count ? .fail : .warn, "mx", "\(place): \(lost.joinedAsList()) has no address")
             }
         } catch {
-            addInconclusiveFinding("mx", "\(error)")
+            addFailedLookup("mx", "\(error)")
         }
     }
 
@@ -92,7 +92,7 @@ extension DomainCheck {
             case .success(let policy): await checkSTSPolicy(policy, id: id)
             }
         } catch {
-            addInconclusiveFinding("mta-sts", "\(error)")
+            addFailedLookup("mta-sts", "\(error)")
         }
     }
 

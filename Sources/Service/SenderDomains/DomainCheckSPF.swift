@@ -27,7 +27,7 @@ extension DomainCheck {
         do throws(DNSError) {
             records = try await SPFEvaluator.spfRecords(of: sender, lookUp)
         } catch {
-            return addInconclusiveFinding("spf", "\(error)")
+            return addFailedLookup("spf", "\(error)")
         }
         var policy = SPFEvaluator(lookUp)
         var missing: [SPFRequirement] = []
@@ -42,7 +42,7 @@ extension DomainCheck {
                     let verdict = await policy.check(address, for: sender)
                     lookups = max(lookups, verdict.lookupCount)
                     if verdict.result == .temporaryError {
-                        return addInconclusiveFinding("spf", "\(sender): \(verdict.reason)")
+                        return addFailedLookup("spf", "\(sender): \(verdict.reason)")
                     }
                     if verdict.result == .permanentError {
                         passesSPFByUpstream[upstream.name] = false

@@ -22,7 +22,7 @@ struct ForeignFromTracker {
                 summary: "user \(user) sent mail with From \(author), outside the domains of its senders",
                 effect: "such mail has no DKIM signature from Baton and may fail DMARC",
                 automaticAction: "relays it unsigned",
-                remedy: "add the domain to the user's senders, or set smtp.foreignFrom to \"reject\"")
+                remedy: ["add the domain to the user's senders, or set smtp.foreignFrom to \"reject\""])
         }
     }
 }

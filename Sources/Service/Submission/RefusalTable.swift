@@ -94,7 +94,7 @@ struct RefusalTable {
                 remoteReply: streak.reply,
                 effect: "the mail is not queued, and is lost unless the application sends it again",
                 automaticAction: "reports this until \(Self.streakTimeout.shortDescription) after the last refusal",
-                remedy: "baton find --state refused --user \(name.shellQuoted)")
+                remedy: [.run("baton find --state refused --user \(name.shellQuoted)")])
         }
     }
 }

@@ -103,8 +103,11 @@ package final class SenderActivity: Sendable {
                     summary:
                         "\(use.client) uses a secret of \(use.credentialName) that expires at \(use.expiry?.rfc3339 ?? "")",
                     effect: "its mail will be refused from then on", automaticAction: "accepts the secret until then",
-                    remedy:
-                        "give the application the current secret, or extend --expires: baton key show NAME · baton user show NAME"
+                    remedy: [
+                        .step(
+                            "give the application the current secret, or extend --expires", run: "baton key show NAME"),
+                        .run("baton user show NAME"),
+                    ]
                 )
             }
     }

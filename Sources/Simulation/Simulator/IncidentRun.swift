@@ -130,7 +130,7 @@ package struct IncidentRun {
         }
         if case .delay(let delay) = incident.symptom, delay < .seconds(15) { return }
         let problems = (0..<simulation.nodeCount).flatMap { simulation.status(of: $0)?.problems ?? [] }
-        if !problems.contains(where: { $0.summary.contains("up1") }) {
+        if !problems.contains(where: { $0.upstream == "up1" }) {
             simulation.fail("status does not name the upstream. Incident: \(incident)")
         }
     }

@@ -62,6 +62,13 @@ package struct StatusCheckRun {
         }
         simulation.healAndRunToCompletion()
         simulation.run(for: Simulation.maximumStatusLag)
+        // Rejections count until mail is delivered again, or the operator says that the fault is repaired.
+        if simulation.clusterStatus()?.outcome?.delivery != .normal {
+            for machine in simulation.liveMachines {
+                simulation.enqueueEvent(machine, .resetTrust(upstream: nil, provider: nil))
+            }
+            simulation.run(for: .seconds(1))
+        }
         simulation.checkHealthy("a minute after the last fault and the last mail")
         simulation.checkClaimedFaultTolerance()
     }

@@ -42,7 +42,7 @@ struct AdminAPITests {
                 .summary
         }
         func problem(_ severity: Problem.Severity) -> Problem {
-            Problem(.clock, severity: severity, summary: "", effect: "", automaticAction: "", remedy: "")
+            Problem(.clock, severity: severity, summary: "", effect: "", automaticAction: "", remedy: [""])
         }
         #expect(summary { _ in } == "healthy: accepting and delivering · every message on 1 disk · 0 nodes may fail")
         #expect(summary { $0.problems = [problem(.warning)] }.hasPrefix("healthy, 1 warning: accepting and delivering"))
@@ -65,7 +65,7 @@ struct AdminAPITests {
             $0.status.problems = [
                 Problem(
                     .diskLow, severity: .degraded, summary: "1 % free", effect: "e", automaticAction: "b",
-                    remedy: "df -h")
+                    remedy: [.run("df -h")])
             ]
         }
         let answer = await get("/readyz", health)

@@ -39,7 +39,7 @@ struct HealthTests {
             $0.status.state = .serving
             $0.status.isReady = false
             $0.status.problems = [
-                Problem(.diskLow, severity: .degraded, summary: "s", effect: "e", automaticAction: "b", remedy: "y")
+                Problem(.diskLow, severity: .degraded, summary: "s", effect: "e", automaticAction: "b", remedy: ["y"])
             ]
         }
         let refused = await answer("GET", "/readyz", source)

@@ -66,6 +66,16 @@ struct ClusterStatusTests {
         #expect(grouped == report)
     }
 
+    @Test("a node that has just started says so, instead of reporting an outage", arguments: [1, 3])
+    func starting(seconds: Int) async throws {
+        let cluster = FixedCluster()
+        for name in ["b", "c"] { cluster.kill(name) }
+        cluster["a"].state.withLock { $0.facts.uptime = .seconds(seconds) }
+        let status = try await status(cluster)
+        #expect(status.problems.contains { $0.kind == .noMajority } == (seconds == 3))
+        #expect((status.summary == "starting: a is looking for the other nodes") == (seconds == 1))
+    }
+
     @Test("a node was killed: named with what it costs, and its journals are its heir's")
     func killed() async throws {
         let cluster = FixedCluster()
@@ -93,7 +103,7 @@ struct ClusterStatusTests {
                 == "2 copies instead of 3; if a or b fails too, mail is refused (451) until a node returns")
         #expect(problem.automaticAction == "moved c's leases to a; c catches up automatically when it returns")
         #expect(
-            problem.remedy == "restart it: systemctl start baton (on c)  ·  if permanently lost: baton node forget c"
+            problem.remedy == "restart it on c: systemctl start baton · if permanently lost: baton node forget c"
         )
         #expect(status.problems.count == 1)
     }
@@ -218,7 +228,8 @@ struct ClusterStatusTests {
         cluster["c"].state.withLock {
             $0.status.state = .stalled
             $0.status.problems = [
-                Problem(.diskStalled, severity: .degraded, summary: "s", effect: "e", automaticAction: "b", remedy: "y")
+                Problem(
+                    .diskStalled, severity: .degraded, summary: "s", effect: "e", automaticAction: "b", remedy: ["y"])
             ]
         }
         let status = try await status(cluster)
@@ -322,7 +333,7 @@ struct ClusterStatusTests {
             $0.status.problems = [
                 Problem(
                     .diskLow, severity: .degraded, summary: "1 GiB left", effect: "e", automaticAction: "b",
-                    remedy: "df -h")
+                    remedy: [.run("df -h")])
             ]
         }
         cluster["c"].state.withLock { $0.status.disabledUpstreams = ["ses"] }
@@ -350,7 +361,7 @@ struct ClusterStatusTests {
                         .upstreamDown, severity: .warning, subject: "ses", summary: "ses \(name)",
                         affectedMessageCount: name == "b" ? 20 : 5, effect: "messages wait for it",
                         automaticAction: "b",
-                        remedy: "see its last replies: baton upstreams show ses")
+                        remedy: [.step("see its last replies", run: "baton upstreams show ses")])
                 ]
             }
         }

@@ -28,7 +28,7 @@ struct MetricsTests {
     func problems() async {
         let source = FixedSource()
         let problem = Problem(
-            .upstreamDown, severity: .warning, summary: "", effect: "", automaticAction: "", remedy: "")
+            .upstreamDown, severity: .warning, summary: "", effect: "", automaticAction: "", remedy: [""])
         source.state.withLock { $0.status.problems = [problem, problem] }
         let text = await rendered(source)
         #expect(text.components(separatedBy: "baton_problem{name=\"upstream-down\"} 1\n").count == 2)

@@ -40,7 +40,9 @@ struct CheckTests {
     func silent(names: [String]) throws {
         var status: StatusAnswer = try Answers.decode(Answers.healthy)
         (status.silent, status.flow) = (names, .init())
-        status.outcome = MailFlowHealthAnswer(status)
+        status.outcome = try Answers.decode(
+            #"{"acceptance":"normal","delivery":"normal","acceptedShare":1,"inTimeShare":1,"deferredSenders":[],"delayedSenders":[]}"#
+        )
         let result = MonitoringChecks(status: status, limits: .init()).result("delivery")
         #expect(result.text == "no mail is overdue; no response from \(names.joined(separator: " and "))")
         #expect(result.state == (names.count == 1 ? .ok : .warning))
@@ -57,26 +59,12 @@ struct CheckTests {
         #expect(WaitGoal.ready.unmetReason(status) == (names.count == 1 ? nil : "a and c did not respond"))
     }
 
-    @Test(
-        "only a node that has just started without a majority is asked again",
-        arguments: [(0.1, false, 2), (0.1, true, 1), (3, false, 1)])
-    func justStarted(upSeconds: Double, hasMajority: Bool, requests: Int) throws {
-        let healthy: StatusAnswer = try Answers.decode(Answers.healthy)
-        var first = healthy
-        (first.nodes[1].upSeconds, first.copies.majority) = (upSeconds, hasMajority)
-        var count = 0
-        let status = SettledStatus {
-            count += 1
-            return ([], count == 1 ? first : healthy)
-        }
-        #expect(count == requests && status.answer == (requests == 1 ? first : healthy))
-    }
-
-    @Test("a majority that is really lost is reported soon after a start")
-    func startedWithoutMajority() throws {
-        var lost: StatusAnswer = try Answers.decode(Answers.healthy)
-        (lost.nodes[1].upSeconds, lost.copies.majority) = (2.8, false)
-        #expect(SettledStatus { ([], lost) }.answer == lost)
+    @Test("a lost majority is critical, unless the node has only just started", arguments: [0.1, 3])
+    func justStarted(upSeconds: Double) throws {
+        var status: StatusAnswer = try Answers.decode(Answers.healthy)
+        (status.nodes[1].upSeconds, status.copies.majority) = (upSeconds, false)
+        let result = MonitoringChecks(status: status, limits: .init()).result("quorum")
+        #expect(result.state == (upSeconds < 3 ? .warning : .critical))
     }
 
     @Test("what is critical")

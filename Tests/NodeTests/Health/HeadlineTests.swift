@@ -86,11 +86,12 @@ struct HeadlineTests: TwoTiers {
             upstreamResult(452, "4.2.2", "Mailbox full", at: .rcpt),
             upstreamResult(450, "4.1.2", "Domain not found", at: .rcpt),
             upstreamResult(451, "4.7.1", "Greylisted, come back", at: .rcpt),
+            upstreamResult(450, "", "Domain not found", at: .rcpt),
         ])
     func recipients(result: UpstreamResult) throws {
         let probe = single()
         try send(probe, to: "ann@c.example", main: .delivered)
-        for number in 0..<30 { try send(probe, to: "r\(number)@b.example", main: result) }
+        for number in 0..<30 { try send(probe, to: "r\(number % 15)@b.example", main: result) }
         for _ in 0..<4 {
             #expect(probe.merged.verdict == .healthy, "\(probe.merged.problems.map(\.summary))")
             for _ in 0..<7 {
@@ -107,15 +108,14 @@ struct HeadlineTests: TwoTiers {
         "at one message a minute, a relay host that takes none is failing, whatever it says",
         arguments: [
             upstreamResult(450, "4.1.2", "Domain not found", at: .rcpt),
-            upstreamResult(451, "4.7.1", "Greylisted", at: .rcpt),
             upstreamResult(550, "5.1.1", "No such user", at: .rcpt),
             upstreamResult(554, "5.0.0", "Transaction failed", at: .finalDot),
         ])
     func everyDomain(result: UpstreamResult) throws {
         let probe = single()
-        for number in 0..<10 {
-            probe.advance(.seconds(60))
+        for number in 0..<20 {
             try send(probe, to: "r@b\(number).example", main: result)
+            probe.advance(.seconds(59))
         }
         #expect(probe.headline == "degraded: accepting, not delivering")
     }
@@ -147,19 +147,24 @@ struct HeadlineTests: TwoTiers {
         #expect((30..<39).contains(probe.status.queue.messages))
     }
 
-    @Test("with direct delivery, silent domains are dead ones while other mail leaves", arguments: [true, false])
-    func direct(othersLeave: Bool) throws {
+    @Test(
+        "with direct delivery, silent domains are dead ones, unless they are many and nothing leaves",
+        arguments: [3, 20], [true, false])
+    func direct(domains: Int, othersLeave: Bool) throws {
         let probe = single { ($0.upstreams[0].kind, $0.upstreams[0].addresses) = (.mx, []) }
         probe.advance(.seconds(1))
-        for number in 0..<3 {
+        for number in 0..<domains {
             probe.submit(to: "r@typo\(number).example")
             try probe.fail(
                 "typo\(number).example", DomainFailure(Reply(451, 4, 4, 1, "no answer"), gotNoResponse: true))
         }
         probe.advance(.seconds(1))
-        if othersLeave { try probe.deliver(probe.submit(to: "r@fine.example").id) }
+        if othersLeave {
+            probe.submit(to: "r@fine.example")
+            try answerAll(probe)
+        }
         probe.advance(.minutes(5))
-        #expect(probe.merged.outcome?.delivery == (othersLeave ? .normal : .stopped))
+        #expect(probe.merged.outcome?.delivery == (othersLeave || domains == 3 ? .normal : .stopped))
     }
 
     @Test("scheduled and held mail waits only from when it is due")

@@ -58,18 +58,25 @@ package struct DeliveredHeader: Sendable {
     }
 
     package func isAuthentic(_ origin: ReportOrigin) -> Bool {
-        guard fields.fields.count < HeaderFields.maximumFieldCount, let (localPart, domain) = author?.split(atLast: "@")
+        guard fields.fields.count < HeaderFields.maximumFieldCount, claimsToBe(from: origin),
+            let domain = author?.split(atLast: "@")?.after
         else { return false }
         switch origin {
-        case .verified(let expected, let server):
+        case .verified(_, let server):
             // The sender may have written any field below the topmost (RFC 8601 §7.1).
             let results = AuthenticationResults(fields.value("authentication-results") ?? "")
-            return author == expected && results.server == server
+            return results.server == server
                 && results.checks.contains { $0.provenDomain == domain }
         case .exchange:
             // Exchange's header firewall removes this field from outside mail.
             return Set(fields.values("x-ms-exchange-organization-authas")) == ["Internal"]
-                && Self.exchangeSenders.contains(localPart)
+        }
+    }
+
+    package func claimsToBe(from origin: ReportOrigin) -> Bool {
+        switch origin {
+        case .verified(let expected, _): author == expected
+        case .exchange: author?.split(atLast: "@").map { Self.exchangeSenders.contains($0.before) } ?? false
         }
     }
 }

@@ -44,7 +44,7 @@ private func check(_ arguments: Arguments) async throws -> Int32 {
     if let critical = try arguments.duration("critical") { limits.queueAgeCriticalSeconds = critical.inSeconds }
     let status: StatusAnswer
     do {
-        status = try SettledStatus(AdminClient(arguments)).answer
+        status = try AdminClient(arguments).call(Endpoints.status)
     } catch let failure as CommandFailure where format == "nagios" && failure.exitStatus == 3 {
         Output.writeLine("BATON CRITICAL - \(failure.text)")
         return 2

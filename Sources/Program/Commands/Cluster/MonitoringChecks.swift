@@ -49,6 +49,10 @@ struct MonitoringChecks {
             case "delivery": deliveryFinding
             default: certificatesFinding
             }
+        // The other nodes may be serving.
+        if state == .critical, status.isFindingPeers {
+            return CheckResult(name: name, state: .warning, text: status.summary, value: nil)
+        }
         return CheckResult(name: name, state: state, text: text, value: value)
     }
 
@@ -64,7 +68,7 @@ struct MonitoringChecks {
     private var problemsFinding: Finding {
         guard !status.problems.isEmpty else { return (.ok, "none", 0) }
         let isCritical = status.problems.contains {
-            $0.severity == "degraded" && !["node-down", "none-may-fail"].contains($0.name)
+            $0.isDegraded && !$0.traits.flags.contains(.onlyRedundancy)
         }
         let names = Set(status.allProblems.map(\.name)).sorted()
         return (
@@ -81,11 +85,15 @@ struct MonitoringChecks {
             flow.dueMessageCount == 0
             ? "no mail is overdue"
             : "\(groupedDigits(flow.inTime)) of \(countWithNoun(flow.dueMessageCount, "message")) left in time"
-        let reply = flow.reasons.commonest.map { ": \($0.text)" } ?? ""
+        // The failures may be older than the counts.
+        let problem = status.allProblems.first { $0.kind == .deliveryStalled || $0.kind == .deliveryLate }
+        let details =
+            problem.flatMap { flow.overdueOrRejectedCount == 0 ? "\($0.summary); \($0.effect)" : nil } ?? words
+        let reply = (flow.reasons.commonest?.text ?? problem?.says).map { ": \($0)" } ?? ""
         return switch outcome.delivery {
         case .normal: (status.isMostlyUnknown ? .warning : .ok, words + silentNodesSuffix, share)
-        case .impaired: (.warning, "mail is late or fails; \(words)\(reply)", share)
-        case .stopped: (.critical, "not delivering; \(words)\(reply)", share)
+        case .impaired: (.warning, "mail is late or fails; \(details)\(reply)", share)
+        case .stopped: (.critical, "not delivering; \(details)\(reply)", share)
         }
     }
 

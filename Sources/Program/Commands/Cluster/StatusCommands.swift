@@ -1,5 +1,7 @@
+internal import AdminTypes
 internal import ClusterStatus
 internal import FoundationEssentials
+internal import NodeServices
 
 let statusCommands = [
     CommandSpec(
@@ -30,13 +32,8 @@ private func status(_ arguments: Arguments) async throws -> Int32 {
 }
 
 private func show(_ client: AdminClient, _ arguments: Arguments) throws -> Int32 {
-    let status = try SettledStatus(client)
-    if arguments.has("json") {
-        arguments.printResult(json: status.json)
-    } else {
-        Output.write(StatusText(status.answer).text)
-    }
-    return status.answer.verdict == .healthy ? 0 : 1
+    let status = try client.callAndPrint(Endpoints.status, arguments) { Output.write(StatusText($0).text) }
+    return status.verdict == .healthy ? 0 : 1
 }
 
 private func explainProblem(_ arguments: Arguments) async throws -> Int32 {

@@ -173,7 +173,7 @@ struct StatusText {
             lines.append(" \(head)  \(summary.first ?? "")")
             lines += summary.dropFirst().map { "   \($0)" }
             var parts = [("it says", problem.says ?? ""), ("effect ", problem.effect)]
-            parts += (problem.includes ?? []).compactMap(\.effectDescription).map { ("       ", $0) }
+            parts += (problem.consequences ?? []).map { ("       ", $0) }
             parts += [("baton  ", problem.automaticAction), ("you    ", problem.remedy)]
             for (label, text) in parts where !text.isEmpty {
                 for (index, part) in wordWrapped(text, TextTable.textWrapWidth - 12).enumerated() {
@@ -187,17 +187,5 @@ struct StatusText {
     private func highlightingFirstLine(_ lines: [String]) -> [String] {
         guard let first = lines.first else { return [] }
         return [Output.coloured(first, .heading, colour: usesColour)] + lines.dropFirst()
-    }
-}
-
-extension ProblemAnswer {
-    /// How a folded problem reads among the effects of its cause; nil if it would only repeat that, or blame another.
-    fileprivate var effectDescription: String? {
-        switch kind {
-        case .deliveryStalled, .deliveryLate: "\(name): \(summary); \(effect)"
-        case .submissionsDeferred, .nodeDown, .noneMayFail, .senderRejected, .bouncesDropped, .checkFailed:
-            "\(name): \(summary)"
-        default: nil
-        }
     }
 }

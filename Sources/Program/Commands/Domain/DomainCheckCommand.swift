@@ -53,7 +53,8 @@ extension DomainCheckAnswer {
         Finding.text(
             lines.map {
                 Finding(
-                    result: $0.result, labelCells: [$0.check], text: $0.text, copyableLine: $0.record?.zoneLine ?? "")
+                    result: $0.result, labelCells: [$0.check], text: $0.text, copyableLine: $0.record?.zoneLine ?? "",
+                    isUntested: $0.untested == true)
             })
     }
 }

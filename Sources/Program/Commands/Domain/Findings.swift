@@ -8,6 +8,7 @@ struct Finding {
     var text: String
     /// A line for the operator to copy, which is never wrapped.
     var copyableLine = ""
+    var isUntested = false
 
     static func text(_ findings: [Finding]) -> String {
         let widths = (findings.first?.labelCells.indices ?? 0..<0).map { column in
@@ -19,7 +20,7 @@ struct Finding {
             let lead = "  " + columns.joined()
             let indent = String(repeating: " ", count: 4 + lead.count)
             let tone: Output.Tone = finding.result == .pass ? .good : finding.result == .warn ? .warning : .bad
-            text += Output.coloured(finding.result.rawValue.uppercased(), tone) + lead
+            text += (finding.isUntested ? "SKIP" : Output.coloured(finding.result.rawValue.uppercased(), tone)) + lead
             text +=
                 wordWrapped(finding.text, TextTable.textWrapWidth - indent.count).joined(separator: "\n" + indent)
                 + "\n"

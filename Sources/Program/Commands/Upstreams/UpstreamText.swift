@@ -19,7 +19,7 @@ enum UpstreamText {
                 "\(upstream.connections)/\(upstream.maximumConnections)",
                 percentage(hasResults ? upstream.transientShare : nil),
                 percentage(hasResults ? upstream.permanentShare : nil), formatSeconds(upstream.medianSeconds),
-                upstream.blind && upstream.trust == 100 ? "blind" : "\(upstream.trust)",
+                trustText(upstream),
                 upstream.lowestAt.map { "\($0.provider) \($0.trust)" } ?? "-",
             ]
             if isPriced { row.append(upstream.spentToday.map(formatMoney) ?? "-") }
@@ -53,6 +53,12 @@ enum UpstreamText {
     private static func stateLabel(for upstream: UpstreamStatus) -> String {
         upstream.downAt.isEmpty || upstream.state != .partial
             ? upstream.stateWord : "down at \(upstream.downAt.joined(separator: " "))"
+    }
+
+    /// A reputation begins at 100, which says nothing until results have confirmed it.
+    private static func trustText(_ upstream: UpstreamStatus) -> String {
+        guard upstream.trust == 100 else { return "\(upstream.trust)" }
+        return upstream.untested?.contains("delivery") == true ? "untested" : upstream.blind ? "blind" : "100"
     }
 
     static func details(_ upstream: UpstreamStatus) -> String {
@@ -137,7 +143,8 @@ enum UpstreamText {
             table.add([
                 source.node, source.address, source.helo, groupedDigits(source.sent), groupedDigits(source.deferred),
                 groupedDigits(source.failed),
-                "\(source.trust)", source.blockedAt.isEmpty ? "-" : printable(source.blockedAt.joined(separator: " ")),
+                source.sent + source.deferred + source.failed == 0 ? "untested" : "\(source.trust)",
+                source.blockedAt.isEmpty ? "-" : printable(source.blockedAt.joined(separator: " ")),
             ])
         }
         return table.lines

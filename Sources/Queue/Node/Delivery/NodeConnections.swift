@@ -45,12 +45,20 @@ extension Node {
         switch meaning {
         case .reportedConnectionLimit: dispatchJobs(lane)
         case .inferredConnectionLimit: break
+        case .outage(.unreachable) where failure.reply == nil && isOutdated(connection): dispatchJobs(lane)
         case .outage(let cause):
             markUpstreamDown(lane, failure.description, stage: failure.stage, cause)
             if failure.reply != nil, cause != .unreachable, cause != .connectionLimit {
                 router.monitor.awaitDemand(for: lane, waitingMessages: waits.stalled.count(for: lane), at: now.instant)
             }
         }
+    }
+
+    /// Whether the attempt has hung since an outage that is over, because the upstream has long since responded to another.
+    private func isOutdated(_ attempt: LaneConnection) -> Bool {
+        let health = router.monitor.health[attempt.lane]
+        guard health.condition == .up, let contact = health.lastContact else { return false }
+        return contact - attempt.lastProgress > max(now.instant - contact, .seconds(5))
     }
 
     /// Marks the upstream as down when packets go unacknowledged. If all permitted connections hang, no new connection is opened

@@ -37,6 +37,8 @@ extension Node {
             found.evidence.isKnownDestinationFault =
                 found.blamesDestination && waits.destinations.trackedDestination(first.address) != nil
                 && !router.monitor.results[lane].defersEverything
+                || found.isGreylisted || found.blamesRecipients == true && !found.evidence.isFirstTry
+                || isRefusedAlikeElsewhere(found.failoverCandidates[0].failure, jobs.job(assignment.job))
         }
         if let (kind, reply) = found.senderRejection {
             let user = queue[key].userName
@@ -54,6 +56,15 @@ extension Node {
         }
         let mail = jobs.mailKey(of: assignment.job, &queue)
         return router.monitor.record(found.evidence, of: lane, for: mail, at: now)
+    }
+
+    /// Whether an upstream that takes other mail has just refused the same recipient with the same code.
+    private func isRefusedAlikeElsewhere(_ failure: TransactionFailure, _ job: Job) -> Bool {
+        failure.stage == .rcpt
+            && (job.failures ?? []).contains {
+                $0.upstream != failure.upstream && $0.stage == .rcpt && $0.reply.code == failure.reply.code
+                    && router.monitor.results[$0.upstream].unrepairedFailure == nil
+            }
     }
 
     /// Notes a relay host's reply that mail comes too fast, and returns which mail it means.

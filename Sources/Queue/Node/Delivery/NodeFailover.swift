@@ -69,12 +69,13 @@ extension Node {
     /// The untried upstreams that should get no more failovers for now.
     private func upstreamsOverRetryBudget(for job: Job, isTemporary: Bool) -> Router.UpstreamMask {
         let sender = queue[job.message].senderKey
+        let domain = queue[job.message].recipients[Int(job.recipients[0])].address.domainHash
         let untried =
             router.upstreamMask(route: job.route, isNullSender: queue[job.message].reversePath == nil) & ~job.tried
         return Router.UpstreamMask(outbound.upstreamIDs) { lane in
             guard untried.has(upstream: lane) else { return false }
             return jobs.hasLongBacklog(at: lane, for: job.provider, router)
-                || isTemporary && !router.monitor.allowsFailover(to: lane, for: sender, at: now.instant)
+                || isTemporary && !router.monitor.allowsFailover(to: lane, for: sender, domain: domain, at: now.instant)
         }
     }
 

@@ -184,8 +184,7 @@ extension Node {
             logFirstDelivery(queue[key].journal)
         }
         let lane = outbound.index(of: record.upstream)
-        var delivered: Int?
-        var rejection: FlowCounts.Reason?
+        var found = FlowFindings()
         for result in record.results {
             let recipient = queue[key].recipients.read(Int(result.recipientIndex)) { $0.address }
             let provider = facts.provider ?? router.providers.provider(of: recipient.domainKey)
@@ -193,20 +192,17 @@ extension Node {
             if result.code >= 400 {
                 let meaning = router.classify(
                     result.smtpReply, at: nil, provider, key, result.recipientIndex, queue, configuration)
-                rejection =
-                    flow.recordFailure(result, meaning, of: key, at: lane, &queue, router, &droppedReports, now)
-                    ?? rejection
+                found.addFailure(result, meaning, of: key, at: lane, &queue, router)
+                if queue[key].originalMessageID != nil {
+                    droppedReports.record(result, meaning, to: recipient, wasTried: lane != nil, at: now.instant)
+                }
                 replyClass = meaning.replyClass
             }
-            if result.status == .delivered { delivered = Int(result.recipientIndex) }
+            if result.status == .delivered { found.addDelivery(to: Int(result.recipientIndex)) }
             statistics.record(
                 result, of: key, record, facts, (lane, provider, replyClass), queue, journals, &outbound, &turn)
         }
-        if let delivered {
-            flow.countDeparture(of: delivered, in: key, by: lane, facts, queue, router, outbound, now)
-        } else if let rejection {
-            flow.countRejection(of: key, rejection, queue, now)
-        }
+        flow.count(found, of: key, by: lane, facts, queue, router, outbound, now)
         if let pendingAnswer { turn.emit(.commandAnswer(pendingAnswer.ticket, pendingAnswer.answer)) }
         if let notice, let accept = record.notice {
             acceptCommitted(notice, since: now.instant, LogEvent.Accepted(accept))

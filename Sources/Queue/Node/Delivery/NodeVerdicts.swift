@@ -74,8 +74,8 @@ extension Node {
                     found.hasAccessAgain = true
                 }
                 // Each rejection causes a bounce, so delivered bounces would keep a storm at half of the results.
-                found.evidence.deliveredOwnReport = queue[key].isOwnReport
-                if !found.evidence.deliveredOwnReport {
+                found.evidence.deliveredOwnMail = queue[key].isOwnMail
+                if !found.evidence.deliveredOwnMail {
                     router.monitor.record(.recipientResult(isUnexplained: false), of: lane, at: now.instant)
                 }
                 settlement.verdicts.append((recipient, .delivered(reply)))
@@ -114,6 +114,7 @@ extension Node {
                     let meaning = router.classify(
                         reply, at: result.stage, assignment.provider, key, recipient, queue, configuration)
                     queue.recordGreylisting(meaning, of: recipient, key, by: lane, from: source.sourceAddressIndex)
+                    found.add(meaning, reply)
                     isAboutNode =
                         source.isDirect
                         ? meaning.blocksSourceIPAddress(reply, at: result.stage) : reply.mentionsIPAddress
@@ -178,6 +179,7 @@ extension Node {
             queue[key].setGreylisting(GreylistedSource(lane: lane, source: nil), of: Int(recipient))
         }
         found.add(judgement, reply, at: stage)
+        found.add(meaning, reply)
         if judgement.lowersReputation {
             found.evidence.isBlockRepeated =
                 job.failures?.contains { $0.cause == .block } == true

@@ -76,7 +76,10 @@ struct ProviderOutages: Sendable {
                 effect: "mail to these addresses is deferred, and they are not suppressed",
                 automaticAction:
                     "retries them, and bounces those that are still rejected after \(until.rfc3339.prefix(16))Z",
-                remedy: "check the provider's status page · once it has recovered: baton queue retry --state deferred")
+                remedy: [
+                    "check the provider's status page",
+                    .step("once it has recovered", run: "baton queue retry --state deferred"),
+                ])
         }
     }
 }

@@ -9,6 +9,9 @@ struct TransactionFindings {
     var failoverCandidates: [FailedRecipient] = []
     /// Whether a rejection's wording blames the recipients' domain.
     var blamesDestination = false
+    /// Whether every refusal's wording blames the recipient or is greylisting; nil without a refusal.
+    private(set) var blamesRecipients: Bool?
+    private(set) var isGreylisted = false
     /// Whether the upstream rejected Baton's account or denied relaying.
     var isAccessRefused = false
     /// A refusal that may concern only this node's address.
@@ -45,6 +48,12 @@ struct TransactionFindings {
             let failure = TransactionFailure(upstream: lane, reply: reply, stage: stage, cause: .permission)
             failoverCandidates.append(FailedRecipient(recipient: recipient, failure: failure))
         }
+    }
+
+    mutating func add(_ meaning: Classification, _ reply: Reply) {
+        let cause = meaning.delayCause(reply)
+        if cause == .greylisting { isGreylisted = true }
+        blamesRecipients = blamesRecipients != false && cause != .unexpected
     }
 
     mutating func add(_ judgement: FailoverPolicy.Judgement, _ reply: Reply, at stage: Stage) {

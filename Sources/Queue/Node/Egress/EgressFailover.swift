@@ -84,7 +84,9 @@ struct EgressFailover: Sendable {
             remoteReply: denial.reply.description,
             effect: "this node's mail uses the other upstreams, or is delayed by a few seconds",
             automaticAction: "hands mail that has no other upstream to another node",
-            remedy: "check whether the upstream blocks this node's address: baton upstreams show \(name)")
+            remedy: [
+                .step("check whether the upstream blocks this node's address", run: "baton upstreams show \(name)")
+            ])
     }
 
     private func deniedSince(_ lane: UpstreamID, _ router: Router) -> Instant? {

@@ -17,6 +17,8 @@ package struct FeedbackEvent: Hashable, Sendable {
     package var remoteHost: String?
     /// The complaint is already recorded as an unsubscribe, so it causes no suppression.
     package var isRecordedAsUnsubscribe = false
+    /// Whether another upstream gets the message, or has got it.
+    package var isSuperseded = false
     /// The SMTP user or API key that submitted the message; empty if there is none or it is unknown.
     package var user = ""
     /// What the provider's type says about a failure or delay; nil if the report has no such type.

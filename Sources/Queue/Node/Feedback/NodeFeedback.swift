@@ -16,6 +16,10 @@ extension Node {
             router.monitor.recordReport(
                 by: upstream, domain: mail.domainHash, sent: sent, isConfirmation: event.kind == .delivered, at: now)
         }
+        if event.kind == .bounced {
+            flow.count(lateBounce: event, router.meaning(of: event), at: now)
+            if !event.isSuperseded { statistics.recordLateBounce(at: now.instant) }
+        }
         switch event.kind {
         case .delivered:
             router.monitor.record(.deliveryConfirmed(mail), of: upstream, at: now.instant)

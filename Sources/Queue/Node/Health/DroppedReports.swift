@@ -1,4 +1,6 @@
+internal import Journal
 internal import Primitives
+internal import Routing
 internal import SMTP
 
 /// The bounces and other delivery reports that could not be delivered lately.
@@ -8,10 +10,18 @@ struct DroppedReports: Sendable {
     private var count = 0
     private var last: (domain: String, reply: String, at: Instant)?
 
-    mutating func add(to sender: Address, reply: String, at now: Instant) {
+    /// Notes a failure of a report to this sender.
+    mutating func record(
+        _ result: Journal.RecipientResult, _ meaning: Classification, to sender: Address, wasTried: Bool,
+        at now: Instant
+    ) {
+        // An address such as noreply@ often does not exist on purpose.
+        guard result.status == .failed && wasTried || result.status == .expired, !result.isSuppressed,
+            meaning.replyClass != .badRecipient
+        else { return }
         if let last, now - last.at >= DroppedReports.problemRetention { count = 0 }
         count += 1
-        last = (sender.domainKey, reply, now)
+        last = (sender.domainKey, result.shortReply, now)
     }
 
     func problem(at now: Instant) -> Problem? {
@@ -22,7 +32,9 @@ struct DroppedReports: Sendable {
             remoteReply: last.reply,
             affectedMessageCount: count, effect: "dropped; the senders do not know that their mail failed",
             automaticAction: "reports this for \(DroppedReports.problemRetention.shortDescription) after the last one",
-            remedy: "see the mail: baton find --state bounced · if the upstream rejects the bounces' sender, set "
-                + "delivery.bounces.from to an address that it accepts")
+            remedy: [
+                .step("see the mail", run: "baton find --state bounced"),
+                "if the upstream rejects the bounces' sender, set delivery.bounces.from to an address that it accepts",
+            ])
     }
 }

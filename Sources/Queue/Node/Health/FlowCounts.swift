@@ -49,15 +49,19 @@ package struct FlowCounts: Codable, Hashable, Sendable {
     }
 }
 
+extension String {
+    /// The start of a reply, as in `451 4.3.0`. The rest often has an address or an id.
+    package var replyCodes: Substring { prefix(9) }
+}
+
 extension [FlowCounts.Reason] {
     private static let limit = 8
-    /// The length of a reply's codes, as in `451 4.3.0`. The rest often has an address or an id.
-    private static let replyCodePrefixLength = 9
 
     package var commonest: Element? { self.max { $0.count < $1.count } }
 
     mutating func add(_ new: Element) {
-        let codes = new.text.utf8.prefix(Self.replyCodePrefixLength)
+        let codes = new.text.replyCodes.utf8
+
         if let known = firstIndex(where: { $0.upstream == new.upstream && $0.text.utf8.starts(with: codes) }) {
             self[known].count += new.count
         } else if count < Self.limit {
@@ -70,6 +74,8 @@ extension [FlowCounts.Reason] {
 
 /// The flow of all mail and of the most notable senders, on one node or summed over several.
 package struct MailFlow: Codable, Hashable, Sendable {
+    /// The period of the counts. Less than a minute, so that the headline follows within one.
+    package static let windowSeconds = 50.0
     private static let sendersShown = 20
 
     /// Mail is in time if it leaves within this long of becoming due.
@@ -122,6 +128,12 @@ struct SenderFlows: Sendable {
             change(&entries[sender, default: Entry(name: name())].counts)
         } else {
             change(&entries[0, default: Entry()].counts)
+        }
+    }
+
+    mutating func forgetRejections() {
+        for index in entries.values.indices {
+            (entries.values[index].counts.rejected, entries.values[index].counts.reasons) = (0, [])
         }
     }
 

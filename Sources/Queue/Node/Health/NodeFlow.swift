@@ -23,9 +23,33 @@ extension Node {
 
 extension Journal.RecipientResult {
     var smtpReply: Reply { Reply(Int(code), EnhancedCode(leading: Array(enhanced.utf8)), text: reply) }
+    var shortReply: String { smtpReply.description.truncated(toBytes: 256) }
+}
+
+extension Classification {
+    /// Whether the reply's wording or its status code blames the recipient or its domain.
+    func pointsAtRecipient(_ reply: Reply) -> Bool {
+        attribution == .recipient || attribution == .domain || reply.hasRecipientStatus && !attribution.deniesAccess
+    }
+
+    var isFilterVerdict: Bool { attribution == .forbidden || attribution == .message && mentionsSpam }
+
+    /// What a deferral says about Baton's health. Many a trouble has the codes of greylisting, so a guess at that excuses less.
+    func delayCause(_ reply: Reply) -> Recipient.DelayCause {
+        guard replyClass == .greylisted else { return pointsAtRecipient(reply) ? .recipient : .unexpected }
+        return isCertain ? .greylisting : .recipient
+    }
 }
 
 extension Reply {
+    /// Reads a recipient's `lastReply`. Nil if it has no reply code.
+    init?(description: String) {
+        guard let code = Int(description.prefix(3)) else { return nil }
+        let rest = description.utf8.dropFirst(3).drop { $0 == UInt8(ascii: " ") }
+        let enhanced = EnhancedCode(leading: Array(rest))
+        self.init(code, enhanced, text: Array(rest.dropFirst(enhanced.map { $0.description.utf8.count + 1 } ?? 0)))
+    }
+
     /// Whether the status code says that the address is bad, or its mailbox disabled or full (RFC 3463 §3.2, §3.3).
     var hasRecipientStatus: Bool {
         enhanced.map { (1...2).contains($0.subject) && (1...2).contains($0.detail) } ?? false

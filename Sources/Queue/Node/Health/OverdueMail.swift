@@ -8,10 +8,8 @@ struct OverdueMail: Sendable {
     var overdueBySender = SenderFlows()
     /// Mail that waits for its turn at a working upstream. It suffers only while its sender's backlog grows.
     var backlog = SenderFlows()
-    /// Mail that seems to wait because of its recipients, but after which nothing has left.
-    var blamedOnRecipients = SenderFlows()
-    /// A few independent cases of it. Several make a common cause more likely.
-    var distinctRecipientCases: Set<UInt64> = []
+    /// Each sender's latest overdue messages, also those that seem to wait because of their recipients.
+    var log = OutcomeLog()
     /// The old messages so far, by a hash of their sender.
     private var countsBySenderHash = [Int](repeating: 0, count: 64)
 
@@ -40,27 +38,30 @@ struct OverdueClassifier {
         case expected
         case overdue(FlowCounts.Reason)
         case backlog(FlowCounts.Reason)
-        /// Direct mail that a small domain has not taken, and mail that a relay host has deferred for its recipient.
-        case unreachable(FlowCounts.Reason)
-        case blamedOnRecipient(FlowCounts.Reason)
+        /// The reply blames the recipient, or direct mail waits for a small domain.
+        case doubtful(FlowCounts.Reason, MessageOutcome.Fate = .doubtful, place: UInt64)
     }
 
     /// Greylisting that lasts longer than the first three retries is a refusal.
     private static let longestGreylisting = Duration.minutes(30)
 
+    /// Classifying takes time, and a turn must be short.
+    private static let mostRepliesJudged = 200
+
     private let now: Now
     private let overdueThreshold: Duration
     private let notOverdueStartTimes: ClosedRange<WallTime>
-    private let timeSinceLastDeparture: Duration?
+    private let hasClockStepped: Bool
     private let lanes: [LaneState]
     private let journals: Set<JournalID>
     private var providers: Providers
+    private var causesByReply: [String: Recipient.DelayCause] = [:]
 
     init(of node: borrowing Node, listed: Set<JournalID>, at now: Now) {
         self.now = now
         overdueThreshold = node.router.overdueThreshold
         notOverdueStartTimes = (now.wall + (.zero - overdueThreshold))...(now.wall + overdueThreshold)
-        timeSinceLastDeparture = node.flow.timeSinceDeparture(at: now)
+        hasClockStepped = node.flow.hasClockStepped(at: now)
         providers = node.router.providers
         var lanes: [LaneState] = []
         for lane in node.outbound.upstreamIDs {
@@ -87,16 +88,17 @@ struct OverdueClassifier {
 
     mutating func count(_ message: borrowing Message, of node: borrowing Node, into overdue: inout OverdueMail) {
         // A start in the future means that the clock has stepped back, and the true age is unknown.
-        guard !notOverdueStartTimes.contains(message.earliestSendTime), message.originalMessageID == nil
+        guard !notOverdueStartTimes.contains(message.earliestSendTime), !message.isOwnMail
         else { return }
         if message.isScheduled, message.nextTry ?? now.instant > now.instant { return }
         let weight = overdue.nextSampleWeight(message.fairQueueUserHash)
         guard weight > 0, journals.contains(message.journal) else { return }
         let sender = message.flowSender
+        var doubt: (outcome: MessageOutcome, dueAt: Instant)?
         for recipient in message.recipients where !recipient.isFinished && recipient.state != .held {
             let age = now.wall - recipient.dueSince(start: message.earliestSendTime)
             guard age > overdueThreshold || message.accepted > now.wall else { continue }
-            let isStuck = timeSinceLastDeparture.map { $0 > max(age, overdueThreshold) } ?? true
+            let dueAt = now.instant + (.zero - (hasClockStepped ? .zero : max(age, overdueThreshold)))
             func add(_ reason: FlowCounts.Reason, to flows: inout SenderFlows, isStuck: Bool) {
                 flows.update(sender.key, named: sender.name) {
                     $0.waiting += weight
@@ -104,66 +106,75 @@ struct OverdueClassifier {
                     $0.reasons.add(.init(text: reason.text, upstream: reason.upstream, count: weight))
                 }
             }
-            let wait = waitCause(of: recipient, in: message, age: age, node)
-            switch wait {
+            switch waitCause(of: recipient, in: message, age: age, node) {
             case .expected: continue
-            case .overdue(let reason): return add(reason, to: &overdue.overdueBySender, isStuck: isStuck)
             case .backlog(let reason): return add(reason, to: &overdue.backlog, isStuck: false)
-            case .unreachable(let reason), .blamedOnRecipient(let reason):
-                // What left before this process started is unknown.
-                guard isStuck, age <= now.instant - node.began else { continue }
-                let doubt =
-                    if case .unreachable = wait { message.id.ulid.low } else { recipient.address.domainHash }
-                if overdue.distinctRecipientCases.count < FlowCounts.minimumSampleSize {
-                    overdue.distinctRecipientCases.insert(doubt)
-                }
-                return add(reason, to: &overdue.blamedOnRecipients, isStuck: true)
+            case .overdue(let reason):
+                add(reason, to: &overdue.overdueBySender, isStuck: node.flow.lastDepartureAt.map { $0 < dueAt } ?? true)
+                return log(
+                    MessageOutcome(.failed, of: message.id, reason: reason), of: sender, dueAt: dueAt, node, &overdue)
+            case .doubtful(let reason, let fate, let place):
+                doubt = doubt ?? (MessageOutcome(fate, of: message.id, place: place, reason: reason), dueAt)
             }
         }
+        if let doubt { log(doubt.outcome, of: sender, dueAt: doubt.dueAt, node, &overdue) }
+    }
+
+    private func log(
+        _ outcome: MessageOutcome, of sender: FlowSender, dueAt: Instant, _ node: borrowing Node,
+        _ overdue: inout OverdueMail
+    ) {
+        guard node.flow.log.lastDelivery(of: sender.key).map({ $0 < dueAt }) ?? true else { return }
+        var outcome = outcome
+        outcome.isOverdue = true
+        overdue.log.add(outcome, of: sender.key, named: sender.name, at: dueAt)
     }
 
     private mutating func waitCause(
         of recipient: Recipient, in message: borrowing Message, age: Duration, _ node: borrowing Node
     ) -> WaitCause {
         var (reply, delay) = (recipient.lastReply, recipient.delayCause)
+
         switch recipient.state {
         case .stalled:
             let awaited = firstLane(of: message.stalledBy)
             return .overdue(.init(text: awaited?.failure ?? "no upstream is usable", upstream: awaited?.name))
         case .busy(let job) where node.jobs.contains(job):
-            if delay == .unexpected, recipient.tries <= 1 || reply.isEmpty,
-                let wait = waitCause(of: node.jobs.job(job), in: message, node)
+            if delay == .unexpected || delay == .unjudged, recipient.tries <= 1 || reply.isEmpty,
+                let wait = waitCause(of: node.jobs.job(job), in: message, to: recipient.address, node)
             {
                 return wait
             }
         case .parked(let entry) where reply.isEmpty && node.waits.destinations.parked.contains(entry):
             let deferral = node.waits.destinations.all[node.waits.destinations.parked[entry].destination].lastReply
-            reply = deferral.description
-            if deferral.hasRecipientStatus { delay = .recipient }
+            (reply, delay) = (deferral.description, .unjudged)
         case .waiting, .busy, .parked, .held, .finished: break
         }
-        // Mail that was rejected as spam is tied to its upstream like greylisted mail, but its wait is not the recipient's doing.
-        let isGreylisted = recipient.greylisting != nil && reply.first != "5"
-        if isGreylisted, age < OverdueClassifier.longestGreylisting { delay = .recipient }
+
         guard !reply.isEmpty else { return .overdue(.init(text: "no node has tried it")) }
         let lane =
             lanes.first { $0.name == recipient.upstream } ?? firstLane(of: message.awaitedUpstreams)
             ?? lanes.first(where: \.isDirect)
         let reason = FlowCounts.Reason(text: reply, upstream: lane?.name)
-        switch delay {
+        let isDirect = lane?.isDirect == true
+        let place = isDirect ? recipient.address.domainHash : recipient.address.mailboxHash
+        switch delay == .unjudged ? judge(reply, node) : delay {
+        case .greylisting where age < Self.longestGreylisting: return .doubtful(reason, .greylisted, place: place)
         case .lowPriority: return .expected
         case .rateLimit: return .backlog(reason)
-        case .recipient: return lane?.isDirect == true ? .expected : .blamedOnRecipient(reason)
-        case .unexpected: break
+        case .recipient: return .doubtful(reason, place: place)
+        case .unexpected, .unjudged, .greylisting:
+            let isSmallDomain =
+                isDirect && message.awaitedUpstreams == 0
+                && providers.provider(of: recipient.address.domainKey) == .other
+            return isSmallDomain ? .doubtful(reason, place: place) : .overdue(reason)
         }
-        guard lane?.isDirect == true, message.awaitedUpstreams == 0,
-            providers.provider(of: recipient.address.domainKey) == .other
-        else { return .overdue(reason) }
-        return .unreachable(reason)
     }
 
     /// The wait of a first try; nil if the job is at no upstream.
-    private func waitCause(of job: Job, in message: borrowing Message, _ node: borrowing Node) -> WaitCause? {
+    private func waitCause(of job: Job, in message: borrowing Message, to address: Address, _ node: borrowing Node)
+        -> WaitCause?
+    {
         let index: UpstreamID
         switch job.phase {
         case .ready(let lane), .dequeued(let lane): index = lane
@@ -172,7 +183,7 @@ struct OverdueClassifier {
             index = connection.lane
             if let began = connection.currentAssignment?.began, now.instant - began > overdueThreshold {
                 let reason = FlowCounts.Reason(text: "no reply", upstream: lanes[index].name)
-                return lanes[index].isDirect ? .unreachable(reason) : .overdue(reason)
+                return lanes[index].isDirect ? .doubtful(reason, place: address.domainHash) : .overdue(reason)
             }
         case .awaitingContentRead, .unassigned: return nil
         }
@@ -187,9 +198,22 @@ struct OverdueClassifier {
             // Behind a very low limit, the previous delivery is long ago.
             isMoving = isMoving || node.jobs.hasRateLimitedJobs(at: index)
         }
-        guard lane.isWorking, isMoving else { return lane.isDirect ? .unreachable(reason) : .overdue(reason) }
+        guard lane.isWorking, isMoving else {
+            return lane.isDirect ? .doubtful(reason, place: address.domainHash) : .overdue(reason)
+        }
         if job.priority < 0 { return .expected }
         return job.isRetry ? .overdue(reason) : .backlog(reason)
+    }
+
+    private mutating func judge(_ text: String, _ node: borrowing Node) -> Recipient.DelayCause {
+        if let known = causesByReply[text] { return known }
+        guard let reply = Reply(description: text) else { return .unexpected }
+        guard causesByReply.count < Self.mostRepliesJudged else {
+            return reply.hasRecipientStatus ? .recipient : .unexpected
+        }
+        let cause = node.router.classifier.classify(reply, at: nil, provider: nil).delayCause(reply)
+        causesByReply[text] = cause
+        return cause
     }
 
     private func firstLane(of upstreams: Router.UpstreamMask) -> LaneState? {

@@ -18,39 +18,68 @@ extension Message {
     var flowSender: FlowSender { FlowSender(user: userName, address: reversePath, client: clientAddress) }
 }
 
-/// The submissions and departures of the last minute.
+/// The submissions and departures of clients' mail in the last minute, and its latest outcomes.
 struct RecentFlow: Sendable {
     private static let slotDuration = Duration.seconds(5)
-    /// Less than a minute, so that the headline follows within one.
-    private static let window = Duration.seconds(50)
+    private static let window = Duration.seconds(MailFlow.windowSeconds)
     /// The period in which a sender's arrivals and departures show whether its backlog drains.
     private static let backlogTrendWindow = Duration.seconds(15)
-    private static let maximumRejectingDomains = 7
 
     private var slots: [(start: Instant, flows: SenderFlows)] = []
-    /// When any mail last left this node.
+    /// When a client's mail last left this node, and how many messages were rejected since.
     private var lastDeparture: Now?
-    /// Since then: the rejected messages, and some domains whose mail was rejected for seemingly good reasons.
     private var rejectedInRow = 0
-    private var rejectingDomains: Set<UInt64> = []
+    private(set) var log = OutcomeLog()
+    /// A late bounce counts at the time when its mail left.
+    private var recipients = RecentCounts()
+    private var lastLostRecipientAt: Instant?
 
-    mutating func recordDeparture(at now: Now) {
+    mutating func record(_ outcome: MessageOutcome, of sender: FlowSender, at now: Now) {
+        log.add(outcome, of: sender.key, named: sender.name, at: now.instant)
+        if outcome.fate == .failed { rejectedInRow += 1 }
+        guard let count = outcome.recipients else { return }
         (lastDeparture, rejectedInRow) = (now, 0)
-        if !rejectingDomains.isEmpty { rejectingDomains = [] }
+        recipients.add(.sent, count, at: now.instant)
     }
 
-    /// Nil if it is unknown. Messages have only wall times, so a step of the clock hides which of them came later.
-    func timeSinceDeparture(at now: Now) -> Duration? {
-        lastDeparture.flatMap { $0.monotonicOrigin.agrees(with: now.monotonicOrigin) ? now.instant - $0.instant : nil }
+    mutating func recordLost(_ kind: RecentCounts.Kind, _ count: Int, at now: Instant) {
+        guard count > 0 else { return }
+        recipients.add(kind, count, at: now)
+        lastLostRecipientAt = now
     }
 
-    mutating func recordRejection() { rejectedInRow += 1 }
+    mutating func recordLateBounce(_ outcome: MessageOutcome, sentAgo: Duration, at now: Instant) {
+        log.addLateBounce(outcome, at: now)
+        let sent = now + (.zero - max(.zero, sentAgo))
+        guard sentAgo < RecentCounts.period, sent.nanoseconds >= 0 else { return }
+        recipients.add(.bounced, at: sent)
+        lastLostRecipientAt = now
+        if outcome.fate == .failed { recipients.add(.failedAfterAcceptance, at: sent) }
+    }
 
-    /// Notes a rejection as a dead address or by a filter. Returns true if there are too many in a row to believe.
-    mutating func recordRejectionAndDetectStreak(at domain: UInt64) -> Bool {
-        if rejectingDomains.count == RecentFlow.maximumRejectingDomains { return true }
-        rejectingDomains.insert(domain)
-        return false
+    /// `baton upstreams reset`.
+    mutating func forgetLosses(at now: Instant) {
+        log.forget(upTo: now)
+        (rejectedInRow, recipients) = (0, RecentCounts())
+        for index in slots.indices { slots[index].flows.forgetRejections() }
+    }
+
+    /// Messages have only wall times, so a step of the clock hides whether they came before the last departure.
+    func hasClockStepped(at now: Now) -> Bool {
+        lastDeparture.map { !$0.monotonicOrigin.agrees(with: now.monotonicOrigin) } ?? false
+    }
+
+    var lastDepartureAt: Instant? { lastDeparture?.instant }
+
+    func outcomes(with overdue: OverdueMail, since start: Instant, at now: Instant) -> OutcomeReport {
+        var report = log.report(with: overdue.log, since: start, at: now)
+        report.recent.delivered = recipients.total(.sent, at: now)
+        report.recent.suppressed = recipients.total(.suppressed, at: now)
+        report.recent.rejectedInPart = recipients.total(.rejectedInPart, at: now)
+        report.recent.secondsSinceLoss = lastLostRecipientAt.map { (now - $0).inSeconds }
+        report.recent.bouncedLater = recipients.total(.bounced, at: now)
+        report.recent.failedLater = recipients.total(.failedAfterAcceptance, at: now)
+        return report
     }
 
     mutating func update(
@@ -67,9 +96,7 @@ struct RecentFlow: Sendable {
     func report(with overdue: OverdueMail, limit: Duration, at now: Instant) -> MailFlow {
         var flows = sum(over: RecentFlow.window, at: now)
         flows.add(overdue.overdueBySender)
-        if overdue.distinctRecipientCases.count >= FlowCounts.minimumSampleSize {
-            flows.add(overdue.blamedOnRecipients)
-        }
+
         let lately = overdue.backlog.entries.isEmpty ? [:] : sum(over: RecentFlow.backlogTrendWindow, at: now).entries
         for (sender, backlog) in overdue.backlog.entries {
             guard let counts = lately[sender]?.counts, counts.accepted > counts.departedCount else { continue }

@@ -37,7 +37,10 @@ struct DiskDamage: Sendable {
                     automaticAction:
                         "uses the other copies; if there are none, holds unreadable "
                         + "messages (baton queue list --state held)",
-                    remedy: "check the disk: dmesg · *.damaged files are kept in the data directory for inspection"))
+                    remedy: [
+                        .step("check the disk", run: "dmesg"),
+                        "*.damaged files are kept in the data directory for inspection",
+                    ]))
         }
         if let time = revertedAt, now - time < .hours(1) {
             problems.append(
@@ -46,7 +49,7 @@ struct DiskDamage: Sendable {
                     summary: "the data directory went back to an earlier state, as after a revert to a snapshot",
                     effect: "if it started while other nodes were down, delivered or cancelled mail may have been sent",
                     automaticAction: "repairs its journals from the other nodes",
-                    remedy: "before stopping another node: baton wait --for can-lose-one"))
+                    remedy: [.step("before stopping another node", run: "baton wait --for can-lose-one")]))
         }
         return problems
     }

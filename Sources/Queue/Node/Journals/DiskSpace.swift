@@ -32,7 +32,8 @@ struct DiskSpace: Sendable {
             .diskLow, severity: .degraded,
             summary: "\(free) of \(total) free in the data directory",
             effect: "no mail is accepted (452) until space is freed; queued mail is still delivered",
-            automaticAction: "accepts mail again as soon as there is enough space", remedy: "free some space: df -h")
+            automaticAction: "accepts mail again as soon as there is enough space",
+            remedy: [.step("free some space", run: "df -h")])
     }
 
     /// Whether to discard kept mail for space: this disk is nearly too full for new mail, or another replica's disk already is.

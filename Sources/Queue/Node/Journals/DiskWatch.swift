@@ -80,7 +80,7 @@ struct DiskWatch: Sendable {
     }
 
     func problem(isWithdrawn: Bool) -> Problem? {
-        let remedy = "check the disk: iostat -x 5; dmesg"
+        let remedy: [Problem.Step] = [.step("check the disk", run: "iostat -x 5; dmesg")]
         if isStalled || isWithdrawn {
             return Problem(
                 .diskStalled, severity: .degraded,

@@ -142,6 +142,7 @@ struct Message: ~Copyable, Sendable {
     /// Whether Baton has written this bounce or warning itself.
     var isOwnReport: Bool { reversePath == nil && (originalMessageID != nil || clientAddress == Node.systemActorName) }
     var isAlert: Bool { reversePath != nil && clientAddress == Node.systemActorName }
+    var isOwnMail: Bool { originalMessageID != nil || clientAddress == Node.systemActorName }
     private var hasUser: Bool { traits.contains(.authenticated) }
 
     /// The offset of the accept frame, for reading the stored header fields that the index omits; nil if the frame has none.

@@ -224,8 +224,8 @@ extension Message {
         recipients[position].lastReply = String(
             decoding: Array("\(result.code) \(result.enhanced) ".utf8) + result.reply.characterSafePrefix(256),
             as: UTF8.self)
-        // Classifying every reply would slow recovery, so only the status code is read.
-        if result.smtpReply.hasRecipientStatus { recipients[position].delayCause = .recipient }
+        // Classifying every reply would slow recovery, so `status` does that when it needs to.
+        if result.code >= 400 { recipients[position].delayCause = .unjudged }
         if result.status == .deferred || result.greylistedSource != nil,
             let lane = outbound.index(of: upstream)
         {

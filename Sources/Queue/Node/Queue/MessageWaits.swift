@@ -23,7 +23,11 @@ extension Message {
         }
     }
 
-    mutating func blameDelay(on position: Int) { recipients[position].delayCause = .recipient }
+    mutating func judgeDelay(of position: Int, _ cause: Recipient.DelayCause) {
+        if cause != .unexpected || recipients[position].delayCause == .unjudged {
+            recipients[position].delayCause = cause
+        }
+    }
     mutating func markWarned() { isDelayWarningDone = true }
 
     // MARK: Waiting for upstreams

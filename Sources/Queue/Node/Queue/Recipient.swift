@@ -22,8 +22,10 @@ struct Recipient: Sendable {
 
     enum DelayCause: Sendable {
         case unexpected
-        /// The cause is the recipient's address or mailbox.
-        case recipient
+        /// The reply was read from the journal, and not classified yet.
+        case unjudged
+        /// The cause is the recipient's address or mailbox, or the reply says that it is greylisting.
+        case recipient, greylisting
         /// The mail waits for a configured rate or, as low-priority mail, for any limit.
         case rateLimit, lowPriority
     }

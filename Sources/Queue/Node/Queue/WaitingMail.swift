@@ -90,7 +90,9 @@ struct WaitingMail: Sendable {
         if found.isAccessRefused { upstreams.scheduleProbes(of: awaited, among: router.upstreams.upstreamIDs, now) }
         awaitUnusableUpstreams(for: job, &queue, &router, now)
         if found.senderRejection?.kind == .spam, found.evidence.refusal == nil { return }
-        guard found.evidence.deliveredRecipientCount == 0, !found.evidence.isKnownDestinationFault else { return }
+        guard found.evidence.deliveredRecipientCount == 0, !found.evidence.isKnownDestinationFault,
+            found.blamesRecipients != true
+        else { return }
         for failure in job.failures ?? [] where router.upstreams[failure.upstream].kind != .mx {
             router.monitor.record(.undeliveredAfterFailure(failure.reply), of: failure.upstream, at: now.instant)
         }

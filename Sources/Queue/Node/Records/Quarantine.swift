@@ -87,7 +87,8 @@ extension Quarantine {
             Problem(
                 .quarantined, severity: .degraded, subject: "more",
                 summary: "\(open.count - problems.count) more crashes are recorded", effect: "depends on the item",
-                automaticAction: "keeps their items in quarantine", remedy: "list them all: baton quarantine list")
+                automaticAction: "keeps their items in quarantine",
+                remedy: [.step("list them all", run: "baton quarantine list")])
         ]
     }
 }
@@ -102,7 +103,10 @@ extension Quarantine.Entry {
                 .nodeCrashed, severity: .warning, subject: id.description, summary: crashed,
                 effect: "no item was identified as the cause, so it may crash again",
                 automaticAction: "reports the crash for a day",
-                remedy: "report the bug: baton quarantine show \(id) · dismiss it: baton quarantine release \(id)")
+                remedy: [
+                    .step("report the bug", run: "baton quarantine show \(id)"),
+                    .step("dismiss it", run: "baton quarantine release \(id)"),
+                ])
         }
         let effect =
             switch item.kind {
@@ -114,6 +118,6 @@ extension Quarantine.Entry {
             .quarantined, severity: .degraded, subject: id.description,
             summary: "\(crashed) on the \(item.kind.rawValue) \(id)\(item.client.map { " from \($0)" } ?? "")",
             effect: effect, automaticAction: "keeps it in quarantine on all nodes, and continues with other mail",
-            remedy: "inspect it: baton quarantine show \(id) · then release or cancel it")
+            remedy: [.step("inspect it", run: "baton quarantine show \(id)"), "then release or cancel it"])
     }
 }

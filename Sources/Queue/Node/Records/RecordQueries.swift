@@ -24,8 +24,12 @@ extension ClusterRecords {
                 effect: fullness >= 1 ? effect : "once they are full, \(effect)",
                 automaticAction: "deletes expired bans, counters and suppressions after 7 days",
                 remedy: budget == .control
-                    ? "find what creates so many, and reuse the names of removed rules and credentials: baton audit"
-                    : "once all nodes are upgraded, lift the limit: \(VersionGate.finalizeCommand)")
+                    ? [
+                        .step(
+                            "find what creates so many, and reuse the names of removed rules and credentials",
+                            run: "baton audit")
+                    ]
+                    : [.step("once all nodes are upgraded, lift the limit", run: VersionGate.finalizeCommand)])
         }
     }
 

@@ -120,8 +120,10 @@ extension SenderWatch {
                 summary: "mail \(scope.descriptionPhrase): \(finding.reason)",
                 effect: "providers may suspend the accounts through which all senders' mail goes",
                 automaticAction: "keeps delivering" + (isTooOld ? "; holds need: \(VersionGate.finalizeCommand)" : ""),
-                remedy:
-                    "stop it: baton reputation hold \(scope.commandLineOptions)  ·  if it is expected, exempt it in senderReputation"
+                remedy: [
+                    .step("stop it", run: "baton reputation hold \(scope.commandLineOptions)"),
+                    "if it is expected, exempt it in senderReputation",
+                ]
             )
         }
     }

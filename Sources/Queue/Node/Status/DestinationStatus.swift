@@ -73,10 +73,12 @@ extension DestinationBackOffs {
         }
         return Problem(
             .destinationDeferred, severity: .warning, subject: "queue",
-            summary: "\(worst.domain) has been deferring mail for \(duration): \(worst.lastReply)"
+            summary: "\(worst.domain) has been deferring mail for \(duration)"
                 + (others > 0 ? " · \(others) other domain\(others == 1 ? "" : "s") too" : ""),
+            remoteReply: worst.lastReply,
             affectedMessageCount: parkedCount,
             effect: "messages wait without delaying other mail; none bounces before its lifetime ends",
-            automaticAction: automaticAction, remedy: "list all destinations: baton queue summary --by destination")
+            automaticAction: automaticAction,
+            remedy: [.step("list all destinations", run: "baton queue summary --by destination")])
     }
 }

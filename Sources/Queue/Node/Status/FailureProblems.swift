@@ -41,7 +41,7 @@ extension UpstreamSnapshot {
                 + (left > 0 ? "tries it again in \(Duration.seconds(left).shortDescription)" : "is restoring its share")
         }
         let isStuck =
-            inRow > 0 && trouble.failureShare > 0.9 && router.monitor.results[lane].hasRecentResults(at: now.instant)
+            inRow > 0 && trouble.failureShare > 0.9 && router.monitor.results[lane].hasRecentFailure(at: now.instant)
         // A port that waits for a TLS handshake looks slow until the greeting times out.
         let isSilent = health.lastContact == nil && trouble.reply == nil && trouble.delaySeconds != nil
         let mistake =
@@ -51,9 +51,29 @@ extension UpstreamSnapshot {
             summary: "\(name) "
                 + (symptoms.isEmpty ? "accepts less mail than is waiting" : symptoms.joined(separator: " and ")),
             remoteReply: trouble.reply, effect: effect, automaticAction: automaticAction,
-            remedy: (mistake.map { "\($0) · " } ?? "")
-                + "check the provider's status page and your account: baton upstreams show \(name) · once it is fixed: "
-                + "baton upstreams reset \(name)")
+            remedy: (mistake.map { [.step($0)] } ?? [])
+                + failureRemedy)
+    }
+
+    /// Keeps the name of an outage through the pauses of a quiet relay.
+    func pastFailureProblem() -> Problem? {
+        let results = router.monitor.results[lane]
+        guard let failure = results.unrepairedFailure else { return nil }
+        var problem = Problem(
+            .upstreamFailing, severity: .warning, subject: name,
+            summary: "\(name) failed its last \(results.failureStreak.failures) transactions, the latest "
+                + "\((now.instant - failure.at).shortDescription) ago",
+            remoteReply: failure.reply, effect: effect(of: nil), automaticAction: "tries it again with the next mail",
+            remedy: failureRemedy)
+        problem.isPast = true
+        return problem
+    }
+
+    private var failureRemedy: [Problem.Step] {
+        [
+            .step("check the provider's status page and your account", run: "baton upstreams show \(name)"),
+            .step("once it is fixed", run: "baton upstreams reset \(name)"),
+        ]
     }
 
     private func effect(of trouble: UpstreamStatus.Degradation?) -> String {
@@ -70,8 +90,9 @@ extension UpstreamSnapshot {
             router.monitor.health[$0].isUsable && !router.monitor.health[$0].isRefusing
         }
         let prefersOthers = hasOthers && !router.monitor.authoritativeUpstreams.has(upstream: lane)
+        // An outage keeps the name under which it was reported first.
         return Problem(
-            .upstreamRefusing,
+            run.isGradual ? .upstreamFailing : .upstreamRefusing,
             severity: hasOthers || !router.monitor.results[lane].hasRecentResults(at: now.instant)
                 ? .warning : .degraded,
             subject: name,
@@ -79,8 +100,11 @@ extension UpstreamSnapshot {
             effect: effect(of: trouble),
             automaticAction: (prefersOthers ? "prefers the route's other upstreams, and " : "")
                 + "uses one connection to \(name) until it accepts a message",
-            remedy:
-                "check the account, its relay permission and its allowed senders; then: baton upstreams reset \(name)")
+            remedy: [
+                .step(
+                    "check the account, its relay permission and its allowed senders; then",
+                    run: "baton upstreams reset \(name)")
+            ])
     }
 
     /// One problem for each of the few senders that the upstream rejects most.
@@ -107,9 +131,13 @@ extension UpstreamSnapshot {
                 .senderRejected, severity: .warning, subject: "\(sender.name) at \(name) \(reason)",
                 summary: "\(name) keeps rejecting mail from \(sender.name) \(reason)", remoteReply: sender.reply,
                 affectedMessageCount: sender.count, effect: "attempts were rejected", automaticAction: automaticAction,
-                remedy: (sender.objection == .sender
-                    ? "verify the address at the provider, and check its SPF and DKIM records"
-                    : "check what this sender sends") + ": baton explain sender-rejected")
+                remedy: [
+                    .step(
+                        sender.objection == .sender
+                            ? "verify the address at the provider, and check its SPF and DKIM records"
+                            : "check what this sender sends", run: "baton explain sender-rejected"),
+                    .step("once it is fixed", run: "baton upstreams reset \(name)"),
+                ])
         }
     }
 
@@ -128,9 +156,12 @@ extension UpstreamSnapshot {
             remoteReply: isStorm ? results.failureStreak.lastReply?.description : nil,
             effect: "mail rejected this way is held, not bounced",
             automaticAction: "keeps sending, and stops holding mail once deliveries succeed again",
-            remedy: "find the cause: baton upstreams show \(name) · once it is fixed: "
-                + "baton upstreams reset \(name), baton queue release --upstream \(name) · if the rejections are "
-                + "correct: baton queue bounce --upstream \(name)")
+            remedy: [
+                .step("find the cause", run: "baton upstreams show \(name)"),
+                .step("once it is fixed", run: "baton upstreams reset \(name)"),
+                .step("then", run: "baton queue release --upstream \(name)"),
+                .step("if the rejections are correct", run: "baton queue bounce --upstream \(name)"),
+            ])
     }
 
     /// The problem is reported while the upstream is silent, and afterwards while unconfirmed mail from that period is kept.
@@ -160,7 +191,7 @@ extension UpstreamSnapshot {
                         ? "to one domain, which may be deferring it" : "from one sender or to one domain"),
                 affectedMessageCount: overdue, effect: "kept messages are unconfirmed; other mail is not affected",
                 automaticAction: "\(routing), until a report on it arrives",
-                remedy: "see the mail: baton queue list --state unconfirmed --upstream \(name)")
+                remedy: [.step("see the mail", run: "baton queue list --state unconfirmed --upstream \(name)")])
         }
         let age = silence.end.map { " --older-than \(max(1, Int((now.wall - $0).inSeconds)))s" } ?? ""
         return Problem(
@@ -172,7 +203,10 @@ extension UpstreamSnapshot {
                 + "it usually takes \((state.usualReportDelay ?? .zero).shortDescription)",
             affectedMessageCount: overdue, effect: "kept messages are unconfirmed, and may not have arrived",
             automaticAction: "\(routing); never resends this mail by itself",
-            remedy: "check the account and its webhook at the provider · if the mail was lost: baton queue resend "
-                + "--unconfirmed --upstream \(name)\(age) · if it arrived: baton upstreams reset \(name)")
+            remedy: [
+                "check the account and its webhook at the provider",
+                .step("if the mail was lost", run: "baton queue resend --unconfirmed --upstream \(name)\(age)"),
+                .step("if it arrived", run: "baton upstreams reset \(name)"),
+            ])
     }
 }

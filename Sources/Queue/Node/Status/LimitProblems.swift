@@ -22,18 +22,22 @@ extension UpstreamSnapshot {
             automaticAction: "keeps to the limit, and sends mail of a higher priority first", remedy: cause.remedy)
     }
 
-    private func saturationCause(of utilization: Double) -> (severity: Problem.Severity, limit: String, remedy: String)?
-    {
-        let alternative = "or add another upstream to the route: baton upstreams show \(upstream.name)"
+    private func saturationCause(of utilization: Double) -> (
+        severity: Problem.Severity, limit: String, remedy: [Problem.Step]
+    )? {
+        let (alternative, show) = ("or add another upstream to the route", "baton upstreams show \(upstream.name)")
         guard router.monitor.congestion[lane].backlog.lacksConnections(at: now.instant) else {
             guard load.hasRateLimitedJobs else { return nil }
             // This is only a warning: a queue behind a rate limit is normal while bulk mail arrives.
-            return (.warning, "its sending limits allow", "raise the limit if the provider allows it, \(alternative)")
+            return (
+                .warning, "its sending limits allow",
+                [.step("raise the limit if the provider allows it, \(alternative)", run: show)]
+            )
         }
         if health.isRamping {
             return (
                 .degraded, "it refuses more connections, and the open ones carry",
-                "ask the provider for more connections, \(alternative)"
+                [.step("ask the provider for more connections, \(alternative)", run: show)]
             )
         }
         // One connection below the limit counts as full, because a closed connection takes a moment to reopen.
@@ -46,7 +50,7 @@ extension UpstreamSnapshot {
             .filter { $0.used * utilization > $0.limit }.map { ", and its limit of \($0.name)" }
         return (
             .degraded, "its \(upstream.maximumConnections) connections carry",
-            "raise maximumConnections of \(upstream.name) to \(needed)\(others.joined()), if the provider allows it"
+            ["raise maximumConnections of \(upstream.name) to \(needed)\(others.joined()), if the provider allows it"]
         )
     }
 
@@ -61,7 +65,10 @@ extension UpstreamSnapshot {
             .upstreamQuotaSpent, severity: .degraded, subject: name, summary: "\(name) has reached a daily limit",
             effect: "mail that has no other upstream waits until \(end)",
             automaticAction: "uses the other upstreams of its routes",
-            remedy: "see which limit: baton upstreams show \(name)  ·  to send more, raise it, then: baton reload")
+            remedy: [
+                .step("see which limit", run: "baton upstreams show \(name)"),
+                .step("to send more, raise it, then", run: "baton reload"),
+            ])
     }
 
     func budgetProblem() -> Problem? {
@@ -73,7 +80,7 @@ extension UpstreamSnapshot {
             summary: "\(name) has used up its budget for the \(budget.rawValue): \(amount.money) \(period)",
             effect: "it gets no mail until the next \(budget.rawValue) (UTC) begins",
             automaticAction: "uses the other upstreams of its routes",
-            remedy: "to spend more, raise upstreams[].budget, then: baton reload")
+            remedy: [.step("to spend more, raise upstreams[].budget, then", run: "baton reload")])
     }
 }
 

@@ -99,6 +99,7 @@ extension Node {
             router.monitor.probeNow(index, at: now.instant)
             probeIfDue(index)
         }
+        flow.forgetLosses(at: now.instant)
         // The upstreams of an account share their throttles.
         for lane in outbound.upstreamIDs {
             jobs.recheckLimits(of: lane, at: now.instant)

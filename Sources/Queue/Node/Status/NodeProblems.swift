@@ -13,15 +13,19 @@ extension Node {
                 hasHeldMail: counts.held > 0, isDiskSlow: diskProblem != nil,
                 isOnlyUpstream: configuration.upstreams.count == 1)
             problems += found.map { $0.concerning(upstream: report.name) }
-            if let problem = report.missingFeedbackProblem(counts) { problems.append(problem) }
+            if let problem = report.missingFeedbackProblem(counts) {
+                problems.append(problem.concerning(upstream: report.name))
+            }
         }
         if configuration.upstreams.isEmpty {
             problems.append(
                 Problem(
                     .noUpstream, severity: .degraded, summary: "no upstream is configured",
                     effect: "the node accepts no mail", automaticAction: "does not fall back to direct delivery",
-                    remedy:
-                        "add one: baton setup --upstream HOST:PORT --start · or: baton setup --provider NAME --start"
+                    remedy: [
+                        .step("add one", run: "baton setup --upstream HOST:PORT --start"),
+                        .step("or", run: "baton setup --provider NAME --start"),
+                    ]
                 ))
         }
         problems +=
@@ -37,7 +41,7 @@ extension Node {
                     summary: "the queue is full with \(queuedCount) messages",
                     effect: "no mail is accepted (452)",
                     automaticAction: "accepts mail again as messages leave the queue",
-                    remedy: "find out why they are queued: baton queue summary --by upstream"))
+                    remedy: [.step("find out why they are queued", run: "baton queue summary --by upstream")]))
         }
         problems += damage.problems(at: now.instant)
         problems += quarantine.problems + records.problems
@@ -47,7 +51,7 @@ extension Node {
                     .journalNewer, severity: .degraded,
                     summary: "journal \(id) was written by a newer version",
                     effect: "its messages are not delivered", automaticAction: "leaves the journal unchanged",
-                    remedy: "reinstall the newer version"))
+                    remedy: ["reinstall the newer version"]))
         }
         return problems
     }

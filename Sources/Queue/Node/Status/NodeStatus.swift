@@ -136,6 +136,7 @@ package struct NodeStatus: Sendable {
     package var problems: [Problem]
     package var counters: NodeCounters
     package var flow = MailFlow()
+    package var outcomes = OutcomeReport()
     package var zone = ""
     /// Whether the node accepts mail only while a majority of the members is alive.
     package var needsMajority = false
@@ -204,6 +205,7 @@ extension Node {
             problems: problems(queue, at: now),
             counters: statistics.allCounters(namedBy: router),
             flow: flow.report(with: count.overdue, limit: router.overdueThreshold, at: now.instant),
+            outcomes: flow.outcomes(with: count.overdue, since: began, at: now.instant),
             zone: configuration.zone, needsMajority: mayWrite(4) && !configuration.isStandalone)
     }
 

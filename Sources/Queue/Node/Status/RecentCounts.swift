@@ -7,6 +7,9 @@ struct RecentCounts: Sendable {
         case accepted, sent, deferred, bounced, uncertain
         /// Mail that was sent, and that its upstream then reported as failed for a reason of its own.
         case failedAfterAcceptance
+        case suppressed
+        /// A rejected recipient of a message that has others.
+        case rejectedInPart
     }
 
     private static let slotSeconds: Int64 = 5
@@ -15,14 +18,17 @@ struct RecentCounts: Sendable {
     private var slots = [[UInt32]](repeating: .init(repeating: 0, count: Kind.allCases.count), count: slotCount)
     private var slotPeriodNumbers = [Int64](repeating: -1, count: slotCount)
 
-    mutating func add(_ kind: Kind, at now: Instant) {
+    static let period = Duration.seconds(slotSeconds * Int64(slotCount - 1))
+
+    /// - Parameter now: At most `period` before the latest time that was given.
+    mutating func add(_ kind: Kind, _ amount: Int = 1, at now: Instant) {
         let stamp = now.nanoseconds / 1_000_000_000 / RecentCounts.slotSeconds
         let slot = Int(stamp % Int64(RecentCounts.slotCount))
         if slotPeriodNumbers[slot] != stamp {
             slotPeriodNumbers[slot] = stamp
             for index in slots[slot].indices { slots[slot][index] = 0 }
         }
-        slots[slot][kind.rawValue] += 1
+        slots[slot][kind.rawValue] += UInt32(amount)
     }
 
     func total(_ kind: Kind, at now: Instant) -> Int {

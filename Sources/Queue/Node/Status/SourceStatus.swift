@@ -52,8 +52,10 @@ extension SourceAddressMonitor {
                 effect: "that mail takes another address or upstream; without one, it waits"
                     + (isNotable ? " or bounces" : ""),
                 automaticAction: "tries the address again with later mail",
-                remedy:
-                    "check its DNS and blocklists: baton doctor · once it is fixed: baton upstreams reset \(upstream.name)"
+                remedy: [
+                    .step("check its DNS and blocklists", run: "baton doctor"),
+                    .step("once it is fixed", run: "baton upstreams reset \(upstream.name)"),
+                ]
             )
         }
     }

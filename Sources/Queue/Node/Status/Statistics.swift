@@ -26,6 +26,8 @@ struct Statistics: Sendable {
         recent.add(.accepted, at: now)
     }
 
+    mutating func recordLateBounce(at now: Instant) { recent.add(.bounced, at: now) }
+
     mutating func add(_ result: ResultKind) { results[result, default: 0] += 1 }
 
     mutating func add(_ takeover: NodeStatus.Takeover) {

@@ -11,7 +11,7 @@ extension UpstreamSnapshot {
         guard !health.isDisabledOrRemoved else { return [] }
         let problems: [Problem?] = [
             circuitProblem() ?? refusalProblem() ?? denial
-                ?? failureProblem(isOnlyUpstream: isOnlyUpstream) ?? failedCheckProblem(),
+                ?? failureProblem(isOnlyUpstream: isOnlyUpstream) ?? failedCheckProblem() ?? pastFailureProblem(),
             isDiskSlow ? nil : saturationProblem(),
             bounceStormProblem(hasHeldMail: hasHeldMail),
             budgetProblem() ?? quotaProblem(),
@@ -25,7 +25,8 @@ extension UpstreamSnapshot {
         guard health.isCertificateNearExpiry(at: now.wall), let expiry = health.certificateExpiry else { return nil }
         let left = expiry - now.wall
         return Problem(
-            .upstreamCertificate, severity: .warning, subject: upstream.name,
+            .upstreamCertificate, severity: left <= .zero && upstream.tls == .verify ? .degraded : .warning,
+            subject: upstream.name,
             summary: "the certificate of \(upstream.name) "
                 + (left > .zero
                     ? "expires in \(left.shortDescription)" : "expired \((.zero - left).shortDescription) ago"),
@@ -33,19 +34,23 @@ extension UpstreamSnapshot {
                 ? "once it has expired, mail uses the other upstreams or waits"
                 : "none yet, because the certificate is not verified",
             automaticAction: "keeps using the upstream as long as TLS succeeds",
-            remedy: "ask its operator to renew the certificate: baton upstreams show \(upstream.name)")
+            remedy: [.step("ask its operator to renew the certificate", run: "baton upstreams show \(upstream.name)")])
     }
 
     private func circuitProblem() -> Problem? {
         guard let problem = health.problem(at: now.instant) else { return nil }
         var since = ""
+        var isBlip = false
         var next = "as soon as mail needs it"
         if case .down(let began, let probe) = health.condition {
             since = " for \((now.instant - began).shortDescription)"
+            isBlip =
+                problem == .unreachable && checks[lane]?.lastPassedAt != nil
+                && now.instant - began < UpstreamStatus.longestBlip
             next = "in \(max(.zero, probe - now.instant).shortDescription)"
         }
         let others = hasOtherUsableUpstream
-        let severity: Problem.Severity = others && stalledMessageCount == 0 ? .warning : .degraded
+        let severity: Problem.Severity = isBlip || others && stalledMessageCount == 0 ? .warning : .degraded
         let messages = stalledMessageCount > 0 ? stalledMessageCount : nil
         let effect =
             stalledMessageCount > 0
@@ -63,7 +68,9 @@ extension UpstreamSnapshot {
                 affectedMessageCount: messages,
                 effect: effect,
                 automaticAction: "retries \(next), with at most one connection per second from the whole cluster",
-                remedy: (mistake.map { "\($0) · " } ?? "") + "see its last replies: baton upstreams show \(name)")
+                remedy: (mistake.map { [.step($0)] } ?? []) + [
+                    .step("see its last replies", run: "baton upstreams show \(name)")
+                ])
         case .unreachableHere(let working):
             return Problem(
                 .upstreamUnreachableHere, severity: .warning,
@@ -73,8 +80,8 @@ extension UpstreamSnapshot {
                     + "used by \(working.joined(separator: " and "))",
                 automaticAction: "hands mail that has no other upstream to a node that reaches it, and retries \(next)",
                 remedy: load.isDownForConcurrency
-                    ? "lower maximumConnections of \(name) to the provider's limit, so that the nodes share it"
-                    : "check this node's network routes, firewall, CA file and address: baton doctor")
+                    ? ["lower maximumConnections of \(name) to the provider's limit, so that the nodes share it"]
+                    : [.step("check this node's network routes, firewall, CA file and address", run: "baton doctor")])
         case .loginFailed(let reply):
             return Problem(
                 .upstreamLoginFailed, severity: severity, subject: name,
@@ -82,7 +89,9 @@ extension UpstreamSnapshot {
                 affectedMessageCount: messages,
                 effect: effect,
                 automaticAction: "does not bounce mail because of this; retries \(next), then once a minute",
-                remedy: "check the account, password and source address; then: baton upstreams reset \(name)")
+                remedy: [
+                    .step("check the account, password and source address; then", run: "baton upstreams reset \(name)")
+                ])
         }
     }
 
@@ -124,9 +133,10 @@ extension UpstreamSnapshot {
                 + "\(trust.resultsInBlock) results failed\(since)",
             remoteReply: trust.lastReply.isEmpty ? nil : "\(trust.lastReply) (\(source))",
             effect: effect, automaticAction: automaticAction,
-            remedy:
-                "baton upstreams show \(name) --at \(provider.shellQuoted) · once it is fixed: "
-                + "baton upstreams reset \(name) --at \(provider.shellQuoted)"
+            remedy: [
+                .run("baton upstreams show \(name) --at \(provider.shellQuoted)"),
+                .step("once it is fixed", run: "baton upstreams reset \(name) --at \(provider.shellQuoted)"),
+            ]
         )
         problem.provider = provider
         return problem.concerning(upstream: name)
@@ -153,7 +163,7 @@ extension UpstreamSnapshot {
             automaticAction: isLogin
                 ? "tries the login rarely, so as not to lock the account, and when the password changes"
                 : "keeps checking it",
-            remedy: "\(mistake) · to check again: baton upstreams reset \(name)")
+            remedy: [.step(mistake), .step("to check again", run: "baton upstreams reset \(name)")])
     }
 
     private func senderCheckProblems() -> [Problem] {
@@ -163,7 +173,7 @@ extension UpstreamSnapshot {
                 .senderRejected, severity: .warning, subject: "\(sender.address.domainKey) at \(name) in a check",
                 summary: "\(name) rejects the sender \(sender.address) in a check", remoteReply: reply,
                 effect: "it cannot take this sender's mail when it is needed", automaticAction: "keeps checking it",
-                remedy: "verify the address at the provider, or take \(name) off this sender's route")
+                remedy: ["verify the address at the provider, or take \(name) off this sender's route"])
         }
     }
 }

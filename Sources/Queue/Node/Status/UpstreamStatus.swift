@@ -103,6 +103,14 @@ package struct UpstreamStatus: Codable, Hashable, Sendable {
     package var restraints: [Restraint]?
     package var omittedRestraints: Int?
 
+    /// If an upstream has worked, a refused connection that the next attempt may make up for is not yet an outage.
+    static let longestBlip = Duration.seconds(5)
+
+    package var isOutOfService: Bool {
+        let isBlip = testedSeconds != nil && downSeconds ?? .infinity < Self.longestBlip.inSeconds
+        return state == .disabled || state == .down && !isBlip
+    }
+
     /// The state in words for people. Scripts rely on `up` for an upstream that nothing has tried.
     package var stateWord: String {
         state == .up && untested?.contains("connection") == true ? "untested" : state.rawValue

@@ -29,7 +29,9 @@ extension UpstreamStatus.Degradation {
             usualSeconds: times.baseline?.inSeconds,
             ejectedFor: ejections.map(\.label),
             ejectedSeconds: ejections.map { max(.zero, $0.until - now.instant).inSeconds }.max(),
-            movedTo: router.upstreams.upstreamIDs.filter { recentMove?.upstreams.has(upstream: $0) == true }
-                .map { router.upstreams[$0].name })
+            movedTo: router.upstreams.upstreamIDs.filter {
+                recentMove?.upstreams.has(upstream: $0) == true && router.monitor.results[$0].unrepairedFailure == nil
+            }
+            .map { router.upstreams[$0].name })
     }
 }

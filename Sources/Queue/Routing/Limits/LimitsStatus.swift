@@ -26,7 +26,8 @@ extension Limits {
 
     /// Whether the cluster has as many connections to the upstream as it may, as last reported.
     package func areAllConnectionsInUse(upstream: UpstreamID, at now: Instant) -> Bool {
-        limitUses(upstream: upstream, at: now).contains { $0.name == "connections" && $0.used >= $0.limit }
+        let index = scopes[scopeIndexByUpstream[upstream]].connectionLimiterIndex
+        return clusterUse(of: index, at: now) >= limiters[index].limit
     }
 
     /// The reservations that count against a provider's `maximumConnections` on this node. Nil if there is no such limit, or if other

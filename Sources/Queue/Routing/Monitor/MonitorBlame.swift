@@ -114,9 +114,10 @@ extension UpstreamMonitor {
     }
 
     /// Allows one failover per second to an upstream that is refusing mail and has refused this sender, so that a general outage
-    /// does not multiply the traffic.
-    package func allowsFailover(to upstream: UpstreamID, for sender: UInt64, at now: Instant) -> Bool {
-        !isRefusing(upstream, sender, at: now) || now >= results[upstream].nextFailoverAllowedAt
+    /// does not multiply the traffic. A fallback that has deferred only a few domains' mail may take any other.
+    package func allowsFailover(to upstream: UpstreamID, for sender: UInt64, domain: UInt64, at now: Instant) -> Bool {
+        !isRefusing(upstream, sender, at: now) || !results[upstream].mayDefer(domain: domain)
+            || now >= results[upstream].nextFailoverAllowedAt
     }
 
     mutating func countFailover(to upstream: UpstreamID, for sender: UInt64, at now: Instant) {

@@ -67,8 +67,10 @@ extension UpstreamMonitor {
             rejections[upstream][provider].recordRejected(from: mail.senderHash, at: now.instant)
         }
         if evidence.deliveredRecipientCount > 0 {
-            if results[upstream].recordDelivery(at: now.instant) { changes.insert(.stoppedDeferring) }
-            if !evidence.deliveredOwnReport {
+            if evidence.deliveredOwnMail {
+                results[upstream].recordDeliveryOfOwnMail(at: now.instant)
+            } else {
+                if results[upstream].recordDelivery(at: now.instant) { changes.insert(.stoppedDeferring) }
                 rejections[upstream][provider].recordAccepted(from: mail.senderHash, began: evidence.began)
             }
             rejectedSenders[upstream].recordAccepted(mail.senderHash)
@@ -148,6 +150,7 @@ extension UpstreamMonitor {
     {
         let wasRefusing = health[upstream].isRefusing
         if evidence.deliveredRecipientCount > 0 {
+            guard !evidence.deliveredOwnMail else { return [] }
             health[upstream].isRefusing = false
             return wasRefusing ? .stoppedRefusing : []
         }
@@ -156,7 +159,7 @@ extension UpstreamMonitor {
         guard evidence.failedRecipientCount > 0 else { return [] }
         // Retries prove nothing: the mail for dead domains becomes due together.
         if reply.isTransient, evidence.isFirstTry { results[upstream].recordDeferral(at: mail.domainHash) }
-        if !evidence.isKnownDestinationFault { results[upstream].failureStreak.failures += 1 }
+        if !evidence.isKnownDestinationFault { results[upstream].failureStreak.addFailure(at: now) }
         guard results[upstream].isRefusing else { return [] }
         health[upstream].recordRefusing(reply.description, at: now)
         return wasRefusing ? [] : .beganRefusing

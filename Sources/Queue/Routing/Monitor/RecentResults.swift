@@ -6,7 +6,10 @@ package import SMTP
 package struct RecentResults: Sendable {
     /// The failures since the upstream last accepted a message.
     package struct FailureStreak: Sendable {
-        package var failures = 0
+        package private(set) var failures = 0
+        /// Whether the streak was long enough to be reported well before the upstream counted as refusing.
+        package private(set) var isGradual = false
+        private var reportableSince: Instant?
         package var lastReply: Reply?
         /// The number of permanent rejections that no other upstream could confirm, and up to `minimumDistinctDomains`
         /// of their domains.
@@ -17,6 +20,14 @@ package struct RecentResults: Sendable {
         /// The number of deferred first tries, and up to `minimumDistinctDomains` of their domains.
         fileprivate var deferrals = 0
         fileprivate var deferredDomains: Set<UInt64> = []
+
+        mutating func addFailure(at now: Instant) {
+            failures += 1
+            if failures == RecentResults.minimumFailuresToReport { reportableSince = now }
+            if failures == RecentResults.refusingStreakThreshold {
+                isGradual = now - (reportableSince ?? now) >= .seconds(8)
+            }
+        }
     }
 
     /// After this many failures in a row, an upstream is refusing.
@@ -34,6 +45,7 @@ package struct RecentResults: Sendable {
     private static let minimumFailuresToReport = 3
     private static let minimumFailureShareToReport = 0.1
     private static let failureReportPeriod = Duration.minutes(5)
+    private static let recentPeriod = Duration.seconds(50)
 
     package var failureStreak = FailureStreak()
     /// A bit is set for each unexplained rejection. The newest result is the lowest bit.
@@ -107,6 +119,9 @@ package struct RecentResults: Sendable {
         return wasDeferring
     }
 
+    /// Baton's own mail shows that the upstream responds, but not that it takes clients' mail.
+    mutating func recordDeliveryOfOwnMail(at now: Instant) { lastDelivery = now }
+
     mutating func recordDeferral(at domain: UInt64) {
         failureStreak.deferrals += 1
         if !defersEverything { failureStreak.deferredDomains.insert(domain) }
@@ -138,7 +153,22 @@ package struct RecentResults: Sendable {
 
     /// Whether any result is recent enough to say how mail fares now.
     package func hasRecentResults(at now: Instant) -> Bool {
-        now - max(lastResultAt, lastFailure?.at ?? lastResultAt) < .seconds(50)
+        now - lastResultAt < RecentResults.recentPeriod || hasRecentFailure(at: now)
+    }
+
+    package func hasRecentFailure(at now: Instant) -> Bool {
+        lastFailure.map { now - $0.at < RecentResults.recentPeriod } ?? false
+    }
+
+    /// Whether the streak may include mail to this domain.
+    func mayDefer(domain: UInt64) -> Bool {
+        defersEverything || failureStreak.deferredDomains.isEmpty || failureStreak.deferredDomains.contains(domain)
+    }
+
+    /// The last failure, however old, of a streak that no delivery has ended.
+    package var unrepairedFailure: (reply: String, at: Instant)? {
+        guard let lastFailure, failureStreak.failures >= RecentResults.minimumFailuresToReport else { return nil }
+        return (lastFailure.reply, lastFailure.at)
     }
 
     var isRefusing: Bool { failureStreak.failures >= RecentResults.refusingStreakThreshold }

@@ -61,7 +61,8 @@ package struct TransactionEvidence {
     package var isOverdue = false
     /// The last rejection that was not specific to a recipient.
     package var refusal: Reply?
-    /// Whether the refusal blames a domain that has failed before. Only failures at different domains implicate the upstream.
+    /// Whether the refusal concerns a recipient or domain that has failed before, here or at another upstream. Only failures of
+    /// different mail implicate the upstream.
     package var isKnownDestinationFault = false
     /// A rejection by the mailbox provider that counts against this upstream's reputation.
     package var providerBlockReply: Reply?
@@ -73,8 +74,8 @@ package struct TransactionEvidence {
     package var isMessageRejected = false
     /// Whether a refusal concerns mail that has not been deferred before.
     package var isFirstTry = false
-    /// Whether the delivered message is one of Baton's own reports, which does not show that clients' mail is accepted.
-    package var deliveredOwnReport = false
+    /// Whether the delivered message is one of Baton's own reports or alerts, which does not show that clients' mail is accepted.
+    package var deliveredOwnMail = false
 
     package init() {}
 }

@@ -11,7 +11,7 @@ internal import Synchronization
 
 /// Looks up the DNS records of DKIM keys. Activates a pending key once its record is published, and reports a signing key whose
 /// record is missing or wrong. Keys from the configuration file are looked up only when the domains are listed.
-package final class DKIMRecordMonitor: Sendable {
+package final class DKIMRecordMonitor: ProblemSource {
     struct DNSCheckResult: Sendable {
         var state: DomainsAnswer.DNSState
         var detail: String?
@@ -37,7 +37,7 @@ package final class DKIMRecordMonitor: Sendable {
 
     package init(_ services: NodeServices) { self.services = services }
 
-    package var problems: [Problem] { state.withLock { $0.problems } }
+    package func problems(given status: NodeStatus) -> [Problem] { state.withLock { $0.problems } }
 
     func lastCheck(of key: DomainKey) -> DNSCheckResult? { state.withLock { $0.checks[key.dnsRecordIdentity] } }
 
@@ -111,7 +111,7 @@ package final class DKIMRecordMonitor: Sendable {
             summary: "the DKIM record \(key.recordName) \(check.detail ?? "is missing")",
             effect: "receivers cannot verify the signatures of \(key.domain), and may reject its mail",
             automaticAction: "keeps signing with the key, and looks up the record every 15 s",
-            remedy: "publish the record that this command prints: baton domain list \(key.domain)")
+            remedy: [.step("publish the record that this command prints", run: "baton domain list \(key.domain)")])
     }
 
     /// Looks up the keys' DNS records without DNSSEC validation, which most receivers do not require either.

@@ -38,7 +38,7 @@ extension ProblemAnswer {
                 summary: "\(facts.name) retransmits \(Int((share * 100).rounded())) % of its packets to \(peer)",
                 effect: "replication between them is slow, so clients may wait longer",
                 automaticAction: "acknowledges mail as soon as any majority has stored it",
-                remedy: "check the network between \(facts.name) and \(peer): ping, mtr, ip -s link")
+                remedy: ["check the network between \(facts.name) and \(peer): ping, mtr, ip -s link"])
             return ProblemAnswer(problem, nodes: [facts.name])
         }
     }
@@ -65,11 +65,12 @@ extension Problem {
                 .nodeNameTaken, severity: .warning, subject: peer.reason, summary: "\(peer.address): \(peer.reason)",
                 effect: "one of the two nodes with this name is excluded from the cluster",
                 automaticAction: "uses the one that connected first",
-                remedy: "give the other node a unique node.name; after a replacement, wait a few minutes instead")
+                remedy: ["give the other node a unique node.name; after a replacement, wait a few minutes instead"])
         }
         return Problem(
             .peerRefused, severity: .warning, subject: peer.reason, summary: "\(peer.address): \(peer.reason)",
             effect: "this node cannot communicate with that peer", automaticAction: "retries every second",
-            remedy: peer.remedy.isEmpty ? "fix the cause given above; run baton doctor on both nodes" : peer.remedy)
+            remedy: peer.remedy.isEmpty
+                ? ["fix the cause given above; run baton doctor on both nodes"] : [.step(peer.remedy)])
     }
 }

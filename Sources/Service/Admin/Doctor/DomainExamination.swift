@@ -35,7 +35,8 @@ struct DomainExamination: Sendable {
     }
 
     /// The worst finding. What may be right after all, such as a missing policy, is only a warning.
-    func worstFinding(of relay: RelayHandle) async -> ExaminationAnswer.Line {
+    /// `isUnanswered` says that a DNS lookup has failed.
+    func worstFinding(of relay: RelayHandle) async -> (line: ExaminationAnswer.Line, isUnanswered: Bool) {
         let sending = SendingSetupAnswer(nodes: await relay.sendingSetup(of: domain).map { [$0] } ?? [], silent: [])
         let settings = DNSSettings(servers: relay.currentConfiguration.dns.settings.servers)
         let lines: [DomainCheckAnswer.Line]
@@ -48,15 +49,27 @@ struct DomainExamination: Sendable {
                 return check.findings.filter { applicableChecks.contains($0.check) }
             }
         } catch {
-            return relay.finding(.warn, "domain", "\(domain): unknown: \(error)")
+            return (relay.finding(.warn, "domain", "\(domain): unknown: \(error)"), true)
         }
-        guard let worst = lines.last(where: { $0.certain == true }) ?? lines.last(where: { $0.result != .pass }) else {
-            return relay.finding(
-                .pass, "domain", "\(domain) passes \(applicableChecks.sorted().map { $0.uppercased() }.joinedAsList())")
+        let unanswered = lines.last { $0.unanswered == true }
+        guard
+            let worst = lines.last(where: { $0.certain == true }) ?? unanswered
+                ?? lines.last(where: { $0.result != .pass })
+        else {
+            return (relay.finding(.pass, "domain", successText(lines)), false)
         }
         let record = worst.record == nil ? "" : " the record from baton domain check \(domain)"
-        return relay.finding(
-            worst.certain == true ? .fail : .warn, "domain",
-            "\(worst.check.uppercased()) of \(domain): \(worst.text)\(record)")
+        let text = "\(worst.check.uppercased()) of \(domain): \(worst.text)\(record)"
+        return (relay.finding(worst.certain == true ? .fail : .warn, "domain", text), unanswered != nil)
+    }
+
+    private func successText(_ lines: [DomainCheckAnswer.Line]) -> String {
+        let tested = Set(lines.filter { $0.untested == nil }.map { $0.check.uppercased() })
+        let untested = Set(applicableChecks.map { $0.uppercased() }).subtracting(tested)
+        let parts = [
+            tested.isEmpty ? nil : "passes \(tested.sorted().joinedAsList())",
+            untested.isEmpty ? nil : "is untested for \(untested.sorted().joinedAsList())",
+        ]
+        return "\(domain) " + parts.compactMap(\.self).joined(separator: ", and ")
     }
 }

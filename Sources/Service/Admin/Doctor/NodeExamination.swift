@@ -54,7 +54,7 @@ extension RelayHandle {
     private func feedbackAndBounceFindings(_ status: NodeStatus) -> [Line] {
         let feedback = currentConfiguration.upstreams.filter { $0.feedback != nil }.map(\.name).map { name in
             let problem = status.problems.first {
-                [.feedbackFailing, .upstreamSilent].contains($0.kind) && $0.subject == name
+                [.feedbackFailing, .upstreamSilent].contains($0.kind) && $0.upstream == name
             }
             if let problem {
                 return finding(problem.kind == .feedbackFailing ? .fail : .warn, "feedback", problem.summary)

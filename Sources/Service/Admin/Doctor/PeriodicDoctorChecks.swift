@@ -10,19 +10,21 @@ internal import Routing
 internal import Synchronization
 
 /// Repeats those checks of `baton doctor` that no other problem covers, and reports their failures as `check-failed`.
-final class PeriodicDoctorChecks: Sendable {
+final class PeriodicDoctorChecks: ProblemSource {
     private struct State {
         var isRunning = false
         var machineFindings: [ExaminationAnswer.Line] = []
         /// They hold only while `cluster.peers` is what it was at the check.
         var peerFindings: (lines: [ExaminationAnswer.Line], peers: [HostPort]) = ([], [])
-        var findingsByDomain: [String: (line: ExaminationAnswer.Line, at: Instant)] = [:]
+        /// `unanswered` counts the rounds in a row that the DNS has left undecided.
+        var findingsByDomain: [String: (line: ExaminationAnswer.Line, at: Instant, unanswered: Int)] = [:]
         var findingsBySourceAddress: [String: (lines: [ExaminationAnswer.Line], at: Instant)] = [:]
         /// When the last finished round began.
         var lastRoundStart: Instant?
     }
 
     private static let domainsPerRound = 20
+    private static let unansweredRoundsToReport = 3
     private static let maximumPause = Duration.seconds(30)
 
     private let services: NodeServices
@@ -35,7 +37,7 @@ final class PeriodicDoctorChecks: Sendable {
         self.relay = relay
     }
 
-    func problems(of upstreams: [UpstreamStatus]) -> [Problem] {
+    func problems(given status: NodeStatus) -> [Problem] {
         guard state.withLock({ $0.isRunning }), relay.currentConfiguration.delivery.checkInterval != nil else {
             return []
         }
@@ -43,12 +45,14 @@ final class PeriodicDoctorChecks: Sendable {
         let machine = state.withLock {
             $0.machineFindings + ($0.peerFindings.peers == peers ? $0.peerFindings.lines : [])
         }
-        let domains = state.withLock { $0.findingsByDomain.filter { $0.value.line.result == .fail } }
+        let domains = state.withLock {
+            $0.findingsByDomain.filter { $1.line.result == .fail || $1.unanswered >= Self.unansweredRoundsToReport }
+        }
         let sources = state.withLock { $0.findingsBySourceAddress }.sorted { $0.key < $1.key }.compactMap {
             address, found in
             found.lines.last { $0.result == .fail }.map { problem($0, subject: address, remedy: "baton doctor") }
         }
-        return machine.filter { $0.result == .fail }.compactMap { machineProblem($0, upstreams) } + sources
+        return machine.filter { $0.result == .fail }.compactMap { machineProblem($0, status.upstreams) } + sources
             + domains.sorted { $0.key < $1.key }.prefix(Self.domainsPerRound).map {
                 problem($1.line, subject: $0, remedy: "baton domain check \($0)")
             }
@@ -68,6 +72,8 @@ final class PeriodicDoctorChecks: Sendable {
     private func problem(_ line: ExaminationAnswer.Line, subject: String, remedy command: String) -> Problem {
         let effect =
             switch line.check {
+            case "domain" where line.result != .fail:
+                "nothing shows whether receivers can authenticate this domain's mail"
             case "domain": "receivers may reject this domain's mail, or treat it as spam"
             case "source": "direct mail from this address may be refused, or treated as spam"
             case "sendmail": "mail from local programs, such as cron, is not sent"
@@ -76,7 +82,7 @@ final class PeriodicDoctorChecks: Sendable {
             }
         return Problem(
             .checkFailed, severity: .warning, subject: subject, summary: line.text, effect: effect,
-            automaticAction: "keeps checking", remedy: "for the details: \(command)")
+            automaticAction: "keeps checking", remedy: [.step("for the details", run: command)])
     }
 
     /// Begins a round, and returns its findings on domains and source addresses. If the DNS is slow, they are those of
@@ -125,8 +131,11 @@ final class PeriodicDoctorChecks: Sendable {
         let due = domains.map { (examination: $0, age: ages[$0.domain] ?? .days(365)) }.filter { $0.age >= age }
         for (examination, _) in due.sorted(by: { $0.age > $1.age }).prefix(Self.domainsPerRound) where !Task.isCancelled
         {
-            let line = await examination.worstFinding(of: relay)
-            state.withLock { $0.findingsByDomain[examination.domain] = (line, began) }
+            let (line, isUnanswered) = await examination.worstFinding(of: relay)
+            state.withLock {
+                let earlier = $0.findingsByDomain[examination.domain]?.unanswered ?? 0
+                $0.findingsByDomain[examination.domain] = (line, began, isUnanswered ? earlier + 1 : 0)
+            }
         }
         await examine(sourcesOlderThan: age, at: began)
         state.withLock { $0.lastRoundStart = began }

@@ -16,7 +16,7 @@ extension HistoryFileStatus {
                         "disk space is short: finished messages were dropped from the history, up to \(lastTrim.file)",
                     effect: "this node cannot find those messages, or report them by domain or sender",
                     automaticAction: "drops the oldest days first, and keeps the totals and all unfinished messages",
-                    remedy: "free disk space or enlarge the disk: df -h"))
+                    remedy: [.step("free disk space or enlarge the disk", run: "df -h")]))
         }
         if !quarantinedFiles.isEmpty {
             let names = Set(quarantinedFiles.map(\.originalName)).sorted().joined(separator: ", ")
@@ -26,8 +26,9 @@ extension HistoryFileStatus {
                     effect: "find and report may be incomplete for those days; other days are not affected",
                     automaticAction:
                         "fetches those days from other nodes; a single node rebuilds what its journals still have",
-                    remedy:
+                    remedy: [
                         "check the disk; if no other node has those days, delete history/damaged-* in the data directory"
+                    ]
                 ))
         }
         return problems

@@ -11,7 +11,7 @@ internal import SendingAPI
 internal import Synchronization
 
 /// Runs the broadcasts whose journals this node owns, and the upkeep of lists and broadcasts.
-package final class BroadcastHost: Sendable {
+package final class BroadcastHost: ProblemSource {
     /// The range of the pause between steps, in seconds. It doubles while no broadcast makes progress.
     private static let stepDelaySecondsRange = 0.004...0.25
     private static let stallCheckInterval = Duration.seconds(5)
@@ -26,7 +26,7 @@ package final class BroadcastHost: Sendable {
 
     package init(_ services: NodeServices) { self.services = services }
 
-    package var problems: [Problem] { stallProblems.withLock { $0 } }
+    package func problems(given status: NodeStatus) -> [Problem] { stallProblems.withLock { $0 } }
 
     func wake() { sleeper.wake() }
 
@@ -155,6 +155,6 @@ extension Problem {
             effect:
                 "\(definition.contacts - broadcast.progress.cursor.processedContactCount) contacts have not got it yet",
             automaticAction: "continues where it stopped once the cause is gone",
-            remedy: "baton broadcast show \(id) · baton broadcast cancel \(id)")
+            remedy: [.run("baton broadcast show \(id)"), .run("baton broadcast cancel \(id)")])
     }
 }

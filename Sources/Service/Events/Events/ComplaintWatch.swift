@@ -8,7 +8,7 @@ internal import Primitives
 internal import Synchronization
 
 /// Warns before a sender's complaint rate at a mailbox provider reaches 0.3 %, at which Gmail and Yahoo stop accepting its mail.
-package final class ComplaintWatch: Sendable {
+package final class ComplaintWatch: ProblemSource {
     private static let complaintRateThreshold = 0.002
     /// The minimum for a warning, because a rate based on fewer complaints is unreliable.
     private static let minimumComplaints = 3
@@ -21,7 +21,7 @@ package final class ComplaintWatch: Sendable {
 
     package init(_ services: NodeServices) { self.services = services }
 
-    package var problems: [Problem] { currentProblems.withLock { $0 } }
+    package func problems(given status: NodeStatus) -> [Problem] { currentProblems.withLock { $0 } }
 
     /// Reviews the complaint rates periodically until the task is cancelled.
     package func run() async {
@@ -59,7 +59,7 @@ package final class ComplaintWatch: Sendable {
                             + "in 24 hours (\(row.complained) of \(row.delivered))",
                         effect: "from 0.3 %, mailbox providers reject this sender's mail or file it as spam",
                         automaticAction: "keeps delivering",
-                        remedy: "baton report --rates --by sender --at \(provider.shellQuoted) --since 24h"))
+                        remedy: [.run("baton report --rates --by sender --at \(provider.shellQuoted) --since 24h")]))
             }
         }
         return Array(problems.prefix(20))

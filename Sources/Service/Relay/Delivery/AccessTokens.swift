@@ -111,7 +111,8 @@ final class AccessTokens {
                 ?? "its mail uses the other upstreams or waits",
             automaticAction: "does not bounce mail because of this, and retries at least every 30 s",
             remedy: failure.isPermanent
-                ? "check the client ID, secret, refresh token and scope; a changed file needs no reload"
-                : "check that this node can reach the token endpoint")
+                ? ["check the client ID, secret, refresh token and scope; a changed file needs no reload"]
+                : ["check that this node can reach the token endpoint"]
+        ).concerning(upstream: upstream)
     }
 }

@@ -171,7 +171,7 @@ package final class EventHost: @unchecked Sendable {
                     .eventsLost, severity: .warning, summary: "\(count) events could not be stored: \(last.reason)",
                     effect: "webhooks, feeds and reports lack them",
                     automaticAction: "accepts and delivers mail as usual",
-                    remedy: "check the disk: df -h"))
+                    remedy: [.step("check the disk", run: "df -h")]))
         }
     }
 }
@@ -203,7 +203,7 @@ extension Problem {
             .webhookFailing, severity: .warning, subject: webhook.name, summary: summary,
             effect: "the application gets its events late, or not at all; mail is not affected",
             automaticAction: "retries each event for 3 days",
-            remedy: "baton webhook list · baton webhook test \(webhook.name.shellQuoted)")
+            remedy: [.run("baton webhook list"), .run("baton webhook test \(webhook.name.shellQuoted)")])
     }
 }
 

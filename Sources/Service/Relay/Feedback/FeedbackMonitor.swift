@@ -17,6 +17,8 @@ package final class FeedbackMonitor: Sendable {
         /// The events that were of no use since the last one that matched.
         var unusableEvents: (count: Int, reason: String, at: Instant)?
 
+        var unauthenticatedReports: (count: Int, at: Instant)?
+
         func hasRecentRecipient(_ address: some Sequence<UInt8>) -> Bool {
             let (place, hash) = UpstreamFeedbackStats.slotAndHash(address)
             return recipientHashes[place] == hash
@@ -47,7 +49,7 @@ package final class FeedbackMonitor: Sendable {
     /// This node has recorded a report, whichever node received it.
     func recordReport(by upstream: String, isDelivery: Bool) {
         update(upstream) { evidence in
-            (evidence.hasMatchedEvent, evidence.unusableEvents) = (true, nil)
+            (evidence.hasMatchedEvent, evidence.unusableEvents, evidence.unauthenticatedReports) = (true, nil, nil)
             evidence.unconfirmedRecipientCount = isDelivery ? 0 : max(0, evidence.unconfirmedRecipientCount - 1)
         }
     }
@@ -63,6 +65,15 @@ package final class FeedbackMonitor: Sendable {
     func recordUnmatched(_ recipients: [String], at upstream: String, _ now: Instant) {
         guard statsByUpstream.withLock({ $0[upstream]?.hasMatchedEvent }) == false else { return }
         countUnusableEvent(recipients.map(\.utf8), upstream, "match no message", now)
+    }
+
+    /// A report in the bounce mailbox that matches a message, but is not shown to come from the upstream. Recipients' own servers send
+    /// such reports too, so one from another author counts only until a report has worked.
+    func recordUnauthenticatedReport(at upstream: String, hasUsualAuthor: Bool, _ now: Instant) {
+        update(upstream) {
+            guard hasUsualAuthor || !$0.hasMatchedEvent else { return }
+            $0.unauthenticatedReports = (($0.unauthenticatedReports?.count ?? 0) + 1, now)
+        }
     }
 
     private func countUnusableEvent(
@@ -82,6 +93,7 @@ package final class FeedbackMonitor: Sendable {
     func forget(_ upstream: String?) { statsByUpstream.withLock { $0 = $0.filter { $0.key != upstream ?? $0.key } } }
 
     func reportStatus(_ configuration: Configuration, in status: inout NodeStatus, at now: Instant) {
+        status.problems += configuration.bounceMailboxes.compactMap { ignoredReportsProblem(of: $0.upstream, now) }
         for (index, upstream) in status.upstreams.enumerated() {
             guard let feedback = configuration.upstreams.first(where: { $0.name == upstream.name })?.feedback else {
                 continue
@@ -99,16 +111,39 @@ package final class FeedbackMonitor: Sendable {
         }
     }
 
+    private func ignoredReportsProblem(of name: String, _ now: Instant) -> Problem? {
+        guard let (count, last) = statsByUpstream.withLock({ $0[name]?.unauthenticatedReports }),
+            count >= Self.minimumSamples,
+            now - last < Self.unusableEventRetention
+        else { return nil }
+        return Problem(
+            .feedbackFailing, severity: .warning, subject: name,
+            summary:
+                "the last \(count) bounces in the mailbox of \(name) were ignored, because their origin is not proved",
+            effect: "that mail counts as delivered, and is not resent",
+            automaticAction: "keeps sending; the problem ends with the first report that works",
+            remedy: [
+                .step(
+                    "compare a bounce's From and Authentication-Results with reportsFrom and authservId, then",
+                    run: "baton reload")
+            ]
+        ).concerning(upstream: name)
+    }
+
     private func problem(of name: String, _ evidence: UpstreamFeedbackStats, reportTimeout: Duration?, _ now: Instant)
         -> Problem?
     {
         let summary: String
-        let advice: String
+        let advice: [Problem.Step]
         if let useless = evidence.unusableEvents, useless.count >= Self.minimumSamples,
             now - useless.at < Self.unusableEventRetention
         {
             summary = "the events of \(name) on recent mail \(useless.reason)"
-            advice = "compare the feedback settings of \(name) with the webhook at the provider, then: baton reload"
+            advice = [
+                .step(
+                    "compare the feedback settings of \(name) with the webhook at the provider, then",
+                    run: "baton reload")
+            ]
         } else if let reportTimeout, let since = evidence.unconfirmedSince,
             evidence.unconfirmedRecipientCount >= Self.minimumSamples,
             now - since >= reportTimeout
@@ -116,8 +151,10 @@ package final class FeedbackMonitor: Sendable {
             summary =
                 "\(name) has confirmed none of the mail that it accepted in the last \((now - since).shortDescription)"
             advice =
-                "check that its webhook reaches /feedback/\(name), and includes deliveries · if it reports only "
-                + "failures, set failuresOnly: true in its feedback"
+                [
+                    "check that its webhook reaches /feedback/\(name), and includes deliveries",
+                    "if it reports only failures, set failuresOnly: true in its feedback",
+                ]
         } else {
             return nil
         }

@@ -48,7 +48,7 @@ struct MatchedReport: Sendable {
         (lesson.cause, lesson.user, lesson.sentAt) = (record.cause, user, sentDelivery?.at)
         lesson.isRecordedAsUnsubscribe = optOutOrigin != nil || followsListComplaint
         (lesson.journal, lesson.client) = (sentDelivery?.journal, sentDelivery?.client ?? "")
-        lesson.categories = sentDelivery?.categories
+        (lesson.categories, lesson.isSuperseded) = (sentDelivery?.categories, record.isSuperseded)
         return lesson
     }
 

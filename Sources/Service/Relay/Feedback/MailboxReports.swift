@@ -1,3 +1,4 @@
+internal import EventLoop
 internal import Feedback
 internal import Logging
 internal import Primitives
@@ -19,6 +20,10 @@ extension RelayHandle {
         for (event, found) in zip(others, await feedback.searchDeliveries(others, upstream)) {
             guard let message = found.sent?.message else { continue }
             feedback.countEvent("ignored", at: upstream)
+            if event.kind == .bounced {
+                feedback.monitor.recordUnauthenticatedReport(
+                    at: upstream, hasUsualAuthor: header.claimsToBe(from: origin), Clock.instant())
+            }
             let type = isAuthentic ? event.kind.rawValue : "unauthenticated"
             log.log(
                 "feedback-ignored", .info,

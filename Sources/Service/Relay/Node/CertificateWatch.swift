@@ -24,7 +24,7 @@ struct CertificateWatch {
                 effect: "the renewal is not in effect, and the next start may fail",
                 automaticAction:
                     "keeps the previous certificate, and tries again every \(Self.pollInterval.shortDescription)",
-                remedy: "fix the files and the script that writes them; no reload is needed")
+                remedy: ["fix the files and the script that writes them; no reload is needed"])
         }
     }
 }

@@ -53,7 +53,7 @@ package final class ProcessHealth: Sendable {
                     summary: "no file descriptors are left (the limit is \(FileDescriptors.limit))",
                     effect: "the node cannot accept or open connections, or create files",
                     automaticAction: "keeps using its open connections, and resumes when descriptors are free",
-                    remedy: "raise the limit (LimitNOFILE, or sysctl fs.file-max), or lower smtp.maximumConnections"))
+                    remedy: ["raise the limit (LimitNOFILE, or sysctl fs.file-max), or lower smtp.maximumConnections"]))
         }
         let blocked = log.writeStallDuration
         if blocked >= ProcessHealth.logBlockedThreshold {
@@ -63,7 +63,9 @@ package final class ProcessHealth: Sendable {
                     summary: "the log has not been read for \(blocked.shortDescription)",
                     effect: "log lines are delayed, and dropped once the buffer is full; mail is not affected",
                     automaticAction: "logs the number of dropped lines when the reader resumes",
-                    remedy: "check the program that reads Baton's output: systemctl status systemd-journald"))
+                    remedy: [
+                        .step("check the program that reads Baton's output", run: "systemctl status systemd-journald")
+                    ]))
         }
         return problems
     }

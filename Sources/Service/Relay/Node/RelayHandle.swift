@@ -351,7 +351,7 @@ extension Problem {
         Problem(
             .reloadRefused, severity: .warning, summary: "the new configuration was rejected: \(reason)",
             effect: "the changes are not in effect", automaticAction: "keeps the previous configuration",
-            remedy: "fix the errors that baton config check FILE lists, then run: baton reload")
+            remedy: [.step("fix the errors that baton config check FILE lists, then run", run: "baton reload")])
     }
 
     fileprivate static func restartNeeded(_ changes: [String]) -> Problem {
@@ -361,7 +361,7 @@ extension Problem {
             summary: "these changed settings take effect at the next start: \(names)",
             effect: "the node uses their previous values; all other changes were applied",
             automaticAction: "lists them until the restart",
-            remedy: "restart the nodes one after another: systemctl restart baton")
+            remedy: [.step("restart the nodes one after another", run: "systemctl restart baton")])
     }
 
     fileprivate static func diskBroken(_ failure: FileError) -> Problem {
@@ -370,6 +370,6 @@ extension Problem {
             summary: "the data directory cannot be written: \(failure)",
             effect: "the node neither accepts nor delivers mail; accepted mail is still on the disk",
             automaticAction: "keeps running after its write test at start-up failed, but takes over no journals",
-            remedy: "repair the disk, then restart baton; baton journal export DIR recovers the queued mail")
+            remedy: ["repair the disk, then restart baton; baton journal export DIR recovers the queued mail"])
     }
 }

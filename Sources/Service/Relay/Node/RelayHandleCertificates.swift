@@ -43,11 +43,13 @@ extension RelayHandle {
             let left = expiry - now
             let file = shown.file
             return Problem(
-                .certificateExpiry, severity: .warning,
+                .certificateExpiry, severity: left > .zero ? .warning : .degraded,
                 summary: left > .zero ? "\(file) expires in \(left.shortDescription)" : "\(file) has expired",
-                effect: shown.upstream.map { "once it has expired, \($0) may reject connections from this relay" }
-                    ?? "once it has expired, clients that verify it cannot connect",
-                automaticAction: "keeps using the certificate", remedy: "renew it; Baton loads the new files by itself")
+                effect: (left > .zero ? "once it has expired, " : "")
+                    + (shown.upstream.map { "\($0) may reject connections from this relay" }
+                        ?? "clients that verify it cannot connect"),
+                automaticAction: "keeps using the certificate",
+                remedy: ["renew it; Baton loads the new files by itself"])
         }
         return expiring + certificateWatch.withLock { $0.problems }
     }

@@ -44,7 +44,7 @@ extension RelayHandle {
                     effect: "logins fail unless an earlier secret is still valid",
                     automaticAction:
                         "uses the secret that it read last, if any, and reads the file again at each login",
-                    remedy: "fix the file and the script that writes it; no reload is needed")
+                    remedy: ["fix the file and the script that writes it; no reload is needed"])
             }
         }
     }

@@ -93,7 +93,7 @@ final class StoreHost {
                     effect:
                         "this node asks another whether a recipient is suppressed or has unsubscribed, which is slower",
                     automaticAction: "keeps fetching them",
-                    remedy: "before stopping another node: baton wait --for can-lose-one"))
+                    remedy: [.step("before stopping another node", run: "baton wait --for can-lose-one")]))
         }
         if let failure = stored.readFailure ?? stored.writeFailure {
             let effect =

@@ -70,7 +70,7 @@ extension Problem {
         Problem(
             .databaseFailed, severity: .warning, summary: failure.description, effect: effect,
             automaticAction: "accepts and delivers mail as usual, and keeps trying",
-            remedy: "check the file's permissions and the free space: df -h")
+            remedy: [.step("check the file's permissions and the free space", run: "df -h")])
     }
 
     static func storeDamaged(_ path: String) -> Problem {
@@ -78,7 +78,7 @@ extension Problem {
             .storeDamaged, severity: .warning, summary: "the store's file was damaged, and was moved to \(path)",
             effect: "entries in the damaged part are lost unless another node has them",
             automaticAction: "fills a new file from the readable entries and from the other nodes",
-            remedy: "check the disk: dmesg · once its name ends in .damaged, delete the file")
+            remedy: [.step("check the disk", run: "dmesg"), "once its name ends in .damaged, delete the file"])
     }
 }
 

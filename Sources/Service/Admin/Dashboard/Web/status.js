@@ -30,8 +30,8 @@ import { markRegionsStale, refreshRegions } from "./live.js";
 
 /**
  * @typedef {{name: string, severity: string, summary: string, says?: string, effect: string, baton: string,
- *   you: string, subject?: string, action?: {label: string, path: string, body: object},
- *   includes?: Problem[]}} Problem
+ *   steps: {text?: string, command?: string}[], links: {label: string, url: string}[], upstream?: string,
+ *   action?: {label: string, path: string, body: object}, consequences?: string[]}} Problem
  * @typedef {{messages: number, bytes: number, due: number, sending: number, retrying: number,
  *   waitingForUpstream: number, held: number, scheduled?: number, cancelled?: number, uncertain: number,
  *   oldest?: {id: string, ageSeconds: number, to: string, lastReply: string}}} QueueStatus

@@ -14,7 +14,8 @@ import { live, refreshRegions } from "../live.js";
  * @typedef {{selector: string, type: string, source: string, subdomains: boolean, state: string, dns: string,
  *   dnsDetail?: string, record: {name: string, type: string, value: string}, by?: string, at?: string}} Key
  * @typedef {{name: string, keys: Key[]}} Domain The newest key is the first.
- * @typedef {{check: string, result: string, text: string, unknown?: boolean, record?: Key["record"]}} Finding
+ * @typedef {{check: string, result: string, text: string, unknown?: boolean, untested?: boolean,
+ *   record?: Key["record"]}} Finding
  */
 
 /** Each check takes several DNS queries, so further domains are checked on request. */
@@ -109,11 +110,11 @@ function domainActions({ name, keys }) {
 }
 
 /** @param {Finding} finding */
-function findingItem({ check, result, text, unknown, record }) {
+function findingItem({ check, result, text, unknown, untested, record }) {
   return element("li", { "data-check": check },
     element("b", {}, check.toUpperCase()),
-    badge(unknown ? "unknown" : result, RESULT_TONES[result]),
-    element("div", {}, text.replace(/^unknown: /, ""), record ? properties(recordProperties({ record })) : null));
+    untested ? badge("untested") : badge(unknown ? "unknown" : result, RESULT_TONES[result]),
+    element("div", {}, text.replace(/^(unknown|untested): /, ""), record ? properties(recordProperties({ record })) : null));
 }
 
 /** @param {Domain} domain */

@@ -30,6 +30,7 @@ const EXPLAIN_FIELDS = [
   { name: "to", label: "Recipient", required: true },
   { name: "from", label: "Sender (optional)" },
   { ...USER, label: "User (optional)", placeholder: undefined },
+
 ];
 
 /** @param {string} upstream */
@@ -67,6 +68,14 @@ function troubleWarning({ name, trouble }) {
   ].filter(Boolean).join(" "));
 }
 
+/**
+ * A reputation begins at 100, which says nothing until results have confirmed it.
+ * @param {UpstreamStatus} upstream
+ */
+function reputation({ trust, untested = [] }) {
+  return trust === 100 && untested.includes("delivery") ? "untested" : formatCount(trust);
+}
+
 async function upstreamSections() {
   const { upstreams } = await latestStatus();
   const limits = upstreams.flatMap(({ name, limits }) => limits.map(limit => ({ upstream: name, ...limit })));
@@ -78,7 +87,7 @@ async function upstreamSections() {
         { title: "State", value: upstreamState },
         { title: "Share", layout: "number", value: row => formatPercent(row.share) },
         { title: "Target", layout: "number", value: row => formatPercent(row.wantedShare) },
-        { title: "Reputation", layout: "number", value: row => formatCount(row.trust) },
+        { title: "Reputation", layout: "number", value: reputation },
         { title: "Delivered/s", layout: "number", value: row => formatDecimal(row.sentPerSecond) },
         { title: "Connections", layout: "number", value: row => `${row.connections}/${row.maximumConnections}` },
         { title: "4xx", layout: "number", value: row => formatPercent(row.transientShare) },
@@ -123,7 +132,8 @@ function matrixCell(upstream, provider, total) {
   const obstacle = ["down", "disabled", "refusing"].includes(upstream.state) ? upstream.state : state;
   return element("div", { class: "pair" },
     element("div", { class: "gauge" }, meter(share ?? 0, "Share"), element("b", {}, formatPercent(share))),
-    element("small", { class: trust < 50 ? "bad" : trust < 90 ? "warn" : undefined }, `reputation ${trust}`),
+    element("small", { class: trust < 50 ? "bad" : trust < 90 ? "warn" : undefined },
+      `reputation ${trust === 100 && delivered === 0 ? "untested" : trust}`),
     confirmation
       ? element("div", {}, element("small", {}, `${formatPercent(confirmation.share)} confirmed${time}`)) : null,
     obstacle === "open" ? null : badge(obstacle));

@@ -39,6 +39,8 @@ struct Trouble: CustomStringConvertible {
     var hosts = Hosts.all
     /// Measured from the start of the world.
     var period = Duration.zero..<Duration.days(100)
+    /// For noise, the label of the replies that say what it is.
+    var fittingLabel: String?
 
     /// Whether it never ends, as for an address that does not exist.
     var isNoise: Bool { period.upperBound == .days(100) }

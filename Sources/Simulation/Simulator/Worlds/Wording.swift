@@ -22,9 +22,17 @@ struct Wording: Hashable, Sendable {
 
     /// Whether it speaks of the recipient, or is greylisting.
     var concernsRecipient: Bool { hasLabel("bad-", "mailbox-", "greylisted") }
+    /// Whether a working server could give it, for a recipient or for spam. X.1 and X.2 concern the address and its mailbox, and
+    /// 4.7.1 is the usual code of greylisting.
+    var mayBeNoise: Bool {
+        concernsRecipient || hasLabel("content", "size") || [1, 2].contains(reply.enhanced?.subject)
+            || reply.enhanced?.description == "4.7.1"
+    }
     var throttlesOrBlocks: Bool { hasLabel("rate-limited", "policy-block") }
 
     var mayConcernOneNode: Bool { hasLabel("policy-block") || reply.description.contains("192.0.2.") }
+
+    var namesSessionLimit: Bool { reply.description.contains("per connection") }
 
     var namesConnectionLimit: Bool {
         let text = reply.description.lowercased()

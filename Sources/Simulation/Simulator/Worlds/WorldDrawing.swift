@@ -118,21 +118,21 @@ struct WorldDrawing {
     }
 
     private mutating func noise() -> [Trouble] {
-        var typos = Trouble(
-            scope: .domains("typo"), symptom: reply(isPermanent: random.chance(0.5), "bad-domain"), stage: .rcpt)
+        var typos = noise(.domains("typo"), "bad-domain", isPermanent: random.chance(0.5))
         if setup == .direct { (typos.symptom, typos.stage) = (random.pick([.drop, .silence]), .connect) }
-        return [
-            typos,
-            Trouble(scope: .mailboxes("dead"), symptom: reply(isPermanent: true, "bad-recipient"), stage: .rcpt),
-            Trouble(
-                scope: .mailboxes("full"),
-                symptom: reply(isPermanent: random.chance(0.3), "mailbox-unavailable-transient"), stage: .rcpt),
-            Trouble(
-                scope: .domains(random.chance(0.2) ? random.pick(domains) : "grey"),
-                pattern: .greylisting(random.pick([.seconds(20), .minutes(5)])),
-                symptom: reply(isPermanent: false, "greylisted"), stage: .rcpt),
-            Trouble(scope: .spam, symptom: reply(isPermanent: true, "content"), stage: .finalDot),
-        ]
+        let dead = noise(.mailboxes("dead"), "bad-recipient", isPermanent: true)
+        let full = noise(.mailboxes("full"), "mailbox-unavailable-transient", isPermanent: random.chance(0.3))
+        let greylistingDomain = random.chance(0.2) ? random.pick(domains) : "grey"
+        let delay: Duration = random.pick([.seconds(20), .minutes(5)])
+        var greylisting = noise(.domains(greylistingDomain), "greylisted", isPermanent: false)
+        greylisting.pattern = .greylisting(delay)
+        return [typos, dead, full, greylisting, noise(.spam, "content", isPermanent: true, at: .finalDot)]
+    }
+
+    private mutating func noise(_ scope: Trouble.Scope, _ label: String, isPermanent: Bool, at stage: Stage = .rcpt)
+        -> Trouble
+    {
+        Trouble(scope: scope, symptom: reply(isPermanent: isPermanent, label), stage: stage, fittingLabel: label)
     }
 
     private mutating func trouble() -> Trouble {

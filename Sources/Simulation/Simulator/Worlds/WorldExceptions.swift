@@ -50,8 +50,21 @@ extension WorldComparison {
         let (trouble, mail) = (trouble(of: hit), world.mail[addressee.mailNumber])
         if trouble.covers(sender: mail.sender, recipients: [addressee.recipient], isSpam: mail.isSpam) { return true }
         if trouble.wording?.namesConnectionLimit == true || trouble.hangsTransactions { return true }
-        return world.setup == .direct && trouble.throttlesOrBlocks
-            && hit.step.recipients.first.map(World.domain) == World.domain(of: addressee.recipient)
+        let domain = World.domain(of: addressee.recipient)
+        guard trouble.throttlesOrBlocks || trouble.isNoise && trouble.wording?.throttlesOrBlocks == true else {
+            return false
+        }
+        if world.setup == .direct { return hit.step.recipients.first.map(World.domain) == domain }
+        return trouble.isNoise && domain.hasSuffix(".example") && areSmallDomainsBlocking(at: hit)
+    }
+
+    /// Whether three domains without a known provider have just named a block. They share one reputation.
+    private func areSmallDomainsBlocking(at hit: WorldServers.Hit) -> Bool {
+        let recent = hitsByTrouble[hit.troubleNumber, default: []].filter {
+            (hit.step.at - .minutes(5)...hit.step.at).contains($0.step.at)
+        }
+        return wording(of: hit)?.hasLabel("policy-block") == true
+            && Set(recent.flatMap(\.step.recipients).map(World.domain)).count >= 3
     }
 
     /// How long mail in the scope of a trouble may wait after a hit.
@@ -65,33 +78,39 @@ extension WorldComparison {
         let timeout = trouble.isSilent ? ClientTimeouts().limit(at: trouble.stage) * 2 : .zero
         // The retry schedule waits at most five times as long as the mail has waited already.
         let retry = max(Self.firstRetry, (hit.step.at + timeout - mail.at) * 6)
+        let timeToReturn = min(.minutes(2) + hit.step.at - trouble.period.lowerBound, Self.longestReturn)
         if trouble.isRefusedLogin || trouble.stage == .greeting && trouble.wording?.reply.isPermanent == true {
             return (max(.minutes(1) * world.nodeCount, mail.at < hit.step.at ? retry : .zero), .loginWait)
         }
         if trouble.hangsTransactions, isOwn || areConnectionsHanging(at: hit) {
             return (timeout + (isOwn ? retry : .zero), .hang)
         }
-        if trouble.hosts != .all, hasAddressHung(before: hit) { return (retry, .hang) }
+        if trouble.hosts != .all, hasAddressHung(before: hit) { return (max(retry, timeToReturn), .hang) }
         if trouble.hangsTransactions,
             !trouble.covers(sender: mail.sender, recipients: mail.recipients, isSpam: mail.isSpam)
         {
             return nil
         }
-        if trouble.throttlesOrBlocks || trouble.mayLookLikeBlock {
-            let lasted = hit.step.at - trouble.period.lowerBound
-            return (max(min(.minutes(2) + lasted, Self.longestReturn), isOwn ? retry : .zero), .backOff)
+        if trouble.throttlesOrBlocks || trouble.mayLookLikeBlock || isNoiseOfSite(trouble) {
+            return (max(timeToReturn, isOwn ? retry : .zero), .backOff)
         }
         if trouble.isSilent, isHeldBack { return (timeout, .backOff) }
         let isLuck =
             switch trouble.pattern {
             case .once: true
-            case .always: trouble.period.lowerBound > reference.triedAt
+            case .always:
+                trouble.period.lowerBound > reference.triedAt
+                    || trouble.period.upperBound <= reference.triedAt && trouble.stage.isBeforeMail
             case .greylisting, .rateLimit: isOwn
             case .sessionLimit: false
             }
         guard isLuck, isOwn || mail.at <= hit.step.at && (trouble.stage.isBeforeMail || trouble.pattern == .always)
         else { return nil }
         return (timeout + retry, .timing)
+    }
+
+    private func isNoiseOfSite(_ trouble: Trouble) -> Bool {
+        world.setup == .direct && trouble.isNoise && trouble.wording?.throttlesOrBlocks == true
     }
 
     /// Whether ten messages have been called spam. All senders share one client.

@@ -24,10 +24,12 @@ extension WorldComparison {
     }
 
     /// Whether Baton may retry waiting mail ahead of its schedule: at the end of what looks like an outage, or at another node.
+    /// Or whether its retries stay at an address that throttles, because it takes that for the limit of the account.
     private var mayRetryEarly: Bool {
         world.troubles.contains { trouble in
             guard !trouble.isNoise, trouble.pattern != .once, !trouble.isSessionLimit else { return false }
-            return trouble.wording?.throttlesOrBlocks != true
+            return trouble.wording?.throttlesOrBlocks != true || trouble.wording?.namesSessionLimit == true
+                || world.setup == .twoAddresses && trouble.hosts == .first
                 || world.nodeCount > 1 && trouble.wording?.mayConcernOneNode == true
         }
     }

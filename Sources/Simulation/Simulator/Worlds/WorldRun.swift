@@ -4,7 +4,7 @@ import Routing
 import SMTP
 
 /// Runs a `World` through Baton and through the `PlainRelay`, and compares the results (`ops/docs/concepts/guarantees.md`, 'Never
-/// worse than a plain relay').
+/// worse than a plain relay'). Meanwhile it checks what `status` says.
 package struct WorldRun {
     /// How long after the world's end the plain relay still delivers, and Baton. Both cover a retry.
     private static let plainRelayOvertime = Duration.hours(2)
@@ -15,6 +15,7 @@ package struct WorldRun {
     private let simulation: Simulation
     private let start: Instant
     private var ids: [MessageID?] = []
+    private var statusCheck: WorldStatusCheck
 
     /// - Parameter refusals: The labelled replies from which the servers' wording is drawn.
     package static func run(seed: UInt64, _ refusals: [Refusal], trace: ((String) -> Void)? = nil) -> Simulation {
@@ -36,6 +37,7 @@ package struct WorldRun {
         // The nodes first share out the limits.
         simulation.run(for: world.configuration.replicas > 1 ? world.configuration.lease : .zero)
         start = simulation.clock
+        statusCheck = WorldStatusCheck(world, start: start)
         simulation.world = RunningWorld(servers: WorldServers(world), start: start)
         for domain in Set(world.mail.flatMap { $0.recipients + [$0.sender ?? ""] }.map(World.domain)) {
             simulation.internet.mailHostsByDomain[domain] = MailHosts(World.mailHosts(of: domain).map { [$0] })
@@ -48,7 +50,7 @@ package struct WorldRun {
     private mutating func submitMail(seed: UInt64) {
         var random = SeededRandom(seed: seed)
         for (number, mail) in world.mail.enumerated() where simulation.violation == nil {
-            simulation.run(until: start + mail.at)
+            run(until: start + mail.at)
             let node = random.number(0...world.nodeCount - 1)
             let id = simulation.send(from: mail.sender, to: mail.recipients, at: node, mayStream: false)
             if let id { simulation.world?.mailNumbers[id] = number } else { simulation.fail("a client is refused") }
@@ -56,16 +58,35 @@ package struct WorldRun {
         }
     }
 
+    private mutating func run(until end: Instant) {
+        while statusCheck.nextPoll <= end, simulation.violation == nil, let running = simulation.world {
+            guard simulation.clock >= statusCheck.nextPoll else {
+                simulation.run(until: statusCheck.nextPoll)
+                continue
+            }
+            let submitted = ids.enumerated().compactMap { number, id in
+                id.flatMap { simulation.oracle.messages[$0] }.map {
+                    WorldTruth.Submitted(number: number, mail: world.mail[number], recipients: $0.recipients)
+                }
+            }
+            let isAnyMailHeld = simulation.oracle.messages.values.contains { $0.recipients.contains(where: \.isHeld) }
+            statusCheck.poll(
+                simulation, WorldTruth(running, submitted, isAnyMailHeld: isAnyMailHeld, at: simulation.clock))
+        }
+        simulation.run(until: end)
+    }
+
     private func result(for addressee: PlainRelay.Addressee) -> TrackedMessage.Recipient? {
         let message = ids[addressee.mailNumber].flatMap { simulation.oracle.messages[$0] }
         return message?.recipients.first { $0.address.elementsEqual(addressee.recipient.utf8) }
     }
 
-    private func waitForDeliveries() {
-        simulation.run(until: start + world.end)
+    private mutating func waitForDeliveries() {
+        // The quiet time after the last mail shows whether `status` raises a false alarm.
+        run(until: start + world.end + Simulation.maximumStatusLag * 2)
         var open = Array(plain.deliveries.keys)
         while simulation.violation == nil, !open.isEmpty, simulation.clock < start + world.end + Self.overtime {
-            simulation.run(for: .seconds(20))
+            run(until: simulation.clock + .seconds(20))
             open.removeAll { result(for: $0).map { $0.finalState != nil || $0.isHeld } ?? true }
         }
     }

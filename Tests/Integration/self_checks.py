@@ -224,7 +224,8 @@ def domains():
             problems = json.loads(command(node, "status", "--json").stdout)["problems"]
             return {problem["subject"]: problem["summary"] for problem in problems if problem["name"] == "check-failed"}
 
-        check("example.com does not authorize spare" in until(lambda: failed().get("example.com"), "SPF fails"), failed())
+        summary = until(lambda: failed().get("example.com"), "SPF fails")
+        check("example.com does not authorize spare" in summary, summary)
         until(lambda: [line[:4] for line in doctor(node, "domain")] == ["fail", "warn", "warn"], "all are checked", 90)
         check("unknown" in doctor(node, "domain")[1], doctor(node, "domain"))
         dns.zone("example.com", records.format("ip4:203.0.113.2"))

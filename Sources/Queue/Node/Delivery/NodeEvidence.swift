@@ -51,7 +51,8 @@ extension Node {
         }
         if let throttled = found.evidence.throttledMail {
             router.limits.recordRateLimitReply(
-                found.evidence.refusal?.description ?? "", to: queue[key].senderKey, upstream: lane,
+                found.evidence.refusal?.description ?? "", namesRate: found.evidence.refusal?.namesAccountRate == true,
+                to: queue[key].senderKey, upstream: lane,
                 provider: throttled == .account ? nil : assignment.provider, at: now.instant)
         }
         let mail = jobs.mailKey(of: assignment.job, &queue)

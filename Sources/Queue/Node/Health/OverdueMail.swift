@@ -134,7 +134,6 @@ struct OverdueClassifier {
         of recipient: Recipient, in message: borrowing Message, age: Duration, _ node: borrowing Node
     ) -> WaitCause {
         var (reply, delay) = (recipient.lastReply, recipient.delayCause)
-
         switch recipient.state {
         case .stalled:
             let awaited = firstLane(of: message.stalledBy)
@@ -150,7 +149,6 @@ struct OverdueClassifier {
             (reply, delay) = (deferral.description, .unjudged)
         case .waiting, .busy, .parked, .held, .finished: break
         }
-
         guard !reply.isEmpty else { return .overdue(.init(text: "no node has tried it")) }
         let lane =
             lanes.first { $0.name == recipient.upstream } ?? firstLane(of: message.awaitedUpstreams)

@@ -41,6 +41,9 @@ struct RateThrottle: Sendable {
     private var excessReplies = 0.0
     /// Until then, a delivery lifts the throttle, and the next reply brings it back.
     private var isLifted = false
+    /// Whether a reply has named the account's rate. Other wordings also come for reasons that a lower rate does not cure, so only
+    /// an unbroken series of them confirms a throttle.
+    private var isDeclared = false
     /// The results since the rate was last reviewed.
     private var recent = (accepted: 0.0, refused: 0.0)
 
@@ -67,7 +70,8 @@ struct RateThrottle: Sendable {
 
     func applies(to sender: UInt64) -> Bool { !isLifted && concerns(sender) }
 
-    mutating func recordReply(_ reply: String, to sender: UInt64) {
+    mutating func recordReply(_ reply: String, to sender: UInt64, namesRate: Bool) {
+        if namesRate { isDeclared = true }
         lastReply = String(reply.prefix(256))
         if senders.count < Self.maximumSenders { senders.insert(sender) }
         excessReplies += 1
@@ -84,7 +88,7 @@ struct RateThrottle: Sendable {
     mutating func recordSuccess() {
         recent.accepted += 1
         guard !isConfirmed else { return }
-        excessReplies -= Self.significantShare / (1 - Self.significantShare)
+        excessReplies = isDeclared ? excessReplies - Self.significantShare / (1 - Self.significantShare) : 0
         isLifted = true
     }
 
@@ -152,7 +156,8 @@ extension Limits {
 
     /// Lowers the cluster's rate after a rate-limit reply. A nil provider throttles the mail to all of them.
     package mutating func recordRateLimitReply(
-        _ reply: String, to sender: UInt64, upstream: UpstreamID, provider: ProviderID?, at now: Instant
+        _ reply: String, namesRate: Bool = false, to sender: UInt64, upstream: UpstreamID, provider: ProviderID?,
+        at now: Instant
     ) {
         var key = ThrottleKey(scopeIndex: scopeIndexByUpstream[upstream], provider: provider)
         if throttles[key] == nil, throttles.count >= Limits.maximumThrottles { key.provider = nil }
@@ -163,7 +168,7 @@ extension Limits {
             let used = max(1, meter.burstAwareRate(at: now) * Double(max(1, liveNodeNames.count)))
             beginThrottle(key, ceiling: used / 2, peak: used, at: now)
         }
-        throttles[key]?.recordReply(reply, to: sender)
+        throttles[key]?.recordReply(reply, to: sender, namesRate: namesRate)
         guard let throttle = throttles[key], now - throttle.reviewedAt >= Limits.reductionInterval else { return }
         let used = clusterUse(of: throttle.limiterIndex, at: now)
         throttles[key]?.review(used: used, at: now)

@@ -126,12 +126,13 @@ extension WorldComparison {
         } >= 5
     }
 
-    /// Whether the other address of the hit's relay host has hung lately, and so gets no second sessions.
+    /// Whether the other address of the hit's relay host has lately hung or left a final dot unanswered, and so gets no second sessions.
     private func hasAddressHung(before hit: WorldServers.Hit) -> Bool {
         world.setup == .twoAddresses
             && hits.contains {
                 let avoided = $0.step.at...$0.step.at + ClientTimeouts().limit(at: $0.step.stage) + .minutes(5)
-                return $0.step.host != hit.step.host && trouble(of: $0).isSilent && avoided.contains(hit.step.at)
+                let isUnanswered = trouble(of: $0).isSilent || $0.step.stage == .finalDot && wording(of: $0) == nil
+                return $0.step.host != hit.step.host && isUnanswered && avoided.contains(hit.step.at)
             }
     }
 

@@ -46,9 +46,10 @@ struct WorldTruth {
 
     private func outage(of messages: [Submitted], _ whose: String) -> Outage? {
         let lastDelivery = messages.compactMap(lastDelivery).max() ?? .seconds(-1)
-        // A delivery counts when its outcome is committed, a moment later.
+        // A delivery counts when its outcome is committed. The nodes order events by age, on clocks whose rates differ.
+        let margin = Duration.seconds(1) + (world.nodeCount > 1 ? (now - lastDelivery) / 10 : .zero)
         let failed = messages.filter {
-            $0.mail.at > lastDelivery + .seconds(1) && now - $0.mail.at >= Self.lag && isDeliverable($0.mail)
+            $0.mail.at > lastDelivery + margin && now - $0.mail.at >= Self.lag && isDeliverable($0.mail)
         }
         let numbers = Set(failed.map(\.number))
         let causes = hits.filter { !trouble(of: $0).isNoise && $0.step.at > lastDelivery - .minutes(15) }

@@ -14,7 +14,7 @@ import { latestStatus } from "./status.js";
  */
 function stepList(steps) {
   return element("div", {}, ...steps.map(({ text, command }) =>
-    element("div", {}, text && command ? `${text}: ` : text, command ? element("code", {}, command) : null)));
+    element("div", {}, text && command ? `${text}: ` : text ?? null, command ? element("code", {}, command) : null)));
 }
 
 /**

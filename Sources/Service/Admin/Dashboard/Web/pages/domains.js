@@ -114,7 +114,8 @@ function findingItem({ check, result, text, unknown, untested, record }) {
   return element("li", { "data-check": check },
     element("b", {}, check.toUpperCase()),
     untested ? badge("untested") : badge(unknown ? "unknown" : result, RESULT_TONES[result]),
-    element("div", {}, text.replace(/^(unknown|untested): /, ""), record ? properties(recordProperties({ record })) : null));
+    element("div", {}, text.replace(/^(unknown|untested): /, ""),
+      record ? properties(recordProperties({ record })) : null));
 }
 
 /** @param {Domain} domain */

@@ -122,7 +122,8 @@ package struct SentIndex: Sendable {
     /// The index of a client's IP address in `submitters`, where it has a NUL prefix. New addresses get 0 once
     /// `submitters` is half full.
     private mutating func index(ofClient client: String) -> UInt16 {
-        guard let name = IPAddress(client: client).map({ "\0\($0)" }) else { return 0 }
+        guard !client.isEmpty else { return 0 }
+        let name = "\0" + (IPAddress(client: client)?.description ?? client)
         return submitters.count < 1 << 15 ? index(ofUser: name) : submitterIndices[name] ?? 0
     }
 

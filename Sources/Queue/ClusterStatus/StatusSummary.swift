@@ -7,18 +7,22 @@ struct StatusSummary {
 
     var text: String {
         if status.isFindingPeers { return "starting: \(status.from) is looking for the other nodes" }
-        let isWarned = status.verdict == .healthy && status.warnings > 0
-        let count = isWarned ? ", \(status.warnings) warning\(status.warnings == 1 ? "" : "s")" : ""
-        return "\(status.verdict.rawValue)\(count): \(mailText) · \(faultToleranceText(isWarned))"
+        return "\(briefText) · \(faultToleranceText)"
     }
 
-    private var mailText: String {
+    fileprivate var briefText: String {
+        let count = isWarned ? ", \(status.warnings) warning\(status.warnings == 1 ? "" : "s")" : ""
+        return "\(status.verdict.rawValue)\(count): \(mailText)"
+    }
 
+    private var isWarned: Bool { status.verdict == .healthy && status.warnings > 0 }
+
+    private var mailText: String {
         let isNormal = outcome.acceptance == .normal && outcome.delivery == .normal
         return isNormal && status.isMostlyUnknown ? "the state of most mail is unknown" : outcome.summary
     }
 
-    private func faultToleranceText(_ isWarned: Bool) -> String {
+    private var faultToleranceText: String {
         let copies = status.copies
         if copies.nodes < copies.wanted, !status.ready { return "\(copies.nodes) of \(copies.wanted) nodes known" }
         guard copies.majority else {
@@ -29,4 +33,9 @@ struct StatusSummary {
         let nodes = "\(copies.mayFail) node\(copies.mayFail == 1 ? "" : "s")"
         return "\(isWarned ? "all" : "every message") on \(disks) · \(nodes) may fail"
     }
+}
+
+extension StatusAnswer {
+    /// The `summary` without the copies and the nodes that may fail.
+    package var briefSummary: String { outcome.map { StatusSummary(status: self, outcome: $0).briefText } ?? summary }
 }

@@ -249,7 +249,7 @@ package enum LogEvent: Sendable {
         package let journal: JournalID?
         /// The SMTP user or API key that submitted the message.
         package let user: String
-        /// The client's address and port; empty if the client authenticated as a user.
+        /// The client's address and port; empty if the client authenticated as a user, and `baton` for Baton's own mail.
         package let client: String
         package let categories: MailCategories
 

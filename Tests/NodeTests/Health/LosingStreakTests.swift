@@ -73,6 +73,10 @@ struct LosingStreakTests: TwoTiers {
         #expect(
             problem.effect.hasSuffix("the latest from 8h 00m ago")
                 && problem.steps?.last?.command == "baton upstreams reset main")
+        probe.feed(.resetTrust(upstream: "other", provider: nil))
+        probe.feed(.resetTrust(upstream: "main", provider: "google"))
+        probe.advance(.seconds(1))
+        #expect(probe.merged.verdict == .degraded, "only the reset that the problem advises ends it")
         probe.feed(.resetTrust(upstream: "main", provider: nil))
         probe.advance(.seconds(1))
         #expect(probe.merged.problems == [])
@@ -163,6 +167,35 @@ struct LosingStreakTests: TwoTiers {
         #expect(probe.merged.outcome?.delivery == (isResent ? .normal : .stopped), "that message may still bounce")
         probe.advance(.minutes(11))
         #expect(probe.merged.outcome?.delivery == .normal)
+    }
+
+    @Test("late bounces of Baton's own mail are no evidence", arguments: ["baton", "192.0.2.1"])
+    func ownLateBounces(client: String) throws {
+        let probe = single()
+        let ids = try (0..<6).map { number in
+            let id = probe.submit(to: "r\(number)@b.example").id
+            try probe.deliver(id)
+            return id
+        }
+        for id in ids {
+            let recipient = Address(parsed: Array("admin@b.example".utf8))
+            var event = FeedbackEvent(.bounced, of: id, upstream: "main", recipient: recipient, code: 550)
+            event.client = client
+            probe.feed(.feedback(event))
+        }
+        #expect(probe.merged.problems.isEmpty == (client == "baton"))
+    }
+
+    @Test("deferrals that only have the codes of greylisting are excused for half an hour")
+    func possibleGreylisting() throws {
+        let probe = single()
+        for number in 0..<3 {
+            try send(probe, to: "r\(number)@b.example", main: upstreamResult(450, "4.7.1", "Ref 8f3a91", at: .rcpt))
+        }
+        probe.advance(.minutes(29))
+        #expect(probe.merged.verdict == .healthy)
+        probe.advance(.minutes(2))
+        #expect(probe.merged.outcome?.delivery == .stopped)
     }
 
     @Test("a few bounces that follow a newsletter are no illness")

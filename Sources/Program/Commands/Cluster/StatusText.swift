@@ -39,11 +39,7 @@ struct StatusText {
 
     private var isStandalone: Bool { status.nodes.count == 1 && status.copies.wanted == 1 }
 
-    /// The summary. A standalone node omits its last two parts: the copies, and the nodes that may fail.
-    private var headline: String {
-        guard isStandalone, status.summary.hasSuffix("may fail") else { return status.summary }
-        return status.summary.split(bytes: " · ").dropLast(2).joined(separator: " · ")
-    }
+    private var headline: String { isStandalone ? status.briefSummary : status.summary }
 
     private var nodeLines: [String] { highlightingFirstLine(NodesText.statusTable(status.nodes)) }
 

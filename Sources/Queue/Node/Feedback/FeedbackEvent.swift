@@ -23,7 +23,8 @@ package struct FeedbackEvent: Hashable, Sendable {
     package var user = ""
     /// What the provider's type says about a failure or delay; nil if the report has no such type.
     package var cause: ReportedCause?
-    /// The address of the client that submitted the message, with or without its port; empty if it is unknown.
+    /// The address of the client that submitted the message, with or without its port; empty if it is unknown, and
+    /// `baton` for Baton's own mail.
     package var client = ""
     /// The message's journal, and the time of the outcome that recorded the upstream's 250; nil if they are unknown.
     package var journal: JournalID?

@@ -131,9 +131,11 @@ struct SenderFlows: Sendable {
         }
     }
 
-    mutating func forgetRejections() {
+    mutating func forgetRejections(by upstream: String) {
         for index in entries.values.indices {
-            (entries.values[index].counts.rejected, entries.values[index].counts.reasons) = (0, [])
+            let others = entries.values[index].counts.reasons.filter { $0.upstream != upstream }
+            entries.values[index].counts.reasons = others
+            entries.values[index].counts.rejected = others.reduce(0) { $0 + $1.count }
         }
     }
 

@@ -63,7 +63,7 @@ extension RecentFlow {
         recordLost(.suppressed, found.suppressedCount, at: now.instant)
         // Such a message counts as delivered if only its archive copy was.
         if found.failedCount > 0, queue[key].recipients.count > 1 {
-            recordLost(.rejectedInPart, found.failedCount, at: now.instant)
+            recordLost(.rejectedInPart, found.failedCount, by: found.loss?.reason?.upstream, at: now.instant)
         }
         if let position = found.lastDelivered {
             var outcome = MessageOutcome(.delivered, of: queue[key].id)
@@ -85,7 +85,7 @@ extension RecentFlow {
 
     /// Counts a bounce after the upstream's 250, unless the mail is sent again.
     mutating func count(lateBounce event: FeedbackEvent, _ meaning: Classification?, at now: Now) {
-        guard let message = event.message, !event.isSuperseded else { return }
+        guard let message = event.message, !event.isSuperseded, event.client != Node.systemActorName else { return }
         let isDoubtful =
             meaning.map {
                 $0.pointsAtRecipient(event.smtpReply) || $0.isFilterVerdict

@@ -37,7 +37,7 @@ extension Classification {
     /// What a deferral says about Baton's health. Many a trouble has the codes of greylisting, so a guess at that excuses less.
     func delayCause(_ reply: Reply) -> Recipient.DelayCause {
         guard replyClass == .greylisted else { return pointsAtRecipient(reply) ? .recipient : .unexpected }
-        return isCertain ? .greylisting : .recipient
+        return isCertain ? .greylisting : reply.hasRecipientStatus ? .recipient : .possibleGreylisting
     }
 }
 

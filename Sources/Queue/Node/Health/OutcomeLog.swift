@@ -106,6 +106,7 @@ struct OutcomeLog: Sendable {
     private var lateBounces: [Entry] = []
     /// What came before may have been forgotten.
     private var completeSince: Instant?
+    private var lastResets: [String: Instant] = [:]
 
     func contains(_ outcome: MessageOutcome, of sender: UInt64) -> Bool {
         senders[sender]?.entries.contains { $0.outcome.message == outcome.message && $0.outcome.fate == outcome.fate }
@@ -125,7 +126,7 @@ struct OutcomeLog: Sendable {
             Self.senderCount)
         {
             senders[key] = nil
-            forget(upTo: sender.lastActiveAt)
+            completeSince = max(sender.lastActiveAt, completeSince ?? sender.lastActiveAt)
         }
     }
 
@@ -133,26 +134,34 @@ struct OutcomeLog: Sendable {
         lateBounces = lateBounces.suffix(Self.maximumLateBounces - 1) + [Entry(outcome: outcome, at: now)]
     }
 
-    mutating func forget(upTo time: Instant) { completeSince = max(time, completeSince ?? time) }
+    mutating func forgetLosses(by upstream: String, upTo time: Instant) { lastResets[upstream] = time }
 
     func report(with overdue: OutcomeLog, since start: Instant, at now: Instant) -> OutcomeReport {
         var report = OutcomeReport()
         report.observedSeconds = (now - (completeSince ?? start)).inSeconds
         for sender in Array(senders.values) + overdue.senders.values {
-            report.bySender[sender.name, default: []] += Self.outcomes(of: sender.entries, at: now)
+            report.bySender[sender.name, default: []] += outcomes(of: sender.entries, at: now)
         }
-        report.lateBounces = Self.outcomes(of: lateBounces, at: now)
+        report.lateBounces = outcomes(of: lateBounces, at: now)
         return report
     }
 
     /// To keep the report small, only the newest outcome of each fate has its reason.
-    private static func outcomes(of entries: [Entry], at now: Instant) -> [MessageOutcome] {
+    private func outcomes(of entries: [Entry], at now: Instant) -> [MessageOutcome] {
         var explained: Set<MessageOutcome.Fate> = []
-        return entries.reversed().map { entry in
+        return entries.filter { !isForgotten($0) }.reversed().map { entry in
             var outcome = entry.outcome
             outcome.secondsAgo = (now - entry.at).inSeconds
             if !explained.insert(outcome.fate).inserted { outcome.reason = nil }
             return outcome
         }
+    }
+
+    /// Mail that still waits for no reason of its own is a fault, whatever was reset.
+    private func isForgotten(_ entry: Entry) -> Bool {
+        let outcome = entry.outcome
+        if outcome.fate == .delivered || outcome.fate == .failed && outcome.isOverdue == true { return false }
+        let reset = if let upstream = outcome.reason?.upstream { lastResets[upstream] } else { lastResets.values.max() }
+        return reset.map { entry.at <= $0 } ?? false
     }
 }

@@ -160,8 +160,9 @@ struct OverdueClassifier {
         case .greylisting where age < Self.longestGreylisting: return .doubtful(reason, .greylisted, place: place)
         case .lowPriority: return .expected
         case .rateLimit: return .backlog(reason)
-        case .recipient: return .doubtful(reason, place: place)
-        case .unexpected, .unjudged, .greylisting:
+        case .possibleGreylisting where age < Self.longestGreylisting, .recipient:
+            return .doubtful(reason, place: place)
+        case .unexpected, .unjudged, .greylisting, .possibleGreylisting:
             let isSmallDomain =
                 isDirect && message.awaitedUpstreams == 0
                 && providers.provider(of: recipient.address.domainKey) == .other
@@ -179,7 +180,7 @@ struct OverdueClassifier {
         case .running(let id):
             guard let connection = node.outbound.connection(id) else { return nil }
             index = connection.lane
-            if let began = connection.currentAssignment?.began, now.instant - began > overdueThreshold {
+            if isHanging(id, node) {
                 let reason = FlowCounts.Reason(text: "no reply", upstream: lanes[index].name)
                 return lanes[index].isDirect ? .doubtful(reason, place: address.domainHash) : .overdue(reason)
             }
@@ -196,11 +197,20 @@ struct OverdueClassifier {
             // Behind a very low limit, the previous delivery is long ago.
             isMoving = isMoving || node.jobs.hasRateLimitedJobs(at: index)
         }
+        // Deliveries to other sites do not bring its turn any closer.
+        if case .site(let position) = job.queuePosition, case .ready = job.phase {
+            let connections = node.jobs[sites: index].connections(to: position.site)
+            if !connections.isEmpty, connections.allSatisfy({ isHanging($0, node) }) { isMoving = false }
+        }
         guard lane.isWorking, isMoving else {
             return lane.isDirect ? .doubtful(reason, place: address.domainHash) : .overdue(reason)
         }
         if job.priority < 0 { return .expected }
         return job.isRetry ? .overdue(reason) : .backlog(reason)
+    }
+
+    private func isHanging(_ id: ConnectionID, _ node: borrowing Node) -> Bool {
+        node.outbound.connection(id)?.currentAssignment.map { now.instant - $0.began > overdueThreshold } ?? false
     }
 
     private mutating func judge(_ text: String, _ node: borrowing Node) -> Recipient.DelayCause {

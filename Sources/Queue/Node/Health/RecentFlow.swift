@@ -32,7 +32,7 @@ struct RecentFlow: Sendable {
     private(set) var log = OutcomeLog()
     /// A late bounce counts at the time when its mail left.
     private var recipients = RecentCounts()
-    private var lastLostRecipientAt: Instant?
+    private var lastLostRecipient: (at: Instant, upstream: String?)?
 
     mutating func record(_ outcome: MessageOutcome, of sender: FlowSender, at now: Now) {
         log.add(outcome, of: sender.key, named: sender.name, at: now.instant)
@@ -42,10 +42,10 @@ struct RecentFlow: Sendable {
         recipients.add(.sent, count, at: now.instant)
     }
 
-    mutating func recordLost(_ kind: RecentCounts.Kind, _ count: Int, at now: Instant) {
+    mutating func recordLost(_ kind: RecentCounts.Kind, _ count: Int, by upstream: String? = nil, at now: Instant) {
         guard count > 0 else { return }
         recipients.add(kind, count, at: now)
-        lastLostRecipientAt = now
+        lastLostRecipient = (now, upstream)
     }
 
     mutating func recordLateBounce(_ outcome: MessageOutcome, sentAgo: Duration, at now: Instant) {
@@ -53,15 +53,16 @@ struct RecentFlow: Sendable {
         let sent = now + (.zero - max(.zero, sentAgo))
         guard sentAgo < RecentCounts.period, sent.nanoseconds >= 0 else { return }
         recipients.add(.bounced, at: sent)
-        lastLostRecipientAt = now
+        lastLostRecipient = (now, outcome.reason?.upstream)
         if outcome.fate == .failed { recipients.add(.failedAfterAcceptance, at: sent) }
     }
 
-    /// `baton upstreams reset`.
-    mutating func forgetLosses(at now: Instant) {
-        log.forget(upTo: now)
-        (rejectedInRow, recipients) = (0, RecentCounts())
-        for index in slots.indices { slots[index].flows.forgetRejections() }
+    /// `baton upstreams reset`. Losses that involved no upstream, such as suppressions, are forgotten too.
+    mutating func forgetLosses(by upstream: String, at now: Instant) {
+        log.forgetLosses(by: upstream, upTo: now)
+        rejectedInRow = 0
+        if lastLostRecipient?.upstream ?? upstream == upstream { recipients = RecentCounts() }
+        for index in slots.indices { slots[index].flows.forgetRejections(by: upstream) }
     }
 
     /// Messages have only wall times, so a step of the clock hides whether they came before the last departure.
@@ -76,7 +77,7 @@ struct RecentFlow: Sendable {
         report.recent.delivered = recipients.total(.sent, at: now)
         report.recent.suppressed = recipients.total(.suppressed, at: now)
         report.recent.rejectedInPart = recipients.total(.rejectedInPart, at: now)
-        report.recent.secondsSinceLoss = lastLostRecipientAt.map { (now - $0).inSeconds }
+        report.recent.secondsSinceLoss = lastLostRecipient.map { (now - $0.at).inSeconds }
         report.recent.bouncedLater = recipients.total(.bounced, at: now)
         report.recent.failedLater = recipients.total(.failedAfterAcceptance, at: now)
         return report

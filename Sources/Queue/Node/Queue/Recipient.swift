@@ -26,6 +26,8 @@ struct Recipient: Sendable {
         case unjudged
         /// The cause is the recipient's address or mailbox, or the reply says that it is greylisting.
         case recipient, greylisting
+        /// The reply only has the codes of greylisting.
+        case possibleGreylisting
         /// The mail waits for a configured rate or, as low-priority mail, for any limit.
         case rateLimit, lowPriority
     }

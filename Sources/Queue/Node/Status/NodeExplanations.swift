@@ -96,10 +96,10 @@ extension Node {
             outbound[index].failingAddresses.removeAll()
             resetConfirmations(of: index)
             checks.reset(index)
+            flow.forgetLosses(by: router.upstreams[index].name, at: now.instant)
             router.monitor.probeNow(index, at: now.instant)
             probeIfDue(index)
         }
-        flow.forgetLosses(at: now.instant)
         // The upstreams of an account share their throttles.
         for lane in outbound.upstreamIDs {
             jobs.recheckLimits(of: lane, at: now.instant)

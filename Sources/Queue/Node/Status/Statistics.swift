@@ -94,7 +94,8 @@ struct Statistics: Sendable {
                     retryDelay: result.retryAt.map { max(.zero, $0 - turn.now.wall) },
                     replyClass: replyClass?.rawValue ?? "", messageIDField: queue[key].messageIDField,
                     recipientIndex: result.recipientIndex, journal: queue[key].journal, user: queue[key].userName,
-                    client: queue[key].clientAddress, categories: queue[key].categories)))
+                    client: queue[key].isOwnMail ? Node.systemActorName : queue[key].clientAddress,
+                    categories: queue[key].categories)))
     }
 
     mutating func recordDone(_ key: MessageKey, _ queue: borrowing MessageQueue, _ turn: inout Turn) {

@@ -1,6 +1,7 @@
 internal import EventLoop
 internal import Feedback
 internal import MailHistory
+internal import Node
 internal import Primitives
 internal import SMTP
 internal import Synchronization
@@ -76,6 +77,7 @@ extension FeedbackRecorder {
                     isSentByThisNode: false,
                     user: $0.user)
             }
+            if row?.isGeneratedDSN == true { found[index].sent?.client = Node.systemActorName }
             if let row, row.size > 0, row.address != canonicalAddress(events[index].recipient) {
                 found[index].sent?.submittedAddress = Array(row.address.utf8)
             }

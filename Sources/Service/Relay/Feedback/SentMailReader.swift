@@ -3,6 +3,7 @@ internal import Feedback
 internal import Journal
 internal import Logging
 internal import MailHistory
+internal import Node
 internal import Platform
 internal import Primitives
 internal import Routing
@@ -73,7 +74,7 @@ struct SentMailReader: Sendable {
                     )
                 case .outcome(let record):
                     if let notice = record.notice {
-                        messages[notice.id] = (notice.recipients, [], "", "", MailCategories())
+                        messages[notice.id] = (notice.recipients, [], "", Node.systemActorName, MailCategories())
                     }
                     guard record.time > since, upstreams.contains(record.upstream),
                         let message = messages[record.message]

@@ -190,7 +190,8 @@ struct LosingStreakTests: TwoTiers {
     func possibleGreylisting() throws {
         let probe = single()
         for number in 0..<3 {
-            try send(probe, to: "r\(number)@b.example", main: upstreamResult(450, "4.7.1", "Ref 8f3a91", at: .rcpt))
+            try send(
+                probe, to: "r\(number)@b.example", main: upstreamResult(451, "4.7.1", "Try again later", at: .rcpt))
         }
         probe.advance(.minutes(29))
         #expect(probe.merged.verdict == .healthy)

@@ -15,6 +15,9 @@ struct StaleNodeTests {
     @Test("a reverted node does not revive a retired journal")
     func retiredJournal() { #expect(Simulation.revertPastRetirementScenario().violation == nil) }
 
+    @Test("an emptied file and a stale node do not outvote the intact copy")
+    func emptiedFile() { #expect(Simulation.emptiedFileScenario().violation == nil) }
+
     @Test(
         "seeds that once failed",
         arguments: [
@@ -36,6 +39,9 @@ struct StaleNodeTests {
 
     @Test(
         "the scenarios detect their mutants",
-        arguments: ["no-witness-wait", "reverted-votes", "reverted-journal-unknown", "reverted-journal-revived"])
+        arguments: [
+            "no-witness-wait", "reverted-votes", "reverted-journal-unknown", "reverted-journal-revived",
+            "short-file-whole",
+        ])
     func mutants(_ name: String) { #expect(Simulation.scenario(without: name)?.violation != nil) }
 }

@@ -42,7 +42,10 @@ struct UpgradeTests {
         #expect(simulation.finalize(4, at: 0)?.contains("b supports versions 1-3: upgrade it first") == true)
         #expect(simulation.finalize(version, at: 0, pause: .seconds(5)) == nil)
         #expect(simulation.activeVersions == [version, version, version])
+        simulation.setFaults("up1", [.refuseConnect: 1])
         let id = try #require(simulation.send(to: ["r@example.net"]))
+        simulation.run(for: .seconds(1))
+        simulation.setFaults("up1", [:])
         for (node, build) in [(0, Simulation.previousBuildVersions)]
             + (0..<3).map({ ($0, Simulation.currentBuildVersions) })
         {

@@ -27,6 +27,8 @@ package struct Damage: Hashable, Sendable, CustomStringConvertible {
         case badBody
         /// The file ends within a frame.
         case truncated
+        /// The file ends between two frames, but is known to have had more.
+        case shortened
         /// A header of zeros, which marks the end, is followed by other bytes.
         case bytesAfterEnd
         /// A frame of an older epoch than the one before it.
@@ -53,6 +55,7 @@ package struct Damage: Hashable, Sendable, CustomStringConvertible {
             case .badHeader: "invalid frame header"
             case .badBody: "a frame's body does not match its checksum"
             case .truncated: "the file ends within a frame"
+            case .shortened: "the file has lost frames that were synced"
             case .bytesAfterEnd: "unexpected data after the zero padding"
             case .epochWentBack: "a frame from an older epoch"
             case .malformed(let why): "a malformed frame (\(why))"
@@ -79,7 +82,7 @@ package struct ScanResult: Hashable, Sendable {
     /// Reports truncation if the frames end before `known`, an offset that the file is known to have reached.
     package mutating func checkForTruncation(end known: UInt64) {
         if damagedRanges.isEmpty, intactPrefixEnd < known {
-            damagedRanges = [Damage(startOffset: intactPrefixEnd, end: known, reason: .truncated)]
+            damagedRanges = [Damage(startOffset: intactPrefixEnd, end: known, reason: .shortened)]
         }
     }
 }

@@ -188,10 +188,12 @@ extension ClusterNode {
     // MARK: Storing
 
     mutating func storeProgressIfDue(_ turn: inout ClusterEventContext) {
-        guard var watch = revertWatch, !currentDisksByNode.isEmpty, watch.storingSince == nil,
-            turn.now >= watch.nextProgressWriteAt
-        else {
-            return
+        guard var watch = revertWatch, watch.storingSince == nil, turn.now >= watch.nextProgressWriteAt else { return }
+        let earlierEnds = watch.progress.durableEnds
+        watch.progress.durableEnds = journals.values.reduce(into: [:]) { ends, replica in
+            // After a start, the commit offset is unknown until an owner names it.
+            let recorded = min(earlierEnds[replica.journal] ?? 0, replica.copy.end)
+            ends[replica.journal] = max(recorded, min(replica.syncedEnd, replica.committedOffset))
         }
         if watch.hasWritten { watch.progress.lastMarksOfRuns[watch.progress.lastMarksOfRuns.count - 1].step += 1 }
         guard watch.progress != watch.lastSubmittedProgress else { return }

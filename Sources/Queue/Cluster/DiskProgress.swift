@@ -38,6 +38,8 @@ package struct DiskProgress: Hashable, Sendable {
     var uncheckedVotes: Set<UncheckedVote> = []
     /// The last mark that each peer announced.
     package internal(set) var lastMarksByPeer: [ReplicaID: ProgressMark] = [:]
+    /// How far each copy was synced and committed. A file that ends earlier has lost frames (`protocol.md`, 'Damaged copy').
+    package internal(set) var durableEnds: [JournalID: UInt64] = [:]
 
     package init() {}
 
@@ -59,6 +61,11 @@ package struct DiskProgress: Hashable, Sendable {
             writer.write(peer.key)
             writer.write(peer.value)
         }
+        // These come last, because 0.4.0 stops reading before them.
+        writer.writeList(durableEnds.sorted { $0.key < $1.key }) { writer, copy in
+            writer.write(copy.key.ulid)
+            writer.writeVarint(copy.value)
+        }
     }
 
     package init(from reader: inout ByteReader) throws(MalformedBytes) {
@@ -71,6 +78,11 @@ package struct DiskProgress: Hashable, Sendable {
             (try reader.readReplica(), try reader.readMark())
         }
         lastMarksByPeer = Dictionary(marks, uniquingKeysWith: max)
+        guard !reader.isAtEnd else { return }
+        let ends = try reader.readList { reader throws(MalformedBytes) in
+            (JournalID(try reader.readULID()), try reader.readVarint())
+        }
+        durableEnds = Dictionary(ends, uniquingKeysWith: max)
     }
 }
 

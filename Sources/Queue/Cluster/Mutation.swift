@@ -42,6 +42,8 @@ package enum Mutation: String, Hashable, Sendable, CaseIterable {
     case restartUnsynced = "restart-unsynced"
     /// The host does not mark a copy as damaged when its last frame is bad.
     case flipTakenForTorn = "flip-taken-for-torn"
+    /// A file that ends before its recorded durable end counts as whole.
+    case shortFileWhole = "short-file-whole"
     /// A closed connection alone counts as proof of process death.
     case endWithoutKnock = "eof-without-knock"
 

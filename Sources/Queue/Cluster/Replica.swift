@@ -50,6 +50,8 @@ package struct Replica: Sendable {
     /// guarantees that this copy also has every `cancel` frame that the owner had written by then for a message
     /// accepted below the offset.
     package internal(set) var committedWhenCaughtUp: UInt64 = 0
+    /// How far this replica has reported its copy as synced.
+    private(set) var syncedEnd: UInt64 = 0
     var abandonedDisks: Set<ReplicaID> = []
     /// The most recently seen disk of each other node, as of the start of the last claim.
     var currentNodes: [ReplicaID]?
@@ -189,6 +191,7 @@ package struct Replica: Sendable {
         }
         guard offset < copy.end else { return }
         copy.truncate(to: offset)
+        syncedEnd = min(syncedEnd, offset)
         if !turn.settings.has(.noCut) { turn.addRequest(disk: .truncate(journal, to: offset, nextMark())) }
         turn.effects.append(.truncated(journal, to: offset))
     }
@@ -217,14 +220,20 @@ package struct Replica: Sendable {
 
     private mutating func perform(_ what: DeferredAction, _ turn: inout ClusterEventContext) {
         switch what {
-        case .send(let peer, let message): turn.send(message, to: peer)
+        case .send(let peer, let message):
+            if case .durable(let durable) = message { recordSync(upTo: durable.end) }
+            turn.send(message, to: peer)
         case .confirmOwnPromise(let epoch): handleOwnPromiseStored(epoch, &turn)
-        case .acknowledgeOwnWrite(let epoch, let end): handleOwnWriteDurable(epoch, upTo: end, &turn)
+        case .acknowledgeOwnWrite(let epoch, let end):
+            recordSync(upTo: end)
+            handleOwnWriteDurable(epoch, upTo: end, &turn)
         case .caughtUp(let generation):
             if generation == copy.truncationGeneration { clearDamagedMark(&turn) }
         case .copyComplete(let epoch): handleCopyCompleted(epoch, &turn)
         }
     }
+
+    private mutating func recordSync(upTo end: UInt64) { syncedEnd = max(syncedEnd, min(end, copy.end)) }
 
     mutating func clearDamagedMark(_ turn: inout ClusterEventContext) {
         guard !copy.isUndamaged else { return }

@@ -186,13 +186,17 @@ extension Simulation {
         return isComplete || mayDamageReplica(machine.replica, chronicle)
     }
 
-    /// Flips bits in some of the machine's copies, but only of journals that have enough other copies.
+    /// Flips bits in some of the machine's copies or shortens them, but only of journals that have enough other copies.
     func corruptRandomCopies(_ machine: Machine) {
         for id in machine.disk.files.keys.sorted() where random.chance(0.5) {
             guard let chronicle = journalOracles[id], mayDamageReplica(machine.replica, chronicle),
                 let offset = machine.disk.flipBits(id, &random)
             else { continue }
             logTrace("bits flip in \(machine.name)'s \(id.abbreviation) at \(offset)")
+            // Sometimes the file loses the bad frame and all after it, which leaves nothing for the scan to find.
+            if offset.isMultiple(of: 3), machine.disk.shorten(id, to: machine.disk.files[id]?.frames.last?.end ?? 0) {
+                logTrace("\(machine.name)'s \(id.abbreviation) is shortened")
+            }
         }
     }
 

@@ -91,6 +91,16 @@ extension SimulatedDisk {
         return index
     }
 
+    /// Drops synced frames from the end of a file. Does nothing unless the recorded durable end reveals that.
+    @discardableResult
+    func shorten(_ journal: JournalID, to end: UInt64) -> Bool {
+        guard end < progress.durableEnds[journal] ?? 0 else { return false }
+        truncate(journal, to: end)
+        files[journal]?.hasUndetectedDamage = true
+        changedJournals.insert(journal)
+        return true
+    }
+
     /// Rebuilds the list of a file's leading intact frames, as the next start-up will find them.
     func rescan(_ journal: JournalID) {
         guard let file = files[journal] else { return }

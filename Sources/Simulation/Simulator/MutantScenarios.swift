@@ -21,6 +21,7 @@ extension Simulation {
         case .revertedVotes: revertWithoutCopyScenario(forgetsJournal: false, [.revertedVotes])
         case .revertedJournalUnknown: revertWithoutCopyScenario(forgetsJournal: true, [.revertedJournalUnknown])
         case .revertedJournalRevived: revertPastRetirementScenario([.revertedJournalRevived])
+        case .shortFileWhole: emptiedFileScenario([.shortFileWhole])
         case .noEgressHandover: strandedMessageScenario([.noEgressHandover])
         case .checkpointInStream: streamCompactionScenario([.checkpointInStream])
         case .checkpointIgnored: compactedOutcomeScenario([.checkpointIgnored])

@@ -96,7 +96,14 @@ extension Simulation {
                     "journal \(journal.abbreviation) was committed up to \(committed), and the scan ends at \(result.intactPrefixEnd)"
                 )
             }
-            let repair = try machine.node?.finishRecovery(journal: journal, scan: result) { frame in
+            let durableEnd = isMarked ? nil : disk.progress.durableEnds[journal]
+            if result.intactPrefixEnd < durableEnd ?? 0, disk.isIntact(journal),
+                journalOracles[journal]?.isDamaged != true
+            {
+                fail("\(machine.name) takes its intact copy of \(journal.abbreviation) for shortened")
+            }
+            let repair = try machine.node?.finishRecovery(journal: journal, scan: result, durableEnd: durableEnd) {
+                frame in
                 _ = try scanJournal(
                     journal, length: disk.length(journal), afterDamage: .resynchronize,
                     read: { offset, count in disk.read(journal, at: offset, count: count) }, frame: frame)

@@ -95,6 +95,20 @@ extension Simulation {
         return simulation.runAndSettle(after: .seconds(10))
     }
 
+    /// Nodes a and b accept a message while c is down. The files of a come back empty, and b starts last.
+    package static func emptiedFileScenario(_ mutations: Set<Mutation> = []) -> Simulation {
+        let simulation = makeThreeNodeCluster(mutations)
+        simulation.kill(2)
+        simulation.queueMessages(at: 0)
+        for node in [0, 1] { simulation.kill(node) }
+        let disk = simulation.machines[0].disk
+        for journal in disk.files.keys.sorted() { disk.shorten(journal, to: 0) }
+        for node in [0, 2] { simulation.start(node) }
+        simulation.run(for: .seconds(10))
+        simulation.start(1)
+        return simulation.runAndSettle(after: .seconds(10))
+    }
+
     /// Node a is reverted to a snapshot with a queued message, whose journal the other nodes have since retired and forgotten.
     package static func revertPastRetirementScenario(_ mutations: Set<Mutation> = []) -> Simulation {
         let simulation = makeThreeNodeCluster(mutations)

@@ -30,10 +30,15 @@ extension Node {
 
     /// Completes a journal's recovery after its file was read, and returns the repair that the file needs.
     ///
-    /// - Parameter readAgain: Passes all frames once more, to salvage messages from a damaged file.
+    /// - Parameters:
+    ///   - durableEnd: The journal's entry in `DiskProgress.durableEnds`.
+    ///   - readAgain: Passes all frames once more, to salvage messages from a damaged file.
     package mutating func finishRecovery(
-        journal id: JournalID, scan: ScanResult, readAgain: ((ScannedFrame) -> Void) throws -> Void
+        journal id: JournalID, scan: ScanResult, durableEnd: UInt64? = nil,
+        readAgain: ((ScannedFrame) -> Void) throws -> Void
     ) rethrows -> JournalFileRepair {
+        var scan = scan
+        if let durableEnd, !isMutationEnabled(.shortFileWhole) { scan.checkForTruncation(end: durableEnd) }
         let (repair, salvaged) = try recovery.planRepair(
             of: id, scan: scan, readAgain: readAgain, &damage, configuration, turn)
         if let salvaged { takeSalvaged(salvaged, of: id) }

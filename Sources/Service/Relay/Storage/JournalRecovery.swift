@@ -18,12 +18,14 @@ struct JournalRecovery {
         /// Journals whose files were created here and not deleted since.
         var createdJournals: Set<JournalID> = []
         var knownPeers: [KnownPeer] = []
+        var progress = DiskProgress()
         var journals: [(journal: JournalID, file: OpenJournal, length: UInt64)] = []
     }
 
     func run(into node: inout Node) throws -> RecoveredState {
         var found = RecoveredState(
             ledger: try directory.loadLedger(), createdJournals: try directory.loadCreatedJournals())
+        found.progress = try loadProgress()
         try recoverRecords(into: &node)
         if let acquainted = try directory.loadKnownPeers() {
             found.knownPeers = acquainted
@@ -45,15 +47,14 @@ struct JournalRecovery {
         for journal in Set(files).union(found.ledger.promises.keys).sorted() {
             try recover(journal, hasFile: files.contains(journal), &found, into: &node)
         }
-        try recoverProgress(into: &node)
+        node.recover(progress: found.progress, previousIncarnation: directory.previousIncarnation, at: Clock.now())
         return found
     }
 
-    private func recoverProgress(into node: inout Node) throws {
+    private func loadProgress() throws -> DiskProgress {
         let stored = try DataDirectory.loadProgress(in: directory.path)
         if stored == nil { warn("the file \(DataDirectory.progressFileName) is damaged, and is written again") }
-        node.recover(
-            progress: stored ?? DiskProgress(), previousIncarnation: directory.previousIncarnation, at: Clock.now())
+        return stored ?? DiskProgress()
     }
 
     private func recoverRecords(into node: inout Node) throws {
@@ -100,7 +101,9 @@ struct JournalRecovery {
                     + "\(scan.damage?.description ?? ""); start that version again",
                 isConfigurationError: true)
         }
-        let repair = try node.finishRecovery(journal: journal, scan: scan) { _ = try read($0) }
+        // A copy that is marked as damaged may have been emptied on purpose since.
+        let durableEnd = found.ledger.damagedJournals.contains(journal) ? nil : found.progress.durableEnds[journal]
+        let repair = try node.finishRecovery(journal: journal, scan: scan, durableEnd: durableEnd) { _ = try read($0) }
         if case .truncate(let end, let isMarked) = repair {
             if isMarked, found.ledger.damagedJournals.insert(journal).inserted {
                 // A full disk must not keep a node from draining.

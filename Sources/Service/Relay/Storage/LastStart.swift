@@ -36,8 +36,10 @@ struct LastStart {
 
     /// Releases did not record their number. But only 0.3.0 stores its progress in a cluster, and touches `crashes` as it starts.
     private static func wasRelease030(_ incarnation: UInt64, in directory: String) throws(FileError) -> Bool {
-        if let run = try DataDirectory.loadProgress(in: directory)?.lastMarksOfRuns.last {
-            return run.incarnation == incarnation
+        if let progress = try DataDirectory.loadProgress(in: directory), let run = progress.lastMarksOfRuns.last {
+            if run.incarnation == incarnation { return true }
+            // Without peers, the file is from a later release, and 0.3.0 would have left it alone.
+            if !progress.lastMarksByPeer.isEmpty { return false }
         }
         guard let touched = modificationTime("crashes", in: directory),
             let started = modificationTime(fileName, in: directory)

@@ -598,6 +598,36 @@ def no_temporary_files():
         equal(temporary.stat().st_mtime_ns, before, "the last change to the temporary directory")
 
 
+@declare("all")
+def moved_copy():
+    """a node whose copy of a journal has moved while it was down does not wait to read that journal"""
+    with Stage() as stage:
+        nodes = stage.cluster([upstream(stage).port], 4, "2s", **SETTINGS).nodes
+        for node in nodes:
+            node.configuration["cluster"]["healAfter"] = "10s"
+            node.write()
+            node.launch()
+        owner = nodes[0]
+        owner.await_ready()
+        owner.await_finalized()
+        submit(owner, b"Subject: later\r\n\r\nHello\r\n", to=["later@example.net"], options=["HOLDFOR=3600"])
+
+        def holders():
+            journal = next(one for one in owner.status()["journals"] if one["unfinished"])
+            return {copy["node"] for copy in journal["copies"]}
+
+        absent = next(node for node in nodes[1:] if node.name in holders())
+        absent.kill()
+        until(lambda: len(holders() - {absent.name}) == 3, "the copy is rebuilt", 60)
+        # An erasure compacts the journal, whose readers must then be waited for.
+        submit(owner, b"Subject: now\r\n\r\nHello\r\n", to=[ANN])
+        until(lambda: owner.queued() == 1, "the message is delivered")
+        command(owner, "erase", ANN, "--yes")
+        absent.start()
+        done = command(owner, "wait", "--for", "can-lose-one", "--timeout", "40s")
+        equal(done.returncode, 0, done.stdout + done.stderr)
+
+
 if __name__ == "__main__":
     main(
         disk_pressure,
@@ -609,6 +639,7 @@ if __name__ == "__main__":
         erasure,
         replacement,
         compacted_journal,
+        moved_copy,
         five_nodes,
         interrupted_copy,
         restarted_source,

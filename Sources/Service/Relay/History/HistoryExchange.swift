@@ -115,7 +115,10 @@ extension HistoryFollower {
 
     private func journalsOnDisk() throws(DatabaseError) -> Set<JournalID> {
         let retired = try history.fileNames().filter { $0.hasSuffix(".journal") }
-        let live = try DatabaseError.wrapping { try directory.journals() }
+        // A copy that has moved to another node leaves an empty file, which no reader will get through.
+        let live = try DatabaseError.wrapping {
+            try directory.journals().filter { try TraceFiles.open(directory.journalPath($0))?.size != 0 }
+        }
         return Set(live + retired.compactMap { ULID(text: $0.dropLast(8)).map(JournalID.init) })
     }
 }

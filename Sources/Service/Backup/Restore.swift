@@ -29,7 +29,8 @@ extension BackupService {
         let contents = Set(survey.overviews.values.flatMap(\.contents)).sorted()
         guard contents.isEmpty || interceptRepeat || asked.merge == true else {
             throw ServiceError(
-                "the cluster is not empty: it has \(contents.joined(separator: ", ")). To add the backup to them, use --merge",
+                "the cluster is not empty: it has \(contents.joined(separator: ", ")). To add the backup to them, use --merge. "
+                    + "If this is a drill, its nodes may have joined the real cluster: check baton nodes",
                 .conflict)
         }
         if asked.dryRun != true {

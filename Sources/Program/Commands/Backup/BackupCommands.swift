@@ -113,7 +113,10 @@ private func print(_ result: RestoreResult) {
     Output.writeLine(
         "\(result.dryRun ? "would restore" : "restored") the backup of \(manifest.cluster) taken \(manifest.created)")
     printContents(of: manifest)
-    guard !result.dryRun else { return Output.writeLine("the file is intact; nothing was changed") }
+    guard !result.dryRun else {
+        Output.writeLine("for a drill, use another cluster.name and secret, or these nodes can join the real cluster")
+        return Output.writeLine("the file is intact; nothing was changed")
+    }
     let remarks = [
         (counts.held, "message", "queued and held"),
         (counts.heldBefore, "message", "held before the backup too, which release --uncertain leaves held"),
@@ -129,5 +132,6 @@ private func print(_ result: RestoreResult) {
         Output.writeLine("  send them:   baton queue release --uncertain")
     }
     Output.writeLine("repeat the erasures, key removals and suppression changes that were made after the backup")
+    Output.writeLine("unsubscribes since the backup are lost, and scheduled or unfinished broadcasts do not continue")
     Output.writeLine("before you stop a node: baton wait --for can-lose-one")
 }

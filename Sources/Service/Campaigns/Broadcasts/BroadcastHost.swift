@@ -154,7 +154,9 @@ extension Problem {
             summary: "the broadcast to \(definition.list.name) has stopped: \(reason)",
             effect:
                 "\(definition.contacts - broadcast.progress.cursor.processedContactCount) contacts have not got it yet",
-            automaticAction: "continues where it stopped once the cause is gone",
+            automaticAction: broadcast.state == .interrupted
+                ? "cannot continue it without its journal, which a node that is down may have, but a backup does not"
+                : "continues where it stopped once the cause is gone",
             remedy: [.run("baton broadcast show \(id)"), .run("baton broadcast cancel \(id)")])
     }
 }

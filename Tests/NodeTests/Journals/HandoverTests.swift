@@ -123,10 +123,11 @@ struct HandoverTests {
         #expect(probe.message(id) == nil)
     }
 
-    @Test("a late delivery ends the hold of what was uncertain")
+    @Test("a late delivery ends the hold of what was uncertain, and is not logged a second time")
     func lateDelivery() throws {
         let (probe, id, journal) = try held()
         probe.feed(late(id, in: journal, .delivered, epoch: 1))
-        #expect(probe.message(id) == nil && probe.results(id).last == "sent")
+        #expect(probe.message(id) == nil && !probe.results(id).contains("sent"))
+        #expect(probe.outcomes.last?.results.map(\.status) == [.delivered])
     }
 }

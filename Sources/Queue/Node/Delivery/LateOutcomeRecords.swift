@@ -11,6 +11,8 @@ struct OrphanedTransaction: Sendable {
     let message: MessageID
     let attempt: UInt32
     let recipients: [UInt32]
+    let loggedMessage: LoggedMessage
+    let addresses: [UInt32: Address]
 
     /// The transaction's final results.
     func outcome(

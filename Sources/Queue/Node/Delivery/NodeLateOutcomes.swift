@@ -33,14 +33,36 @@ extension Node {
         let record = orphan.outcome(
             of: results, at: outbound[source.lane].upstream.name, source, router.classifier,
             softBounce: configuration.softBounce, now)
+        log(record, of: orphan.loggedMessage, to: record.results.map { orphan.addresses[$0.recipientIndex] }, .init())
         sendLateOutcomes(record, in: orphan.journal, orphan.epoch)
     }
 
     private mutating func sendLateOutcomes(_ settlement: Settlement) {
         let record = settlement.lateOutcome(of: queue[settlement.message].id, now)
-        sendLateOutcomes(
-            record, in: queue[settlement.message].journal,
-            journals[queue[settlement.message].journal]?.epoch ?? 0)
+        let journal = queue[settlement.message].journal
+        let epoch = journals[journal]?.epoch ?? 0
+        logUncommitted(record, of: settlement.message, settlement.facts, epoch)
+        sendLateOutcomes(record, in: journal, epoch)
+    }
+
+    /// Logs an upstream's final results whose commit this node will not see. The next owner may find them in the journal, get
+    /// them late, or never learn them, so it logs none of them.
+    mutating func logUncommitted(
+        _ record: OutcomeRecord, of key: MessageKey, _ facts: DeliveryLogDetails, _ epoch: UInt64
+    ) {
+        guard record.attempt != 0, !facts.isLogged, queue.contains(key) else { return }
+        let addresses = record.results.map { queue[key].recipients[Int($0.recipientIndex)].address }
+        log(record, of: LoggedMessage(queue[key], epoch: epoch), to: addresses, facts)
+    }
+
+    private mutating func log(
+        _ record: OutcomeRecord, of message: LoggedMessage, to addresses: [Address?], _ facts: DeliveryLogDetails
+    ) {
+        for case (let result, let address?) in zip(record.results, addresses)
+        where result.status == .delivered || result.status == .failed {
+            let status: LogEvent.Result.Status = result.status == .delivered ? .sent : .bounced
+            turn.log(message.logEvent(result, as: status, to: address, in: record, facts, at: now.wall))
+        }
     }
 
     /// Sends an upstream's final results as late outcomes. Expiries and an operator's bounces are left for the new owner to redo.
@@ -102,9 +124,9 @@ extension Node {
                 remote: record.remoteEndpoint,
                 verdicts: [(UInt32(recipient), verdict)])
             settlement.upstreamSupportsDSN = record.results.contains { $0.isDSNDelegated }
+            settlement.facts.isLogged = true
             finishSettlement(&settlement)
             guard queue.contains(key) else { return }
         }
     }
-
 }

@@ -66,7 +66,7 @@ extension Node {
         for recipient in queue[key].recipients.indices {
             guard case .busy(let job) = queue[key].recipients[recipient].state, jobs.contains(job) else { continue }
             if !jobs.withdraw(job, &router.limits, now), case .running(let id) = jobs.job(job).phase {
-                outbound.orphanTransaction(job, of: queue[key].id, in: queue[key].journal, epoch: epoch, on: id)
+                outbound.orphanTransaction(job, of: queue[key], epoch: epoch, on: id)
                 outbound.interrupt(job, on: id, &turn)
             }
             removeJob(job)

@@ -129,13 +129,14 @@ extension Outbound {
     }
 
     /// Marks a job's transaction as belonging to a journal that this node has lost.
-    mutating func orphanTransaction(
-        _ job: JobKey, of message: MessageID, in journal: JournalID, epoch: UInt64, on id: ConnectionID
-    ) {
+    mutating func orphanTransaction(_ job: JobKey, of message: borrowing Message, epoch: UInt64, on id: ConnectionID) {
         for assignment in connection(id)?.assignments ?? [] where assignment.job == job {
+            var addresses: [UInt32: Address] = [:]
+            for index in assignment.recipients { addresses[index] = message.recipients[Int(index)].address }
             transactions[SlabKey(number: assignment.id)].orphan = OrphanedTransaction(
-                journal: journal, epoch: epoch, message: message, attempt: assignment.attempt,
-                recipients: assignment.recipients)
+                journal: message.journal, epoch: epoch, message: message.id, attempt: assignment.attempt,
+                recipients: assignment.recipients, loggedMessage: LoggedMessage(message, epoch: epoch),
+                addresses: addresses)
         }
     }
 

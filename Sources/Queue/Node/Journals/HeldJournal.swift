@@ -32,6 +32,8 @@ struct DeliveryLogDetails: Sendable {
     var transactionDuration = Duration.zero
     /// The mailbox provider of all recipients; nil if it has to be looked up.
     var provider: ProviderID?
+    /// True for a late outcome, which the former owner has logged.
+    var isLogged = false
 }
 
 /// The queue's state for one journal: its messages and, on the owner, this turn's frames and the actions that await

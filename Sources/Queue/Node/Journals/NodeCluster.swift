@@ -110,7 +110,8 @@ extension Node {
             turn.emit(.answer(ticket, .refused(reply)))
             let message = queue[key].id
             journals[id]?.recordRefusal(of: message)
-        case .outcome(_, let record, _, _, let pendingAnswer):
+        case .outcome(let key, let record, let facts, _, let pendingAnswer):
+            logUncommitted(record, of: key, facts, epoch)
             sendLateOutcomes(record, in: id, epoch)
             if let pendingAnswer { turn.emit(.commandAnswer(pendingAnswer.ticket, .undecided)) }
         case .command(_, _, _, let pendingAnswer), .keptMessageCount(_, _, let pendingAnswer):

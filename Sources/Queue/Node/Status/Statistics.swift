@@ -83,19 +83,11 @@ struct Statistics: Sendable {
         }
         let recipient = queue[key].recipients.read(Int(result.recipientIndex)) { $0.address }
         add(ResultKind(lane: lane, provider: provider, status: status, replyClass: replyClass))
+        guard !facts.isLogged else { return }
+        let message = LoggedMessage(queue[key], epoch: journals.epoch(of: queue[key].journal))
         turn.log(
-            .result(
-                LogEvent.Result(
-                    id: record.message, to: recipient.bytes,
-                    upstream: record.upstream, remote: record.remoteEndpoint, status: status, code: result.code,
-                    enhanced: result.enhanced, reply: result.reply, attempt: record.attempt, timeSinceAcceptance: delay,
-                    queueDuration: facts.queueDuration, transactionDuration: facts.transactionDuration,
-                    epoch: journals.epoch(of: queue[key].journal),
-                    retryDelay: result.retryAt.map { max(.zero, $0 - turn.now.wall) },
-                    replyClass: replyClass?.rawValue ?? "", messageIDField: queue[key].messageIDField,
-                    recipientIndex: result.recipientIndex, journal: queue[key].journal, user: queue[key].userName,
-                    client: queue[key].isOwnMail ? Node.systemActorName : queue[key].clientAddress,
-                    categories: queue[key].categories)))
+            message.logEvent(
+                result, as: status, to: recipient, in: record, facts, replyClass: replyClass, at: turn.now.wall))
     }
 
     mutating func recordDone(_ key: MessageKey, _ queue: borrowing MessageQueue, _ turn: inout Turn) {

@@ -322,10 +322,20 @@ package struct ClusterRecords: Sendable {
         digest.heads.allSatisfy { $0.node == me || currentTable.latestWriteTime($0.node) >= $0.through }
     }
 
+    /// Like `covers`, counting only what is on this node's disk, and so is passed on.
+    package func hasStored(_ digest: RecordsDigest) -> Bool {
+        digest.heads.allSatisfy { $0.node == me || durableTable.latestWriteTime($0.node) >= $0.through }
+    }
+
     /// Whether a majority of the known nodes, counting this one, has this version or its replacement on disk. A node
     /// with several known disks counts once, if any of them has it.
-    package func isStored(_ version: RecordVersion, byMajorityOf known: some Sequence<ReplicaID>) -> Bool {
-        var holders: [String: Bool] = [me.node: durableTable.latestWriteTime(version.node) >= version.wall]
+    ///
+    /// - Parameter names: Nodes that count even if none of their disks is known.
+    package func isStored(
+        _ version: RecordVersion, byMajorityOf known: some Sequence<ReplicaID>, and names: Set<String> = []
+    ) -> Bool {
+        var holders = Dictionary(uniqueKeysWithValues: names.map { ($0, false) })
+        holders[me.node] = durableTable.latestWriteTime(version.node) >= version.wall
         for peer in known where peer.node != me.node {
             let holds = (peerDigests[peer]?.latestWriteTime(version.node) ?? WallTime(milliseconds: 0)) >= version.wall
             holders[peer.node] = holders[peer.node] ?? false || holds

@@ -119,13 +119,18 @@ package struct ClusterProblems {
         }
         let heirs = Set(status.takeovers.filter { $0.from == name }.map(\.to)).sorted()
         let moved = heirs.isEmpty ? "" : "moved \(name)'s leases to \(joinedWithConjunction(heirs, "and")); "
+        let repair: Problem.Step =
+            node.provedDead
+            ? .step("restart it on \(name)", run: "systemctl start baton")
+            : .step("check its machine and the network", run: "baton doctor")
+        let isSuperfluous = NodeRemovalGuard(status).isSuperfluous(name)
         return problem(
             .nodeDown, .degraded, "\(name) \(since)\(why.isEmpty ? "" : " (\(why.joined(separator: "; ")))")",
-            effect: effect, automaticAction: "\(moved)\(name) catches up automatically when it returns",
-            remedy: (node.provedDead
-                ? [.step("restart it on \(name)", run: "systemctl start baton")]
-                : [.step("check its machine and the network", run: "baton doctor")])
-                + [.step("if permanently lost", run: "baton node forget \(name)")],
+            effect: isSuperfluous ? "it holds no mail, but still counts towards the majority; \(effect)" : effect,
+            automaticAction: "\(moved)\(name) catches up automatically when it returns",
+            remedy: isSuperfluous
+                ? [.step("if it was replaced, remove it now", run: "baton node forget \(name)"), repair]
+                : [repair, .step("if permanently lost", run: "baton node forget \(name)")],
             nodes: [name])
     }
 

@@ -47,6 +47,8 @@ extension StatusAnswer {
         package var certificateUrgency: String?
         /// The node's progress in copying history; nil if it keeps no history, or runs a release that does not copy history.
         package var history: HistoryProgress?
+        /// For a node that did not respond, those with which it last shared a journal; nil if that is unknown.
+        package var partners: [String]?
     }
 
     /// The responding node's view of one peer (`scope=local` only).
@@ -97,6 +99,7 @@ extension StatusAnswer.NodeAnswer {
         address = peer.says["address"] ?? ""
         zone = peer.says["zone"] ?? ""
         disk = peer.disk
+        partners = AbsentNodes.partners(in: peer.says[AbsentNodes.gossipKey])
         protocols = peer.says["protocols"] ?? ""
         configuration = peer.says["configuration"] ?? ""
         configurationSections = peer.says["sections"].map { "\($0) \(peer.says["settings"] ?? "")" }.map { text in

@@ -85,6 +85,13 @@ package struct NodeRemovalGuard {
             + "and then baton journal salvage"
     }
 
+    /// Whether a node that is down only makes the majority harder to reach.
+    func isSuperfluous(_ name: String) -> Bool {
+        status.copies.liveNodes >= status.copies.wanted && status.silentLiveNodes.isEmpty
+            && journals(on: name).isEmpty
+            && objection(toForgetting: name, acceptsLoss: false) == nil
+    }
+
     private var noMajorityObjection: String? {
         guard !status.hasRespondingMajority else { return nil }
         return "only \(status.respondingNodeCount) of \(status.nodes.count) nodes respond; "
@@ -95,8 +102,12 @@ package struct NodeRemovalGuard {
     private func strandedMailObjection(without name: String) -> String? {
         let down = status.nodes.filter { !$0.alive }.map(\.name)
         let advice = "start \(down.joinedAsList("or")) again, and use baton node remove"
-        if down.count >= status.copies.wanted {
-            return "all copies of some mail may be on \(down.joinedAsList()); \(advice)"
+        let absent = AbsentNodes(
+            partners: Dictionary(uniqueKeysWithValues: down.map { ($0, node($0)?.partners) }),
+            present: Set(status.nodes.filter(\.alive).map(\.name)), copies: status.copies.wanted)
+        if absent.mayHideMail(on: name) {
+            let holders = Set(down + (node(name)?.partners ?? [])).filter { node($0)?.alive != true }
+            return "all copies of some mail may be on \(holders.sorted().joinedAsList()); \(advice)"
         }
         // A surviving copy may lack the journal's last messages, so even one that looks empty counts.
         let stuck = journals(on: name).filter { journal in

@@ -84,6 +84,7 @@ package struct StatusMerge {
                 node.alive = known.alive || peer.alive
                 node.silentSeconds = [known.silentSeconds, peer.silentSeconds].compactMap { $0 }.min()
                 node.provedDead = known.provedDead || peer.provedDead
+                node.partners = node.partners ?? StatusAnswer.NodeAnswer(peer).partners
             }
             // A node whose port refuses connections is down, even if other nodes have not missed a heartbeat yet.
             if node.provedDead, !answered.contains(peer.name) {

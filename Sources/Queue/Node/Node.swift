@@ -37,6 +37,8 @@ package struct Node: ~Copyable, Sendable {
 
     // Acceptance.
     var arrivals = PendingAccepts()
+    /// The end of the host's read lease (`store.md`).
+    var admitsUntil = Instant.distantFuture
     var duplicates: Deduplicator
     /// Usage counters for client limits. The host updates and queries them.
     package var clients = ClientUsage()
@@ -127,7 +129,7 @@ package struct Node: ~Copyable, Sendable {
         }
         switch event {
         case .cluster(.received(.recordsDigest(let digest), from: let peer, _)):
-            recordsExchange.digestReceived(digest, from: peer, cluster, &records, peers, &turn)
+            recordsExchange.digestReceived(digest, from: peer, cluster, &records, peers, members, &turn)
         case .cluster(.received(.recordsDelta(let delta), from: let peer, _)):
             recordsDeltaReceived(delta, from: peer)
         case .cluster(.received(.possibleAccepts(let fingerprints, let accepter), from: let peer, _)):
@@ -169,7 +171,8 @@ package struct Node: ~Copyable, Sendable {
         case .eventsCollected(let journal, let end): eventsCollected(in: journal, upTo: end)
         case .compactJournals: compactPromptly(ownedOnly: false)
         case .compactOwnedJournals: compactPromptly(ownedOnly: true)
-        case .recordsStored(let version): recordsExchange.recordsStored(version, cluster, &records, peers, &turn)
+        case .recordsStored(let version):
+            recordsExchange.recordsStored(version, cluster, &records, peers, members, &turn)
         case .diskVersionStored(let version): diskVersionStored(version)
         case .diskFull:
             diskWatch.recordFullDisk(at: now.instant)

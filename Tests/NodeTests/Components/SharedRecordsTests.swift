@@ -32,11 +32,11 @@ struct SharedRecordsTests: ComponentTests {
         var turn = Turn(at: time(0))
         let version = try records.set([RecordWrite(key: "drain/a", value: [1])], at: time(0).wall)
         exchange.awaitMajority(for: version, Ticket(1), ignoringDeadNodes: false)
-        exchange.confirmWrites(records, known: [], alive: [], &turn)
+        exchange.confirmWrites(records, known: [], alive: [], members: [], &turn)
         #expect(exchange.hasWaitingWrites)
         let writing = records.takeNextFileWrite()
         records.markStored(through: try #require(writing).mark)
-        exchange.confirmWrites(records, known: [], alive: [], &turn)
+        exchange.confirmWrites(records, known: [], alive: [], members: [], &turn)
         #expect(!exchange.hasWaitingWrites && turn.effects.count == 1)
     }
 

@@ -36,12 +36,19 @@ extension ClusterNode {
         Zones((otherNodes + [settings.me]).reduce(into: [:]) { $0[$1] = gossip.text("zone", of: $1) })
     }
 
-    func peerStatuses(at now: Now, _ records: ClusterRecords, _ peers: SeenPeers) -> [NodeStatus.PeerStatus] {
-        let known = Set(gossip.knownNodes).union(knownDisks).subtracting([settings.me])
-        return known.sorted().map { peer in
+    func peerStatuses(at now: Now, _ records: ClusterRecords, _ peers: SeenPeers, _ members: Members)
+        -> [NodeStatus.PeerStatus]
+    {
+        // Gossip also keeps nodes that no live node has met. They are no members.
+        let heardOf = gossip.knownNodes.filter { peer in
+            members.names.contains(peer.node) || peers.alive.contains(peer) && hasSeenRunning(peer)
+                || records.value(RecordKey.forgotten(peer), at: now.wall) != nil
+        }
+        return knownDisks.union(heardOf).subtracting([settings.me]).sorted().map { peer in
             NodeStatus.PeerStatus(
                 replica: peer, isAlive: gossip.isAlive(peer, within: settings.lease, at: now.instant),
-                isConnected: isConnected(peer), silentFor: gossip.timeSinceLastUpdate(of: peer, at: now.instant),
+                isConnected: isConnected(peer),
+                silentFor: hasSeenRunning(peer) ? gossip.timeSinceLastUpdate(of: peer, at: now.instant) : nil,
                 isProvedDead: peers.dead.contains(peer), gossipValues: gossip.values(of: peer),
                 isForgotten: records.value(RecordKey.forgotten(peer), at: now.wall) != nil,
                 incarnation: incarnation(of: peer))

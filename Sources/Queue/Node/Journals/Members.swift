@@ -8,9 +8,14 @@ struct Members: Sendable {
     static let gossipKey = "members"
 
     static func announcement(of disks: [ReplicaID]) -> [UInt8] {
-        Array(disks.map(\.node).sorted().joined(separator: " ").utf8)
+        Array(Set(disks.map(\.node)).sorted().joined(separator: " ").utf8)
     }
 
+    /// The gossip key under which a node names the other nodes with a copy of one of its journals.
+    static let partnersGossipKey = "partners"
+
+    /// The nodes that this node or a live peer has met and not forgotten. Every majority of nodes is counted among these.
+    private(set) var names: Set<String> = []
     /// Whether more than half of them are alive, counting this node.
     private(set) var hasMajority = true
     private(set) var zones = Zones()
@@ -20,11 +25,13 @@ struct Members: Sendable {
 
     /// - Parameter announced: The values of `gossipKey`. They tell a new node of the members that it cannot reach.
     mutating func updateMajority(alive: Set<String>, announced: Set<[UInt8]>) {
-        let names = announced.flatMap {
-            $0.split(separator: UInt8(ascii: " ")).map { String(decoding: $0, as: UTF8.self) }
-        }
-        hasMajority = 2 * alive.intersection(names).count > Set(names).count
+        names = Set(
+            announced.flatMap { $0.split(separator: UInt8(ascii: " ")).map { String(decoding: $0, as: UTF8.self) } })
+        hasMajority = 2 * alive.intersection(names).count > names.count
     }
+
+    /// False for a new node that has not met enough others.
+    func areComplete(replicas: Int) -> Bool { names.union(forgottenNames).count >= replicas }
 
     mutating func loadRemovals(_ records: borrowing ClusterRecords, about disks: [ReplicaID], at now: WallTime) {
         leaving = Set(
@@ -45,6 +52,8 @@ struct Members: Sendable {
     mutating func review(_ cluster: inout ClusterNode, _ records: ClusterRecords, _ peers: SeenPeers, _ now: Now) {
         let disks = cluster.otherNodes + [cluster.settings.me]
         cluster.publishGossip(Members.gossipKey, Members.announcement(of: disks))
+        let partners = cluster.journalCountsByDisk.keys.filter { $0 != cluster.settings.me }
+        cluster.publishGossip(Members.partnersGossipKey, Members.announcement(of: partners))
         recountMajority(cluster, peers)
         loadRemovals(records, about: disks, at: now.wall)
         place(in: cluster.zones)

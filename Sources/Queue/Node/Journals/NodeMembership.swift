@@ -14,10 +14,17 @@ extension Node {
         !members.hasMajority && !configuration.isStandalone
     }
 
+    /// Whether this node has met its cluster, and a majority of it is alive.
+    package var isInKnownMajority: Bool { members.hasMajority && members.areComplete(replicas: configuration.replicas) }
+
+    package var otherMemberNames: Set<String> {
+        members.names.union(cluster.otherNodes.map(\.node)).subtracting([replica.node])
+    }
+
     /// `baton node forget`: removes all disks of the named node from the cluster, except a live one that is not being removed.
     mutating func forget(_ ticket: Ticket, _ node: String, acceptsLoss: Bool) {
         func refuse(_ reason: String) { turn.emit(.writeAnswer(ticket, refused: reason)) }
-        let known = cluster.knownDisks.filter { $0.node == node }
+        let known = cluster.knownDisks.union(cluster.gossip.knownNodes).filter { $0.node == node && $0 != replica }
         guard !known.isEmpty else { return refuse("\(replica.node) has never met \(node); ask another node") }
         let disks = known.subtracting(Set(cluster.liveNodes(at: now.instant)).subtracting(members.leaving)).sorted()
         guard !disks.isEmpty else { return refuse("\(node) is still running; run: baton node remove \(node)") }

@@ -28,6 +28,8 @@ extension Node {
 
     package func hasRecords(in digest: RecordsDigest) -> Bool { records.covers(digest) }
 
+    package func hasStoredRecords(in digest: RecordsDigest) -> Bool { records.hasStored(digest) }
+
     /// Once per heartbeat: expires and applies records, and sends each peer a digest of those on this disk.
     mutating func exchangeRecords() {
         guard recordsExchange.beginRound(every: cluster.settings.heartbeatInterval, at: now.instant) else { return }

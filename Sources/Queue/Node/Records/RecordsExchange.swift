@@ -31,11 +31,13 @@ struct RecordsExchange: Sendable {
 
     /// Responds to the writes that a majority has stored.
     mutating func confirmWrites(
-        _ records: ClusterRecords, known: Set<ReplicaID>, alive: Set<ReplicaID>, _ turn: inout Turn
+        _ records: ClusterRecords, known: Set<ReplicaID>, alive: Set<ReplicaID>, members: Set<String>,
+        _ turn: inout Turn
     ) {
         writesAwaitingMajority.removeAll { write in
             let voters = write.ignoresDeadNodes ? known.intersection(alive) : known
-            guard records.isStored(write.version, byMajorityOf: voters) else { return false }
+            guard records.isStored(write.version, byMajorityOf: voters, and: write.ignoresDeadNodes ? [] : members)
+            else { return false }
             turn.emit(.writeAnswer(write.ticket, refused: nil))
             return true
         }
@@ -49,11 +51,11 @@ struct RecordsExchange: Sendable {
 
     mutating func digestReceived(
         _ digest: RecordsDigest, from peer: ReplicaID, _ cluster: ClusterNode, _ records: inout ClusterRecords,
-        _ peers: SeenPeers, _ turn: inout Turn
+        _ peers: SeenPeers, _ members: Members, _ turn: inout Turn
     ) {
         records.recordAcknowledgement(by: peer, digest)
         if let delta = records.delta(for: digest) { turn.send(.recordsDelta(delta), to: peer) }
-        confirmWrites(cluster, records, peers, &turn)
+        confirmWrites(cluster, records, peers, members, &turn)
     }
 
     func store(_ records: inout ClusterRecords, _ turn: inout Turn) {
@@ -63,7 +65,7 @@ struct RecordsExchange: Sendable {
 
     mutating func recordsStored(
         _ version: UInt64, _ cluster: ClusterNode, _ records: inout ClusterRecords, _ peers: SeenPeers,
-        _ turn: inout Turn
+        _ members: Members, _ turn: inout Turn
     ) {
         records.markStored(through: DiskWriteSequence(version))
         store(&records, &turn)
@@ -73,13 +75,13 @@ struct RecordsExchange: Sendable {
                 turn.send(.recordsDelta(delta), to: peer)
             }
         }
-        confirmWrites(cluster, records, peers, &turn)
+        confirmWrites(cluster, records, peers, members, &turn)
     }
 
     private mutating func confirmWrites(
-        _ cluster: ClusterNode, _ records: ClusterRecords, _ peers: SeenPeers, _ turn: inout Turn
+        _ cluster: ClusterNode, _ records: ClusterRecords, _ peers: SeenPeers, _ members: Members, _ turn: inout Turn
     ) {
         guard hasWaitingWrites else { return }
-        confirmWrites(records, known: cluster.knownDisks, alive: peers.alive, &turn)
+        confirmWrites(records, known: cluster.knownDisks, alive: peers.alive, members: members.names, &turn)
     }
 }

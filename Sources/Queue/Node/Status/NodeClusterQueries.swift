@@ -22,6 +22,6 @@ extension Node {
     package func confirmedLivePeers(at now: Now) -> [ReplicaID] { live(at: now).filter(cluster.hasSeenRunning) }
 
     package func peerStatuses(at now: Now) -> [NodeStatus.PeerStatus] {
-        cluster.peerStatuses(at: now, records, peers)
+        cluster.peerStatuses(at: now, records, peers, members)
     }
 }

@@ -194,7 +194,7 @@ extension Node {
             backedOffDestinations: waits.destinations.mostBacklogged(NodeStatus.maximumDestinationsShown, at: now),
             destinationsDeferred: waits.destinations.backedOffCount, parked: waits.destinations.parkedCount,
             journals: journals.statuses(at: now, cluster, pastCommits),
-            peers: cluster.peerStatuses(at: now, records, peers), takeovers: statistics.takeovers,
+            peers: cluster.peerStatuses(at: now, records, peers, members), takeovers: statistics.takeovers,
             drainedNodes: records.names(prefix: "drain/", at: now),
             leavingNodes: members.leaving.map(\.node).sorted(),
             disabledUpstreams: records.names(prefix: RecordKey.upstreamPrefix, suffix: "/off", at: now),

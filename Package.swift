@@ -326,7 +326,7 @@ let testTargets: [Target] = [
         dependencies: [
             "MailAPI", "Configuration", "Store", "Node", "Cluster", "Journal", "SMTP", "Primitives", "MailHistory",
             "Routing", "MailEvents", "Tracking", "Authentication", "Templates", "PostfixImport", "Contacts",
-            "ListFiles", "IMAP", "Relay",
+            "ListFiles", "IMAP", "Relay", "Coordination",
         ],
         path: "Tests/Fuzzing", exclude: ["Corpora", "words.txt"], swiftSettings: strict),
     .target(name: "TestSupport", dependencies: ["Routing"], path: "Tests/TestSupport", swiftSettings: unoptimised),

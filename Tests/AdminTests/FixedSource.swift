@@ -191,6 +191,7 @@ final class FixedSource: NodeState, NodeQueue, NodeOperations, RecordService, Pe
     }
 
     func catchUpRecords() async -> Bool { true }
+    func hasConfirmedChanges() async -> Bool { true }
 
     func declareDisksLost(_ disks: [ReplicaID]) async -> RecordOutcome {
         state.withLock {

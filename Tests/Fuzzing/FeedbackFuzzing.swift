@@ -8,7 +8,7 @@ func fuzzPeerFeedback(_ bytes: [UInt8]) throws(Broken) {
     }
 }
 
-private func expectStable(_ bytes: [UInt8], _ name: String, rewrite: ([UInt8]) -> [UInt8]?) throws(Broken) {
+func expectStable(_ bytes: [UInt8], _ name: String, rewrite: ([UInt8]) -> [UInt8]?) throws(Broken) {
     guard let written = rewrite(bytes) else { return }
     try expect(rewrite(written) == written, "\(name) changes when it is written")
 }

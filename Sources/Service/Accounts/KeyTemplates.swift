@@ -31,7 +31,8 @@ extension KeyAccount {
         }) {
             return content
         }
-        // While the store lags, report a temporary error: clients do not retry after "unknown template".
+        if await services.storage.holdsReadLease() { return nil }
+        // Without one the store may lag, and clients do not retry after "unknown template".
         guard await services.catchUpStore() else {
             throw RequestError(.notNow, "this node is still fetching templates from the others; try again")
         }

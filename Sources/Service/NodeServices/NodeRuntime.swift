@@ -42,6 +42,8 @@ package protocol NodeStorage: Sendable {
     func store() async -> Store?
     func isStoreCaughtUp() async -> Bool
     func catchUpStore() async -> Bool
+    /// Whether a read lease shows that the store has every confirmed change.
+    func holdsReadLease() async -> Bool
     /// Commits the response as a `note` frame. Returns false if it must be written to `requestStore` instead.
     func note(_ response: StoredResponse) async -> Bool
     /// A response that is in a journal, but may not be in `requestStore` yet.

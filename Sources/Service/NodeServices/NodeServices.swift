@@ -81,6 +81,8 @@ package protocol RecordService: Sendable {
     func records(prefix: String) async -> [ClusterRecord]
     /// Waits briefly for the records that other nodes have confirmed. Returns false if they did not arrive.
     func catchUpRecords() async -> Bool
+    /// Whether this node is known to have every confirmed change of the records and the store. It does not wait.
+    func hasConfirmedChanges() async -> Bool
     /// Writes a record, or removes it if `value` is nil.
     func writeRecord(_ key: String, _ value: [UInt8]?) async -> RecordOutcome
     /// Writes all of the records or none.

@@ -144,7 +144,7 @@ struct SendingAPI: HTTPService {
 
     func key(_ credentials: Credentials) throws(RequestError) -> SendingKey {
         guard !keys.isCatchingUp else {
-            throw RequestError(.notNow, "this node has not fetched the API keys from the other nodes yet; try again")
+            throw RequestError(.notNow, "this node has not caught up with the other nodes; try again")
         }
         switch credentials {
         case .none:

@@ -117,12 +117,12 @@ struct Replication: Sendable {
     /// Whether a majority of the known nodes has durably applied this node's log up to this position.
     func isHeldByMajority(_ position: Int64) -> Bool { isMajority { $0.acknowledgedPosition >= position } }
 
-    /// Starts a read barrier, which asks each peer for the head of its log.
+    /// Starts a read barrier, which asks each peer, or only one, for the head of its log.
     ///
     /// The request is a `fetch` past the end of the log. Its session id, which all releases echo, has the barrier's number added.
-    mutating func beginReadBarrier() -> [Action] {
+    mutating func beginReadBarrier(with only: String? = nil) -> [Action] {
         latestReadBarrier += 1
-        return peers.sorted { $0.key < $1.key }.map { name, peer in
+        return peers.filter { $0.key == only ?? $0.key }.sorted { $0.key < $1.key }.map { name, peer in
             let end = ChangeLogCursor(session: (peer.head ?? cursor(name)).session, position: .max)
             return .send(.fetch(after: end, session: session &+ latestReadBarrier), to: name)
         }
@@ -130,6 +130,8 @@ struct Replication: Sendable {
 
     /// Whether this node has every change that a majority held when the read barrier began, including all acknowledged writes.
     func hasPassedBarrier(_ barrier: Int64) -> Bool { isMajority { $0.passedBarrier >= barrier } }
+
+    func hasPassedBarrier(_ barrier: Int64, with name: String) -> Bool { peers[name]?.passedBarrier ?? 0 >= barrier }
 
     private func isMajority(_ agrees: (Peer) -> Bool) -> Bool {
         1 + peers.values.count(where: agrees) > (peers.count + 1) / 2

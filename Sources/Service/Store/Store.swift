@@ -17,6 +17,10 @@ package final class Store: @unchecked Sendable {
         package var onChange: @Sendable ([StoreEntry]) -> Void
         /// Called with a failure to log. Consecutive identical failures are reported once.
         package var onFailure: @Sendable (String) -> Void
+        /// Called when a damaged file has been replaced by an empty one.
+        package var onDataLoss: @Sendable () -> Void = {}
+        /// Called once a majority has a write. Returns whether every node that accepts requests had it within this time.
+        package var confirm: @Sendable (Duration) async -> Bool = { _ in true }
 
         package init(
             now: @escaping @Sendable () -> Now, send: @escaping @Sendable ([UInt8], String) -> Void,
@@ -36,6 +40,8 @@ package final class Store: @unchecked Sendable {
         package var caughtUpPeers: Set<String> = []
         /// The peers whose logs this node is still reading for the first time since it opened its file.
         package var peersInInitialSync: Set<String> = []
+        /// An upper bound on the changes still to fetch from the peer that is furthest ahead.
+        package var changesToFetch = 0
         /// An upper bound on the changes still to fetch, for each peer that has been ahead for `backlogReportDelay`.
         package var backlogByPeer: [String: Int] = [:]
         /// The last read and write errors. Each is cleared when the next operation of its kind succeeds.
@@ -46,7 +52,7 @@ package final class Store: @unchecked Sendable {
     }
 
     private struct MajorityWaiter {
-        enum Goal { case storedByMajority(position: Int64), passed(barrier: Int64) }
+        enum Goal { case storedByMajority(position: Int64), passed(barrier: Int64, peer: String?) }
 
         let goal: Goal
         let deadline: Instant
@@ -175,17 +181,17 @@ package final class Store: @unchecked Sendable {
         }
     }
 
-    /// Writes the entries atomically, and returns whether a majority of the nodes stored them in time. Replication
-    /// continues after a timeout.
+    /// Writes the entries atomically, and returns whether they were confirmed in time: a majority has stored them, and
+    /// `Environment.confirm` agrees. Replication continues after a timeout.
     package func write(_ entries: [StoreEntry], within timeout: Duration) async -> Result<Bool, DatabaseError> {
-        await wait(within: timeout, writing: true) { replica, now throws(DatabaseError) in
+        await confirm(within: timeout, writing: true) { replica, now throws(DatabaseError) in
             .storedByMajority(position: try replica.commit(entries, .write, at: now))
         }
     }
 
-    /// Returns whether a majority of the nodes stored all earlier changes of this node in time.
+    /// Returns whether all earlier changes of this node were confirmed in time.
     package func waitForMajority(within timeout: Duration) async -> Bool {
-        let result = await wait(within: timeout, writing: false) { replica, now throws(DatabaseError) in
+        let result = await confirm(within: timeout, writing: false) { replica, now throws(DatabaseError) in
             .storedByMajority(position: try replica.announceLogHead(at: now))
         }
         // The failure is logged, and published in `status`.
@@ -193,10 +199,22 @@ package final class Store: @unchecked Sendable {
     }
 
     /// Fetches every write that any node has acknowledged so far. Returns false if no majority responded in time.
-    package func catchUp(within timeout: Duration) async -> Result<Bool, DatabaseError> {
+    ///
+    /// - Parameter peer: Fetches everything that this peer has instead.
+    package func catchUp(with peer: String? = nil, within timeout: Duration) async -> Result<Bool, DatabaseError> {
         await wait(within: timeout, writing: false) { replica, now throws(DatabaseError) in
-            .passed(barrier: try replica.beginReadBarrier(at: now))
+            .passed(barrier: try replica.beginReadBarrier(with: peer, at: now), peer: peer)
         }
+    }
+
+    private func confirm(
+        within timeout: Duration, writing: Bool,
+        _ begin: @escaping @Sendable (inout StoreReplica, Now) throws(DatabaseError) -> MajorityWaiter.Goal
+    ) async -> Result<Bool, DatabaseError> {
+        let deadline = environment.now().instant + timeout
+        let result = await wait(within: timeout, writing: writing, for: begin)
+        guard case .success(true) = result, timeout > .zero else { return result }
+        return .success(await environment.confirm(deadline - environment.now().instant))
     }
 
     private func wait(
@@ -294,7 +312,8 @@ package final class Store: @unchecked Sendable {
             let isReached =
                 switch waiter.goal {
                 case .storedByMajority(let position): replica?.replication.isHeldByMajority(position) == true
-                case .passed(let barrier): replica?.replication.hasPassedBarrier(barrier) == true
+                case .passed(let barrier, let peer?): replica?.replication.hasPassedBarrier(barrier, with: peer) == true
+                case .passed(let barrier, nil): replica?.replication.hasPassedBarrier(barrier) == true
                 }
             guard isReached || now >= waiter.deadline else { return false }
             waiter.resume(isReached)
@@ -365,7 +384,9 @@ package final class Store: @unchecked Sendable {
         (replica.changedEntries, replica.outbox) = ([], [])
         let (caughtUp, unread) = (replica.replication.caughtUpPeers, replica.replication.peersInInitialSync)
         let backlog = replica.replication.backlog(since: now.instant + (.zero - Store.backlogReportDelay))
+        let changesToFetch = replica.replication.backlog(since: now.instant).values.max() ?? 0
         publishedStatus.withLock {
+            $0.changesToFetch = changesToFetch
             ($0.caughtUpPeers, $0.peersInInitialSync, $0.backlogByPeer) = (caughtUp, unread, backlog)
         }
     }
@@ -402,6 +423,7 @@ package final class Store: @unchecked Sendable {
         revisions.withLock { $0 = $0.mapValues { $0 + 1 } }
         abandonWaiters()
         publishedStatus.withLock { $0.caughtUpPeers = [] }
+        environment.onDataLoss()
         let path = directory + "/" + Store.fileName
         let aside = "\(directory)/\(environment.now().wall.milliseconds).salvage"
         // Rename the database file last, so that a new database can never be opened with the old write-ahead log.

@@ -42,8 +42,8 @@ struct StoreReplica {
 
     /// Returns the number to pass to `Replication.hasPassedBarrier`.
     @discardableResult
-    mutating func beginReadBarrier(at now: Now) throws(DatabaseError) -> Int64 {
-        try perform(replication.beginReadBarrier(), now)
+    mutating func beginReadBarrier(with only: String? = nil, at now: Now) throws(DatabaseError) -> Int64 {
+        try perform(replication.beginReadBarrier(with: only), now)
         return replication.latestReadBarrier
     }
 

@@ -13,6 +13,8 @@ package protocol NodeGateway: AnyObject {
     // Admission. Each method returns the rejection, or nil.
     /// Whether the node can accept mail now.
     func admissionRefusal() -> Reply?
+    /// Whether the node may lack a confirmed change, such as a new password.
+    var isCatchingUp: Bool { get }
     /// May be used on any thread.
     var quarantine: QuarantinedItems { get }
     func suspensionReply(forSender sender: Address?, user: String) -> Reply?

@@ -1,4 +1,5 @@
 internal import Authentication
+internal import EventLoop
 internal import Node
 package import Primitives
 internal import Synchronization
@@ -62,15 +63,17 @@ package final class SendingKeys: Sendable {
     }
 
     private let table = Mutex(Table())
-    private let mayBeStale = Atomic(false)
+    private let validUntilNanoseconds = Atomic(Int64.max)
 
     package init() {}
 
-    /// True while a starting node waits for its peers' records, in which a key may have been revoked or added.
-    package var isCatchingUp: Bool {
-        get { mayBeStale.load(ordering: .acquiring) }
-        set { mayBeStale.store(newValue, ordering: .releasing) }
+    /// The end of the node's read lease. Afterwards a key, or what a request needs, may have changed without its knowledge.
+    package var validUntil: Instant {
+        get { Instant(nanoseconds: validUntilNanoseconds.load(ordering: .acquiring)) }
+        set { validUntilNanoseconds.store(newValue.nanoseconds, ordering: .releasing) }
     }
+
+    package var isCatchingUp: Bool { Clock.instant() >= validUntil }
 
     package func key(secret: [UInt8]) -> SendingKey? {
         let hash = SendingKey.hash(secret)

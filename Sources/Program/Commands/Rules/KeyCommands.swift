@@ -31,7 +31,7 @@ let keyCommands = [
         examples: ["baton key rotate shop --keep 2d", "baton key rotate shop --finish"],
         run: CredentialCommands.key.rotate),
     CommandSpec(
-        ["key", "remove"], "revokes an API key on every node within a second", arguments: "NAME",
+        ["key", "remove"], "revokes an API key on every node", arguments: "NAME",
         options: CredentialCommands.removalOptions + AdminClient.options,
         examples: ["baton key remove shop"], run: CredentialCommands.key.remove),
 ]

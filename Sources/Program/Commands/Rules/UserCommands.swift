@@ -31,7 +31,7 @@ let userCommands = [
         examples: ["baton user rotate printer --keep 2d", "baton user rotate printer --finish"],
         run: CredentialCommands.user.rotate),
     CommandSpec(
-        ["user", "remove"], "removes an SMTP user on every node within a second", arguments: "NAME",
+        ["user", "remove"], "removes an SMTP user on every node", arguments: "NAME",
         options: CredentialCommands.removalOptions + AdminClient.options, examples: ["baton user remove printer"],
         run: CredentialCommands.user.remove),
     CommandSpec(

@@ -10,6 +10,15 @@ extension Node {
 
     /// Nil if the node can accept mail now; otherwise the 4xx reply to MAIL or to the final dot.
     package mutating func admissionRefusal(at now: Now) -> Reply? {
+        if let refusal = refusalIfCurrent() { return refusal }
+        return now.instant < admitsUntil
+            ? nil : Reply(451, 4, 3, 2, "Not up to date with the other cluster nodes, try again or another server")
+    }
+
+    package mutating func limitAdmission(until end: Instant) { admitsUntil = end }
+
+    /// Like `admissionRefusal`, for a node that has every confirmed change.
+    package mutating func refusalIfCurrent() -> Reply? {
         state == .draining || state == .drained ? configuration.drainingReply : capacityRefusal()
     }
 

@@ -22,8 +22,6 @@ package struct CredentialService: Service {
                     + "shorten a list of senders by using domains or patterns with *")
         }
         try await auditAndRequireMajority(services.records.write(writes, by: caller.name), as: .init(subject))
-        // Sleeping fails only if the task is cancelled, and the records are stored by now.
-        try? await Task.sleep(for: ClusterCredentials.propagationDelay)
     }
 
     /// Throws if the cluster version is below `version`, because an older node would store the records but ignore them.

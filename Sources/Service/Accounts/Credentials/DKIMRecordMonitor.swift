@@ -93,11 +93,7 @@ package final class DKIMRecordMonitor: ProblemSource {
     private func activate(_ keys: [ManagedDKIMKey]) async {
         guard !keys.isEmpty else { return }
         let time = await services.state.time().rfc3339
-        guard
-            await services.records.write(keys.map { $0.stored.activation(at: time).recordWrite }, by: "baton") == .done
-        else { return }
-        // Wait until the activation takes effect, so that a waiting listing shows it. Sleep fails only on cancellation.
-        try? await Task.sleep(for: ClusterCredentials.propagationDelay)
+        _ = await services.records.write(keys.map { $0.stored.activation(at: time).recordWrite }, by: "baton")
     }
 
     private func problem(of managed: ManagedDKIMKey) -> Problem? {

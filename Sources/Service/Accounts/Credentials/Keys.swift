@@ -52,7 +52,7 @@ extension CredentialService {
     package func removeKey(_ asked: CredentialRequest) async throws(ServiceError) -> RemovedCredential {
         try await remove(
             key(named: asked.name), hold: asked.hold == true,
-            saying: "the key \(asked.name) is revoked; every node rejects it within a second")
+            saying: "the key \(asked.name) is revoked; every node rejects it")
     }
 
     private func key(named name: String) async throws(ServiceError) -> SendingKey {

@@ -9,81 +9,69 @@ internal import SMTPServer
 internal import Submission
 
 /// Applies the API keys, SMTP users and DKIM keys from the cluster records and from the configuration. Confined to the loop.
-package final class ClusterCredentials {
-    private static let refreshInterval = Duration.milliseconds(250)
-    /// After this time a change is in effect on every reachable node.
-    package static let propagationDelay = refreshInterval * 2
-    /// How long a starting node refuses all authentication while it waits for its peers' records.
-    private static let catchUpTimeout = Duration.seconds(10)
-
+final class ClusterCredentials {
     private unowned let host: NodeHost
     private let pipeline: Pipeline
     private let worker = WorkThread("credentials")
     private var configuration: Configuration
     private var decodedCredentials = DecodedCredentials()
-    /// Until the records have caught up or this deadline passes, the SMTP listeners stay closed and the API responds with 503.
-    private var catchUpDeadline: Instant?
+    /// The callers that wait for the refresh in progress; nil if there is none.
+    private var waiters: [CheckedContinuation<Void, Never>]?
     private(set) var managedDKIMKeys: [ManagedDKIMKey] = []
-
-    var isCatchingUp: Bool { catchUpDeadline != nil }
 
     /// Blocks while it parses the keys, so create it before the node connects to its peers.
     init(_ host: NodeHost, _ pipeline: Pipeline, _ configuration: Configuration) {
         (self.host, self.pipeline, self.configuration) = (host, pipeline, configuration)
-        if host.peers != nil { catchUpDeadline = Clock.instant() + ClusterCredentials.catchUpTimeout }
-        host.sendingKeys.isCatchingUp = isCatchingUp
         decodedCredentials.update(changedRecords())
         apply(Set(DecodedCredentials.recordKinds))
     }
 
     deinit { worker.stopWithoutWaiting() }
 
-    func start() {
-        let host = host
-        host.loop.spawnLocal {
-            while await host.sleepWhileRunning(
-                self.isCatchingUp ? .milliseconds(20) : ClusterCredentials.refreshInterval)
-            {
-                await self.refresh()
-            }
-        }
-    }
-
     func reload(_ configuration: Configuration) {
         self.configuration = configuration
         apply(Set(DecodedCredentials.recordKinds))
     }
 
-    private func refresh() async {
-        let hasCaughtUp = isCatchingUp && (host.withNode { $0.hasCaughtUpWithRecords } || isReadyWithoutPeers)
-        let changed = changedRecords()
-        if !changed.isEmpty {
-            decodedCredentials = await worker.run { [decodedCredentials] in
-                var decoded = decodedCredentials
-                decoded.update(changed)
-                return decoded
-            }
-            apply(Set(changed.keys))
+    /// Whether this node's records are all in effect.
+    var isUpToDate: Bool { changedKinds.isEmpty }
+
+    /// Returns once the records that this node has now are in effect.
+    func refresh() async {
+        while waiters != nil {
+            // The refresh may end before the closure runs.
+            await withCheckedContinuation { if waiters?.append($0) == nil { $0.resume() } }
         }
-        guard let deadline = catchUpDeadline else { return }
-        // Start the timeout only once a peer is reachable, unless this node can accept mail without peers.
-        if !host.peerNames.isEmpty, host.livePeers.isEmpty, host.admissionRefusal() != nil {
-            catchUpDeadline = Clock.instant() + ClusterCredentials.catchUpTimeout
-        } else if hasCaughtUp || Clock.instant() >= deadline {
-            (catchUpDeadline, host.sendingKeys.isCatchingUp) = (nil, false)
+        let changed = changedRecords()
+        guard !changed.isEmpty else { return }
+        waiters = []
+        decodedCredentials = await worker.run { [decodedCredentials] in
+            var decoded = decodedCredentials
+            decoded.update(changed)
+            return decoded
+        }
+        apply(Set(changed.keys))
+        for waiter in waiters.take() ?? [] { waiter.resume() }
+    }
+
+    func refreshSoon() {
+        guard !isUpToDate else { return }
+        let host = host
+        host.loop.spawnLocal { if !host.isStopped { await self.refresh() } }
+    }
+
+    private var changedKinds: [String] {
+        DecodedCredentials.recordKinds.filter { kind in
+            host.withNode { $0.recordChangeCount(ofKind: kind) } != decodedCredentials.changeCounts[kind]
         }
     }
 
-    private var isReadyWithoutPeers: Bool { host.admissionRefusal() == nil && host.peerNames.isEmpty }
-
     private func changedRecords() -> [String: DecodedCredentials.Snapshot] {
-        var changed: [String: DecodedCredentials.Snapshot] = [:]
-        for kind in DecodedCredentials.recordKinds {
-            let changes = host.withNode { $0.recordChangeCount(ofKind: kind) }
-            guard changes != decodedCredentials.changeCounts[kind] else { continue }
-            changed[kind] = (changes, host.withNode { $0.records(prefix: kind + "/", at: Clock.now()) })
+        changedKinds.reduce(into: [:]) { changed, kind in
+            changed[kind] = host.withNode {
+                ($0.recordChangeCount(ofKind: kind), $0.records(prefix: kind + "/", at: Clock.now()))
+            }
         }
-        return changed
     }
 
     /// A stored user or key overrides a configured one of the same name.

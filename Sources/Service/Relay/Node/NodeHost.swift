@@ -66,6 +66,7 @@ package final class NodeHost: @unchecked Sendable {
     var credentials: ClusterCredentials?
     lazy var peerRequests = PeerRequests(self)
     lazy var requestClaims = RequestClaimHost(self)
+    lazy var readLeases = ReadLeaseHost(self)
     private lazy var clockWatch = ClockWatch(self)
 
     private var effects: [NodeEffect] = []
@@ -107,6 +108,7 @@ package final class NodeHost: @unchecked Sendable {
         clockWatch.start()
         loop.addTurnHook { [weak self] in self?.endLoopTurn() }
         openStoreIfActive(isNew: false)
+        readLeases.start()
         isHandlingEvents = true
         node.start(at: Clock.now(), into: &effects)
         carryOut()
@@ -203,6 +205,7 @@ package final class NodeHost: @unchecked Sendable {
         case .answered(let peer, let answer): peerRequests.handleResponse(by: peer, answer)
         case .log(let logEvent):
             if case .result(let result) = logEvent { feedbackRecorder?.indexDelivery(result) }
+            if case .peerUp = logEvent { loop.post { _ in self.readLeases.tick() } }
             publish(logEvent)
         case .drainRequested(let record): handleDrainRequest(record)
         case .drainSessions: drainSessions()
@@ -263,9 +266,7 @@ package final class NodeHost: @unchecked Sendable {
             }
             isHandlingEvents = false
         }
-        if let smtpServer, smtpServer.listensWhenNodeIsReady, credentials?.isCatchingUp != true,
-            admissionRefusal() == nil
-        {
+        if let smtpServer, smtpServer.listensWhenNodeIsReady, admissionRefusal() == nil {
             open(smtpServer)
         }
         disk.enqueue(&diskJobs)

@@ -5,7 +5,7 @@ internal import Node
 internal import Primitives
 
 package enum RecordOutcome: Hashable, Sendable {
-    /// A majority of the known nodes has the write on disk.
+    /// A majority of the members has the write on disk. An operator's or application's change is also in force on every node.
     case done
     case refused(String)
     /// No majority has confirmed the write yet. The write remains in effect, and is replicated once other nodes respond.
@@ -16,7 +16,9 @@ extension NodeHost {
     func carryOut(_ request: ClusterRequest) {
         switch request {
         case .send(let peer, let message): peers?.send(message, to: peer)
-        case .disk(let request): diskJobs.append(.request(request))
+        case .disk(let request):
+            if case .storeRecords = request { credentials?.refreshSoon() }
+            diskJobs.append(.request(request))
         case .probePort(let peer): peers?.probeLiveness(peer)
         case .rememberPeerDisk(let peer): recordContact(peer)
         case .exitProcess(let reason):
@@ -62,6 +64,7 @@ extension NodeHost {
         }
         if case .disconnected(let peer, _) = event { peerRequests.scheduleResend(peer) }
         feed(.cluster(event))
+        if case .received(.recordsDelta, _, _) = event { credentials?.refreshSoon() }
     }
 
     /// Every second, connects to peers known only from gossip.

@@ -11,6 +11,8 @@ package import Tracking
 extension NodeHost: NodeGateway {
     package func admissionRefusal() -> Reply? { withNode { $0.admissionRefusal(at: Clock.now()) } }
 
+    package var isCatchingUp: Bool { sendingKeys.isCatchingUp }
+
     package func suspensionReply(forSender sender: Address?, user: String) -> Reply? {
         withNode { $0.suspensionReply(forSender: sender, user: user, at: Clock.now()) }
     }

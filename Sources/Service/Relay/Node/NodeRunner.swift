@@ -169,7 +169,6 @@ package final class NodeRunner: Sendable {
             if handle.feedback.isFeedbackConfigured { host.startFeedback(handle.feedback, handle.pipeline) }
             host.hourlyLimits?.start()
             host.start()
-            host.credentials?.start()
             host.historyFollower?.start(with: host, traces: handle.traceFiles)
             handle.deliveries.startTokenRenewal()
             host.dialGossipedPeers()

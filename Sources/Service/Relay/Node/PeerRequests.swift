@@ -136,8 +136,12 @@ final class PeerRequests {
     // MARK: Answering
 
     func handleRequest(by peer: ReplicaID, _ ask: Ask) {
-        guard let requestHandler else { return }
         let now = Clock.instant()
+        // A starting node's peers need this before it has a handler.
+        if let digest = RecordsBarrier.answer(ask.payload, from: peer, host) {
+            return send(digest, to: peer, ask.id, until: now + ask.timeout)
+        }
+        guard let requestHandler else { return }
         switch responseCache.lookUp(ask.id, at: now) {
         case .inProgress: return
         case .answered(let answer): return send(answer, to: peer, ask.id, until: now + ask.timeout)
@@ -150,7 +154,6 @@ final class PeerRequests {
             var known =
                 await self.host.requestClaims.answer(ask.payload, from: peer)
                 ?? self.host.hourlyLimits?.answer(peer: ask.payload)
-            if known == nil { known = RecordsBarrier.answer(ask.payload, from: peer, self.host) }
             if known == nil { known = await self.host.answerFeedback(ask.payload) }
             if known == nil {
                 known = await PeerSuppressionLookup.answer(ask.payload, from: self.host.storeHost?.suppressions)

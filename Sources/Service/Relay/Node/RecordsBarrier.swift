@@ -20,13 +20,7 @@ final class RecordsBarrier {
         let (host, peers, deadline) = (host, host.livePeers, Clock.instant() + RecordsBarrier.timeout)
         for peer in peers {
             host.loop.spawnLocal {
-                let answer = await host.peerRequests.ask(
-                    peer, [RecordsBarrier.typeByte], timeout: RecordsBarrier.timeout)
-                guard let answer else { return }
-                var reader = ByteReader(Array(answer.dropFirst()))
-                // Older releases respond with an error.
-                let digest = answer.first == RecordsBarrier.typeByte ? try? RecordsDigest(from: &reader) : nil
-                self.peerDigests.append(digest ?? RecordsDigest(heads: []))
+                if let digest = await self.digest(of: peer) { self.peerDigests.append(digest) }
             }
         }
         let majority = (host.peerNames.count + 1) / 2
@@ -36,6 +30,25 @@ final class RecordsBarrier {
             guard Clock.instant() < deadline, await host.sleepWhileRunning(.milliseconds(2)) else { return false }
         }
         return needed == majority
+    }
+
+    /// Waits until this node's disk has every record that the peer has now. Returns false if `timeout` passes.
+    func wait(for peer: ReplicaID) async -> Bool {
+        let (host, deadline) = (host, Clock.instant() + RecordsBarrier.timeout)
+        guard let digest = await digest(of: peer) else { return false }
+        while !host.withNode({ $0.hasStoredRecords(in: digest) }) {
+            guard Clock.instant() < deadline, await host.sleepWhileRunning(.milliseconds(2)) else { return false }
+        }
+        return true
+    }
+
+    private func digest(of peer: ReplicaID) async -> RecordsDigest? {
+        guard let answer = await host.peerRequests.ask(peer, [RecordsBarrier.typeByte], timeout: RecordsBarrier.timeout)
+        else { return nil }
+        var reader = ByteReader(Array(answer.dropFirst()))
+        // Older releases respond with an error.
+        let digest = answer.first == RecordsBarrier.typeByte ? try? RecordsDigest(from: &reader) : nil
+        return digest ?? RecordsDigest(heads: [])
     }
 
     /// Responds to a barrier request with a digest of this node's records. Returns nil for any other request.

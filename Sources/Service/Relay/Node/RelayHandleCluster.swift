@@ -56,12 +56,12 @@ extension RelayHandle {
 
     /// Writes a cluster record, or removes it if `value` is nil.
     package func writeRecord(key: String, value: [UInt8]?, expiry: WallTime? = nil) async -> RecordOutcome {
-        await commit { .record($0, key: key, value: value, expiry: expiry) }
+        await commitChange { .record($0, key: key, value: value, expiry: expiry) }
     }
 
     /// Writes several cluster records atomically.
     package func write(_ records: [RecordWrite], by: String) async -> RecordOutcome {
-        await commit { .writeRecords($0, records, by: by) }
+        await commitChange { .writeRecords($0, records, by: by) }
     }
 
     /// Returns nil while the suppression list is still kept in the cluster records.
@@ -91,6 +91,17 @@ extension RelayHandle {
 
     package func catchUpRecords() async -> Bool { await onLoopAsync { await RecordsBarrier($0).wait() } }
 
+    /// Whether this node is known to have every confirmed change.
+    package func hasConfirmedChanges() async -> Bool {
+        await onLoop { [host] in
+            host.readLeases.isInForce ? host.readLeases.isCurrent : host.storeHost?.suppressions.isBehind != true
+        }
+    }
+
+    package func holdsReadLease() async -> Bool {
+        await onLoop { [host] in host.readLeases.isInForce && host.readLeases.isCurrent }
+    }
+
     package func catchUpStore() async -> Bool { await onLoopAsync { await $0.storeHost?.catchUp() ?? true } }
 
     /// Returns once the request is committed or refused.
@@ -110,6 +121,15 @@ extension RelayHandle {
     /// Makes all nodes write this cluster version from now on.
     package func finalizeClusterVersion(_ version: UInt32, reason: [UInt8]) async -> RecordOutcome {
         await commit { .finalizeVersion($0, version: version, reason: reason) }
+    }
+
+    /// Like `commit`, but also waits until every node that accepts requests uses the change.
+    private func commitChange(_ event: @escaping @Sendable (Ticket) -> NodeEvent) async -> RecordOutcome {
+        let deadline = Clock.instant() + RelayHandle.majorityWriteTimeout
+        let outcome = await commit(event)
+        guard outcome == .done else { return outcome }
+        return await onLoopAsync { await $0.readLeases.confirmChange(of: .records, within: deadline - Clock.instant()) }
+            ? .done : .unanswered
     }
 
     private func commit(_ event: @escaping @Sendable (Ticket) -> NodeEvent) async -> RecordOutcome {

@@ -4,7 +4,9 @@ internal import EventStore
 internal import Logging
 internal import Node
 internal import Primitives
+internal import SQLiteDatabase
 internal import Store
+internal import Submission
 internal import Synchronization
 
 /// Connects the store to the node's peers, log and status, once cluster version 2 is active. Confined to the loop.
@@ -36,19 +38,31 @@ final class StoreHost {
 
     func start(isNew: Bool) {
         suppressions.start(isNew: isNew)
-        let (host, store, keys) = (host, store, trackingKeys)
+        let (host, store) = (host, store)
         host.loop.spawnLocal {
             repeat {
                 await store.tick(peers: host.peerNames)
-                keys.loadOrCreateKeys(
-                    needsKey: host.eventSettings.withLock { $0.isTrackingOn }, isStoreBehind: self.suppressions.isBehind
-                )
+                await self.loadOrCreateTrackingKeys()
             } while await host.sleepWhileRunning(StoreHost.tickInterval)
         }
         suppressions.isBehind = !host.hasLiveMajority
         host.loop.spawnLocal {
             while await host.sleepWhileRunning(StoreHost.tickInterval) { await self.updateIsBehind() }
         }
+    }
+
+    /// Follows the store's read lease.
+    func setBehind(_ isBehind: Bool) {
+        guard suppressions.isBehind != isBehind else { return }
+        suppressions.isBehind = isBehind
+        guard !isBehind else { return }
+        let host = host
+        host.loop.spawnLocal { if !host.isStopped { await self.loadOrCreateTrackingKeys() } }
+    }
+
+    private func loadOrCreateTrackingKeys() async {
+        await trackingKeys.loadOrCreateKeys(
+            needsKey: host.eventSettings.withLock { $0.isTrackingOn }, isStoreBehind: suppressions.isBehind)
     }
 
     /// Whether this node has every change from its live peers, and these peers form a majority together with this node.
@@ -65,8 +79,24 @@ final class StoreHost {
         return true
     }
 
-    /// Updates `suppressions.isBehind`: true after start-up, a lost majority or a replication backlog, until the store catches up.
+    /// Fetches everything that one peer has now.
+    func catchUp(with peer: String) async -> Bool {
+        guard case .success(true) = await store.catchUp(with: peer, within: StoreHost.catchUpTimeout) else {
+            return false
+        }
+        return true
+    }
+
+    /// Whether the store cannot be read, or cannot take the changes that its peers have.
+    var hasFailed: Bool {
+        let status = store.status
+        return status.readFailure != nil || status.writeFailure != nil && status.changesToFetch > 0
+    }
+
+    /// Updates `suppressions.isBehind` while no read lease does: true after start-up, a lost majority or a replication backlog,
+    /// until the store catches up.
     private func updateIsBehind() async {
+        guard host.peers == nil || !host.readLeases.isInForce else { return }
         let status = store.status
         let hasBacklog = host.livePeers.contains { status.backlogByPeer[$0.node] != nil }
         if hasBacklog || !host.hasLiveMajority { return suppressions.isBehind = true }
@@ -84,25 +114,46 @@ final class StoreHost {
         status.suppressions = max(status.suppressions, stored.entryCounts[SuppressionStore.collection] ?? 0)
         let live = Set(status.peers.filter { $0.isAlive || $0.isConnected }.map(\.replica.node))
             .intersection(host.peerNames)
-        status.isStoreCurrent = live.isSubset(of: stored.caughtUpPeers) && stored.readFailure == nil
-        if let backlog = stored.backlogByPeer.filter({ live.contains($0.key) }).values.max() {
-            status.problems.append(
-                Problem(
-                    .storeBehind, severity: .warning,
-                    summary: "the store has up to \(backlog) changes left to fetch from other nodes",
-                    effect:
-                        "this node asks another whether a recipient is suppressed or has unsubscribed, which is slower",
-                    automaticAction: "keeps fetching them",
-                    remedy: [.step("before stopping another node", run: "baton wait --for can-lose-one")]))
+        status.isStoreCurrent =
+            live.isSubset(of: stored.caughtUpPeers) && stored.readFailure == nil && !host.sendingKeys.isCatchingUp
+        let isBehind = host.readLeases.timeBehind > .seconds(1) && host.hasLiveMajority && !hasFailed
+        if isBehind || stored.backlogByPeer.keys.contains(where: live.contains) {
+            status.problems.append(behindProblem(changes: stored.changesToFetch))
         }
-        if let failure = stored.readFailure ?? stored.writeFailure {
-            let effect =
-                stored.readFailure == nil
-                ? "this node cannot store changes to the suppression list"
-                : "this node cannot check the suppression list, and sends mail to addresses on it"
-            status.problems.append(.storeFailed(failure, effect: effect))
-        }
+        if let failure = stored.readFailure ?? stored.writeFailure { status.problems.append(failureProblem(failure)) }
         status.problems += stored.damagedFiles.map(Problem.storeDamaged)
+    }
+
+    private func behindProblem(changes: Int) -> Problem {
+        let effect =
+            if !host.readLeases.isInForce {
+                "this node asks another whether a recipient is suppressed or has unsubscribed, which is slower"
+            } else if host.sendingKeys.isCatchingUp {
+                "this node accepts no mail until it has every confirmed change"
+            } else if host.readLeases.isCurrent {
+                "this node has every confirmed change, but may miss recent automatic suppressions"
+            } else {
+                "no node is known to be up to date, so this one accepts mail although it may miss recent changes"
+            }
+        return Problem(
+            .storeBehind, severity: .warning,
+            summary: changes > 0
+                ? "the store has up to \(changes) changes left to fetch from other nodes"
+                : "this node has not compared its keys, rules and store with enough other nodes",
+            effect: effect, automaticAction: "keeps fetching the changes",
+            remedy: [.step("before stopping another node", run: "baton wait --for can-lose-one")])
+    }
+
+    private func failureProblem(_ failure: DatabaseError) -> Problem {
+        var problem = Problem.storeFailed(
+            failure,
+            effect: store.status.readFailure == nil
+                ? "this node cannot store changes to the suppression list"
+                : "this node cannot check the suppression list, and sends mail to addresses on it")
+        if host.sendingKeys.isCatchingUp {
+            problem.automaticAction = "leaves new mail to the other nodes, delivers its queue, and keeps trying"
+        }
+        return problem
     }
 }
 
@@ -121,8 +172,9 @@ extension NodeHost {
         }
     }
 
+    /// The other members (`protocol.md`, 'Members').
     var peerNames: Set<String> {
-        Set(knownPeers.map(\.replica.node)).subtracting([withNode { $0.replica.node }])
+        withNode { $0.otherMemberNames }
     }
 
     var livePeers: [ReplicaID] {
@@ -130,7 +182,7 @@ extension NodeHost {
         return withNode { $0.live(at: Clock.now()) }.filter { names.contains($0.node) }
     }
 
-    /// The number of known nodes, but at least the configured number of replicas, because a new node knows no peers yet.
+    /// The number of members, but at least the configured number of replicas, because a new node knows no peers yet.
     var clusterSize: Int { max(peerNames.count + 1, withNode { $0.wantedCopies }) }
 
     var hasLiveMajority: Bool { 2 * (Set(livePeers.map(\.node)).count + 1) > clusterSize }

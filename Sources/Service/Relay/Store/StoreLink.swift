@@ -32,11 +32,20 @@ final class StoreLink {
     ) {
         self.host = host
         let (loop, log) = (host.loop, host.log)
-        let environment = Store.Environment(
+        var environment = Store.Environment(
             now: { Clock.now() },
-            send: { [weak host] bytes, name in loop.post { [weak host] _ in host?.send(bytes, on: channel, to: name) }
+            send: { [weak host] bytes, name in
+                loop.post { [weak host] _ in host?.send([channel.rawValue] + bytes, toStoreOf: name) }
             },
             onChange: changed, onFailure: { log.log(failureEvent, .error, [.init("reason", $0)]) })
+        if channel == .store {
+            environment.onDataLoss = { [weak host] in loop.post { [weak host] _ in host?.readLeases.storeWasLost() } }
+            environment.confirm = { [weak host] timeout in
+                await loop.perform { [host] in
+                    await host?.readLeases.confirmChange(of: .store, within: timeout) ?? false
+                }
+            }
+        }
         store = Store(
             directory: "\(host.dataPath)/\(channel)", peers: host.peerNames, usesSecureDelete: true,
             pageSize: channel.pageSize, environment)
@@ -83,12 +92,16 @@ extension Problem {
 }
 
 extension NodeHost {
-    fileprivate func send(_ bytes: [UInt8], on channel: StoreChannel, to name: String) {
+    /// - Parameter bytes: They begin with a `StoreChannel` or a `ReadLeaseHost.Subject`.
+    func send(_ bytes: [UInt8], toStoreOf name: String) {
         guard let peer = knownPeers.last(where: { $0.replica.node == name }) else { return }
-        peers?.send(.store([channel.rawValue] + bytes), to: peer.replica)
+        peers?.send(.store(bytes), to: peer.replica)
     }
 
     func receive(forStore bytes: [UInt8], from name: String) {
+        if let subject = bytes.first.flatMap(ReadLeaseHost.Subject.init) {
+            return readLeases.receive(Array(bytes.dropFirst()), about: subject, from: name)
+        }
         guard let channel = bytes.first.flatMap(StoreChannel.init) else { return }
         stores.withLock { $0[channel] }?.receive(Array(bytes.dropFirst()), from: name)
     }

@@ -5,6 +5,7 @@ internal import Node
 package import Primitives
 package import SQLiteDatabase
 internal import Store
+internal import Submission
 
 /// The suppression list in the store (`store.md`). Entries are presented as cluster records, as they were before version 2.
 // Sendable: the mutable state is confined to the loop. The `package` methods, which any task may call, reach it through `perform`.
@@ -19,6 +20,7 @@ package final class SuppressionStore: @unchecked Sendable {
     /// The maximum number of automatic changes that wait in memory while the store cannot be written.
     private static let maximumPendingChanges = 10_000
     private static let retryInterval = Duration.seconds(2)
+    private static let catchUpPollInterval = Duration.milliseconds(100)
 
     private let store: Store
     private unowned let host: NodeHost
@@ -26,9 +28,11 @@ package final class SuppressionStore: @unchecked Sendable {
     private let replica: ReplicaID
     private var pendingChanges: [SuppressionChange] = []
     private var isWriting = false
+    /// Each waits until so many more of `pendingChanges` are written.
+    private var flushWaiters: [(count: Int, continuation: CheckedContinuation<Bool, Never>)] = []
     private var migrationFailure: DatabaseError?
     private let peerLookup: PeerSuppressionLookup
-    /// Whether the store may lack confirmed changes, so that lookups must ask other nodes too.
+    /// Whether the store may lack confirmed changes, so that lookups must wait, or ask other nodes too.
     var isBehind = false {
         didSet { if isBehind != oldValue, !host.isStopped { host.feed(.suppressions(.storeBehind(isBehind))) } }
     }
@@ -131,10 +135,18 @@ package final class SuppressionStore: @unchecked Sendable {
 
     /// Returns no entries if the store is unreadable, so that mail still flows. The store logs the failure, and `status` shows it.
     func lookUp(_ keys: [String]) async -> SuppressionLookupResult {
-        let remote = isBehind ? await peerLookup.find(keys, while: { isBehind }) : []
+        let host = host
+        let remote = isBehind ? await peerLookup.find(keys, while: { isBehind && !host.readLeases.isInForce }) : []
+        while mustAwaitChanges, await host.sleepWhileRunning(SuppressionStore.catchUpPollInterval) {}
         let all = remote + (await localEntries(keys) ?? [])
         // Sort oldest first, because the last entry for a key wins.
         return SuppressionLookupResult(all.sorted { $1.supersedes($0) }.map(clusterRecord))
+    }
+
+    /// Queued mail waits for the missing changes too, if they can arrive.
+    private var mustAwaitChanges: Bool {
+        isBehind && host.readLeases.isInForce && host.sendingKeys.isCatchingUp && host.hasLiveMajority
+            && host.storeHost?.hasFailed == false
     }
 
     /// Nil if the store cannot be read.
@@ -174,6 +186,25 @@ package final class SuppressionStore: @unchecked Sendable {
         }
     }
 
+    var hasPendingChanges: Bool { !pendingChanges.isEmpty }
+
+    /// Waits until the automatic changes so far are on this node's disk. Returns false after a failed write, which is repeated.
+    func flush() async -> Bool {
+        await withCheckedContinuation { continuation in
+            guard hasPendingChanges, !host.isStopped else { return continuation.resume(returning: !hasPendingChanges) }
+            flushWaiters.append((pendingChanges.count, continuation))
+        }
+    }
+
+    /// - Parameter written: Nil if the write has failed.
+    private func resumeFlushWaiters(written: Int?) {
+        flushWaiters = flushWaiters.compactMap { waiter in
+            if let written, written < waiter.count { return (waiter.count - written, waiter.continuation) }
+            waiter.continuation.resume(returning: written != nil)
+            return nil
+        }
+    }
+
     /// Writes the pending changes in one transaction. Changes that arrive meanwhile go into the next transaction.
     private func writePending() {
         let (changes, host) = (pendingChanges, host)
@@ -183,8 +214,8 @@ package final class SuppressionStore: @unchecked Sendable {
             try evaluate(changes, in: file)
         } done: { [self] (result: Result<[LogEvent], DatabaseError>) in
             loop.post { [self] _ in
-                guard !host.isStopped else { return }
-                guard case .success(let logEvents) = result else {
+                guard !host.isStopped, case .success(let logEvents) = result else {
+                    resumeFlushWaiters(written: nil)
                     loop.spawnLocal {
                         if await host.sleepWhileRunning(SuppressionStore.retryInterval) { self.writePending() }
                     }
@@ -192,6 +223,7 @@ package final class SuppressionStore: @unchecked Sendable {
                 }
                 for logEvent in logEvents { host.publish(logEvent) }
                 pendingChanges.removeFirst(changes.count)
+                resumeFlushWaiters(written: changes.count)
                 writePending()
             }
         }

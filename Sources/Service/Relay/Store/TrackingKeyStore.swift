@@ -10,6 +10,7 @@ package import Tracking
 package final class TrackingKeyStore: Sendable {
     private struct State {
         var keys: TrackingKeys?
+        var loading: Task<Void, Never>?
         var isCreating = false
         var hasAllKeys = false
         /// The disk had no key at the start, and has not caught up since.
@@ -31,11 +32,16 @@ package final class TrackingKeyStore: Sendable {
     package var isFetching: Bool { state.withLock { $0.isFetching } }
 
     /// Loads the keys or creates the first one, retrying after failures. Several nodes may each create one, which is harmless.
-    func loadOrCreateKeys(needsKey: Bool, isStoreBehind: Bool) {
+    func loadOrCreateKeys(needsKey: Bool, isStoreBehind: Bool) async {
         if isStoreBehind { state.withLock { $0.hasAllKeys = false } }
-        guard let keys else { return load(isComplete: !isStoreBehind) }
-        if !isStoreBehind, !hasAllKeys { load(isComplete: true) }
-        guard needsKey, keys.isEmpty, !state.withLock({ exchange(&$0.isCreating, with: true) }) else { return }
+        let isFirstLoad = keys == nil
+        if isFirstLoad || !isStoreBehind && !hasAllKeys {
+            load(isComplete: !isStoreBehind)
+            await awaitLoad()
+        }
+        // The cluster's key may be on its way.
+        if isFirstLoad, isStoreBehind { return }
+        guard needsKey, keys?.isEmpty == true, !state.withLock({ exchange(&$0.isCreating, with: true) }) else { return }
         Task(executorPreference: TaskPool.shared) { [self] in
             // The store logs a failure, and `status` shows it.
             _ = await addNewKey()
@@ -43,8 +49,11 @@ package final class TrackingKeyStore: Sendable {
         }
     }
 
+    /// Waits until the latest `load` has ended.
+    func awaitLoad() async { await state.withLock { $0.loading }?.value }
+
     func load(isComplete: Bool = false) {
-        Task(executorPreference: TaskPool.shared) { [self] in
+        let task = Task(executorPreference: TaskPool.shared) { [self] in
             _ = await store.read { [self] file throws(DatabaseError) in
                 let entries = try file.scan(TrackingKeyStore.collection, after: "", limit: 100_000, at: Clock.wall())
                     .entries
@@ -55,6 +64,7 @@ package final class TrackingKeyStore: Sendable {
                 }
             }
         }
+        state.withLock { $0.loading = task }
     }
 
     /// Adds a new key, which all later links use.

@@ -1,7 +1,8 @@
 internal import Primitives
 internal import Store
 
-/// Looks up suppressions and unsubscribes on other nodes, for a node whose store is behind (`store.md`). Confined to the loop.
+/// Looks up suppressions and unsubscribes on other nodes, for a node whose store is behind while read leases are not in force
+/// (`store.md`). Confined to the loop.
 final class PeerSuppressionLookup {
     /// The first byte of a lookup request and of its response. Admin API requests are JSON and begin with a brace.
     private static let typeByte: UInt8 = 2

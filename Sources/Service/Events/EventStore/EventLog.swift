@@ -15,6 +15,7 @@ package final class EventLog: Sendable {
     /// The store has an index on expiry but not on time. So each entry's expiry is set to its time plus this offset (100 years).
     static let sortTimeToExpiryOffset = Duration.days(36_500)
     /// The maximum number of events that are buffered in memory while the store cannot be written.
+    private static let majorityTimeout = Duration.seconds(2)
     private static let maximumBufferedEvents = 10_000
 
     /// Event counts since the process started.
@@ -39,7 +40,7 @@ package final class EventLog: Sendable {
     let quarantine: QuarantinedItems
     private let commitNote: @Sendable ([UInt8]) async -> Bool
     private let state = Mutex(State())
-    private let writeBatcher = Batcher<MailEvent, Result<Void, DatabaseError>>()
+    private let writeBatcher = Batcher<MailEvent, Result<Bool, DatabaseError>>()
 
     /// - Parameter commitNote: Writes an encoded `EventBatch` to a journal, from which the collector later passes it to `append`.
     ///   Returns false if that is not possible now.
@@ -102,22 +103,24 @@ package final class EventLog: Sendable {
         return await store.write(entries, within: timeout)
     }
 
-    /// Makes upstreams' reports durable. Concurrent calls share a write.
-    package func commit(_ events: [MailEvent]) async throws(DatabaseError) {
-        try await writeBatcher.run(events) { [self] in await write($0, within: .seconds(2)) }.get()
+    /// Makes upstreams' reports durable. Concurrent calls share a write. Returns false if no majority has confirmed them: they are
+    /// then on this node's disk, and replicate later.
+    package func commit(_ events: [MailEvent]) async throws(DatabaseError) -> Bool {
+        try await writeBatcher.run(events) { [self] in await write($0, within: Self.majorityTimeout) }.get()
     }
 
+    package func awaitMajority() async -> Bool { await store.waitForMajority(within: Self.majorityTimeout) }
+
     /// Writes the events as a `note` frame if possible, and otherwise in a transaction of their own.
-    private func write(_ events: [MailEvent], within timeout: Duration) async -> Result<Void, DatabaseError> {
+    private func write(_ events: [MailEvent], within timeout: Duration) async -> Result<Bool, DatabaseError> {
         // A note keeps its journal on the disk for as long as the store fails.
         let status = store.status
         if status.writeFailure == nil, status.readFailure == nil, events.allSatisfy(\.mayWaitForCollector),
             await commitNote(EventBatch(events.map { $0.redacted(erasures) }).bytes)
         {
-            return .success(())
+            return .success(true)
         }
-        // A missing majority is not a failure: the events are on this node's disk, and replicate later.
-        return await append(events, within: timeout).map { _ in }
+        return await append(events, within: timeout)
     }
 
     /// The position up to which a journal's events have been stored, by any of its owners.

@@ -52,7 +52,10 @@ struct DaySearch {
             try database.has(table: "complaint_marks")
             ? "(is_complaint = 1 OR key IN (SELECT key FROM complaint_marks))" : "is_complaint = 1"
         guard var (conditions, values) = try conditions(query) else { return [] }
-        if query.isComplaint { conditions.append(isComplaint) }
+        if query.isComplaint {
+            conditions.append(
+                try database.has(table: "notes") ? "(\(isComplaint) OR \(Self.hasComplaintNote))" : isComplaint)
+        }
         // The SQL condition for a queue id also matches replies that merely contain the id, so apply the limit after filtering.
         let queueID = query.queueID.map(MailRow.withoutBrackets)
         values.append(.integer(queueID == nil ? Int64(limit) : -1))
@@ -67,8 +70,16 @@ struct DaySearch {
         }
         try database.resolveNames(in: &rows)
         try database.addNotes(to: &rows)
+        for index in rows.indices where !rows[index].notes(.complained).isEmpty { rows[index].isComplaint = true }
         return rows
     }
+
+    /// A complaint's note is replicated before it is acknowledged, whereas its count is copied later.
+    private static let hasComplaintNote = """
+        id IN (SELECT message FROM notes WHERE kind = 'complained') AND EXISTS (
+            SELECT 1 FROM notes WHERE message = mail.id AND kind = 'complained'
+            AND address = mail.local || '@' || (SELECT text FROM names WHERE names.key = mail.domain))
+        """
 
     /// Builds the SQL conditions and their parameters. Returns nil if nothing on this day can match.
     private func conditions(_ query: MailQuery) throws(DatabaseError) -> ([String], [Database.Value])? {

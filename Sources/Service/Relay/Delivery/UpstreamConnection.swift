@@ -403,7 +403,9 @@ final class UpstreamConnection {
             deadline = timeouts.limit(kind).map { Clock.instant() + $0 } ?? .distantFuture
         case .finished(let result):
             if let index = transactionIndex(result.id) {
-                saveDialogue(of: assignedTransactions.remove(at: index).transaction, result)
+                let transaction = assignedTransactions.remove(at: index).transaction
+                saveDialogue(of: transaction, result)
+                deliveries.host.feedbackRecorder?.endTransaction(transaction, result)
             }
             if !result.connectionUsable { isEndReported = true }
             report(.transactionEnded(id, result))

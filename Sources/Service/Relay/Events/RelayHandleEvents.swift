@@ -31,9 +31,8 @@ extension RelayHandle {
 }
 
 extension NodeHost {
-    /// Stores upstreams' reports in the event log or, before cluster version 2, only in this node's history. Returns the reason for
-    /// a failure, or nil on success.
-    func record(_ reports: [MatchedReport], on node: String) async -> String? {
+    /// Stores upstreams' reports in the event log or, before cluster version 2, only in this node's history.
+    func record(_ reports: [MatchedReport], on node: String) async -> ReportStorage {
         let (log, mail) = await loop.perform { (self.eventHost?.eventLog, self.historyFollower) }
         let (policy, reporting) = eventSettings.withLock { ($0.recipientPolicy, $0.reportingUpstreams) }
         let events = reports.map { report in
@@ -55,16 +54,16 @@ extension NodeHost {
             return event
         }
         do throws(DatabaseError) {
-            if let log {
-                try await log.commit(events)
-            } else {
-                try await mail?.store(events.flatMap(\.notes))
-            }
-            return nil
+            if let log { return try await log.commit(events) ? .onMajority : .onThisNode }
+            try await mail?.store(events.flatMap(\.notes))
+            return .onMajority
         } catch {
-            return error.description
+            return .failed(error.description)
         }
     }
+
+    /// Returns whether a majority has the reports that this node has stored so far.
+    func confirmReports() async -> Bool { await loop.perform { self.eventHost?.eventLog }?.awaitMajority() ?? true }
 }
 
 extension MailEvent {

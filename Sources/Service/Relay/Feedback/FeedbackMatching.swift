@@ -5,7 +5,7 @@ internal import SMTP
 
 /// Matches reported events to sent messages, and chooses the node that records them.
 extension FeedbackRecorder {
-    /// Records an upstream's events. Returns once each is on disk.
+    /// Records an upstream's events. Returns once each is on a majority of the disks, or with `tryAgain`.
     ///
     /// - Parameters:
     ///   - source: `event` for HTTP, `report` for mail, or `mailbox` for an authenticated bounce in a mailbox.
@@ -173,13 +173,15 @@ extension FeedbackRecorder {
             searches
             ? await searchDeliveries(events, batch.upstream)
             : events.map { (sent: findIndexedDelivery($0, batch.upstream), isInFlight: false) }
-        return zip(events, found).map { event, found in
+        let matches = zip(events, found).map { event, found in
             let record = (found.sent?.message ?? event.tag?.message).map { batch.makeRecord(event, of: $0, found.sent) }
             return PeerFeedback.Match(
                 knowledge: found.sent.map { $0.isSentByThisNode ? .own : .copy } ?? .none,
                 isRecorded: record.map(isAlreadyRecorded) ?? false,
                 isInFlight: found.isInFlight)
         }
+        guard matches.contains(where: \.isRecorded), await !areStoredReportsSafe() else { return matches }
+        return matches.map { PeerFeedback.Match(knowledge: $0.knowledge, isRecorded: false, isInFlight: $0.isInFlight) }
     }
 
     /// Answers a peer's feedback request; nil if it is invalid or cannot be answered yet.

@@ -32,11 +32,17 @@ package struct RecordingResult: Hashable, Sendable, Codable {
     }
 }
 
+/// Where reports are after an attempt to store them.
+enum ReportStorage: Equatable, Sendable {
+    case onMajority, onThisNode
+    case failed(String)
+}
+
 /// Processes feedback: the deliveries, bounces and complaints that are reported after an upstream's 250. Thread-safe.
 ///
 /// Each event is matched against the sent messages of all nodes. The node that sent the message records the event, which
 /// deduplicates events that reach several nodes. If that node is down, a node with the message in its history records the event.
-/// Events are acknowledged and passed to the `Node` only after they are durable. The event log takes them to every node's history.
+/// Events are acknowledged only after a majority has them and their suppressions. The event log takes them to every node's history.
 package final class FeedbackRecorder: Sendable {
     /// Callbacks that send requests to peers before cluster version 4.
     package struct PeerCallbacks: Sendable {
@@ -53,12 +59,16 @@ package final class FeedbackRecorder: Sendable {
     }
 
     struct NodeCallbacks: Sendable {
-        var applyFeedback: @Sendable (FeedbackEvent) -> Void
+        /// Returns whether the events may have changed the suppression list.
+        var applyFeedback: @Sendable ([FeedbackEvent]) async -> Bool
+        /// Both return whether a majority has what this node has stored so far.
+        var confirmSuppressions: @Sendable () async -> Bool
+        var confirmReports: @Sendable () async -> Bool
         /// Submits a bounce; returns false if it was not queued.
         var submitBounce: @Sendable (LateBounceNotice) async -> Bool
         var log: @Sendable (FeedbackRecord) -> Void
-        /// Stores reports for the history and for webhooks. Returns the reason for a failure, or nil on success.
-        var storeReports: @Sendable ([MatchedReport]) async -> String?
+        /// Stores reports for the history and for webhooks.
+        var storeReports: @Sendable ([MatchedReport]) async -> ReportStorage
         var applyToKeptMail: @Sendable ([RecipientReport]) async -> [KeptVerdict]
         /// False while any node may run an older release, which does not replicate all of its reports.
         var areReportsReplicated: @Sendable () async -> Bool
@@ -71,6 +81,10 @@ package final class FeedbackRecorder: Sendable {
         var seenEvents = SeenEvents()
         /// The `seenEvents` that are not on disk yet. Their duplicates are not acknowledged, because the write may still fail.
         var unstoredEvents: Set<EventKey> = []
+        /// The events that the node has acted on, but that could not be stored. Their repetitions must not count again.
+        var appliedUnstoredEvents = SeenEvents(limit: 100_000)
+        /// How often reports were kept without a majority, and how many of those are repaired. An earlier process counts as one.
+        var replicationFailures = (all: 1, repaired: 0)
         /// The recipients whose transaction with a reporting upstream has no result yet.
         var inFlightRecipients: [Recipient: (upstream: String, address: [UInt8], since: Instant)] = [:]
         var nextInFlightPurgeAt = Instant(nanoseconds: 0)
@@ -268,6 +282,17 @@ package final class FeedbackRecorder: Sendable {
                 state.inFlightRecipients[Recipient(message: transaction.message, index: index)] = (
                     upstream, address.bytes, now
                 )
+            }
+        }
+    }
+
+    /// A delivered recipient stays in flight until `indexDelivery`, so that its report is never taken for an unknown one.
+    func endTransaction(_ transaction: Transaction, _ result: TransactionResult) {
+        state.withLock { state in
+            guard !state.inFlightRecipients.isEmpty else { return }
+            for (index, recipient) in zip(transaction.recipientIndices, result.recipients) {
+                if case .delivered = recipient.outcome { continue }
+                state.inFlightRecipients[Recipient(message: transaction.message, index: index)] = nil
             }
         }
     }

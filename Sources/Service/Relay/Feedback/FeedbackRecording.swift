@@ -64,9 +64,9 @@ struct MatchedReport: Sendable {
 
 /// Records matched reports on this node.
 extension FeedbackRecorder {
-    /// Stores the new reports, then publishes their effects to the log, the counters and the node.
+    /// Acts on the new reports, stores them, and then logs and counts them.
     ///
-    /// Resends and bounce notices are queued before a report is stored, so a crash can duplicate a notice but loses neither.
+    /// Resends, bounce notices and suppressions precede the report, so a crash can duplicate a notice but loses none of them.
     func recordMatchedEvents(_ events: [(event: ReportedEvent, sent: SentIndex.SentDelivery?)], _ batch: BatchContext)
         async
         -> RecordingResult
@@ -108,22 +108,23 @@ extension FeedbackRecorder {
                 reports.append(report)
             }
         }
-        if !reports.isEmpty, let failure = await outlets.storeReports(reports) {
+        switch await store(reports, outlets) {
+        case .failed(let failure):
             postpone(reports, failure)
             return taken
+        case .onThisNode: taken.tryAgain = unconfirmedReason
+        case .onMajority: if taken.known > 0, await !areStoredReportsSafe() { taken.tryAgain = unconfirmedReason }
         }
         taken.new = reports.count
         for report in reports {
             countEvent(report.record.kind.rawValue, at: batch.upstream)
             monitor.recordReport(by: batch.upstream, isDelivery: report.record.kind == .delivered)
             outlets.log(report.record)
-            if report.record.kind == .complained {
-                historyFollower.recordComplaint(report.record.message, by: report.noteSubject.address)
-            }
-            if report.isRecipientVerified { outlets.applyFeedback(report.feedbackEvent) }
         }
         return taken
     }
+
+    private var unconfirmedReason: String { "\(localNode) has kept the report, but too few nodes have confirmed it" }
 
     /// Determines each event's message and recipient. Unmatched and already stored events are only counted in `taken`.
     private func matchToMessages(

@@ -2,6 +2,7 @@ internal import EventLoop
 internal import Feedback
 internal import Logging
 internal import Node
+internal import Platform
 internal import Primitives
 internal import SMTP
 internal import Submission
@@ -55,10 +56,12 @@ struct LateBounceNotice: Sendable {
 
 extension FeedbackRecorder {
     func start(with host: NodeHost, _ pipeline: Pipeline) {
-        let loop = host.loop
+        let (loop, confirmations) = (host.loop, Batcher<Never, Bool>())
         start(
             NodeCallbacks(
-                applyFeedback: { host.applyFeedback($0) },
+                applyFeedback: { await host.applyFeedback($0) },
+                confirmSuppressions: { await confirmations.run([]) { _ in await host.confirmSuppressions() } },
+                confirmReports: { await host.confirmReports() },
                 submitBounce: { [self] notice in
                     let settings = settings.withLock { $0 }
                     return await withUnsafeContinuation { continuation in
@@ -74,7 +77,7 @@ extension FeedbackRecorder {
                 },
                 log: { record in host.log.log("feedback", .info, record.logFields) },
                 storeReports: { [localNode] reports in
-                    if let failure = await host.unsubscribe(after: reports) { return failure }
+                    if let failure = await host.unsubscribe(after: reports) { return .failed(failure) }
                     return await host.record(reports, on: localNode)
                 },
                 applyToKeptMail: { matches in

@@ -44,6 +44,7 @@ package final class HistoryFollower: Sendable {
     let readLimit = Mutex<HistoryReader.Limit?>(nil)
     let eventLog = Mutex<EventLog?>(nil)
     let eventCollector = Mutex<EventCollector?>(nil)
+    private let complaintBatcher = Batcher<MailNote.RecipientKey, Void>()
     let isCopyingNotes = Atomic(false)
     let hasImportedFeedback = Atomic(false)
     private let feedbackMigrationTask = Mutex<Task<Void, Never>?>(nil)
@@ -190,17 +191,22 @@ package final class HistoryFollower: Sendable {
         }
     }
 
-    func recordComplaint(_ message: MessageID, by address: String) {
-        inbox.put(
-            .run { [history, log] writer in
-                do throws(DatabaseError) {
-                    try writer?.recordComplaint(message, by: address)
-                    try history.updateComplaintsSegment(of: MailHistory.day(of: message.ulid.time))
-                } catch {
-                    log.logHistoryFailure(error)
-                    history.recordDamage(error)
-                }
-            })
+    /// Counts complaints, each once. It waits only briefly, because a busy history must not make an upstream give up.
+    func recordComplaints(_ subjects: [MailNote.RecipientKey]) async {
+        guard !subjects.isEmpty else { return }
+        await TaskPool.wait(atMost: .seconds(2)) { [self] in
+            await complaintBatcher.run(subjects) { [self] in await writeComplaints($0) }
+        }
+    }
+
+    private func writeComplaints(_ subjects: [MailNote.RecipientKey]) async {
+        let result = await runOnWriterThread { [history] writer throws(DatabaseError) in
+            for subject in subjects { try writer?.recordComplaint(subject.message, by: subject.address) }
+            for day in Set(subjects.map { MailHistory.day(of: $0.message.ulid.time) }) {
+                try history.updateComplaintsSegment(of: day)
+            }
+        }
+        if case .failure(let error) = result { log.logHistoryFailure(error) }
     }
 
     /// Waits until all committed frames and new notes are read. Returns false if some may be missing.

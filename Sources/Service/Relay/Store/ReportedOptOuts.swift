@@ -5,6 +5,7 @@ internal import Node
 internal import Primitives
 package import SMTP
 internal import SQLiteDatabase
+internal import Store
 package import Submission
 
 extension MatchedReport {
@@ -18,17 +19,40 @@ extension MatchedReport {
 }
 
 extension NodeHost {
-    /// Passes a report to the node. Thread-safe.
-    func applyFeedback(_ event: FeedbackEvent) {
-        guard event.cause?.isProviderSuppression == true, !event.isRecordedAsUnsubscribe else {
-            return loop.post { _ in self.feed(.feedback(event)) }
+    /// Passes reports to the node, and waits until it has tried to store the resulting suppressions. Returns false if there are
+    /// none. Thread-safe.
+    func applyFeedback(_ events: [FeedbackEvent]) async -> Bool {
+        guard events.contains(where: { $0.kind == .bounced || $0.kind == .complained }) else {
+            loop.post { _ in self.feed(events.map(NodeEvent.feedback)) }
+            return false
         }
-        loop.spawn { [self] _ in
-            // If the provider remembers a complaint about list mail, other mail must stay possible.
-            var event = event
-            event.isRecordedAsUnsubscribe =
-                await consent(of: event.recipient, toList: MailingList.wildcardName, user: event.user) == .complained
-            feed(.feedback(event))
+        return await loop.perform { [self] in
+            for var event in events {
+                // If the provider remembers a complaint about list mail, other mail must stay possible.
+                if event.cause?.isProviderSuppression == true, !event.isRecordedAsUnsubscribe {
+                    event.isRecordedAsUnsubscribe =
+                        await consent(of: event.recipient, toList: MailingList.wildcardName, user: event.user)
+                        == .complained
+                }
+                feed(.feedback(event))
+            }
+            guard storeHost?.suppressions.hasPendingChanges != false else { return false }
+            // `confirmSuppressions` reports a failure.
+            _ = await storeHost?.suppressions.flush()
+            return true
+        }
+    }
+
+    /// Returns whether this node's automatic suppressions so far were confirmed in time. Thread-safe.
+    func confirmSuppressions() async -> Bool {
+        // Longer than a dead node can delay a change, and shorter than providers wait for a response.
+        let timeout = Duration.seconds(5)
+        return await loop.perform { [self] in
+            guard let storeHost else {
+                return await writeRecord(within: timeout) { .writeRecords($0, [], by: "") } == .done
+            }
+            guard await storeHost.suppressions.flush() else { return false }
+            return await storeHost.store.waitForMajority(within: timeout)
         }
     }
 

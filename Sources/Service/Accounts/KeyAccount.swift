@@ -80,7 +80,7 @@ struct KeyAccount: Account, CampaignAPI {
             let found = await services.queuedMail(query, limit: KeyAccount.cancellationsPerPass)
             if !found.ids.isEmpty {
                 _ = try await cancel(ids: found.ids)
-            } else if found.silent.isEmpty {
+            } else if await !QueueService(services).mayMissMessages(silent: found.silent) {
                 return
             } else {
                 throw KeyAccount.incompleteCancellationError(PeerAnswers.errorSuffix(silent: found.silent))

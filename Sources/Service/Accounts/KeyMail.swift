@@ -16,13 +16,11 @@ struct APIKeyMailQuery {
 }
 
 extension NodeServices {
-    /// Returns the ids of up to `limit` messages that are not cancelled yet, and the live nodes that did not respond. A
-    /// dead node's mail is listed by the nodes that hold replicas of its journals.
+    /// Returns the ids of up to `limit` messages that are not cancelled yet, and the nodes that did not respond.
     func queuedMail(_ query: APIKeyMailQuery, limit: Int) async -> (ids: [String], silent: [String]) {
         let endpoint = Endpoints.queuedMailOfKey.query(.user, query.user).query(.senderDomain, query.senderDomain)
             .query(.batch, query.batchID).query(.limit, "\(limit)")
-        let alive = await otherNodes().filter(\.status.isAlive)
-        let peers = await gatherFromPeers(endpoint, from: alive, timeout: PeerTimeout.listing)
+        let peers = await gatherFromPeers(endpoint, timeout: PeerTimeout.listing)
         let ids = await localQueuedMail(query, limit: limit) + peers.responses.flatMap(\.answer)
         return (Array(Set(ids).sorted().prefix(limit)), peers.silent)
     }
@@ -45,27 +43,32 @@ extension NodeServices {
 }
 
 extension NodeServices {
-    /// Nil if no node knows the message, or it belongs to another user.
+    /// Nil if no node knows the message, or it belongs to another user. Throws if a node that may know it did not respond.
     func sentMessage(_ id: MessageID, user: String) async throws(ServiceError) -> SentMessage? {
         // Read the queue before the history, so that a message that finishes between the two reads is not missed.
-        var queued = try await QueueService(self).list(.init(), ids: [id.description], limit: 1).messages.first {
-            $0.user == user
-        }
+        let listed = try await QueueService(self).list(.init(), ids: [id.description], limit: 1)
+        var (queued, silent) = (listed.messages.first { $0.user == user }, Set(listed.silent))
         // Hide the archive copy from the sender. The history needs no such filter, because it records that copy without a user.
         let policy = process.currentConfiguration.recipients
         queued?.recipients.removeAll { policy.isArchive(Address(parsed: Array($0.address.utf8))) }
         var rows: [MailSearchAnswer.Mail] = []
         do throws(ServiceError) {
             if history != nil {
-                rows = try await HistoryService(self).findMail(id: id.description, limit: RequestLimits.maximumPageSize)
-                    .mail
+                let found = try await HistoryService(self).findMail(
+                    id: id.description, limit: RequestLimits.maximumPageSize)
+                rows = found.mail
+                silent.formUnion(found.silent)
             }
         } catch {
             if queued == nil { throw error }
         }
         rows = rows.filter { $0.user == user }.sorted { $0.index < $1.index }
         guard var message = SentMessage(id.ulid, history: rows) ?? queued.map({ SentMessage(id.ulid, queued: $0) })
-        else { return nil }
+        else {
+            let absence = await QueueService(self).absence("no message has the id \(id)", silent: silent.sorted())
+            if absence.isTransient { throw absence }
+            return nil
+        }
         if let queued { message.addSchedule(of: queued) }
         if let trace = await QueueService(self).trace(id).trace { message.addFeedback(of: trace) }
         if !message.copyBatchIDs.isEmpty, history != nil { try await addRecipientsOfCopies(to: &message, user: user) }

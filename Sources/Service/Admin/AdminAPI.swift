@@ -83,10 +83,11 @@ package struct AdminAPI: HTTPService {
                 let isRemoval = ["/remove", "/lift", "/forget"].contains(where: route.endpoint.path.hasSuffix)
                 response = await services.respondIdempotently(isRemoval: isRemoval, isCurrent: isCurrent, respond)
             }
-            guard isCurrent || response.status != 404 else {
-                return .error(503, "not found on this node, which has not caught up with a majority: try again")
-            }
-            return response
+            guard response.status == 404, !isPeer else { return response }
+            // An unknown route is unknown on any node.
+            _ = try AdminAPI.routes.route(for: request, from: principal)
+            if isCurrent, await services.records.hasConfirmedChanges() { return response }
+            return .error(503, "not found on this node, which has not caught up with a majority: try again")
         } catch {
             return error.response
         }

@@ -1,5 +1,6 @@
 package import ClusterStatus
 package import Node
+package import NodeServices
 
 package struct NodesAnswer: Codable, Hashable, Sendable {
     package var time: String
@@ -12,26 +13,6 @@ extension NodesAnswer {
     package init(_ status: StatusAnswer) {
         self.init(time: status.time, from: status.from, nodes: status.nodes, silent: status.silent)
     }
-}
-
-/// `GET /api/v1/leases`: the owner of each journal.
-package struct LeasesAnswer: Codable, Hashable, Sendable {
-    package struct Lease: Codable, Hashable, Sendable {
-        package var journal: String
-        package var epoch: UInt64
-        /// The node that owns the journal; nil while there is none.
-        package var owner: String?
-        package var state: String
-        /// The time left on the lease; nil if it never ends (a journal with one copy), or the owner did not respond.
-        package var leaseSeconds: Double?
-        package var members: [String]
-        package var unfinished: Int
-    }
-
-    package var time: String
-    package var from: String
-    package var leases: [Lease]
-    package var silent: [String]
 }
 
 extension LeasesAnswer {

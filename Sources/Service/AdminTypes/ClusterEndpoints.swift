@@ -7,7 +7,6 @@ extension Endpoints {
     package static let time = QueryEndpoint<HTTPResponse>.get("time", .read, "the node's system clock, as text")
     package static let status = QueryEndpoint<StatusAnswer>.get("status", .read, "baton status")
     package static let nodes = QueryEndpoint<NodesAnswer>.get("nodes", .read, "baton nodes")
-    package static let leases = QueryEndpoint<LeasesAnswer>.get("leases", .read, "baton leases")
     package static let journals = QueryEndpoint<JournalsAnswer>.get("journals", .read, "baton journals")
     package static let clusterEvents = Endpoint<Query<EventsParameter>, ClusterEventsAnswer>
         .get("events", .read, "baton events")

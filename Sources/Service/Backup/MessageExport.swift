@@ -1,6 +1,7 @@
 internal import Journal
 package import NodeServices
 internal import Primitives
+internal import QueueControl
 package import Submission
 
 // An export carries a message's options and stored fields in the form of a backup, but without the content.
@@ -17,8 +18,8 @@ extension NodeServices {
         let peers = await gatherFromPeers(
             Endpoints.storedMessage[id.description], from: isLocal ? [] : otherNodes(), timeout: PeerTimeout.listing)
         if let found = peers.responses.first { return found.answer }
-        throw ServiceError(
-            "no node can read the message \(id)\(PeerAnswers.errorSuffix(silent: peers.silent))", .notFound)
+        throw await QueueService(self, reach: isLocal ? .local : .cluster)
+            .absence("no node can read the message \(id)", silent: peers.silent)
     }
 }
 

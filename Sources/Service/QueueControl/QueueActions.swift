@@ -211,7 +211,7 @@ extension QueueService {
         if filter.state == MessageStatus.State.unconfirmed.rawValue { scope.state = filter.state }
         for part in PeerMessage.idBatches(Set(ids).sorted()) {
             var found = try await listAll(scope, ids: part)
-            try Self.requireUniqueMatches(part, in: found, kind: scope.state ?? "queued")
+            try await requireUniqueMatches(part, in: found, kind: scope.state ?? "queued")
             // A filter narrows the selection further.
             if !filter.isEmpty { found = try await listAll(filter, ids: found.messages.map(\.id)) }
             all.messages += found.messages.filter { seen.insert($0.id).inserted }
@@ -221,8 +221,8 @@ extension QueueService {
         return all
     }
 
-    private static func requireUniqueMatches(_ ids: [String], in found: QueueListAnswer, kind: String)
-        throws(ServiceError)
+    private func requireUniqueMatches(_ ids: [String], in found: QueueListAnswer, kind: String)
+        async throws(ServiceError)
     {
         let known = found.messages.compactMap { ULID(text: $0.id) }
         let whole = Set(known)
@@ -237,8 +237,7 @@ extension QueueService {
         }
         // Report unknown ids last: an ambiguous prefix ends the listing early, which makes later ids look unknown.
         guard let unknown else { return }
-        throw ServiceError(
-            "no \(kind) message has the id \(unknown)\(PeerAnswers.errorSuffix(silent: found.silent))", .notFound)
+        throw await absence("no \(kind) message has the id \(unknown)", silent: found.silent)
     }
 
     /// Runs `maximumConcurrentCommands` commands at a time. The results are in the order of the messages.

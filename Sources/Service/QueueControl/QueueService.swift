@@ -124,9 +124,8 @@ package struct QueueService: Sendable {
             throw ServiceError("\(prefix) is not the beginning of a message id")
         }
         let answer = try await list(.init(), ids: [prefix], limit: 2)
-        let missing = PeerAnswers.errorSuffix(silent: answer.silent)
         guard let message = answer.messages.first else {
-            throw ServiceError("no queued message has the id \(prefix)\(missing)", .notFound)
+            throw await absence("no queued message has the id \(prefix)", silent: answer.silent)
         }
         guard answer.messages.count == 1, answer.next == nil else {
             throw ServiceError("\(prefix) matches \(answer.matched) message ids; give more characters", .conflict)

@@ -1,5 +1,6 @@
 internal import AdminTypes
 internal import ClusterStatus
+internal import NodeServices
 internal import Primitives
 
 enum NodesText {

@@ -31,9 +31,8 @@ extension AdminAPI {
         let (id, message) = try await resolveMessageID(prefix, request)
         let (trace, silent) = await queue(request).trace(MessageID(id), showsWholeLinks: hasOperateRole(request))
         guard var all = trace else {
-            throw ServiceError(
-                "message \(prefix) was not found in the queue or in the history"
-                    + PeerAnswers.errorSuffix(silent: silent), .notFound)
+            throw await queue(request).absence(
+                "message \(prefix) was not found in the queue or in the history", silent: silent)
         }
         if all.labelsAreContent == true, !isPeer, !hasOperateRole(request) {
             all.labels = all.labels?.map { ($0.split(atFirst: "=")?.before ?? "") + "=(hidden)" }
@@ -54,7 +53,7 @@ extension AdminAPI {
         do throws(ServiceError) {
             message = try await queue(request).message(prefix)
         } catch {
-            guard error.kind == .notFound else { throw error }
+            guard error.kind == .notFound || error.kind == .unavailable else { throw error }
             if whole == nil { whole = try await history(request).finishedMessageID(prefix) }
             guard whole != nil else { throw error }
         }

@@ -12,6 +12,8 @@ final class ReadLeaseCluster {
     /// Nodes that take this long to fetch anything.
     var slowness: [Int: Duration] = [:]
     var failedNodes: Set<Int> = []
+    /// False while a long `cluster.lease` keeps the nodes from noticing broken links.
+    var noticesBrokenLinks = true
 
     private(set) var disks: [Set<Int>]
     private(set) var confirmed: Set<Int> = []
@@ -155,7 +157,8 @@ final class ReadLeaseCluster {
         for _ in cluster.nodes {
             reached.formUnion(
                 cluster.nodes.filter { peer in
-                    peer != cluster.down && reached.contains { !brokenLinks.contains([$0, peer]) }
+                    peer != cluster.down
+                        && reached.contains { !noticesBrokenLinks || !brokenLinks.contains([$0, peer]) }
                 })
         }
         return reached.subtracting([node])

@@ -97,6 +97,32 @@ struct ReadLeaseTests {
         #expect(simulation.delays.count == 100 && simulation.delays.suffix(60).allSatisfy { $0 < .milliseconds(100) })
     }
 
+    @Test("a node that is cut off stays closed, although it still counts its peers as alive", arguments: [3, 5])
+    func unnoticedPartition(nodes: Int) {
+        let simulation = started(nodes: nodes)
+        simulation.noticesBrokenLinks = false
+        simulation.brokenLinks = Set(simulation.cluster.nodes.map { [2, $0] })
+        change(simulation, seconds: 4)
+        for _ in 0..<300 {
+            simulation.cluster.run(for: .milliseconds(100))
+            #expect(!simulation.accepts(2) && simulation.accepts(0))
+        }
+    }
+
+    @Test("a forgotten node does not count because a peer's last message names it", arguments: [true, false])
+    func forgottenNode(isForgotten: Bool) {
+        let now = Instant(nanoseconds: 0)
+        var lease = ReadLease(me: "a", session: 1, at: now)
+        (lease.surroundings.members, lease.surroundings.live) = (["b", "c"], ["b"])
+        (lease.surroundings.isInMajority, lease.surroundings.forgotten) = (true, isForgotten ? ["d"] : [])
+        let message = ReadLeaseMessage(
+            session: 2, revision: 1, change: 1, isCurrent: true, isServing: true, hasFailed: false,
+            members: [.init(name: "d", isLive: false, session: 0, change: 0)], reply: .init(session: 1), grant: now)
+        _ = lease.receive(message, from: "b", at: now)
+        _ = lease.endFetch(from: "b", session: 2, succeeded: true, at: now)
+        #expect(lease.isCurrent(at: now) == isForgotten)
+    }
+
     @Test("a slow node stops accepting instead of delaying every change, and returns when it has caught up")
     func slowNode() {
         let simulation = started()

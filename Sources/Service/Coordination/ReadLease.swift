@@ -11,6 +11,8 @@ package struct ReadLease: Sendable {
         /// The other members, and those of them that are alive and take part.
         package var members: Set<String> = []
         package var live: Set<String> = []
+        /// Nodes that have left the cluster. A peer that died meanwhile may still name them.
+        package var forgotten: Set<String> = []
         /// False while the node is cut off, or has not met its cluster yet.
         package var isInMajority = false
         /// Whether the node cannot read its copy, or cannot store what it lacks.
@@ -93,7 +95,7 @@ package struct ReadLease: Sendable {
     package mutating func tick(at now: Instant) -> [Action] {
         removeFormerMembers(at: now)
         announcedMembers = Set(recentlyAnnouncedMembers(at: now).map(\.name))
-        let isStranded = !isCurrent(at: now) && surroundings.isInMajority && !isAnyPeerServing(at: now)
+        let isStranded = !isCurrent(at: now) && surroundings.isInMajority && knowsThatNoPeerServes(at: now)
         // What the node knew before a pause proves nothing.
         let wasPaused = now - lastTickAt > Self.fallbackDelay
         strandedSince = isStranded ? (wasPaused ? nil : strandedSince) ?? now : nil
@@ -215,7 +217,9 @@ package struct ReadLease: Sendable {
         otherMembers.allSatisfy { holder($0).isClear(of: revision, at: now) }
     }
 
-    private var otherMembers: Set<String> { surroundings.members.union(announcedMembers).subtracting([me]) }
+    private var otherMembers: Set<String> {
+        surroundings.members.union(announcedMembers.subtracting(surroundings.forgotten)).subtracting([me])
+    }
 
     /// How many peers form a majority with this node.
     private var neededPeerCount: Int { (otherMembers.count + 1) / 2 }
@@ -224,8 +228,11 @@ package struct ReadLease: Sendable {
         sources.values.filter { now - $0.heardAt < Self.duration }.flatMap(\.latest.members)
     }
 
-    private func isAnyPeerServing(at now: Instant) -> Bool {
-        sources.contains { surroundings.live.contains($0) && $1.latest.isServing && now - $1.heardAt < Self.duration }
+    /// Silence proves nothing: with a long `cluster.lease`, a node that is cut off counts its peers as alive for a while.
+    private func knowsThatNoPeerServes(at now: Instant) -> Bool {
+        let heard = sources.filter { surroundings.live.contains($0) && now - $1.heardAt < Self.duration }
+        return heard.count >= min(neededPeerCount, surroundings.live.count)
+            && !heard.values.contains(where: \.latest.isServing)
     }
 
     private func reply(to name: String) -> ReadLeaseMessage.Reply {

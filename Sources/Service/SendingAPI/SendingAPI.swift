@@ -144,7 +144,7 @@ struct SendingAPI: HTTPService {
 
     func key(_ credentials: Credentials) throws(RequestError) -> SendingKey {
         guard !keys.isCatchingUp else {
-            throw RequestError(.notNow, "this node has not caught up with the other nodes; try again")
+            throw RequestError(.notNow, "this node is behind the other nodes, or reaches too few of them; try again")
         }
         switch credentials {
         case .none:

@@ -184,14 +184,24 @@ package final class Store: @unchecked Sendable {
     /// Writes the entries atomically, and returns whether they were confirmed in time: a majority has stored them, and
     /// `Environment.confirm` agrees. Replication continues after a timeout.
     package func write(_ entries: [StoreEntry], within timeout: Duration) async -> Result<Bool, DatabaseError> {
-        await confirm(within: timeout, writing: true) { replica, now throws(DatabaseError) in
+        let deadline = environment.now().instant + timeout
+        let result = await wait(within: timeout, writing: true) { replica, now throws(DatabaseError) in
             .storedByMajority(position: try replica.commit(entries, .write, at: now))
         }
+        guard case .success(true) = result, timeout > .zero else { return result }
+        return .success(await environment.confirm(deadline - environment.now().instant))
     }
 
     /// Returns whether all earlier changes of this node were confirmed in time.
     package func waitForMajority(within timeout: Duration) async -> Bool {
-        let result = await confirm(within: timeout, writing: false) { replica, now throws(DatabaseError) in
+        let deadline = environment.now().instant + timeout
+        guard await waitUntilDurable(within: timeout) else { return false }
+        return await timeout > .zero ? environment.confirm(deadline - environment.now().instant) : true
+    }
+
+    /// Like `waitForMajority`, but does not wait for the other nodes to use the changes.
+    package func waitUntilDurable(within timeout: Duration) async -> Bool {
+        let result = await wait(within: timeout, writing: false) { replica, now throws(DatabaseError) in
             .storedByMajority(position: try replica.announceLogHead(at: now))
         }
         // The failure is logged, and published in `status`.
@@ -205,16 +215,6 @@ package final class Store: @unchecked Sendable {
         await wait(within: timeout, writing: false) { replica, now throws(DatabaseError) in
             .passed(barrier: try replica.beginReadBarrier(with: peer, at: now), peer: peer)
         }
-    }
-
-    private func confirm(
-        within timeout: Duration, writing: Bool,
-        _ begin: @escaping @Sendable (inout StoreReplica, Now) throws(DatabaseError) -> MajorityWaiter.Goal
-    ) async -> Result<Bool, DatabaseError> {
-        let deadline = environment.now().instant + timeout
-        let result = await wait(within: timeout, writing: writing, for: begin)
-        guard case .success(true) = result, timeout > .zero else { return result }
-        return .success(await environment.confirm(deadline - environment.now().instant))
     }
 
     private func wait(

@@ -21,7 +21,7 @@ struct Members: Sendable {
     private(set) var zones = Zones()
     /// The disks whose copies `baton node remove` is moving away.
     private(set) var leaving: Set<ReplicaID> = []
-    private var forgottenNames: Set<String> = []
+    private(set) var forgottenNames: Set<String> = []
 
     /// - Parameter announced: The values of `gossipKey`. They tell a new node of the members that it cannot reach.
     mutating func updateMajority(alive: Set<String>, announced: Set<[UInt8]>) {

@@ -17,6 +17,9 @@ extension Node {
     /// Whether this node has met its cluster, and a majority of it is alive.
     package var isInKnownMajority: Bool { members.hasMajority && members.areComplete(replicas: configuration.replicas) }
 
+    /// The names that have had a forgotten disk. A member may have taken one of them since.
+    package var forgottenNodeNames: Set<String> { members.forgottenNames }
+
     package var otherMemberNames: Set<String> {
         members.names.union(cluster.otherNodes.map(\.node)).subtracting([replica.node])
     }

@@ -152,6 +152,7 @@ final class ReadLeaseHost {
         let (canAccept, isInMajority) = host.withNode { ($0.refusalIfCurrent() == nil, $0.isInKnownMajority) }
         var surroundings = ReadLease.Surroundings()
         (surroundings.members, surroundings.live) = (names, Set(participants.map(\.node)))
+        surroundings.forgotten = host.withNode { $0.forgottenNodeNames }
         surroundings.isInMajority = isInMajority || canAccept
         surroundings.hasFailed = subject == .store && host.storeHost?.hasFailed == true
         surroundings.isServing = canAccept && isCurrent

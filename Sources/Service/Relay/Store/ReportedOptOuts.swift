@@ -43,16 +43,17 @@ extension NodeHost {
         }
     }
 
-    /// Returns whether this node's automatic suppressions so far were confirmed in time. Thread-safe.
+    /// Returns whether this node's automatic suppressions so far reached a majority in time. Thread-safe.
     func confirmSuppressions() async -> Bool {
-        // Longer than a dead node can delay a change, and shorter than providers wait for a response.
+        // Shorter than providers wait for a response.
         let timeout = Duration.seconds(5)
         return await loop.perform { [self] in
             guard let storeHost else {
                 return await writeRecord(within: timeout) { .writeRecords($0, [], by: "") } == .done
             }
             guard await storeHost.suppressions.flush() else { return false }
-            return await storeHost.store.waitForMajority(within: timeout)
+            // No sender waits for this response, so a distant node need not slow every report.
+            return await storeHost.store.waitUntilDurable(within: timeout)
         }
     }
 

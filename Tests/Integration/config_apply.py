@@ -6,6 +6,7 @@ import http.client
 import json
 import socket
 import subprocess
+import time
 from pathlib import Path
 
 import small_disks
@@ -147,6 +148,74 @@ def missed_node():
         check(before.items() <= files(*nodes).items(), "the rollback did not restore every node")
 
 
+def stale_node():
+    """a node that missed a change spreads its old values only by force, unless another tool has updated it"""
+    with Stage() as stage:
+        a, b, c = nodes = connected(cluster(stage).start().nodes)
+
+        def change_without_c(lifetime):
+            c.kill()
+            apply(a, draft(a, delivery={"lifetime": lifetime}), 1, ["missed c"])
+            c.start()
+            connected(nodes)
+            until(lambda: "; c missed a change" in skew(b), "the skew names the node that is behind")
+
+        change_without_c("2d")
+        before = files(*nodes)
+        unrelated = draft(c, history={"subjects": True})
+        apply(c, unrelated, 1, ["c has missed a change", "--force"])
+        equal(files(*nodes), before, "the files")
+        run(c, 0, "config", "apply", unrelated, "--yes", "--force", says=["a: changed"])
+        change_without_c("3d")
+        c.configuration["delivery"] = {"lifetime": "3d"}
+        c.write()
+        run(c, 0, "reload")
+        until(lambda: len({node.get("configurationRevision") for node in a.status()["nodes"]}) == 1, "c catches up")
+        c.configuration["delivery"] = {"lifetime": "4d"}
+        c.write()
+        run(c, 0, "reload")
+        apply(c, c.path, says=["a: changed: delivery.lifetime"])
+
+
+def check_start_warnings(node, reason):
+    for words in ["doctor"], ["drain", "--check"], ["upgrade", "--check"]:
+        text = " ".join(run(node, 1, *words).split())
+        check(f"would not start: {reason}" in text, f"{words} does not warn: {text}")
+
+
+def rejected_file():
+    """after a refused apply, every check says that the saved file would not start, until it is repaired"""
+    with Stage() as stage, socket.create_server(("127.0.0.1", 0)) as taken:
+        a, b, _ = connected(cluster(stage).start().nodes)
+        a.configuration["smtp"]["listeners"].append({"address": f"127.0.0.1:{taken.getsockname()[1]}"})
+        a.write()
+        apply(a, a.path, 1, ["in use"])
+        equal(b.problems()["reload-refused"]["nodes"], ["a"], "the nodes that would not start")
+        check_start_warnings(a, "")
+        check("would not start" not in command(b, "drain", "--check").stdout, "another node is not safe to drain")
+        a.configuration["smtp"]["listeners"].pop()
+        a.write()
+        until(lambda: "reload-refused" not in a.problems(), "the repair is noticed without a reload")
+        a.configuration["node"]["name"] = "renamed"
+        a.write()
+        run(a, 0, "reload")
+        check_start_warnings(a, "node.name")
+
+
+@declare("all")
+def forgotten_edit():
+    """a broken file is reported after a minute, and a valid edit is not"""
+    with Stage() as stage:
+        a, b, _ = connected(cluster(stage).start().nodes)
+        b.configuration["delivery"] = {"lifetime": "2d"}
+        b.write()
+        began = time.monotonic()
+        Path(a.path).write_text("{ half")
+        problem = until(lambda: b.problems().get("reload-refused"), "the broken file is reported", 120)
+        check(time.monotonic() - began >= 60, "someone may still have been editing")
+        equal(problem["nodes"], ["a"], "the nodes that would not start")
+
+
 @declare(needs="root e2fsprogs")
 def disks():
     """a full or read-only directory on one node changes no node"""
@@ -210,4 +279,4 @@ def released():
 
 if __name__ == "__main__":
     small_disks.isolate()
-    main(in_place, validation, missed_node, disks, revoked, released)
+    main(in_place, validation, missed_node, stale_node, rejected_file, forgotten_edit, disks, revoked, released)

@@ -340,8 +340,37 @@ def ports():
         file.write_text(file.read_text().replace("127.0.0.1:2525", "10.0.0.1:2525"))
         check("port 25 stays on loopback" in setup(stage, "--port 25 --relay-from 10.0.0.20"), "no note")
         check("note:" not in setup(stage, "--port 26"), "a note for an ordinary port")
-        equal(setup(stage, "--port 465,587").count("--services submission"), 2, "notes for submission ports")
+        equal(setup(stage, "--port 465,587").count("--add-services submission"), 2, "notes for submission ports")
         check("same host" in setup(stage, "--upstream 10.0.0.1:26 --role fallback", 2), "no reason")
+
+
+def any_order():
+    """the adding options keep what is there, in any order, and only a port that other hosts reach offers STARTTLS"""
+    with Stage() as source:
+        pem, key = certificate(source)
+        public = f"--public-name localhost --certificate-file {pem} --key-file {key} --add-services submission"
+        for order in itertools.permutations([public, "--add-services api", "--add-relay-from 10.0.0.20"]):
+            with Stage() as stage:
+                setup(stage, "--upstream a.example:25 --hostname relay.example.com")
+                is_open = has_certificate = False
+                for words in *order, "--add-relay-from 10.0.0.21,10.0.0.20":
+                    check("replaces the list" not in setup(stage, words), f"{words} removes something")
+                    is_open, has_certificate = is_open or "relay-from" in words, has_certificate or words == public
+                    text = Path(stage.directory, "baton.json5").read_text()
+                    equal('tls: "optional"' in text, is_open and has_certificate, f"STARTTLS in {text}")
+                for part in ":587", ":8025", '"::1", "10.0.0.20", "10.0.0.21"]':
+                    check(part in text, f"{part} is missing after {order}: {text}")
+
+
+def many_rules():
+    """setup names the one change in a file with thousands of rules"""
+    with Stage() as stage:
+        setup(stage, "--upstream a.example:25 --hostname old.example")
+        file = Path(stage.directory, "baton.json5")
+        rules = [{"sender": [f"user{n}@host.example"], "envelopeSender": f"{n}@example.com"} for n in range(4000)]
+        file.write_text(file.read_text().replace("  smtp: {", f"  rewrite: {json.dumps(rules)},\n  smtp: {{"))
+        said = setup(stage, "--force-sender all@example.com --bounce-from all@example.com")
+        equal({change.split(".")[0] for change in changes(said)}, {"+ rewrite[0]", "+ delivery"}, "the changes")
 
 
 @declare(needs="released")
@@ -437,4 +466,4 @@ def calm_start():
 
 
 main(member, refusals, providers, former_presets, invitations, deployment, renewal, joining, hand_edits, released_files,
-     forced_senders, ports, one_machine, calm_start)
+     forced_senders, ports, any_order, many_rules, one_machine, calm_start)

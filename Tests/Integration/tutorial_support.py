@@ -9,7 +9,7 @@ HOSTS = {"ses": "email-smtp.eu-west-1.amazonaws.com", "sendgrid": "smtp.sendgrid
 # Stops or restarts the node as the owner of its data. ops/packaging/service uses the real systemctl.
 SYSTEMCTL = """#!/bin/sh
 set -e
-[ ! -e /run/baton.pid ] || kill "$(cat /run/baton.pid)"
+flock --nonblock /run/baton.lock true || kill "$(cat /run/baton.pid)"
 rm -f /run/baton.pid
 flock /run/baton.lock true
 [ "$1" != stop ] || exit 0

@@ -192,12 +192,9 @@ struct RelayTLSTests {
             await #expect(throws: TLSConfigurationError.self) {
                 _ = try await runner.handle.reload(changed)
             }
-            runner.handle.recordFailedReload("live.key: not the key")
-            #expect(await runner.handle.status().problems.contains { $0.name == "reload-refused" })
             try await TestClient(address, on: loop).beginWithTLS(trusting: old)
             try put(new.certificate, new.key)
             _ = try await runner.handle.reload(changed)
-            #expect(await runner.handle.status().problems.contains { $0.name == "reload-refused" } == false)
             try await TestClient(address, on: loop).beginWithTLS(trusting: new)
             #expect(
                 await runner.handle.certificates().map(\.certificate.fingerprint) == [

@@ -43,10 +43,10 @@ func serve(configurationFile path: String) async throws -> Int32 {
     let sending: SendingServer
     let tracking: TrackingServer
     let files = ConfigurationFiles(path: path, runner.handle)
+    var features = NodeSubsystems(runner.handle)
+    features.configuration = files
+    let services = features.services
     do {
-        var features = NodeSubsystems(runner.handle)
-        features.configuration = files
-        let services = features.services
         feedback = try FeedbackServer(configuration, services: services)
         sending = try SendingServer(
             configuration, pipeline: runner.handle.pipeline, keys: runner.handle.sendingKeys,
@@ -69,6 +69,8 @@ func serve(configurationFile path: String) async throws -> Int32 {
     runner.handle.watchCertificates(with: [admin.tcpServer, sending.server, feedback.server, tracking.server])
     SystemdIntegration.link(adminSocket: admin.unixSocketPath)
     SystemdIntegration.startWatchdogHeartbeats(runner.loop)
+    let monitor = Task { await files.monitor(services) }
+    defer { monitor.cancel() }
     try await runUntilShutdown(
         files, runner, Servers(admin: admin, feedback: feedback, sending: sending, tracking: tracking))
     // The admin API stays up during the drain, so that load balancers can see it. Process exit closes the socket.

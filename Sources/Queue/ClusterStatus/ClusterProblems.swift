@@ -379,12 +379,19 @@ package struct ClusterProblems {
         }
         guard let text = differences.isEmpty ? difference(\.configuration) : differences.joined(separator: "; ")
         else { return nil }
+        // Nodes of other releases may not count revisions.
+        let newest = known.max { $0.configurationRevision ?? 0 < $1.configurationRevision ?? 0 }
+        let behind = known.filter {
+            $0.version == newest?.version && $0.configurationRevision != newest?.configurationRevision
+        }
+        let missed = behind.isEmpty ? "" : "; \(joinedWithConjunction(behind.map(\.name), "and")) missed a change"
+        let source = behind.isEmpty ? nil : newest?.name
         return problem(
-            .configurationSkew, .warning, "the configuration differs between nodes: \(text)",
+            .configurationSkew, .warning, "the configuration differs between nodes: \(text)\(missed)",
             effect: "who has access, and what happens to a message, depends on the node",
             automaticAction: "uses each node's own configuration file",
             remedy: [
-                .step("on a node with the right settings, run", run: "baton config apply FILE"),
+                .step("on \(source ?? "a node with the right settings"), run", run: "baton config apply FILE"),
                 "restart any node that shows restart-needed",
             ],
             nodes: known.map(\.name))

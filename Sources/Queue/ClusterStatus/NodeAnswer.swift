@@ -42,6 +42,8 @@ extension StatusAnswer {
         package var configuration: String
         /// A checksum for each section that `configuration` covers; nil for older releases.
         package var configurationSections: [String: String]?
+        /// How many runs of `config apply` and `config rollback` its settings include; nil before the first.
+        package var configurationRevision: UInt32?
         package var certificateExpiry: String?
         /// `ok`, `warning` or `critical`, for its most urgent certificate; nil for older releases.
         package var certificateUrgency: String?
@@ -102,6 +104,7 @@ extension StatusAnswer.NodeAnswer {
         partners = AbsentNodes.partners(in: peer.says[AbsentNodes.gossipKey])
         protocols = peer.says["protocols"] ?? ""
         configuration = peer.says["configuration"] ?? ""
+        configurationRevision = peer.says["revision"].flatMap { UInt32($0) }
         configurationSections = peer.says["sections"].map { "\($0) \(peer.says["settings"] ?? "")" }.map { text in
             Dictionary(text.split(bytes: " ").compactMap { $0.split(atLast: "=") }.map { ($0.before, $0.after) }) { $1 }
         }

@@ -100,6 +100,7 @@ package struct StatusMerge {
             guard var node = report.nodes.first(where: { $0.name == report.from }) else { continue }
             node.configuration = byName[report.from]?.configuration ?? ""
             node.configurationSections = byName[report.from]?.configurationSections
+            node.configurationRevision = byName[report.from]?.configurationRevision
             byName[report.from] = node
         }
         for name in byName.keys {

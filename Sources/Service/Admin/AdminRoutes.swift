@@ -188,7 +188,7 @@ extension AdminAPI {
             api.subsystems.historyReplicator.invalidateComparisons()
             return .text("")
         },
-        .bind(Endpoints.configurationRevision) { api, _ in try await api.configurationFiles().revision },
+        .bind(Endpoints.configurationRevision) { api, _ in try await api.configurationFiles().state },
         .bind(Endpoints.configurationOffer) { api, _ in try await api.configurationFiles().offeredSnapshotsByDigest },
         .bind(Endpoints.configurationStep) { try await $0.performConfigurationStep($2) },
         .bind(Endpoints.storeAudit) { try await $0.storeAudit($2, []) },

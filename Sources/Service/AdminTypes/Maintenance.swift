@@ -51,6 +51,7 @@ extension DrainCheckAnswer {
                 "the message history is still being copied to \(copying.joined(separator: ", ")), and could be lost "
                     + "with the disk of \(name); wait for the copy with: baton wait --for can-lose-one")
         }
+        reasons += status.startObstacles.filter { $0.node == name }.map(\.text)
         // A drained node keeps its copies, so other drains and lagging copies only make it unsafe to stop it.
         let alone = NodeLossForecast(status, without: [name])
         let isRisky =
@@ -62,5 +63,14 @@ extension DrainCheckAnswer {
             needed: status.copies.needed,
             journals: owned.count, messages: owned.reduce(0) { $0 + $1.unfinished },
             clients: found.clientConnections ?? 0, drain: found.drain)
+    }
+}
+
+extension StatusAnswer {
+    /// The nodes that would stay down after a restart, and why.
+    package var startObstacles: [(node: String, text: String)] {
+        problems.filter { $0.name == Problem.Kind.reloadRefused.rawValue }.flatMap { problem in
+            problem.nodes.map { ($0, "on \($0), \(problem.summary)") }
+        }
     }
 }

@@ -12,6 +12,7 @@ package struct ConfigurationText: Sendable {
     var openingText: ArraySlice<UInt8>
     private var closingText: ArraySlice<UInt8> = []
     private var comma: ArraySlice<UInt8>
+    private var isOmittedFromDifference = false
 
     package init(_ text: [UInt8]) throws(ConfigurationProblem) {
         do throws(JSON5Error) {
@@ -85,12 +86,38 @@ package struct ConfigurationText: Sendable {
         }
     }
 
+    /// Like `difference`, but omits the items of these lists that only have a new position.
+    package func difference(to new: Self, ignoringOrderOf lists: [[String]]) -> [String] {
+        var (old, new) = (self, new)
+        for keys in lists { Self.omitCommonItems(&old, &new, at: keys[...]) }
+        return old.difference(to: new)
+    }
+
+    /// Marks the items that both lists have. They stay, so that the others keep their indices.
+    private static func omitCommonItems(_ old: inout Self, _ new: inout Self, at keys: ArraySlice<String>) {
+        if let key = keys.first {
+            guard let first = old.children.firstIndex(where: { $0.key == key }),
+                let second = new.children.firstIndex(where: { $0.key == key })
+            else { return }
+            return omitCommonItems(&old.children[first], &new.children[second], at: keys.dropFirst())
+        }
+        var unmatched = Dictionary(grouping: new.children.indices.reversed()) {
+            Set(new.children[$0].settings(at: ""))
+        }
+        for index in old.children.indices {
+            guard let same = unmatched[Set(old.children[index].settings(at: ""))]?.popLast() else { continue }
+            old.children[index].isOmittedFromDifference = true
+            new.children[same].isOmittedFromDifference = true
+        }
+    }
+
     private struct Setting: Hashable { let path: String, value: String, isRedacted: Bool }
 
     /// The objects whose keys are header fields. Their values may be a provider's token.
     static let headerObjectKeys: Set = ["defaultHeaders", "header", "add", "replace"]
 
     private func settings(at path: String, isHidden: Bool = false) -> [Setting] {
+        if isOmittedFromDifference { return [] }
         let isHidden = isHidden || Self.headerObjectKeys.contains(key) || key == "password"
         guard isObject || children.contains(where: { !$0.children.isEmpty }) else {
             let items = children.map(\.value.diagnosticDescription).joined(separator: ", ")

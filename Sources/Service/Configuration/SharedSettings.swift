@@ -130,6 +130,8 @@ extension ConfigurationText {
         /// True for certificates and access tokens, which each node may renew by itself.
         package let isNodeLocal: Bool
 
+        package init(path: String, isNodeLocal: Bool = false) { (self.path, self.isNodeLocal) = (path, isNodeLocal) }
+
         /// The path relative to the configuration's directory; nil if it lies outside, or depends on a variable.
         package func relativePath(in directory: String) -> String? {
             let name = path.removing(prefix: directory + "/") ?? path

@@ -19,13 +19,16 @@ let configurationCommands = [
             + AdminClient.options,
         examples: ["baton reload", "baton reload --all"], run: reload),
     CommandSpec(
-        ["config", "apply"], "changes the shared settings on all nodes", arguments: "FILE", options: changeOptions,
+        ["config", "apply"], "changes the shared settings on all nodes", arguments: "FILE",
+        options: [OptionSpec("force", nil, "applies a rejected login, or the values of a node that missed a change")]
+            + changeOptions,
         examples: ["baton config apply /etc/baton/baton.json5", "baton config apply new.json5 --dry-run"], run: apply),
     CommandSpec(
-        ["config", "rollback"], "undoes the last config apply on all nodes", options: changeOptions,
+        ["config", "rollback"], "undoes the last config apply or setup --start", options: changeOptions,
         examples: ["baton config rollback"]
     ) { arguments in
         _ = try arguments.positionals(0...0, "no arguments")
+        if let files = OfflineRollback(arguments) { return try files.run(arguments) }
         return try submitChange("rollback", ConfigurationRequest(), arguments)
     },
 ]
@@ -34,7 +37,8 @@ private func reload(_ arguments: Arguments) async throws -> Int32 {
     _ = try arguments.positionals(0...0, "no arguments")
     let client = try AdminClient(arguments, invalidConfiguration: 1).withLongTimeout
     if arguments.has("all") {
-        return try reportResult(client.call(Endpoints.reloadAll, ConfigurationRequest(by: operatorName)), arguments)
+        return try reportConfigurationChange(
+            client.call(Endpoints.reloadAll, ConfigurationRequest(by: operatorName)), arguments)
     }
     return try client.show(Endpoints.reload, posting: Attribution(), arguments) { answer in
         let (changed, restart) = (answer.changed.joined(separator: ", "), answer.restart.joined(separator: ", "))
@@ -46,6 +50,8 @@ private func reload(_ arguments: Arguments) async throws -> Int32 {
 private func apply(_ arguments: Arguments) async throws -> Int32 {
     let path = try arguments.positionals(1...1, "one configuration file")[0]
     var request = ConfigurationRequest()
+    // Nodes of 0.4.0 reject the field.
+    if arguments.has("force") { request.force = true }
     do {
         let bytes = try readFile(path, limit: Configuration.maximumFileSize).get()
         let text = try ConfigurationText(bytes)
@@ -71,14 +77,15 @@ private func submitChange(_ verb: String, _ request: ConfigurationRequest, _ arg
         operatorName, arguments.text("reason"), asks || arguments.has("dry-run")
     )
     let answer = try client.call(endpoint, request)
-    guard asks, !answer.isInvalid else { return try reportResult(answer, arguments) }
+    guard asks, !answer.isInvalid else { return try reportConfigurationChange(answer, arguments) }
     for line in differenceLines(answer) + nodeStateLines(answer) { Output.writeError(line) }
     guard Output.confirmChange("write and reload the configuration?") else { return 1 }
     request.dryRun = false
-    return try reportResult(client.call(endpoint, request), arguments, showsDifference: false)
+    return try reportConfigurationChange(client.call(endpoint, request), arguments, showsDifference: false)
 }
 
-private func reportResult(_ answer: ConfigurationAnswer, _ arguments: Arguments, showsDifference: Bool = true) throws
+func reportConfigurationChange(_ answer: ConfigurationAnswer, _ arguments: Arguments, showsDifference: Bool = true)
+    throws
     -> Int32
 {
     if arguments.has("json") {
@@ -113,7 +120,7 @@ private func nodeStateLines(_ answer: ConfigurationAnswer) -> [String] {
 
 extension AdminClient {
     /// This client with a timeout that is long enough to validate and then apply a change with large files on all nodes.
-    fileprivate var withLongTimeout: AdminClient {
+    var withLongTimeout: AdminClient {
         var client = self
         client.timeout = .minutes(10)
         return client

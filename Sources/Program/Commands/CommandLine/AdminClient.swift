@@ -132,6 +132,19 @@ struct AdminClient: Sendable {
         return result
     }
 
+    /// Whether no process listens on the socket. A node that is slow, or that refuses this user, is not absent.
+    var isAbsent: Bool {
+        guard case .unix(let socket) = target else { return false }
+        var client = HTTPClient(timeout: .seconds(1))
+        client.unixSocket = socket
+        do throws(HTTPClient.Failure) {
+            _ = try client.send(to: "http://baton/healthz", body: nil)
+            return false
+        } catch {
+            return [.connect(errno: ENOENT), .connect(errno: ECONNREFUSED)].contains(error.kind)
+        }
+    }
+
     var targetDescription: String {
         switch target {
         case .unix(let path): path

@@ -5,7 +5,10 @@ internal import Platform
 /// Loads a configuration as the node would: as the node's user, and without the directories that systemd's sandbox hides.
 enum ServiceConfigurationCheck {
     /// - Parameter user: Defaults to the user of `baton.service` if the file is for that unit, else the data directory's owner.
-    static func loadAsServiceUser(_ path: String, user: String? = nil) throws -> Configuration.LoadResult {
+    /// - Parameter isDraft: Whether a draft is read instead of the file, which it will replace.
+    static func loadAsServiceUser(_ path: String, user: String? = nil, isDraft: Bool = false) throws
+        -> Configuration.LoadResult
+    {
         try Configuration.load(path: path) { configuration, check in
             let data = configuration.node.dataDirectory
             var unit = ServiceUnit()
@@ -13,7 +16,7 @@ enum ServiceConfigurationCheck {
             if !isUnitsFile, unit?.stateDirectories.contains(data) != true { unit = nil }
             guard let account = try Account(user ?? unit?.user, orOwnerOf: data, unit) else { return check() }
             // Check access to the file itself only if the node will read it, and not if it is a draft or a pipe.
-            let isReadByNode = isUnitsFile || unit == nil && unreadableReason(path) == nil
+            let isReadByNode = !isDraft && (isUnitsFile || unit == nil && unreadableReason(path) == nil)
             return try account.impersonate {
                 FileAccess.$sandboxHiddenDirectories.withValue(unit?.hiddenDirectories ?? [:]) {
                     var reading = check()

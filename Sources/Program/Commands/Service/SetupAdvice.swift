@@ -10,18 +10,14 @@ struct SetupAdvice {
     let newDeployment: DeploymentRequirements
     /// The node that the data directory belonged to before the change.
     let dataDirectoryNodeName: String?
+    /// See `SetupChange.replacedNodeName`.
+    let replacedNodeName: String?
 
     private var arguments: Arguments { draft.options.arguments }
     private var plan: ClusterPlan { ClusterPlan(draft.options.file) }
     private var dataDirectory: String { newDeployment.configuration.node.dataDirectory }
     private var configOptionSuffix: String {
         files.isUsedBySystemdService ? "" : " --config \(files.configurationPath.shellQuoted)"
-    }
-
-    /// The owner of the data directory if it has another name, as the standalone node that the package started has.
-    var replacedNodeName: String? {
-        plan.ownHost == nil || dataDirectoryNodeName == newDeployment.configuration.node.name
-            ? nil : dataDirectoryNodeName
     }
 
     private var needsInvitation: Bool {
@@ -89,12 +85,15 @@ struct SetupAdvice {
         let zone = newDeployment.configuration.node.zone == nil ? "" : " --zone ITS-ZONE"
         let more =
             arguments.text("from-postfix").map { " --from-postfix \($0.shellQuoted)" } ?? (starts ? " --start" : "")
+        let acceptance =
+            draft.growsStandaloneNode
+            ? "this node keeps its name and data; new mail is deferred until" : "mail is accepted once"
         return """
             once this node runs, run this on \(others) (keep it private: it contains the cluster's secret):
 
                 baton setup \(invitation.base64Encoded)\(zone)\(more)
 
-            mail is accepted once \(min(3, plan.hosts.count)) nodes are connected; to wait for all nodes, run: baton wait
+            \(acceptance) \(min(3, plan.hosts.count)) nodes are connected; to wait for all nodes, run: baton wait
             """
     }
 }

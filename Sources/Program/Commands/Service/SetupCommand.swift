@@ -1,6 +1,5 @@
 internal import Configuration
 internal import EventLoop
-internal import FoundationEssentials
 internal import Glibc
 internal import Primitives
 
@@ -29,20 +28,23 @@ let setupCommands: [CommandSpec] = [
             OptionSpec("hostname", "NAME", "this host's name in the greeting, EHLO and Message-IDs"),
             OptionSpec("port", "PORT", "also accepts mail on this port, such as 25"),
             OptionSpec("remove-port", "PORT", "removes the SMTP listener on this port"),
-            OptionSpec("services", "LIST", "any of submission, api, tracking and dashboard"),
+            OptionSpec("add-services", "LIST", "any of submission, api, tracking and dashboard"),
+            OptionSpec("services", "LIST", "the same, but turns off those that it does not name"),
             OptionSpec("public-name", "HOST", "the name by which clients reach the balancer, or a single node"),
             OptionSpec("certificate-file", "FILE", "the certificate for that name, with its chain; it is copied"),
             OptionSpec("key-file", "FILE", "the certificate's private key; it is copied"),
             OptionSpec("from-postfix", "DIR", "converts the Postfix configuration in this directory"),
-            OptionSpec(
-                "relay-from", "NETWORK", "clients that may relay without a login; never a balancer or NAT address"),
+            OptionSpec("add-relay-from", "NETWORK", "clients that need no login; never a balancer or NAT address"),
+            OptionSpec("relay-from", "NETWORK", "the same, but drops those that it does not name"),
             OptionSpec("balancer", "ADDRESS", "load balancers that pass client addresses by the PROXY protocol"),
             OptionSpec("node", "HOST", "which of the hosts this machine is (default: detected by address)"),
             OptionSpec("zone", "NAME", "this host's site or availability zone; copies are spread over zones"),
             OptionSpec("directory", "DIR", "the directory to write the files to (default /etc/baton)"),
             OptionSpec("data", "DIR", "the data directory (default /var/lib/baton)"),
             OptionSpec("replace", nil, "discards the existing configuration and writes a new one"),
-            OptionSpec("start", nil, "also starts or restarts the node with systemctl"),
+            OptionSpec("start", nil, "also puts the change into effect on this host, or starts the node"),
+            OptionSpec("force", nil, "replaces a working login even if the upstream rejects the new one"),
+            OptionSpec("yes", nil, "skips the confirmation before a port is closed or a network dropped"),
             OptionSpec("print", "WHAT", "changes nothing, and prints haproxy, ports, urls or invitation"),
             OptionSpec("dry-run", nil, "prints the configuration and writes nothing"),
         ],
@@ -50,7 +52,7 @@ let setupCommands: [CommandSpec] = [
             "baton setup --upstream smtp.example.com:587 --user me --password-file /etc/baton/password",
             "baton setup --hosts 10.0.0.1,10.0.0.2,10.0.0.3 --upstream smtp.example.com:587",
             "baton setup --provider sendgrid --password-file - --role fallback --start",
-            "baton setup --hostname relay.example.com --port 25 --services dashboard --start",
+            "baton setup --hostname relay.example.com --port 25 --add-services dashboard --start",
             "baton setup --from-postfix /etc/postfix --dry-run",
         ], run: setUp)
 ]
@@ -88,40 +90,51 @@ private func setUp(_ arguments: Arguments) async throws -> Int32 {
         Output.write(draft.postfixDifferencesReport, to: STDERR_FILENO)
         printNotes(of: draft)
     } else {
+        guard confirmLosses(of: draft) else { return 1 }
         try install(draft, in: files, isJoining: invitation != nil)
     }
     return 0
+}
+
+private func confirmLosses(of draft: SetupDraft) -> Bool {
+    let options = draft.options
+    guard !options.losses.isEmpty, isatty(STDIN_FILENO) == 1, !options.arguments.has("yes") else { return true }
+    for loss in options.losses { Output.writeError(printable(loss)) }
+    return Output.confirmChange("continue?")
 }
 
 private func install(_ draft: SetupDraft, in files: SetupFiles, isJoining: Bool) throws {
     let (path, file, starts) = (files.configurationPath, draft.options.file, draft.options.arguments.has("start"))
     // The options may be about to repair an invalid file.
     let before = draft.previousConfiguration == nil ? nil : try? DeploymentRequirements(path)
-    let changes = try draft.previousConfiguration?.changes(to: file) ?? []
+    let changes = draft.previousConfiguration?.text.difference(
+        to: file.text, ignoringOrderOf: [["rewrite"], ["routes"], ["smtp", "listeners"]])
     Output.write(draft.postfixDifferencesReport)
-    let isChanged = try files.install(file.bytes, files: draft.options.filesToWrite)
-    Output.writeLine(isChanged ? "wrote \(path)" : "\(path) is unchanged")
-    for change in changes { Output.writeLine("    " + printable(change)) }
+    // An interruption must not fall between writing the files and the start that proves them.
+    for interruption in starts ? [SIGINT, SIGHUP] : [] { signal(interruption, SIG_IGN) }
+    var change = SetupChange(draft, in: files)
+    Output.writeLine(try change.write() ? "wrote \(path)" : "\(path) is unchanged")
+    for line in changes ?? [] { Output.writeLine("    " + printable(line)) }
     printNotes(of: draft)
     warnOfCertificateNames(file, in: files.directory)
     let after = try DeploymentRequirements(path)
-    let data = after.configuration.node.dataDirectory
     let advice = SetupAdvice(
         draft: draft, files: files, previousDeployment: before, newDeployment: after,
-        dataDirectoryNodeName: owningNodeName(of: data))
+        dataDirectoryNodeName: change.dataOwner, replacedNodeName: change.replacedNodeName)
     if !isJoining { Output.write(after.newPortsAndURLs(since: before)) }
     if starts {
-        try restartNodeService(files, replacing: advice.replacedNodeName)
+        try change.putIntoEffect()
     } else if let step = try advice.stepForThisHost(isJoining: isJoining) {
         Output.writeLine(step)
     }
     for step in isJoining ? [] : try advice.stepsForOtherHosts() { Output.writeLine(step) }
-    if starts { runDoctorOnNewNode(at: data) }
+    for interruption in starts ? [SIGINT, SIGHUP] : [] { signal(interruption, SIG_DFL) }
+    if starts { runDoctorOnNewNode(at: after.configuration.node.dataDirectory) }
 }
 
 private func printNotes(of draft: SetupDraft) {
     for warning in draft.options.warnings { Output.writeError("warning: " + printable(warning)) }
-    for note in draft.options.operatorNotes { Output.writeError("note: " + printable(note)) }
+    for note in draft.options.losses + draft.options.operatorNotes { Output.writeError("note: " + printable(note)) }
 }
 
 extension Arguments {
@@ -153,11 +166,4 @@ private func warnOfCertificateNames(_ file: ConfigurationEditor, in directory: S
     Output.writeError(
         "warning: clients will reject the certificate, because it is for "
             + "\(printable(names.prefix(5).joined(separator: ", "))) and not for \(name)")
-}
-
-/// The name of the node that the data directory belongs to.
-private func owningNodeName(of data: String) -> String? {
-    struct Identity: Decodable { var node: String }
-    return FileContent.read(data + "/node.json").flatMap { try? JSONDecoder().decode(Identity.self, from: Data($0)) }?
-        .node
 }

@@ -8,6 +8,8 @@ internal import Primitives
 struct SetupDraft {
     /// The existing file, unless it is a placeholder or is replaced.
     let previousConfiguration: ConfigurationEditor?
+    /// Whether a single node that has run becomes the first host of a cluster. It keeps its name, and so its data.
+    let growsStandaloneNode: Bool
     private(set) var options: SetupOptionApplier
     /// The settings before a conversion from Postfix, which each invited host repeats by itself.
     private(set) var stateBeforePostfixImport: SetupOptionApplier?
@@ -15,7 +17,7 @@ struct SetupDraft {
     private(set) var postfixDifferencesReport = ""
 
     private static let hostSpecificOptionNames: Set = [
-        "hosts", "node", "zone", "hostname", "directory", "data", "replace", "start", "dry-run",
+        "hosts", "node", "zone", "hostname", "directory", "data", "replace", "start", "dry-run", "force", "yes",
     ]
 
     init(_ arguments: Arguments, _ invitation: Invitation?, in files: SetupFiles) async throws {
@@ -24,16 +26,20 @@ struct SetupDraft {
         let postfix = arguments.text("from-postfix")
         let isAsking =
             previousConfiguration == nil && invitation == nil
-            && !["from-postfix", "start", "services"].contains(where: arguments.has)
+            && !["from-postfix", "start", "services", "add-services"].contains(where: arguments.has)
             && isatty(STDIN_FILENO) == 1
         let plan = try Self.plan(
             arguments, invitation, previousConfiguration.map(ClusterPlan.init) ?? ClusterPlan(), isAsking)
         let start =
             try previousConfiguration
-            ?? SetupTemplate.relayConfiguration(isMember: plan.ownHost != nil, hostname: ownHostName())
+            ?? SetupTemplate.relayConfiguration(isMember: plan.ownHost != nil, hostname: fullHostName())
+        growsStandaloneNode =
+            previousConfiguration != nil && invitation == nil && plan.ownHost != nil
+            && ClusterPlan(start).ownHost == nil
+            && DataDirectoryFiles(of: start, in: files.directory)?.owner != nil
         options = SetupOptionApplier(
             arguments: arguments, directory: files.directory, promptsForMissingOptions: isAsking, file: start)
-        try plan.write(to: &options.file, directory: files.directory)
+        try plan.write(to: &options.file, directory: files.directory, keepingName: growsStandaloneNode)
         try applyHostOptions()
         if plan.ownHost != nil { try chooseClusterSecret(invitation?.secret) }
         if let invitation { try await applyInvitation(invitation) } else { try options.apply() }
@@ -127,7 +133,7 @@ struct SetupDraft {
                 "--from-postfix would replace the upstream \(upstream); omit --upstream and --provider, "
                     + "and discard an existing configuration with --replace")
         }
-        let later = ["public-name", "services", "bounce-from", "force-sender", "port", "remove-port"]
+        let later = ["public-name", "services", "add-services", "bounce-from", "force-sender", "port", "remove-port"]
         if let option = later.first(where: { options.arguments.text($0)?.isEmpty == false }) {
             throw UsageError("--from-postfix conflicts with --\(option); convert first, and then run setup with it")
         }

@@ -1,5 +1,6 @@
 internal import Configuration
 internal import Events
+internal import FoundationEssentials
 internal import Glibc
 internal import Platform
 internal import Primitives
@@ -7,8 +8,9 @@ internal import Primitives
 /// Writes what `baton setup` produces into the configuration directory.
 struct SetupFiles {
     let directory: String
+    var fileName = "baton.json5"
 
-    var configurationPath: String { directory + "/baton.json5" }
+    var configurationPath: String { "\(directory)/\(fileName)" }
 
     /// Whether `baton.service` reads these files.
     var isUsedBySystemdService: Bool { FileAccess.resolved(directory) == FileAccess.resolved("/etc/baton") }
@@ -29,7 +31,10 @@ struct SetupFiles {
     /// Replaces the configuration and the files that it names, provided that the result is valid.
     ///
     /// If a file's content changes, the previous version is kept as NAME.before. Returns whether any has changed.
-    func install(_ text: [UInt8], files: [String: [UInt8]]) throws -> Bool {
+    func install(
+        _ text: [UInt8], files: [String: [UInt8]],
+        load: (String) throws -> Configuration.LoadResult = { Configuration.load(path: $0) }
+    ) throws -> Bool {
         let (path, draft) = (configurationPath, configurationPath + ".new")
         try write(text, to: draft)
         defer { unlink(draft) }
@@ -42,7 +47,7 @@ struct SetupFiles {
                 written.append((file, try backUpExistingFile(file)))
                 try write(bytes, to: file)
             }
-            let reading = Configuration.load(path: draft)
+            let reading = try load(draft)
             for warning in reading.warnings { Output.writeError("\(path): warning: \(warning)") }
             try FeedbackServer.checkKeys(
                 requireValid(reading, or: "\(path) was not changed: the result would be invalid"))
@@ -60,8 +65,33 @@ struct SetupFiles {
         }
     }
 
+    func differs(_ text: [UInt8], files: [String: [UInt8]]) -> Bool {
+        FileContent.read(configurationPath) != text || files.contains { FileContent.read("\(directory)/\($0)") != $1 }
+    }
+
+    /// Like `install`, but validates as the service's user, and keeps a rollback record as a running node would.
+    func installForService(_ text: [UInt8], files: [String: [UInt8]]) throws -> Bool {
+        var former = ConfigurationSnapshot(at: configurationPath)
+        former.files = former.files.filter { files[$0.key] != nil }
+        let isChanged = try install(text, files: files) { draft in
+            try Configuration.$draftFilesByPath.withValue([configurationPath: draft]) {
+                try ServiceConfigurationCheck.loadAsServiceUser(configurationPath, isDraft: true)
+            }
+        }
+        guard isChanged, !former.text.isEmpty else { return isChanged }
+        let number = (RollbackRecord(beside: configurationPath)?.change.number ?? 0) &+ 1
+        let change = ConfigurationChangeID(number: number, digest: hexadecimal(SHA256.hash(text)))
+        try replaceRollbackRecord(with: .init(change: change, written: Data(text), previous: former, isLocal: true))
+        return true
+    }
+
+    func replaceRollbackRecord(with record: RollbackRecord?) throws {
+        let path = RollbackRecord.path(beside: configurationPath)
+        if let record { try write(Array(record.encoded()), to: path) } else { try removeFile(at: path) }
+    }
+
     /// Prints the errors of an invalid configuration, and throws.
-    func requireValid(_ reading: Configuration.LoadResult, or failure: String) throws -> Configuration {
+    private func requireValid(_ reading: Configuration.LoadResult, or failure: String) throws -> Configuration {
         for error in reading.errors { Output.writeError("\(configurationPath): \(error)") }
         guard let configuration = reading.configuration else { throw CommandFailure(failure) }
         return configuration

@@ -67,6 +67,9 @@ extension SetupOptionApplier {
         for listener in relayListenerPaths {
             guard let address = address(ofListener: listener), address.host == former else { continue }
             try file.set("\(listener).address", to: "\(host):\(address.port)")
+            // The result must be the same whether the certificate or the network came first.
+            guard usesCopiedCertificate else { continue }
+            if address.isLoopback { try offerSTARTTLS(on: [listener]) } else { try withdrawSTARTTLS(on: [listener]) }
         }
     }
 
@@ -75,7 +78,9 @@ extension SetupOptionApplier {
         try file.setStrings("smtp.relayFrom", to: all.filter { !former.contains($0) } + networks)
         let (removed, added) = (former.filter { !networks.contains($0) }, networks.filter { !all.contains($0) })
         if !removed.isEmpty {
-            operatorNotes.append("--relay-from replaces the list, so \(formatList(removed)) may no longer relay")
+            losses.append(
+                "--relay-from replaces the list, so \(formatList(removed)) may no longer relay; --add-relay-from adds to it"
+            )
         }
         if !added.isEmpty, loadBalancerNetworks.isEmpty {
             operatorNotes.append(
@@ -132,7 +137,7 @@ extension SetupOptionApplier {
         let expected = port == 465 ? "implicit TLS" : "a required login"
         operatorNotes.append(
             "port \(port) is an ordinary relay port, without \(expected); for TLS and logins on port 587, "
-                + "use --remove-port \(port) --services submission")
+                + "use --remove-port \(port) --add-services submission")
     }
 
     func listenerPaths(on port: UInt16) -> [String] { listenerPaths.filter { address(ofListener: $0)?.port == port } }

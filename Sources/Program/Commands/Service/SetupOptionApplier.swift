@@ -16,18 +16,27 @@ struct SetupOptionApplier {
     /// What to tell the operator if the change succeeds.
     var operatorNotes: [String] = []
     var warnings: [String] = []
+    /// The ports that close, and the networks that may no longer relay, because a list does not name them.
+    var losses: [String] = []
 
     mutating func apply() throws {
         try applyUpstream()
         try applyAccess(
-            relayFrom: optionValueOrPrompt("relay-from", "Other hosts that may relay, such as 10.0.0.20 (empty: none)")?
-                .listItems,
+            relayFrom: wantedRelayNetworks(),
             balancers: optionValueOrPrompt(
                 "balancer", "Address of the load balancer in front of the nodes (empty: none)")?.listItems
         )
         try applyPorts()
         try applySenderOptions()
         try applyServices()
+    }
+
+    /// Nil if the list stays as it is.
+    private func wantedRelayNetworks() -> [String]? {
+        let added = arguments.texts("add-relay-from").flatMap(\.listItems)
+        let question = "Other hosts that may relay, such as 10.0.0.20 (empty: none)"
+        let list = optionValueOrPrompt("relay-from", question, if: added.isEmpty)?.listItems
+        return added.isEmpty ? list : (list ?? relayNetworks) + added
     }
 
     func optionValueOrPrompt(_ option: String, _ question: String, if isRelevant: Bool = true) -> String? {

@@ -21,20 +21,25 @@ extension SetupOptionApplier {
     private static let copiedCertificateSettings: JSON = ["certificateFile": "tls.pem", "privateKeyFile": "tls.key"]
 
     mutating func applyServices() throws {
-        let wanted = arguments.text("services")?.listItems
         let optional: [HTTPListenerKind] = [.api, .tracking, .dashboard]
-        if let unknown = wanted?.first(where: { $0 != "submission" && !optional.map(\.rawValue).contains($0) }) {
-            throw UsageError("--services: expected submission, api, tracking or dashboard, got \(unknown)")
+        let wanted = try ["services", "add-services"].flatMap { option in
+            let names = arguments.texts(option).flatMap(\.listItems)
+            if let unknown = names.first(where: { $0 != "submission" && !optional.map(\.rawValue).contains($0) }) {
+                throw UsageError("--\(option): expected submission, api, tracking or dashboard, got \(unknown)")
+            }
+            return names
         }
         // Removing the certificate requires that its services have gone, and adding a service requires the certificate.
-        for service in optional where wanted?.contains(service.rawValue) == false { try disable(service) }
-        if wanted?.contains("submission") == false { try disableSubmission() }
+        if arguments.has("services") {
+            for service in optional where !wanted.contains(service.rawValue) { try disable(service) }
+            if !wanted.contains("submission") { try disableSubmission() }
+        }
         try applyCertificate()
-        if wanted?.contains("submission") == true { try enableSubmission() }
+        if wanted.contains("submission") { try enableSubmission() }
         if hasUpstreamWithFeedback, ["feedback-topic", "feedback-file"].contains(where: arguments.has) {
             try enable(.feedback)
         }
-        for service in optional where wanted?.contains(service.rawValue) == true { try enable(service) }
+        for service in optional where wanted.contains(service.rawValue) { try enable(service) }
     }
 
     // MARK: The certificate
@@ -71,14 +76,26 @@ extension SetupOptionApplier {
                 former != nil && certificateSettings(of: $0) == former
             }
             for section in ["smtp"] + sharing { try file.setMembers(section, Self.copiedCertificateSettings) }
-            if former == nil { try changeTLS(from: "off", to: "optional") }
+            if former == nil { try offerSTARTTLS(on: relayListenerPaths) }
         }
         if let name, name != file.publicHostname { try setPublicName(name) }
     }
 
-    private mutating func changeTLS(from former: String, to mode: String) throws {
-        for listener in relayListenerPaths where file.string("\(listener).tls") ?? "off" == former {
-            try file.set("\(listener).tls", to: mode)
+    var usesCopiedCertificate: Bool { certificateSettings() == Self.copiedCertificateSettings }
+
+    /// Omits loopback listeners, because a local program that verifies the certificate would find another name in it.
+    mutating func offerSTARTTLS(on listeners: [String]) throws {
+        for listener in listeners where file.string("\(listener).tls") ?? "off" == "off" {
+            guard let address = address(ofListener: listener), !address.isLoopback else { continue }
+            try file.set("\(listener).tls", to: "optional")
+            operatorNotes.append(
+                "port \(address.port) now offers STARTTLS; clients that verify it must connect by the public name")
+        }
+    }
+
+    mutating func withdrawSTARTTLS(on listeners: [String]) throws {
+        for listener in listeners where file.string("\(listener).tls") == "optional" {
+            try file.set("\(listener).tls", to: "off")
         }
     }
 
@@ -101,14 +118,14 @@ extension SetupOptionApplier {
     private mutating func removeCertificate() throws {
         guard let name = file.publicHostname else { return }
         try file.removeComment(ConfigurationEditor.publicNameCommentPrefix + name)
-        guard certificateSettings() == Self.copiedCertificateSettings else { return }
+        guard usesCopiedCertificate else { return }
         if let service = HTTPListenerKind.allCases.first(where: {
             certificateSettings(of: $0.configurationSection) == certificateSettings()
         }) {
             throw missingCertificate(for: service.rawValue)
         }
         for (key, _) in Self.copiedCertificateSettings.entries { try file.remove("smtp.\(key)") }
-        try changeTLS(from: "optional", to: "off")
+        try withdrawSTARTTLS(on: relayListenerPaths)
     }
 
     // MARK: Submission
@@ -187,6 +204,6 @@ extension SetupOptionApplier {
                 "\(name) stays on, because it has your own settings; to turn it off, edit the file")
         }
         try file.remove(path)
-        operatorNotes.append("--services replaces the list, so \(name) is now off")
+        losses.append("--services replaces the list, so it turns \(name) off; --add-services adds to it")
     }
 }

@@ -1,47 +1,10 @@
 internal import AdminTypes
 internal import ClusterStatus
-internal import Configuration
 internal import EventLoop
 internal import Glibc
 internal import NodeServices
-internal import Platform
 internal import Primitives
 internal import Relay
-
-/// Restarts the service. The data of a `former` node is set aside, provided that it holds no mail.
-func restartNodeService(_ files: SetupFiles, replacing former: String?) throws {
-    func systemctl(_ action: String) throws {
-        guard system("systemctl \(action) baton") == 0 else {
-            throw CommandFailure(
-                "systemctl \(action) baton failed; see: journalctl -u baton -n 5. "
-                    + "Once the node runs, continue with: baton setup --print ports (or urls, invitation)")
-        }
-    }
-    let reading = try ServiceConfigurationCheck.loadAsServiceUser(files.configurationPath)
-    let data = try files.requireValid(reading, or: "the node was not started").node.dataDirectory
-    if let former {
-        if let obstacle = AdminClient.local(data).waitForEmptyQueue() {
-            throw CommandFailure(
-                "the node was not started, because the former node \(former) may still have mail (\(obstacle)). Try "
-                    + "again when its queue is empty, or give up that mail: systemctl stop baton; mv \(data) \(data).before"
-            )
-        }
-        try systemctl("stop")
-        // Move the files into a subdirectory, because the data directory may be a mount point. Move `node.json` last, because it
-        // identifies the owner of any files that remain after an interruption.
-        let (entries, kept) = (try directoryEntries(data), "\(data)/before-\(time(nil))")
-        guard mkdir(kept, 0o700) == 0 else { throw SetupFiles.errnoFailure(kept) }
-        for name in entries.filter({ !["lost+found", "node.json"].contains($0) }) + ["node.json"] {
-            guard rename("\(data)/\(name)", "\(kept)/\(name)") == 0 else {
-                throw SetupFiles.errnoFailure("\(data)/\(name)")
-            }
-        }
-        Output.writeLine(
-            "the former node \(former) had no mail; its data, with any keys, users and history, is kept in \(kept)")
-    }
-    try systemctl("restart")
-    Output.writeLine("started the node")
-}
 
 /// Prints the result of `baton doctor` for each upstream, and whatever else needs attention on this node.
 func runDoctorOnNewNode(at data: String) {
@@ -77,7 +40,7 @@ extension AdminClient {
     var isAnswering: Bool { statusIfResponsive != nil }
 
     /// Waits for an empty queue. Returns what is in the way if that takes too long.
-    fileprivate func waitForEmptyQueue() -> String? {
+    func waitForEmptyQueue() -> String? {
         let end = Clock.instant() + .seconds(10)
         while true {
             let obstacle: String? =

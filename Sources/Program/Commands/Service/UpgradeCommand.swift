@@ -35,6 +35,7 @@ struct UpgradeAnswer: Codable, Equatable {
     }
 
     mutating func checkCluster(_ status: StatusAnswer, readable: ClosedRange<UInt32>, version: String) {
+        for obstacle in status.startObstacles { addFinding("configuration", .fail, obstacle.text) }
         let old = status.nodes.filter { $0.version != version }.map { "\($0.name) (\($0.version ?? "unknown"))" }
         addFinding(
             "version", .pass,

@@ -1,9 +1,10 @@
 internal import AdminTypes
+internal import Configuration
 internal import HTTP
 internal import NodeServices
 
 extension Endpoints {
-    static let configurationRevision = QueryEndpoint<ConfigurationRevision>.peerOnly("GET", "config/revision")
+    static let configurationRevision = QueryEndpoint<ConfigurationState>.peerOnly("GET", "config/revision")
     static let configurationOffer = QueryEndpoint<[String: ConfigurationSnapshot]>.peerOnly("GET", "config/offer")
     static let configurationStep = Endpoint<ConfigurationRolloutStep, ConfigurationAnswer.Node>
         .peerOnly("POST", "config/step")

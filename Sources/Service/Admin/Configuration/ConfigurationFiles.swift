@@ -1,31 +1,44 @@
 internal import AdminTypes
 package import Configuration
+internal import EventLoop
 internal import FoundationEssentials
-internal import NodeServices
+internal import Glibc
+internal import Node
+package import NodeServices
 internal import Platform
 internal import Primitives
 package import Relay
 
-/// A configuration's text with the content of the files that it names, by their paths in the text.
-struct ConfigurationSnapshot: Codable, Sendable {
-    var text = Data()
-    var files: [String: Data] = [:]
-}
+/// A node's answer to the question which changes it has seen.
+struct ConfigurationState: Codable, Sendable {
+    /// The change that a rollback would undo. The keys are those of 0.4.0.
+    let number: UInt32
+    let digest: String
+    /// See `AppliedRevision`. Nodes of 0.4.0 omit it.
+    let applied: UInt32?
 
-/// Identifies a run of `config apply`. Applying the same configuration again gives the same digest and a higher number.
-struct ConfigurationRevision: Codable, Sendable {
-    var number: UInt32 = 0
-    var digest = ""
+    var lastChange: ConfigurationChangeID { .init(number: number, digest: digest) }
 }
 
 /// The request that the coordinating node sends to every node, first as a dry run and then to make the change.
 struct ConfigurationRolloutStep: Codable, Sendable {
     enum Action: String, Codable { case apply, rollback, reload }
 
+    private enum CodingKeys: String, CodingKey {
+        case action, origin, isCheck, newestRevision
+        case change = "revision"
+    }
+
     let action: Action
     let origin: String
-    var revision = ConfigurationRevision()
+    var change = ConfigurationChangeID()
     var isCheck = true
+    /// The highest `AppliedRevision` of the nodes before this step. Nodes of 0.4.0 omit it.
+    var newestRevision: UInt32?
+    /// Replaces the origin's whole file, and no other node's.
+    var isLocal = false
+    /// Only the origin tries new logins, because each failure may count towards locking the account.
+    var triesLogins = false
 }
 
 /// Reloads and rewrites this node's configuration, one request at a time.
@@ -33,32 +46,77 @@ package actor ConfigurationFiles {
     /// Puts a configuration into effect, or only checks that this is possible.
     package typealias Activation = @Sendable (Configuration, _ isCheck: Bool) async throws -> ReloadOutcome
 
-    /// The content of `FILE.rollback`: the configuration that the last `config apply` replaced.
-    private struct RollbackRecord: Codable {
-        private enum CodingKeys: String, CodingKey {
-            case revision, written
-            case previous = "former"
-        }
-
-        let revision: ConfigurationRevision
-        let written: Data
-        var previous: ConfigurationSnapshot
-    }
-
     private let path: String
     private let handle: RelayHandle
     private var activate: Activation = { _, _ in throw ReloadRefusal(text: "the node is starting, try again") }
+    private var isStarted = false
     /// The configuration that was last loaded. If the operator edits the files in place, a rollback has only this copy.
     private var loadedSnapshot: ConfigurationSnapshot
     private var lastSerializedTask: Task<Void, Never>?
     /// The configuration that this node is rolling out, by digest. The other nodes fetch it from here.
     private(set) var offeredSnapshotsByDigest: [String: ConfigurationSnapshot] = [:]
+    private var revision: AppliedRevision
+    private var watch: SavedFileWatch
 
     package init(path: String, _ handle: RelayHandle) {
-        (self.path, self.handle, loadedSnapshot) = (path, handle, Self.snapshot(at: path))
+        (self.path, self.handle, loadedSnapshot) = (path, handle, ConfigurationSnapshot(at: path))
+        revision = AppliedRevision(handle)
+        watch = SavedFileWatch(path: path, loadedSnapshot)
     }
 
-    package func start(activate: @escaping Activation) { self.activate = activate }
+    package func start(activate: @escaping Activation) async {
+        (self.activate, isStarted) = (activate, true)
+        await revision.publish()
+    }
+
+    /// Reports a saved file that would not start, and follows the peers' revision. Returns when its task is cancelled.
+    package func monitor(_ services: NodeServices) async {
+        while (try? await Task.sleep(for: .seconds(5))) != nil {
+            let peers = await services.otherNodes()
+            await runSerially { await self.monitorOnce(peers) }
+        }
+    }
+
+    private func monitorOnce(_ peers: [Membership.Member]) async {
+        if watch.isCheckDue(at: Clock.instant()) { await checkSavedFile() }
+        if let number = revision.ofPeerWithSameSettings(among: peers) { await advanceRevision(to: number) }
+    }
+
+    private func advanceRevision(to number: UInt32) async {
+        revision.advance(to: number)
+        await revision.publish()
+    }
+
+    private func checkSavedFile() async {
+        var fault: String?
+        do {
+            let configuration = try Self.requireValid(Configuration.load(path: path))
+            try await handle.checkStart(with: configuration)
+            _ = try await activate(configuration, true)
+        } catch {
+            fault = "\(error)"
+        }
+        recordSavedFile(fault: fault)
+    }
+
+    private func recordSavedFile(fault: String?) {
+        handle.recordSavedFileFault(fault)
+        let saved = ConfigurationSnapshot(at: path)
+        watch.recordCheck(
+            of: saved, hasFault: fault != nil, isInEffect: saved.text == loadedSnapshot.text, at: Clock.instant())
+    }
+
+    /// Throws unless this node reads `file`, and can replace it.
+    func requireWritable(_ file: String) throws {
+        guard FileAccess.resolved(file) == FileAccess.resolved(path) else {
+            throw ServiceError("this node reads \(path), and not \(file)", .conflict)
+        }
+        for directory in [path, FileAccess.resolved(path)].map(parentDirectory(of:)) {
+            if let reason = FileAccess.denialReason(directory, W_OK) {
+                throw ServiceError("this node cannot write to \(directory): \(reason)", .conflict)
+            }
+        }
+    }
 
     nonisolated var nodeName: String { handle.startupConfiguration.node.name }
 
@@ -66,7 +124,12 @@ package actor ConfigurationFiles {
     package func reload() async -> Result<ReloadOutcome, ReloadRefusal> { await runSerially { await self.load() } }
 
     func perform(_ step: ConfigurationRolloutStep, _ new: ConfigurationSnapshot?) async -> ConfigurationAnswer.Node {
-        await runSerially { await self.applyStep(step, new) }
+        await runSerially {
+            let answer = await self.applyStep(step, new)
+            // The operator may have edited the saved file itself, and now leaves it as it is.
+            if answer.state == .invalid, await self.isStarted { await self.checkSavedFile() }
+            return answer
+        }
     }
 
     /// Makes a configuration available to peers, and returns its digest. Files that the request lacks are read locally.
@@ -85,17 +148,15 @@ package actor ConfigurationFiles {
     /// How long another node may take for a step. Reading a large table of aliases takes seconds.
     var stepTimeout: Duration {
         let snapshots =
-            [loadedSnapshot, Self.snapshot(at: path), rollbackRecord?.previous ?? .init()]
+            [loadedSnapshot, ConfigurationSnapshot(at: path), RollbackRecord(beside: path)?.previous ?? .init()]
             + offeredSnapshotsByDigest.values
         let bytes = snapshots.map { $0.files.values.reduce($0.text.count) { $0 + $1.count } }.max() ?? 0
         return .seconds(12 + 4 * (bytes >> 20))
     }
 
-    var revision: ConfigurationRevision { rollbackRecord?.revision ?? .init() }
-
-    /// The content of the rollback file. A damaged file counts as missing, so that it cannot block further changes.
-    private var rollbackRecord: RollbackRecord? {
-        (try? readFile(path + ".rollback")).flatMap { try? JSONDecoder().decode(RollbackRecord.self, from: Data($0)) }
+    var state: ConfigurationState {
+        let last = RollbackRecord(beside: path)?.change ?? .init()
+        return ConfigurationState(number: last.number, digest: last.digest, applied: revision.number)
     }
 
     private static let concurrentChangeError = ServiceError(
@@ -110,20 +171,18 @@ package actor ConfigurationFiles {
         return await turn.value
     }
 
-    private static func snapshot(at path: String) -> ConfigurationSnapshot {
-        guard let text = ConfigurationText.content(of: path) else { return .init() }
-        let files = try? ConfigurationText(Array(text)).readFiles(beside: path)
-        return .init(text: text, files: files ?? [:])
-    }
-
     private func load() async -> Result<ReloadOutcome, ReloadRefusal> {
         do {
-            let snapshot = Self.snapshot(at: path)
-            let outcome = try await activate(try Self.requireValid(Configuration.load(path: path)), false)
+            let snapshot = ConfigurationSnapshot(at: path)
+            let configuration = try Self.requireValid(Configuration.load(path: path))
+            let outcome = try await activate(configuration, false)
             loadedSnapshot = snapshot
+            // A setting that takes effect at the next start may also prevent it.
+            if outcome.keysNeedingRestart.isEmpty { recordSavedFile(fault: nil) } else { await checkSavedFile() }
             return .success(outcome)
         } catch {
-            handle.recordFailedReload("\(error)")
+            handle.logRefusedReload("\(error)")
+            if isStarted { recordSavedFile(fault: "\(error)") }
             return .failure(ReloadRefusal(text: "\(error)"))
         }
     }
@@ -144,19 +203,25 @@ package actor ConfigurationFiles {
             let reading = Configuration.$draftFilesByPath.withValue(drafts) { Configuration.load(path: path) }
             answer.warnings += reading.warnings.map(\.description)
             let configuration = try Self.requireValid(reading)
-            guard new == nil || configuration.cluster.name == handle.startupConfiguration.cluster.name else {
-                throw ServiceError(
-                    "cluster.name: the node's data belongs to \(handle.startupConfiguration.cluster.name); keep that name"
-                )
-            }
             if step.isCheck {
-                answer.restart = try await activate(configuration, true).keysNeedingRestart
-                return answer
+                if step.triesLogins, let rejection = await handle.rejectionOfNewLogin(in: configuration) {
+                    answer.loginRejected = true
+                    throw ServiceError("\(rejection). The present login works; to replace it anyway, add --force")
+                }
+                if new != nil { try await handle.checkStart(with: configuration) }
             }
+            if step.isCheck || step.isLocal {
+                answer.restart = try await activate(configuration, true).keysNeedingRestart
+            }
+            if step.isCheck { return answer }
             try staged.commit()
+            answer.state = .changed
+            // Setup restarts the node next. Until then the old settings stay whole.
+            if step.isLocal, !answer.restart.isEmpty { return answer }
             let outcome = try await load().get()
             (answer.changed, answer.restart) = (outcome.changedKeys, outcome.keysNeedingRestart)
-            answer.state = outcome.changedKeys.isEmpty && answer.difference.isEmpty ? .unchanged : .changed
+            if outcome.changedKeys.isEmpty, answer.difference.isEmpty { answer.state = .unchanged }
+            if let number = revision.number(after: step) { await advanceRevision(to: number) }
         } catch {
             let remedy = (error as? FileError).map {
                 $0.isDiskFull
@@ -169,49 +234,13 @@ package actor ConfigurationFiles {
         return answer
     }
 
-    /// Stages the rollback file first and the configuration last, so that a node that crashes midway can still start and roll back.
     private func stage(
         _ step: ConfigurationRolloutStep, _ new: ConfigurationSnapshot?, _ staged: inout StagedFiles,
         _ answer: inout ConfigurationAnswer.Node
     ) throws {
-        let undo = rollbackRecord.flatMap { $0.revision.digest == step.revision.digest ? $0 : nil }
-        guard let source = new ?? undo?.previous else { return }
-        if new != nil, revision.number >= step.revision.number { throw Self.concurrentChangeError }
-        guard path != Configuration.environmentPlaceholderPath else {
-            throw ServiceError("this node has no configuration file; change its BATON_ variables and restart it")
-        }
-        if let problem = unreadableReason(path) { throw ServiceError(problem) }
-        let disk = Self.snapshot(at: path)
-        let given = try ConfigurationText(Array(source.text))
-        // A rollback keeps local settings that were edited since the change.
-        let isExact = new == nil && disk.text == undo?.written
-        let merged = isExact ? given : try ConfigurationText(Array(disk.text)).adoptingSharedSettings(of: given)
-        let text = Data(merged.bytes)
-        answer.difference = try ConfigurationText(Array(loadedSnapshot.text)).difference(to: merged)
-        if new != nil, [nodeName, nil].contains(given.nodeName) {
-            answer.warnings = merged.difference(to: given).compactMap { $0.removing(prefix: "+ ") }
-                .map { "\($0) was not applied, because it is a local setting" }
-        }
-        // When an interrupted run is retried, keep the rollback copies of the files that it already replaced.
-        var former = ConfigurationSnapshot(text: loadedSnapshot.text, files: undo?.previous.files ?? [:])
-        var writes: [(path: String, content: Data)] = []
-        for file in Set(merged.referencedFiles).sorted(by: { $0.path < $1.path }) {
-            guard let content = source.files[file.path], let target = file.resolvedPath(beside: path) else { continue }
-            let existing = ConfigurationText.content(of: target)
-            if file.isNodeLocal, existing != nil { continue }
-            if existing != content { writes.append((target, content)) }
-            let old =
-                existing == content && new != nil && step.origin == nodeName
-                ? loadedSnapshot.files[file.path] ?? existing : existing
-            guard old != content else { continue }
-            former.files[file.path] = old
-            answer.difference.append(old == nil ? "+ file \(file.path)" : "~ file \(file.path)")
-        }
-        if new != nil, text != loadedSnapshot.text || !answer.difference.isEmpty {
-            let record = RollbackRecord(revision: step.revision, written: text, previous: former)
-            writes.insert((path + ".rollback", try JSONEncoder().encode(record)), at: 0)
-        }
-        if text != disk.text { writes.append((path, text)) }
-        for write in writes { try staged.add(Array(write.content), for: write.path) }
+        if new != nil, state.number >= step.change.number { throw Self.concurrentChangeError }
+        let plan = try ConfigurationWritePlan(step, new, path: path, nodeName: nodeName, loaded: loadedSnapshot)
+        (answer.difference, answer.warnings) = (plan.difference, plan.warnings)
+        for write in plan.writes { try staged.add(Array(write.content), for: write.path) }
     }
 }

@@ -42,34 +42,43 @@ extension AdminAPI {
         }
         let files = try configurationFiles()
         var step = ConfigurationRolloutStep(action: action, origin: files.nodeName)
+        var nodesAhead: [String] = []
         if action != .reload {
-            let peers = await services.gatherFromPeers(Endpoints.configurationRevision, timeout: .seconds(3))
-            step.revision = peers.responses.map(\.answer).reduce(await files.revision) {
-                $1.number > $0.number ? $1 : $0
-            }
+            let peers = await services.gatherFromPeers(Endpoints.configurationRevision, timeout: .seconds(3)).responses
+            let own = await files.state
+            let states = [own] + peers.map(\.answer)
+            step.change = states.map(\.lastChange).max { $0.number < $1.number } ?? own.lastChange
+            step.newestRevision = states.compactMap(\.applied).max()
+            nodesAhead = peers.filter { $0.answer.applied ?? 0 > own.applied ?? 0 }.map(\.node)
         }
-        if action == .rollback, step.revision.digest.isEmpty {
+        if action == .rollback, step.change.digest.isEmpty {
             throw ServiceError("nothing to roll back: no reachable node has a record of a config apply", .conflict)
         }
         guard action == .apply else { return await validateAndRollOut(step, files, body, request) }
-        guard let text = body.text else { throw ServiceError("text: expected the text of a configuration file") }
+        guard let text = body.local?.content ?? body.text.map({ Data($0.utf8) }) else {
+            throw ServiceError("text: expected the text of a configuration file")
+        }
+        if let local = body.local { try await files.requireWritable(local.path) }
+        (step.isLocal, step.triesLogins) = (body.local != nil, body.force != true)
         do {
-            step.revision.number &+= 1
-            step.revision.digest = try await files.offerToPeers(.init(text: Data(text.utf8), files: body.files ?? [:]))
+            step.change.number &+= 1
+            step.change.digest = try await files.offerToPeers(.init(text: text, files: body.files ?? [:]))
         } catch let problem as ConfigurationProblem {
             throw ServiceError("text: \(problem)")
         }
-        let answer = await validateAndRollOut(step, files, body, request)
+        let answer = await validateAndRollOut(step, files, body, request, sparing: body.force == true ? [] : nodesAhead)
         await files.withdrawOffer()
         return answer
     }
 
+    /// - Parameter nodesAhead: Nodes with changes that this node has missed, and must not undo.
     private func validateAndRollOut(
         _ check: ConfigurationRolloutStep, _ files: ConfigurationFiles, _ body: ConfigurationRequest,
-        _ request: RoutedRequest
+        _ request: RoutedRequest, sparing nodesAhead: [String] = []
     ) async -> ConfigurationAnswer {
-        let members = await services.otherNodes()
+        let members = check.isLocal ? [] : await services.otherNodes()
         let checked = await ConfigurationAnswer(nodes: perform(check, files, on: members))
+            .refusingOldValues(of: check.origin, on: nodesAhead)
         guard body.dryRun != true, !checked.isInvalid else { return checked }
         let missed = checked.nodes.filter { $0.state == .missed }
         // Audit first, in case this node dies midway. Omit the values, because the role `read` can see the audit log.
@@ -89,7 +98,7 @@ extension AdminAPI {
     {
         let request = Endpoints.configurationStep.request(step)
         async let own = files.perform(
-            step, step.action == .apply ? files.offeredSnapshotsByDigest[step.revision.digest] : nil)
+            step, step.action == .apply ? files.offeredSnapshotsByDigest[step.change.digest] : nil)
         let peers = await services.askPeers(request, members, files.stepTimeout)
         let others: [ConfigurationAnswer.Node] = peers.answers.map { peer in
             peer.response.decode() ?? .init(peer.node, .missed, error: "it failed with status \(peer.response.status)")
@@ -103,9 +112,28 @@ extension AdminAPI {
         guard step.action == .apply else { return await files.perform(step, nil) }
         let offered = await services.callPeer(
             Endpoints.configurationOffer, on: step.origin, timeout: PeerTimeout.command)
-        guard let new = offered?[step.revision.digest] else {
+        guard let new = offered?[step.change.digest] else {
             return .init(files.nodeName, .missed, error: "it could not fetch the configuration from \(step.origin)")
         }
         return await files.perform(step, new)
+    }
+}
+
+extension ConfigurationAnswer {
+    /// Refuses the change if it does more on one of `nodesAhead` than on `origin`. The rest comes from the origin's old
+    /// values, and not from the operator.
+    fileprivate func refusingOldValues(of origin: String, on nodesAhead: [String]) -> Self {
+        guard !isInvalid else { return self }
+        let intended = Set(nodes.first { $0.name == origin }?.difference ?? [])
+        return Self(
+            nodes: nodes.map { node in
+                guard nodesAhead.contains(node.name), !intended.isSuperset(of: node.difference) else { return node }
+                var refusal = node
+                refusal.state = .invalid
+                refusal.error =
+                    "\(origin) has missed a change, which this would undo. First run config apply on \(node.name), "
+                    + "or to spread the values of \(origin) anyway, add --force"
+                return refusal
+            })
     }
 }

@@ -19,6 +19,7 @@ extension RelayHandle {
             currentConfiguration, syncTimes: diskSyncDurations, status: status, certificates: await certificates())
         return await peerFindings() + machine.runChecks() + resolverFindings() + smtpSessionFindings()
             + feedbackAndBounceFindings(status) + spoolFindings()
+            + status.problems.filter { $0.kind == .reloadRefused }.map { finding(.fail, "configuration", $0.summary) }
     }
 
     func finding(_ result: ExaminationAnswer.Result, _ check: String, _ text: String) -> Line {

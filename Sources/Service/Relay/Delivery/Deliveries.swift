@@ -155,6 +155,18 @@ final class Deliveries {
         return await connection.check(senders, timeLimit: timeLimit)
     }
 
+    /// Tests the connection and the login of an upstream that is not in effect yet.
+    func check(draft: Upstream, timeLimit: Duration) async -> Result<CheckedSession, ConnectionSetupFailure> {
+        let route: UpstreamRoute
+        do {
+            route = UpstreamRoute(draft, resolver, try UpstreamTLS(draft), host)
+        } catch {
+            return .failure(.init(stage: .connect, text: "\(error)"))
+        }
+        let connection = UpstreamConnection(ConnectionID(0), route, self, hostname: hostname, to: nil)
+        return await connection.check([], timeLimit: timeLimit)
+    }
+
     /// Runs a canary's transaction on a connection of its own.
     func send(canary transaction: Transaction, by name: String, until deadline: Instant) async -> CanaryAttempt {
         guard let route = routesByUpstream[name] else { return CanaryAttempt(unsent: "the upstream was removed") }

@@ -36,8 +36,8 @@ package final class RelayHandle: @unchecked Sendable {
     private static let traceTimeout = Duration.seconds(25)
     let traceFiles: TraceFiles
     let certificateWatch = Mutex(CertificateWatch())
-    /// Why the last reload was refused; nil if it succeeded.
-    private let reloadFailureReason = Mutex<String?>(nil)
+    /// Why the saved configuration would not start; nil if no check has found a reason.
+    private let savedFileFault = Mutex<String?>(nil)
     /// The current configuration, including reloads. `configuration` is the one from start-up.
     private let reloadedConfiguration: Mutex<Configuration>
     /// The configuration as last read from the file, including changes that need a restart.
@@ -128,7 +128,7 @@ package final class RelayHandle: @unchecked Sendable {
         status.problems += await onLoop { [self] in pipeline.problems + deliveries.problems }
         status.problems += health.problems
         feedback.monitor.reportStatus(currentConfiguration, in: &status, at: Clock.instant())
-        if let reason = reloadFailureReason.withLock({ $0 }) { status.problems.append(.reloadRefused(reason)) }
+        if let reason = savedFileFault.withLock({ $0 }) { status.problems.append(.reloadRefused(reason)) }
         let pending = keysAwaitingRestart.withLock { $0 }
         if !pending.isEmpty { status.problems.append(.restartNeeded(pending)) }
         return status
@@ -307,7 +307,6 @@ package final class RelayHandle: @unchecked Sendable {
     }
 
     private func recordReload(_ new: Configuration, _ file: Configuration, pending: [String]) -> ReloadOutcome {
-        reloadFailureReason.withLock { $0 = nil }
         reloadedConfiguration.withLock { $0 = new }
         let before = lastReadConfiguration.withLock { configuration in
             defer { configuration = file }
@@ -326,11 +325,10 @@ package final class RelayHandle: @unchecked Sendable {
         return outcome
     }
 
-    /// Records a failed reload. `status` reports it until a reload succeeds.
-    package func recordFailedReload(_ reason: String) {
-        reloadFailureReason.withLock { $0 = reason }
-        log("reload-refused", .error, [.init("reason", reason)])
-    }
+    package func logRefusedReload(_ reason: String) { log("reload-refused", .error, [.init("reason", reason)]) }
+
+    /// Sets or clears the reason why the saved configuration would not start, which `status` reports.
+    package func recordSavedFileFault(_ reason: String?) { savedFileFault.withLock { $0 = reason } }
 }
 
 package struct ReloadOutcome: Hashable, Sendable {
@@ -349,9 +347,10 @@ package struct ReloadRefusal: Error, Hashable, Sendable, CustomStringConvertible
 extension Problem {
     fileprivate static func reloadRefused(_ reason: String) -> Problem {
         Problem(
-            .reloadRefused, severity: .warning, summary: "the new configuration was rejected: \(reason)",
-            effect: "the changes are not in effect", automaticAction: "keeps the previous configuration",
-            remedy: [.step("fix the errors that baton config check FILE lists, then run", run: "baton reload")])
+            .reloadRefused, severity: .warning, summary: "the saved configuration would not start: \(reason)",
+            effect: "its changes are not in effect, and the node would stay down after a restart",
+            automaticAction: "keeps the previous configuration while it runs",
+            remedy: [.step("correct the file, then run", run: "baton reload")])
     }
 
     fileprivate static func restartNeeded(_ changes: [String]) -> Problem {

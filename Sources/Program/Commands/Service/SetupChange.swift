@@ -1,0 +1,140 @@
+internal import AdminTypes
+internal import Configuration
+internal import FoundationEssentials
+internal import Glibc
+internal import NodeServices
+internal import Primitives
+
+/// Brings a draft of `baton setup` onto the disk, and with `--start` into effect.
+///
+/// A running node does that as for `config apply`. Setup writes the files itself only if no node can.
+struct SetupChange {
+    private let draft: SetupDraft
+    private let files: SetupFiles
+    private let data: DataDirectoryFiles?
+    private let formerRecord: RollbackRecord?
+    private var needsRestart = true
+
+    /// The node that the data directory belonged to before the change.
+    let dataOwner: String?
+    /// The owner of the data directory if a member with another name takes its place, as when a host joins.
+    let replacedNodeName: String?
+
+    init(_ draft: SetupDraft, in files: SetupFiles) {
+        let file = draft.options.file
+        (self.draft, self.files) = (draft, files)
+        data = DataDirectoryFiles(of: file, in: files.directory)
+        formerRecord = RollbackRecord(beside: files.configurationPath)
+        dataOwner = data?.owner
+        let name = Configuration.read(file.bytes, directory: files.directory).configuration?.node.name
+        replacedNodeName = ClusterPlan(file).ownHost == nil || dataOwner == name ? nil : dataOwner
+    }
+
+    private var arguments: Arguments { draft.options.arguments }
+    private var path: String { files.configurationPath }
+
+    /// Returns whether any file has changed. If it throws, none has.
+    mutating func write() throws -> Bool {
+        let (text, named, starts) = (draft.options.file.bytes, draft.options.filesToWrite, arguments.has("start"))
+        if !starts {
+            // The node reads a password at each login, so a new one takes effect even without a reload.
+            let changesLogin = ["password-file", "client-secret-file", "user"].contains(where: arguments.has)
+            if changesLogin, let answer = submitToNode(isDryRun: true), answer.loginRejected == true {
+                throw refusal(answer)
+            }
+        } else if let replacedNodeName {
+            try requireNoMail(at: replacedNodeName)
+        } else {
+            let isChanged = files.differs(text, files: named)
+            if let answer = submitToNode(isDryRun: false) {
+                guard answer.error == nil else { throw refusal(answer) }
+                for warning in answer.warnings { Output.writeError("\(path): warning: \(printable(warning))") }
+                needsRestart = !answer.restart.isEmpty
+                return isChanged
+            }
+        }
+        return try starts ? files.installForService(text, files: named) : files.install(text, files: named)
+    }
+
+    /// Restarts the node if the change needs that, and returns to the old files if it fails to start.
+    func putIntoEffect() throws {
+        guard needsRestart else { return Output.writeLine("reloaded the node") }
+        var keptData: String?
+        if let replacedNodeName, let data {
+            guard systemctl("stop") else { throw startFailure(action: "stop") }
+            let kept = try data.setAside(as: "before")
+            Output.writeLine(
+                "the former node \(replacedNodeName) had no mail; its data, with any keys, users and history, is kept in \(kept)"
+            )
+            keptData = kept
+        }
+        guard systemctl("restart") else { throw try returnToOldFiles(keptData: keptData) }
+        Output.writeLine("started the node")
+        // A rollback would take the node out of its cluster, with copies of the others' mail.
+        if let former = newRecord.flatMap({ try? ConfigurationEditor(Array($0.previous.text)) }),
+            ClusterPlan(former).ownHost != ClusterPlan(draft.options.file).ownHost
+        {
+            try files.replaceRollbackRecord(with: nil)
+        }
+    }
+
+    /// Nil if no node can take the draft: none runs, it reads another file or cannot write it, or it is an older release.
+    private func submitToNode(isDryRun: Bool) -> ConfigurationAnswer.Node? {
+        let current = draft.previousConfiguration.flatMap { DataDirectoryFiles(of: $0, in: files.directory) } ?? data
+        guard let data, let client = current.map({ AdminClient.local($0.path) }), client.isAnswering,
+            isDryRun || current?.path == data.path
+        else { return nil }
+        var request = ConfigurationRequest(by: operatorName, reason: "baton setup")
+        request.local = .init(path: SetupFiles.absolute(path), content: Data(draft.options.file.bytes))
+        request.files = draft.options.filesToWrite.mapValues { Data($0) }
+        (request.force, request.dryRun) = (arguments.has("force"), isDryRun)
+        do {
+            return try client.withLongTimeout.call(Endpoints.applyConfiguration, request).nodes.first
+        } catch {
+            let reason = (error as? CommandFailure)?.text ?? "\(error)"
+            if !isDryRun { Output.writeError("note: the change needs a restart: \(printable(reason))") }
+            return nil
+        }
+    }
+
+    private func refusal(_ answer: ConfigurationAnswer.Node) -> CommandFailure {
+        let outcome = answer.state == .invalid ? "nothing was changed" : "the change is not in effect"
+        return CommandFailure("\(outcome): \(printable(answer.error ?? ""))")
+    }
+
+    private func requireNoMail(at former: String) throws {
+        guard let data = data?.path, let obstacle = AdminClient.local(data).waitForEmptyQueue() else { return }
+        throw CommandFailure(
+            "nothing was changed, because the former node \(former) may still have mail (\(obstacle)). Try "
+                + "again when its queue is empty, or give up that mail: systemctl stop baton; mv \(data) \(data).before"
+        )
+    }
+
+    /// The rollback record, if this change has written it.
+    private var newRecord: RollbackRecord? { RollbackRecord(beside: path).flatMap { $0 == formerRecord ? nil : $0 } }
+
+    /// Returns the failure to report.
+    private func returnToOldFiles(keptData: String?) throws -> CommandFailure {
+        // After a first setup, there is no working relay to return to.
+        guard let record = newRecord, let former = try? ExistingConfiguration(Array(record.previous.text)),
+            !former.isPlaceholder, keptData == nil || former.file.string("node.name") == dataOwner
+        else { return startFailure(action: "restart") }
+        _ = systemctl("stop")
+        if let keptData { try data?.restore(from: keptData) }
+        _ = try files.install(former.file.bytes, files: record.previous.files.mapValues { Array($0) })
+        try files.replaceRollbackRecord(with: formerRecord)
+        let outcome =
+            systemctl("restart") ? "runs with the old files again" : "does not start with the old files either"
+        return CommandFailure(
+            "the node did not start with the change, and \(outcome). The failed file is \(path).before; "
+                + "for the reason, see: journalctl -u baton -p err -n 5")
+    }
+
+    private func startFailure(action: String) -> CommandFailure {
+        CommandFailure(
+            "systemctl \(action) baton failed; see: journalctl -u baton -n 5. "
+                + "Once the node runs, continue with: baton setup --print ports (or urls, invitation)")
+    }
+
+    private func systemctl(_ action: String) -> Bool { system("systemctl \(action) baton") == 0 }
+}

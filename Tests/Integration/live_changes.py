@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""No change stops a working relay: `baton setup --start`, `config apply` and `config rollback` on the package's node."""
+"""No change by `baton setup --start`, `config apply` or `config rollback` stops a working relay."""
 
 import json
 import random
@@ -175,8 +175,7 @@ def careless_command(draw, number):
         (f"baton setup --hostname relay{number}.example.org --start", f"relay{number}.example.org"),
         (f"baton setup --force-sender scans{number}@example.com --client 10.0.0.20 --start", f"scans{number}@"),
         (f"{WRONG_PASSWORD} --start", None),
-        ("install -m 600 /etc/hostname /run/secret; baton setup --provider sendgrid --password-file /run/secret --start",
-         None),
+        ("install -m 600 /etc/hosts /run/own; baton setup --provider sendgrid --password-file /run/own --start", None),
         (f"sed 's/\"hold\"/\"hodl\"/' {FILE} >draft.json5; {apply}", None),
         (f"sed 's/::1\"/::1\", \"10.2.0.{number}\"/' {FILE} >draft.json5; {apply} --force", f"10.2.0.{number}"),
         ("baton config rollback --yes", ""),
@@ -195,7 +194,8 @@ def play(site, machines):
         down = others[:1] if draw.random() < 0.25 else []
         line, expected = careless_command(draw, number)
         if is_interrupted := draw.random() < 0.2:
-            line = line.replace("baton ", f"timeout -s {draw.choice(['INT', 'KILL'])} {draw.uniform(0.01, 0.2):.2f} baton ")
+            timeout = f"timeout -s {draw.choice(['INT', 'KILL'])} {draw.uniform(0.01, 0.2):.2f}"
+            line = line.replace("baton ", f"{timeout} baton ")
         step = f"seed {SEED}, step {number} on {machine.address}: {line}"
         for other in down:
             other.run("systemctl stop baton")

@@ -1,5 +1,4 @@
 internal import Configuration
-internal import Logging
 internal import Node
 internal import NodeServices
 internal import Platform
@@ -48,7 +47,7 @@ struct AppliedRevision {
         do {
             try writeFileAtomically(Self.fileName, in: handle.directory.path, Array("\(new)".utf8))
         } catch {
-            handle.log.log("revision-unsaved", .warning, [.init("reason", "\(error)")])
+            handle.logUnsavedRevision("\(error)")
         }
     }
 

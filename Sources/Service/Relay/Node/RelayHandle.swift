@@ -327,6 +327,8 @@ package final class RelayHandle: @unchecked Sendable {
 
     package func logRefusedReload(_ reason: String) { log("reload-refused", .error, [.init("reason", reason)]) }
 
+    package func logUnsavedRevision(_ reason: String) { log("revision-unsaved", .warning, [.init("reason", reason)]) }
+
     /// Sets or clears the reason why the saved configuration would not start, which `status` reports.
     package func recordSavedFileFault(_ reason: String?) { savedFileFault.withLock { $0 = reason } }
 }

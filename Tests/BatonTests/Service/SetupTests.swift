@@ -14,8 +14,7 @@ struct SetupTests {
         var options = SetupOptionApplier(
             arguments: try Arguments(words, setupCommands.flatMap(\.options)), directory: "/nonexistent",
             file: try SetupTemplate.relayConfiguration(isMember: true, hostname: "b.example.com"))
-        try ClusterPlan(hosts: hosts, ownHost: "10.0.0.2").write(
-            to: &options.file, directory: options.directory, keepingName: false)
+        try ClusterPlan(hosts: hosts, ownHost: "10.0.0.2").write(to: &options.file, directory: options.directory)
         try options.apply()
         return options
     }

@@ -13,6 +13,12 @@ struct AbsentNodesTests {
     @Test("not if they left one by one, and their copies were rebuilt in between")
     func inTurn() { #expect(suspects(["a": "b c", "b": "c w", "c": "w x"]) == []) }
 
+    @Test("forgetting one of them changes nothing for the others")
+    func forgotten() {
+        #expect(suspects(["a": "b c", "b": "c w"]) == [])
+        #expect(suspects(["b": "a c"]) == ["b"])
+    }
+
     @Test("if they shared a journal until they left")
     func together() { #expect(suspects(["a": "b c", "b": "a c", "c": "a b", "d": "w x"]) == ["a", "b", "c"]) }
 

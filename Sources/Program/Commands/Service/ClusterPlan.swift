@@ -12,16 +12,11 @@ struct ClusterPlan {
     var ownHost: String?
 
     /// Makes the node a member. One that is a member already keeps its name, addresses and secrets.
-    func write(to file: inout ConfigurationEditor, directory: String, keepingName: Bool) throws {
+    func write(to file: inout ConfigurationEditor, directory: String) throws {
         guard let ownHost else { return }
         let former = ClusterPlan(file)
-        if keepingName,
-            let twin = hosts.first(where: { $0 != ownHost && Self.nodeName($0) == file.string("node.name") })
-        {
-            throw UsageError("--hosts: \(twin) would get this node's name; give that host by its address")
-        }
         if former.ownHost == nil {
-            if !keepingName { try file.set("node.name", to: Self.nodeName(ownHost)) }
+            try file.set("node.name", to: Self.nodeName(ownHost))
             try file.set("cluster.listen", to: "0.0.0.0:\(HostPort(text: ownHost)?.port ?? Self.defaultPort)")
             try file.set("cluster.advertise", to: Self.addressWithPort(ownHost))
         }

@@ -20,6 +20,8 @@ package struct AbsentNodes {
         let named = partners[name] ?? nil
         guard Set(partners.keys).union(named ?? []).subtracting(present).count >= copies else { return false }
         guard copies > 1, let named else { return true }
-        return named.contains { !present.contains($0) && (partners[$0] ?? nil)?.contains(name) != false }
+        let sharing = named.filter { !present.contains($0) && (partners[$0] ?? nil)?.contains(name) != false }
+        // A forgotten node can no longer say that it stopped sharing, so it counts only with enough others for a journal.
+        return sharing.contains(where: partners.keys.contains) || sharing.count >= copies - 1
     }
 }

@@ -90,8 +90,10 @@ def refusals():
             refused(machine, f"{WRONG_PASSWORD} {option}", "535")
         machine.run(f"baton setup --add-services submission,dashboard {PUBLIC} --start")
         machine.run("curl https://mail.example.com:7480/healthz")
+        machine.run("echo '# renewed' >>/etc/baton/tls.pem")
         check("continue? [y/N]" in machine.run("baton setup --services api --start"), "ports closed without a question")
         machine.run("baton config rollback --yes && curl https://mail.example.com:7480/healthz")
+        check(b"# renewed" in files(machine)["tls.pem"], "the rollback has undone a renewal")
         machine.run(f"{WRONG_PASSWORD} --force --start")
         machine.run(f"{WRONG_PASSWORD.replace('mistyped', 'another')} --start")
         site.sendgrid.is_down = True
@@ -122,15 +124,34 @@ def failed_start():
 
 
 @declare(needs="root knot")
+def linked_files():
+    """setup checks and stores a change although the files are links to where the node cannot write"""
+    with Site() as site:
+        machine = relay(site)
+        refused(machine, "baton config rollback --yes", "nothing to roll back")
+        machine.run("cd /etc/baton; mkdir /opt/conf; mv baton.json5 sendgrid.password /opt/conf; ln -s /opt/conf/* .")
+        process = pid(machine)
+        status, output = machine.execute(f"{WRONG_PASSWORD} --start")
+        check(status == 1 and "535" in output and pid(machine) == process, output)
+        machine.run("baton setup --port 26 --start && baton setup --port 27 --start")
+        machine.run(f"{WRONG_PASSWORD} --force --start")
+        equal(files(machine)["sendgrid.password"], b"mistyped\n", "the password")
+        check(b":26" not in machine.file("/opt/conf/baton.json5").read_bytes(), "setup has written through the link")
+
+
+@declare(needs="root knot")
 def growth():
     """a single node keeps its queued mail and its records when two hosts join it, and they outlive it"""
     with Site() as site:
         first = relay(site)
         site.sendgrid.is_down = True
         send(first.address, "queued before")
+        refused(first, "baton setup --data /var/lib/empty --start", "may still have mail")
         check("deferred until 3 nodes" in first.run(GROW), "the pause is not announced")
         refused(first, "baton config rollback --yes", "nothing to roll back")
         _, second, third = join(site, first)
+        first.run(f"{GROW} --replace --provider sendgrid --password-file -")
+        check_records(first)
         first.destroy()
         site.sendgrid.is_down = False
         second.run("baton upstreams reset sendgrid")
@@ -237,4 +258,4 @@ def careless_on_three():
         play(site, join(site, first))
 
 
-main(refusals, failed_start, growth, careless_on_one, careless_on_three)
+main(refusals, failed_start, linked_files, growth, careless_on_one, careless_on_three)

@@ -50,8 +50,7 @@ private func reload(_ arguments: Arguments) async throws -> Int32 {
 private func apply(_ arguments: Arguments) async throws -> Int32 {
     let path = try arguments.positionals(1...1, "one configuration file")[0]
     var request = ConfigurationRequest()
-    // Nodes of 0.4.0 reject the field.
-    if arguments.has("force") { request.force = true }
+    request.force = arguments.has("force") ? true : nil
     do {
         let bytes = try readFile(path, limit: Configuration.maximumFileSize).get()
         let text = try ConfigurationText(bytes)

@@ -7,10 +7,11 @@ internal import Platform
 struct DataDirectoryFiles {
     let path: String
 
-    /// Nil if the text is invalid.
+    /// Nil if the text is invalid, and names no directory.
     init?(of file: ConfigurationEditor, in directory: String) {
-        guard let node = Configuration.read(file.bytes, directory: directory).configuration?.node else { return nil }
-        path = node.dataDirectory
+        let node = Configuration.read(file.bytes, directory: directory).configuration?.node
+        guard let path = node?.dataDirectory ?? file.string("node.dataDirectory") else { return nil }
+        self.path = path
     }
 
     /// The name of the node that the directory belongs to.

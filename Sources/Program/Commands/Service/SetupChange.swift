@@ -12,6 +12,7 @@ struct SetupChange {
     private let draft: SetupDraft
     private let files: SetupFiles
     private let data: DataDirectoryFiles?
+    private let formerData: DataDirectoryFiles?
     private let formerRecord: RollbackRecord?
     private var needsRestart = true
 
@@ -24,9 +25,11 @@ struct SetupChange {
         let file = draft.options.file
         (self.draft, self.files) = (draft, files)
         data = DataDirectoryFiles(of: file, in: files.directory)
+        formerData = draft.previousConfiguration.flatMap { DataDirectoryFiles(of: $0, in: files.directory) }
         formerRecord = RollbackRecord(beside: files.configurationPath)
         dataOwner = data?.owner
-        let name = Configuration.read(file.bytes, directory: files.directory).configuration?.node.name
+        let configuration = Configuration.read(file.bytes, directory: files.directory).configuration
+        let name = configuration?.node.name ?? file.string("node.name")
         replacedNodeName = ClusterPlan(file).ownHost == nil || dataOwner == name ? nil : dataOwner
     }
 
@@ -35,30 +38,53 @@ struct SetupChange {
 
     /// Returns whether any file has changed. If it throws, none has.
     mutating func write() throws -> Bool {
-        let (text, named, starts) = (draft.options.file.bytes, draft.options.filesToWrite, arguments.has("start"))
-        if !starts {
+        let (text, named) = (draft.options.file.bytes, draft.options.filesToWrite)
+        guard arguments.has("start") else {
             // The node reads a password at each login, so a new one takes effect even without a reload.
             let changesLogin = ["password-file", "client-secret-file", "user"].contains(where: arguments.has)
             if changesLogin, let answer = submitToNode(isDryRun: true), answer.loginRejected == true {
                 throw refusal(answer)
             }
-        } else if let replacedNodeName {
-            try requireNoMail(at: replacedNodeName)
-        } else {
-            let isChanged = files.differs(text, files: named)
-            if let answer = submitToNode(isDryRun: false) {
-                guard answer.error == nil else { throw refusal(answer) }
-                for warning in answer.warnings { Output.writeError("\(path): warning: \(printable(warning))") }
-                needsRestart = !answer.restart.isEmpty
-                return isChanged
-            }
+            return try files.install(text, files: named)
         }
-        return try starts ? files.installForService(text, files: named) : files.install(text, files: named)
+        if let (directory, owner) = abandonedData {
+            try requireNoMail(at: owner, in: directory)
+            return try files.installForService(text, files: named)
+        }
+        let isChanged = files.differs(text, files: named)
+        guard let answer = submitToNode(isDryRun: false) else {
+            if let check = submitToNode(isDryRun: true), check.error != nil { throw refusal(check) }
+            return try files.installForService(text, files: named)
+        }
+        guard answer.error == nil else { throw refusal(answer) }
+        for warning in answer.warnings { Output.writeError("\(path): warning: \(printable(warning))") }
+        needsRestart = !answer.restart.isEmpty
+        return isChanged
+    }
+
+    /// The data that the new node will not use, because it has another name or an empty directory.
+    private var abandonedData: (directory: String, owner: String)? {
+        if let replacedNodeName, let data { return (data.path, replacedNodeName) }
+        guard dataOwner == nil, let formerData, let owner = formerData.owner else { return nil }
+        return (formerData.path, owner)
     }
 
     /// Restarts the node if the change needs that, and returns to the old files if it fails to start.
     func putIntoEffect() throws {
-        guard needsRestart else { return Output.writeLine("reloaded the node") }
+        if needsRestart { try restart() } else { Output.writeLine("reloaded the node") }
+        // A rollback must not return to the package's file, which relays nothing, or take the node out of its cluster.
+        guard let former = newRecord.flatMap({ try? ExistingConfiguration(Array($0.previous.text)) }) else { return }
+        if former.isPlaceholder || replacedNodeName != nil
+            || ClusterPlan(former.file).ownHost != ClusterPlan(draft.options.file).ownHost
+        {
+            try files.replaceRollbackRecord(with: nil)
+        }
+    }
+
+    private func restart() throws {
+        if replacedNodeName == nil, let (directory, _) = abandonedData {
+            Output.writeError("note: the node starts empty; its keys, users and history stay in \(directory)")
+        }
         var keptData: String?
         if let replacedNodeName, let data {
             guard systemctl("stop") else { throw startFailure(action: "stop") }
@@ -70,20 +96,13 @@ struct SetupChange {
         }
         guard systemctl("restart") else { throw try returnToOldFiles(keptData: keptData) }
         Output.writeLine("started the node")
-        // A rollback would take the node out of its cluster, with copies of the others' mail.
-        if let former = newRecord.flatMap({ try? ConfigurationEditor(Array($0.previous.text)) }),
-            ClusterPlan(former).ownHost != ClusterPlan(draft.options.file).ownHost
-        {
-            try files.replaceRollbackRecord(with: nil)
-        }
     }
 
     /// Nil if no node can take the draft: none runs, it reads another file or cannot write it, or it is an older release.
     private func submitToNode(isDryRun: Bool) -> ConfigurationAnswer.Node? {
-        let current = draft.previousConfiguration.flatMap { DataDirectoryFiles(of: $0, in: files.directory) } ?? data
-        guard let data, let client = current.map({ AdminClient.local($0.path) }), client.isAnswering,
-            isDryRun || current?.path == data.path
-        else { return nil }
+        guard let client = (formerData ?? data).map({ AdminClient.local($0.path) }), client.isAnswering else {
+            return nil
+        }
         var request = ConfigurationRequest(by: operatorName, reason: "baton setup")
         request.local = .init(path: SetupFiles.absolute(path), content: Data(draft.options.file.bytes))
         request.files = draft.options.filesToWrite.mapValues { Data($0) }
@@ -91,7 +110,8 @@ struct SetupChange {
         do {
             return try client.withLongTimeout.call(Endpoints.applyConfiguration, request).nodes.first
         } catch {
-            let reason = (error as? CommandFailure)?.text ?? "\(error)"
+            let failure = error as? CommandFailure
+            let reason = failure?.exitStatus == 2 ? "the node runs an older release" : failure?.text ?? "\(error)"
             if !isDryRun { Output.writeError("note: the change needs a restart: \(printable(reason))") }
             return nil
         }
@@ -102,8 +122,8 @@ struct SetupChange {
         return CommandFailure("\(outcome): \(printable(answer.error ?? ""))")
     }
 
-    private func requireNoMail(at former: String) throws {
-        guard let data = data?.path, let obstacle = AdminClient.local(data).waitForEmptyQueue() else { return }
+    private func requireNoMail(at former: String, in data: String) throws {
+        guard let obstacle = AdminClient.local(data).waitForEmptyQueue() else { return }
         throw CommandFailure(
             "nothing was changed, because the former node \(former) may still have mail (\(obstacle)). Try "
                 + "again when its queue is empty, or give up that mail: systemctl stop baton; mv \(data) \(data).before"

@@ -151,6 +151,10 @@ private func renewCertificate(_ files: SetupFiles, _ arguments: Arguments) throw
     else { return false }
     let given = ["tls.pem": arguments.text("certificate-file"), "tls.key": arguments.text("key-file")]
     _ = try files.install(file.bytes, files: given.compactMapValues { try $0.map(FileContent.readOrThrow) })
+    // A rollback would bring back an even older certificate.
+    if RollbackRecord(beside: files.configurationPath)?.previous.files["tls.pem"] != nil {
+        try files.replaceRollbackRecord(with: nil)
+    }
     warnOfCertificateNames(file, in: files.directory)
     Output.writeLine(
         "replaced the certificate, which the node loads by itself; in a cluster, do the same on the other hosts")

@@ -9,7 +9,7 @@ struct SetupDraft {
     /// The existing file, unless it is a placeholder or is replaced.
     let previousConfiguration: ConfigurationEditor?
     /// Whether a single node that has run becomes the first host of a cluster. It keeps its name, and so its data.
-    let growsStandaloneNode: Bool
+    private(set) var growsStandaloneNode = false
     private(set) var options: SetupOptionApplier
     /// The settings before a conversion from Postfix, which each invited host repeats by itself.
     private(set) var stateBeforePostfixImport: SetupOptionApplier?
@@ -33,14 +33,14 @@ struct SetupDraft {
         let start =
             try previousConfiguration
             ?? SetupTemplate.relayConfiguration(isMember: plan.ownHost != nil, hostname: fullHostName())
-        growsStandaloneNode =
-            previousConfiguration != nil && invitation == nil && plan.ownHost != nil
-            && ClusterPlan(start).ownHost == nil
-            && DataDirectoryFiles(of: start, in: files.directory)?.owner != nil
         options = SetupOptionApplier(
             arguments: arguments, directory: files.directory, promptsForMissingOptions: isAsking, file: start)
-        try plan.write(to: &options.file, directory: files.directory, keepingName: growsStandaloneNode)
+        try plan.write(to: &options.file, directory: files.directory)
         try applyHostOptions()
+        // `--replace` may be the way out of a file that cannot be read.
+        if let former = try? files.existingConfiguration(), !former.isPlaceholder {
+            try keepNodeName(of: former.file, plan, isJoining: invitation != nil)
+        }
         if plan.ownHost != nil { try chooseClusterSecret(invitation?.secret) }
         if let invitation { try await applyInvitation(invitation) } else { try options.apply() }
         if let postfix { try importPostfixConfiguration(postfix) }
@@ -88,6 +88,21 @@ struct SetupDraft {
         }
         try options.file.applyOptionValue("node.zone", arguments.text("zone"))
         try options.file.applyOptionValue("smtp.hostname", arguments.text("hostname"))
+    }
+
+    /// A node that has run keeps its name, and so its data, unless it joins a cluster or takes another host's place.
+    private mutating func keepNodeName(of former: ConfigurationEditor, _ plan: ClusterPlan, isJoining: Bool) throws {
+        let formerHost = ClusterPlan(former).ownHost
+        guard formerHost == plan.ownHost || formerHost == nil && !isJoining, let name = former.string("node.name"),
+            DataDirectoryFiles(of: options.file, in: options.directory)?.owner == name
+        else { return }
+        if formerHost == nil,
+            let twin = plan.hosts.first(where: { $0 != plan.ownHost && ClusterPlan.nodeName($0) == name })
+        {
+            throw UsageError("--hosts: \(twin) would get this node's name; give that host by its address")
+        }
+        try options.file.set("node.name", to: name)
+        growsStandaloneNode = formerHost != plan.ownHost
     }
 
     /// A member's secret never changes. A new member gets the invitation's, or else an existing or a new one.

@@ -18,7 +18,9 @@ func runDoctorOnNewNode(at data: String) {
         }
         if !answer.lines.isEmpty { Output.write("\n" + DoctorText.text(answer)) }
         if hasUnknownName {
-            Output.writeError("note: some upstreams require a host name that is in the DNS; set one with --hostname")
+            Output.writeError(
+                "note: some upstreams require a host name that is in the DNS; publish this one, or set another with --hostname"
+            )
         }
     } catch {
         Output.writeError(

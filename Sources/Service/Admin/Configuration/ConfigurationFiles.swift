@@ -9,38 +9,6 @@ internal import Platform
 internal import Primitives
 package import Relay
 
-/// A node's answer to the question which changes it has seen.
-struct ConfigurationState: Codable, Sendable {
-    /// The change that a rollback would undo. The keys are those of 0.4.0.
-    let number: UInt32
-    let digest: String
-    /// See `AppliedRevision`. Nodes of 0.4.0 omit it.
-    let applied: UInt32?
-
-    var lastChange: ConfigurationChangeID { .init(number: number, digest: digest) }
-}
-
-/// The request that the coordinating node sends to every node, first as a dry run and then to make the change.
-struct ConfigurationRolloutStep: Codable, Sendable {
-    enum Action: String, Codable { case apply, rollback, reload }
-
-    private enum CodingKeys: String, CodingKey {
-        case action, origin, isCheck, newestRevision
-        case change = "revision"
-    }
-
-    let action: Action
-    let origin: String
-    var change = ConfigurationChangeID()
-    var isCheck = true
-    /// The highest `AppliedRevision` of the nodes before this step. Nodes of 0.4.0 omit it.
-    var newestRevision: UInt32?
-    /// Replaces the origin's whole file, and no other node's.
-    var isLocal = false
-    /// Only the origin tries new logins, because each failure may count towards locking the account.
-    var triesLogins = false
-}
-
 /// Reloads and rewrites this node's configuration, one request at a time.
 package actor ConfigurationFiles {
     /// Puts a configuration into effect, or only checks that this is possible.
@@ -106,15 +74,21 @@ package actor ConfigurationFiles {
             of: saved, hasFault: fault != nil, isInEffect: saved.text == loadedSnapshot.text, at: Clock.instant())
     }
 
-    /// Throws unless this node reads `file`, and can replace it.
-    func requireWritable(_ file: String) throws {
-        guard FileAccess.resolved(file) == FileAccess.resolved(path) else {
-            throw ServiceError("this node reads \(path), and not \(file)", .conflict)
-        }
+    /// Throws unless this node reads `file`.
+    func requireOwn(_ file: String) throws {
+        guard FileAccess.resolved(file) != FileAccess.resolved(path) else { return }
+        throw ServiceError("this node reads \(path), and not \(file)", .conflict)
+    }
+
+    /// Throws unless this node can replace its configuration, and these files beside it.
+    func requireWritable(_ names: [String]) throws {
         for directory in [path, FileAccess.resolved(path)].map(parentDirectory(of:)) {
             if let reason = FileAccess.denialReason(directory, W_OK) {
                 throw ServiceError("this node cannot write to \(directory): \(reason)", .conflict)
             }
+        }
+        for name in names where ConfigurationText.ReferencedFile(path: name).resolvedPath(beside: path) == nil {
+            throw ServiceError("\(name) leads out of the configuration's directory", .conflict)
         }
     }
 
@@ -208,7 +182,7 @@ package actor ConfigurationFiles {
                     answer.loginRejected = true
                     throw ServiceError("\(rejection). The present login works; to replace it anyway, add --force")
                 }
-                if new != nil { try await handle.checkStart(with: configuration) }
+                if step.action != .reload { try await handle.checkStart(with: configuration) }
             }
             if step.isCheck || step.isLocal {
                 answer.restart = try await activate(configuration, true).keysNeedingRestart
@@ -229,7 +203,9 @@ package actor ConfigurationFiles {
                     : "; let the node write to that directory, or change the files yourself and run: baton reload --all"
             }
             answer.state = step.isCheck ? .invalid : .missed
-            answer.error = "\(error)".replacing(bytes: ".\(nodeName).staged", with: "") + (remedy ?? "")
+            answer.error =
+                staged.replacingDraftPaths(in: "\(error)").replacing(bytes: ".\(nodeName).staged", with: "")
+                + (remedy ?? "")
         }
         return answer
     }
@@ -239,8 +215,19 @@ package actor ConfigurationFiles {
         _ answer: inout ConfigurationAnswer.Node
     ) throws {
         if new != nil, state.number >= step.change.number { throw Self.concurrentChangeError }
+        if let new, step.isLocal, step.isCheck {
+            // Setup may write the files itself, so a check must not need access to their directory.
+            for (name, content) in new.files {
+                let target = name.hasPrefix(bytes: "/") ? name : "\(parentDirectory(of: path))/\(name)"
+                guard ConfigurationText.content(of: target) != content else { continue }
+                try staged.addForCheck(Array(content), for: target, in: handle.directory.path)
+            }
+            try staged.addForCheck(Array(new.text), for: path, in: handle.directory.path)
+        }
         let plan = try ConfigurationWritePlan(step, new, path: path, nodeName: nodeName, loaded: loadedSnapshot)
         (answer.difference, answer.warnings) = (plan.difference, plan.warnings)
-        for write in plan.writes { try staged.add(Array(write.content), for: write.path) }
+        for write in plan.writes where !(step.isLocal && step.isCheck) {
+            try staged.add(Array(write.content), for: write.path, followsLink: write.path != path + ".before")
+        }
     }
 }

@@ -58,7 +58,10 @@ extension AdminAPI {
         guard let text = body.local?.content ?? body.text.map({ Data($0.utf8) }) else {
             throw ServiceError("text: expected the text of a configuration file")
         }
-        if let local = body.local { try await files.requireWritable(local.path) }
+        if let local = body.local {
+            try await files.requireOwn(local.path)
+            if body.dryRun != true { try await files.requireWritable(Array((body.files ?? [:]).keys)) }
+        }
         (step.isLocal, step.triesLogins) = (body.local != nil, body.force != true)
         do {
             step.change.number &+= 1

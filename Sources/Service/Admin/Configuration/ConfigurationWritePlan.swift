@@ -38,8 +38,8 @@ struct ConfigurationWritePlan {
         let isLocal = new == nil ? undo?.isLocal == true : step.isLocal
         let files =
             isLocal ? source.files.keys.map { ConfigurationText.ReferencedFile(path: $0) } : result.referencedFiles
-        // The operator may have edited the origin's files in place.
-        let editedInPlace = new != nil && step.origin == nodeName ? loaded.files : [:]
+        // The operator may have edited the origin's files in place. Setup must not undo that: it may be a renewed certificate.
+        let editedInPlace = new != nil && !isLocal && step.origin == nodeName ? loaded.files : [:]
         let replaced = replace(files, with: source.files, beside: path, editedInPlace: editedInPlace)
 
         var record: RollbackRecord?
@@ -64,7 +64,12 @@ struct ConfigurationWritePlan {
     private mutating func adoptSharedSettings(of given: ConfigurationText, into saved: Data, nodeName: String) throws
         -> ConfigurationText
     {
-        let merged = try ConfigurationText(Array(saved)).adoptingSharedSettings(of: given)
+        let merged: ConfigurationText
+        do {
+            merged = try ConfigurationText(Array(saved)).adoptingSharedSettings(of: given)
+        } catch {
+            throw ServiceError("the node's saved file has its local settings, so correct it first: \(error)")
+        }
         if [nodeName, nil].contains(given.nodeName) {
             warnings = merged.difference(to: given).compactMap { $0.removing(prefix: "+ ") }
                 .map { "\($0) was not applied, because it is a local setting" }

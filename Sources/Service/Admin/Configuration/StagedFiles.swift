@@ -8,11 +8,24 @@ struct StagedFiles {
     let nodeName: String
     private(set) var files: [(path: String, target: String, draft: String)] = []
 
-    mutating func add(_ bytes: [UInt8], for path: String) throws(FileError) {
+    mutating func add(_ bytes: [UInt8], for path: String, followsLink: Bool) throws(FileError) {
         // Replace what a symbolic link points to, and keep the link.
-        let target = FileAccess.resolved(path.contains("/") ? path : "./" + path)
-        let draft = "\(target).\(nodeName).staged"
+        let target = followsLink ? FileAccess.resolved(path.contains("/") ? path : "./" + path) : path
         try makeDirectory(parentDirectory(of: target))
+        try write(bytes, for: path, target: target, draft: "\(target).\(nodeName).staged")
+    }
+
+    /// Adds a draft in another directory. It can be read, but must not be committed.
+    mutating func addForCheck(_ bytes: [UInt8], for path: String, in directory: String) throws(FileError) {
+        try write(bytes, for: path, target: "", draft: "\(directory)/draft-\(files.count).staged")
+    }
+
+    /// Names the files instead of their drafts.
+    func replacingDraftPaths(in text: String) -> String {
+        files.reduce(text) { $0.replacing(bytes: $1.draft, with: $1.path) }
+    }
+
+    private mutating func write(_ bytes: [UInt8], for path: String, target: String, draft: String) throws(FileError) {
         try removeFile(at: draft)
         let file = try OpenFile(draft, .createNew)
         files.append((path, target, draft))

@@ -80,8 +80,7 @@ def refusals():
     """a taken port or a rejected password changes nothing; other changes need no restart, and can be rolled back"""
     with Site() as site:
         machine = relay(site)
-        process, original = pid(machine), files(machine)
-        equal(original["baton.json5"].count(b'"relay1.example.com"'), 1, "the host name")
+        process = pid(machine)
         take_port(machine, 25)
         take_port(machine, 7400)
         refused(machine, "baton setup --port 25 --start", "in use")
@@ -120,7 +119,22 @@ def failed_start():
         check("baton: changed" in machine.run("baton config rollback"), "the rollback changes nothing")
         equal(files(machine)["baton.json5"], original, "the file")
         machine.run("systemctl start baton && baton wait")
+        invitation = site.machine(HOSTS[1]).install().run(f"{GROW} --provider sendgrid --password-file - >/dev/null; "
+                                                          "baton setup --print invitation").split()[-1]
+        take_port(machine, 7400)
+        status, output = machine.execute(f"baton setup {invitation} --start")
+        check(status == 1 and "runs with the old files again" in output, f"joining on a taken port: {output}")
+        machine.run("baton wait")
         check_records(machine)
+
+
+@declare(needs="root knot")
+def host_name():
+    """a new file gets the name that hostname -f prints"""
+    with Site() as site:
+        said = site.machine().install().run("hostname short; echo 10.0.0.1 full.example.com short >>/etc/hosts; "
+                                            "baton setup --upstream a.example:25 --dry-run </dev/null")
+        check('hostname: "full.example.com"' in said, said)
 
 
 @declare(needs="root knot")
@@ -258,4 +272,4 @@ def careless_on_three():
         play(site, join(site, first))
 
 
-main(refusals, failed_start, linked_files, growth, careless_on_one, careless_on_three)
+main(refusals, failed_start, host_name, linked_files, growth, careless_on_one, careless_on_three)

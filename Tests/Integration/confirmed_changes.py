@@ -39,6 +39,9 @@ def change_then_send():
             equal(post_message(service, b, key), 202, "status with a new key")
             service.run("suppressions", "add", address)
             equal(rcpt(c, address), [550], "reply for a suppressed address")
+        addresses = [f"imported{number:05}@example.net" for number in range(12_000)]
+        service.run("suppressions", "import", "-", "--yes", stdin="\n".join(addresses))
+        equal(rcpt(c, addresses[-1]), [550], "reply for the last address of an import in several requests")
         c.pause()
         service.run("key", "remove", "key4", "--yes")
         requests = [pool.submit(post_message, service, c, key) for _ in range(4)]
@@ -208,6 +211,7 @@ def replaced_hosts():
         check("no-majority" not in last.problems(), f"status says: {last.status()['summary']}")
         for name in "cb":
             succeed(last, "node", "forget", name, "--yes")
+            until(lambda name=name: name not in [node["name"] for node in last.status()["nodes"]], f"{name} is gone")
         until(lambda: last.status()["verdict"] == "healthy", "the cluster is healthy")
 
 

@@ -26,7 +26,7 @@ def trusted_networks():
         texts["setup"] = Path(stage.directory, "baton.json5").read_text()
     count = 0
     for name, text in texts.items():
-        for match in re.finditer(r"relayFrom: \[(.*?)\]|--relay-from (\d[\d.,/]*)", text, re.DOTALL):
+        for match in re.finditer(r"relayFrom: \[(.*?)\]|--(?:add-)?relay-from (\d[\d.,/]*)", text, re.DOTALL):
             for network in map(ipaddress.ip_network, re.findall(r"[\w.:/]+", match[1] or match[2] or "")):
                 check(network.is_loopback or network == APPLICATION, f"{name} trusts {network}")
                 count += 1

@@ -362,6 +362,19 @@ def any_order():
                     check(part in text, f"{part} is missing after {order}: {text}")
 
 
+def replaced_values():
+    """the last --services wins, and only a --data that leaves a node's data behind gets a warning"""
+    with Stage() as stage:
+        old, moved = Path(stage.directory, "old"), Path(stage.directory, "moved")
+        said = setup(stage, f"--upstream a.example:25 --data {old} --services api --services dashboard")
+        check(":7480" in said and ":8025" not in said, said)
+        for directory in old, moved:
+            directory.mkdir()
+            (directory / "node.json").write_text('{"node": "baton"}')
+        check("start empty" not in setup(stage, f"--data {moved}"), "a warning although the data was moved")
+        check(f"history from {moved}" in setup(stage, f"--data {stage.directory}/empty"), "no warning")
+
+
 def many_rules():
     """setup names the one change in a file with thousands of rules"""
     with Stage() as stage:
@@ -466,4 +479,4 @@ def calm_start():
 
 
 main(member, refusals, providers, former_presets, invitations, deployment, renewal, joining, hand_edits, released_files,
-     forced_senders, ports, any_order, many_rules, one_machine, calm_start)
+     forced_senders, ports, any_order, replaced_values, many_rules, one_machine, calm_start)

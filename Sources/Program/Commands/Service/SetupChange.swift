@@ -45,6 +45,12 @@ struct SetupChange {
             if changesLogin, let answer = submitToNode(isDryRun: true), answer.loginRejected == true {
                 throw refusal(answer)
             }
+            // A later `--start` no longer knows the former directory.
+            if replacedNodeName == nil, let (directory, _) = abandonedData {
+                Output.writeError(
+                    "warning: the node would start empty; stop it and move the queue, keys and history from \(directory)"
+                )
+            }
             return try files.install(text, files: named)
         }
         if let (directory, owner) = abandonedData {

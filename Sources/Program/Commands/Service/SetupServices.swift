@@ -22,8 +22,11 @@ extension SetupOptionApplier {
 
     mutating func applyServices() throws {
         let optional: [HTTPListenerKind] = [.api, .tracking, .dashboard]
-        let wanted = try ["services", "add-services"].flatMap { option in
-            let names = arguments.texts(option).flatMap(\.listItems)
+        let lists = [
+            ("services", arguments.text("services")?.listItems ?? []),
+            ("add-services", arguments.texts("add-services").flatMap(\.listItems)),
+        ]
+        let wanted = try lists.flatMap { option, names in
             if let unknown = names.first(where: { $0 != "submission" && !optional.map(\.rawValue).contains($0) }) {
                 throw UsageError("--\(option): expected submission, api, tracking or dashboard, got \(unknown)")
             }

@@ -115,7 +115,7 @@ struct Placement {
     /// - Parameter successor: The node that the journal is being handed over to.
     func vacancy(of set: [ReplicaID], successor: ReplicaID?, maySingleGrow: Bool) -> ReplicaVacancy? {
         guard set.count <= wantedReplicaCount else { return nil }
-        if let lost = set.first(where: { isLost($0) }) {
+        if let lost = nextLostMember(of: set, successor: successor) {
             return ReplicaVacancy(replicaToReplace: lost, remainingReplicas: set.filter { $0 != lost })
         }
         if let successor, !set.contains(successor), set.count == wantedReplicaCount,
@@ -129,6 +129,15 @@ struct Placement {
         guard successor == nil, let moving = memberToMove(of: set) else { return nil }
         return ReplicaVacancy(
             replicaToReplace: moving, remainingReplicas: set.filter { $0 != moving }, isOldCopyIntact: true)
+    }
+
+    /// A node has at most one disk in a set, so its new disk can replace only its old one. That goes first: with as many replicas
+    /// as nodes, nothing else could join.
+    private func nextLostMember(of set: [ReplicaID], successor: ReplicaID?) -> ReplicaID? {
+        let lost = set.filter { isLost($0) }
+        return lost.first { $0.node == successor?.node }
+            ?? lost.first { old in otherNodes.contains { $0.node == old.node && $0 != old && isCandidate($0) } }
+            ?? lost.first
     }
 
     private func memberToMove(of set: [ReplicaID]) -> ReplicaID? {

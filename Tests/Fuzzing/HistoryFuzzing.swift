@@ -42,5 +42,7 @@ private func store(_ copy: HistoryCopy, in history: MailHistory) throws -> ([Mai
         guard error.description.contains(bytes: "malformed history") else { throw error }
     }
     let report = ReportQuery(since: MailHistory.start(of: day), until: MailHistory.start(of: day + 1))
-    return try (history.find(MailQuery()).rows, history.report(report))
+    var (scan, sums) = (try ReportScan(history, report), ReportSums())
+    while scan.position != nil { try scan.step(into: &sums) }
+    return try (history.find(MailQuery()).rows, sums)
 }

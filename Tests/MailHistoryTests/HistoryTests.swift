@@ -193,7 +193,7 @@ struct HistoryTests {
         let a = try MailHistory(directory: short.path, node: "a").report(query)
         let b = try MailHistory(directory: whole.path, node: "b").report(query)
         #expect(a.groups.isEmpty)
-        #expect(b.groups.values.reduce(0) { $0 + $1.accepted } == 3)
+        #expect(b.groups.total.accepted == 3)
         #expect(try MailHistory(directory: whole.path, node: "b").find([whole.id(1).ulid]).count == 2)
     }
 
@@ -202,7 +202,7 @@ struct HistoryTests {
         let bench = try bench()
         try bench.read()
         func accepted(_ node: String, _ nodes: [String]) throws -> Int {
-            try bench.report(.node, node: node, nodes: nodes).groups.values.reduce(0) { $0 + $1.accepted }
+            try bench.report(.node, node: node, nodes: nodes).groups.total.accepted
         }
         #expect(try ["a", "b", "c"].map { try accepted($0, ["a", "b", "c"]) } == [3, 0, 0])
         #expect(try ["b", "c"].map { try accepted($0, ["b", "c"]) } == [3, 0])
@@ -213,7 +213,7 @@ struct HistoryTests {
         let bench = try bench()
         try bench.read()
         for by in [ReportQuery.Grouping.domain, .sender, .day, .hour, .user, .provider] {
-            let sums = try bench.report(by).groups.values.reduce(into: OutcomeSums()) { $0.add($1) }
+            let sums = try bench.report(by).groups.total
             #expect(sums.accepted == 3 && sums.delivered == 1 && sums.bounced == 1 && sums.deferred == 1, "\(by)")
         }
         let causes = try bench.report(.cause).causes
@@ -278,7 +278,7 @@ struct HistoryTests {
         #expect(try bound(bench, after: 2) { .critical } == [.disk])
         bench.end(bench.id(1), 1, .delivered)
         try bench.read()
-        let total = try bench.report(.provider).groups.values.reduce(into: OutcomeSums()) { $0.add($1) }
+        let total = try bench.report(.provider).groups.total
         #expect(total.accepted == 5 && total.delivered == 4 && total.bounced == 1)
     }
 
@@ -336,5 +336,18 @@ struct HistoryTests {
         for _ in 0..<2 { try writer.recordComplaint(bench.id(1), by: "ANN@example.net") }
         #expect(try bench.find { $0.isComplaint = true }.map(\.address) == ["ann@example.net"])
         #expect(try bench.report(.provider).groups["other"]?.complained == 1)
+    }
+}
+
+extension MailHistory {
+    /// Takes steps of two rows, each in a scan of its own, so that every report also tests resuming.
+    func report(_ query: ReportQuery) throws -> ReportSums {
+        var (sums, position) = (ReportSums(), ReportScan.Position?.none)
+        repeat {
+            var scan = try ReportScan(self, query, from: position, rowsPerStep: 2)
+            try scan.step(into: &sums)
+            position = scan.position
+        } while position != nil
+        return sums
     }
 }

@@ -44,7 +44,7 @@ struct NoteTests {
     }
 
     private func expectTotals(_ bench: Bench, by: ReportQuery.Grouping = .provider) throws {
-        let sums = try #require(try bench.report(by).groups.values.first)
+        let sums = try bench.report(by).groups.total
         #expect([sums.accepted, sums.delivered, sums.bounced] == [2, 1, 1])
         #expect([.resent, .confirmed, .opened, .clicked].map { sums.noteCounts[$0] } == [1, 1, 1, 1])
         #expect(sums.noteCounts.confirmationTimes.count == 1)

@@ -213,7 +213,10 @@ package final class HTTPServer: Sendable {
         MHD_suspend_connection(connection)
         let suspended = ConnectionPointer(pointer: connection)
         Task(executorPreference: TaskPool.shared) { [self] in
-            let response = await service.answer(exchange.request)
+            let client = Requester { [self] in
+                state.withLock { $0.isStopping } || baton_http_is_gone(suspended.pointer) != 0
+            }
+            let response = await Requester.$current.withValue(client) { await service.answer(exchange.request) }
             exchange.answer(with: response)
             MHD_resume_connection(suspended.pointer)
             let waiting = state.withLock { state -> CheckedContinuation<Void, Never>? in
@@ -317,11 +320,7 @@ private func handleConnectionOpenOrClose(
 }
 
 private func queueResponse(_ response: HTTPResponse, on connection: OpaquePointer, isLast: Bool) -> MHD_Result {
-    var body = response.body
-    let made = body.withUnsafeMutableBytes {
-        MHD_create_response_from_buffer($0.count, $0.baseAddress, .RESPMEM_MUST_COPY)
-    }
-    guard let made else { return .NO }
+    guard let made = makeLibraryResponse(response.body) else { return .NO }
     defer { MHD_destroy_response(made) }
     MHD_add_response_header(made, "Content-Type", response.contentType)
     MHD_add_response_header(made, "Cache-Control", "no-store")

@@ -4,7 +4,10 @@ package struct Histogram: Hashable, Sendable {
     private static let bucketsPerOctave = 4
     private static let octaves = 34
 
-    private var counts = [UInt64](repeating: 0, count: octaves * bucketsPerOctave)
+    /// Shared, so that an empty histogram allocates nothing.
+    private static let noCounts = [UInt64](repeating: 0, count: octaves * bucketsPerOctave)
+
+    private var counts = Histogram.noCounts
     package private(set) var count: UInt64 = 0
     /// The sum of everything recorded, in seconds.
     package private(set) var sumInSeconds = 0.0

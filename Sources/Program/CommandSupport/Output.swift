@@ -78,6 +78,12 @@ package enum Output {
         )
     }
 
+    /// Replaces the line of progress on standard error, if that is a terminal. An empty text removes it.
+    package static func showProgress(_ text: String) {
+        guard isatty(STDERR_FILENO) == 1 else { return }
+        writeUnescaped(Array("\r\(printable(text))\u{1b}[K".utf8), to: STDERR_FILENO)
+    }
+
     /// Asks a question on the terminal. Returns true only for `y` or `yes`.
     package static func confirm(_ question: String) -> Bool {
         write(Array("\(question) [y/N] ".utf8), to: STDERR_FILENO)

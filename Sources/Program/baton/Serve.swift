@@ -24,7 +24,7 @@ func serve(configurationFile path: String) async throws -> Int32 {
         return configurationErrorExitStatus
     }
     // SQLite needs a temporary directory even if / is read-only. `setenv` is safe: no other thread reads the environment yet.
-    if access("/tmp", W_OK) != 0 { setenv("SQLITE_TMPDIR", configuration.node.dataDirectory, 0) }
+    setenv("SQLITE_TMPDIR", configuration.node.dataDirectory, 0)
     let runner: NodeRunner
     var options = NodeRunner.Options()
     options.version = BatonVersion.current

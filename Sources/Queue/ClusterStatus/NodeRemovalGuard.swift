@@ -66,6 +66,7 @@ package struct NodeRemovalGuard {
         let left = journals(on: name).count { $0.holdsMail || $0.owner != nil }
         if left > 0 { return "\(left == 1 ? "1 journal has" : "\(left) journals have") a copy on \(name)" }
         if let silent = status.silentLiveNodes.first(where: { $0 != name }) { return "\(silent) does not respond" }
+        if leaving.alive, leaving.history?.completeUpTo != nil { return "the history of \(name) is catching up" }
         let others = status.nodes.filter { $0.alive && $0.name != name }
         let behind = others.filter { $0.storeCurrent == false || $0.history?.state ?? .complete != .complete }
         return behind.isEmpty

@@ -58,6 +58,7 @@ extension NodeServices {
                     id: id.description, limit: RequestLimits.maximumPageSize)
                 rows = found.mail
                 silent.formUnion(found.silent)
+                try await HistoryService(self).requireCertainty(of: found, forID: id.description)
             }
         } catch {
             if queued == nil { throw error }

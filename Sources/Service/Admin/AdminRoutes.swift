@@ -90,7 +90,9 @@ extension AdminAPI {
 
     private static let historyRoutes: Routes = [
         .bind(Endpoints.findMail) { try await $0.findMail($1, $2) },
-        .bind(Endpoints.report) { try await $0.reportWithRefusals($1, $2) },
+        .bindRaw(Endpoints.report) { try await $0.report($1, $2) },
+        .bind(Endpoints.reportProgress) { $0.subsystems.runningReports.progress(of: $1.pathParameter) },
+        .bind(Endpoints.reportPage) { try await $0.reportPage($1, $2) },
         .bind(Endpoints.historyExtent) {
             try await $0.history($1).localExtent(since: $2.time(.since), until: $2.time(.until))
         },

@@ -23,6 +23,7 @@ package struct NodeSubsystems: Sendable {
     let node: any NodeOperations
     package var configuration: ConfigurationFiles?
     let historyReplicator: HistoryReplicator
+    let runningReports = RunningReports()
     let erasureSweeper: ErasureSweeper
     let complaints: ComplaintWatch
     let domains: DKIMRecordMonitor

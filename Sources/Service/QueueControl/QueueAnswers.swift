@@ -230,4 +230,6 @@ package struct TraceAnswer: Codable, Hashable, Sendable {
     package var knownBy: [String]
     /// The nodes that did not respond.
     package var silent: [String]
+    /// Set if the history is behind. Providers' reports, opens and clicks after this time may be missing.
+    package var completeUpTo: String?
 }

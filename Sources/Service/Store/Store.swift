@@ -165,6 +165,11 @@ package final class Store: @unchecked Sendable {
         try await read { file throws(DatabaseError) in try file.database.execute("VACUUM;") }.get()
     }
 
+    /// See `Database.releaseFreeSpace`.
+    package func releaseFreeSpace(rewritingUpTo limit: UInt64) async throws(DatabaseError) -> Bool {
+        try await read { file throws(DatabaseError) in try file.database.releaseFreeSpace(rewritingUpTo: limit) }.get()
+    }
+
     /// Runs `decide` and atomically writes the entries that it returns; no other change can intervene. An empty value removes a
     /// key. `done` is called once the entries are on this node's disk.
     package func update<Value: Sendable>(

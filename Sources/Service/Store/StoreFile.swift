@@ -33,7 +33,7 @@ package final class StoreFile {
         database = try Database(path, .create)
         try database.execute(
             """
-            PRAGMA page_size = \(pageSize);
+            PRAGMA page_size = \(pageSize); \(Database.incrementalVacuumSQL)
             PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL; PRAGMA cache_size = -6000;
             PRAGMA journal_size_limit = 16777216; PRAGMA cell_size_check = ON;
             \(overwrites ? "PRAGMA secure_delete = ON;" : "")

@@ -46,7 +46,7 @@ struct EventLogTests {
             }
             _ = try await log.append(events, within: .zero).get()
         }
-        while try await log.trim(retention: .days(30), maximumSize: 1 << 20) {}
+        while try await log.trim(retention: .days(30), maximumSize: 1 << 20) != .done {}
         let size = try await store.read { file throws(DatabaseError) in try file.size() }.get()
         #expect((512 << 10...1 << 20).contains(size))
     }

@@ -50,7 +50,7 @@ private func find(_ arguments: Arguments) async throws -> Int32 {
     return try client.show(Endpoints.findMail.query(query), arguments) { found in
         let (answer, refusals) = (found.accepted, found.refusals)
         defer {
-            if answer.mail.isEmpty, refusals.refused == nil, !arguments.has("csv") {
+            if answer.mail.isEmpty, refusals.refused == nil, answer.completeUpTo == nil, !arguments.has("csv") {
                 Output.write(FindText.furtherSearchHints, to: STDERR_FILENO)
             }
         }
@@ -77,6 +77,7 @@ enum FindText {
 
     static func text(_ answer: MailSearchAnswer) -> String {
         guard !answer.mail.isEmpty else {
+            guard answer.completeUpTo == nil else { return "no message matches so far\n" + warnings(answer) }
             let since = answer.since.map { "; the history begins at \($0.prefix(10))" } ?? "; the history is empty"
             return "no message matches\(since)\n" + warnings(answer)
         }
@@ -96,7 +97,7 @@ enum FindText {
                 (mail.unsubscribed == true, "unsubscribed"), (mail.uncertain != nil, "uncertain"),
             ]
             table.add([
-                "\(mail.accepted.prefix(10)) \(mail.accepted.dropFirst(11).prefix(8))", mail.id,
+                displayTime(mail.accepted), mail.id,
                 ([MailStateNames.displayName(forHistory: mail.state)] + marks.filter(\.0).map(\.1)).joined(
                     separator: ", "),
                 mail.state == "waiting" ? "-" : formatSeconds(mail.delaySeconds),
@@ -128,7 +129,14 @@ enum FindText {
         let end =
             answer.endedAt.map { "the search timed out at \($0.prefix(10)); narrow it with --to, --from or --since\n" }
             ?? ""
-        return end + damagedHistoryWarning(answer.damaged) + unresponsiveNodesLine(answer.silent)
+        return end + lagWarning(answer.completeUpTo) + damagedHistoryWarning(answer.damaged)
+            + unresponsiveNodesLine(answer.silent)
+    }
+
+    static func displayTime(_ time: String) -> String { "\(time.prefix(10)) \(time.dropFirst(11).prefix(8))" }
+
+    static func lagWarning(_ completeUpTo: String?) -> String {
+        completeUpTo.map { "the history is catching up, and complete only up to \(displayTime($0)) UTC\n" } ?? ""
     }
 
     static func damagedHistoryWarning(_ dates: [String]?) -> String {

@@ -23,8 +23,8 @@ enum RatesText {
             table.add([name, groupedDigits(row.delivered)] + rates(row).map(percent))
         }
         var lines = [ReportText.title(answer), ""] + table.lines
-        if answer.rows.count > limit {
-            lines.append("and \(groupedDigits(answer.rows.count - limit)) more: raise --limit")
+        if answer.rowCount > limit {
+            lines.append("and \(groupedDigits(answer.rowCount - limit)) more: raise --limit")
         }
         if let all = answer.total.engagement {
             lines += [

@@ -3,7 +3,7 @@ internal import Primitives
 
 /// A report as a self-contained SVG chart, with one stacked bar per row.
 struct ReportChart {
-    private static let maximumRows = 62
+    static let maximumRows = 62
     private static let (leftMargin, maximumBarWidth, rowHeight) = (190, 640, 22)
 
     private let answer: ReportAnswer
@@ -16,8 +16,8 @@ struct ReportChart {
         let height = 74 + rows.count * ReportChart.rowHeight
         var title = "Recipients\(answer.provider.map { " at \($0)" } ?? "") by \(answer.by), "
         title += "\(answer.since.prefix(10)) to \(answer.until.prefix(10))"
-        if rows.count < answer.rows.count {
-            title += " (the first \(rows.count) of \(groupedDigits(answer.rows.count)) rows)"
+        if rows.count < answer.rowCount {
+            title += " (the first \(rows.count) of \(groupedDigits(answer.rowCount)) rows)"
         }
         var text = """
             <svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 960 \(height)" role="img" font-family="system-ui, sans-serif" font-size="13">

@@ -34,7 +34,8 @@ private func report(_ arguments: Arguments) async throws -> Int32 {
     let endpoint = Endpoints.report.query(arguments.query(.since, .until, .upstream, .user, .tag))
         .query(.provider, arguments.text("at")).query(.by, arguments.text("by") ?? "provider")
         .query(.compare, arguments.has("compare") ? "1" : nil)
-    let bytes = try client.responseBody(from: endpoint)
+    let hasAllRows = arguments.has("csv") || arguments.has("json")
+    let bytes = try client.longReport(endpoint, limit: hasAllRows ? nil : max(limit, ReportChart.maximumRows))
     let report: WithRefusals<ReportAnswer> = try client.decode(bytes)
     let answer = report.accepted
     if let file = arguments.text("picture") {

@@ -35,7 +35,7 @@ enum ReportText {
         var table = TextTable([(answer.by.uppercased(), .left)] + columns.map { ($0.head, .right) })
         for (name, row) in namedRows(answer, limit: limit) { table.add([name] + columns.map { $0.cell(row) }) }
         var text = ([title(answer), ""] + table.lines).joined(separator: "\n") + "\n"
-        if answer.rows.count > limit { text += "and \(groupedDigits(answer.rows.count - limit)) more: raise --limit\n" }
+        if answer.rowCount > limit { text += "and \(groupedDigits(answer.rowCount - limit)) more: raise --limit\n" }
         if answer.total.engagement != nil { text += "for opens, clicks and unsubscribes: add --rates\n" }
         if let count = answer.total.uncertain {
             text += "\(countWithNoun(count, "recipient")) may have got a message twice: baton find --uncertain\n"
@@ -75,7 +75,7 @@ enum ReportText {
     /// The first rows, and the total if there are several.
     static func namedRows(_ answer: ReportAnswer, limit: Int) -> [(name: String, row: ReportAnswer.Row)] {
         let rows = answer.rows.prefix(limit).map { ($0.key.isEmpty ? "(none)" : $0.key, $0) }
-        return rows + (answer.rows.count > 1 ? [("total", answer.total)] : [])
+        return rows + (answer.rowCount > 1 ? [("total", answer.total)] : [])
     }
 
     /// The text for an empty report, with notes on missing data, because an empty report does not prove that there was no mail.
@@ -92,7 +92,8 @@ enum ReportText {
         {
             warnings = "reports by \(answer.by) go back only to \(start.prefix(10)), where the message history begins\n"
         }
-        return warnings + FindText.damagedHistoryWarning(answer.damaged) + unresponsiveNodesLine(answer.silent)
+        return warnings + FindText.lagWarning(answer.completeUpTo) + FindText.damagedHistoryWarning(answer.damaged)
+            + unresponsiveNodesLine(answer.silent)
     }
 
     /// The previous period's count, and the change from it in percent. Counts failures if `isByCause`, and otherwise accepted mail.
@@ -124,4 +125,9 @@ enum ReportText {
         }
         return lines.map { $0 + "\r\n" }.joined()
     }
+}
+
+extension ReportAnswer {
+    /// Includes the rows that the node left out.
+    var rowCount: Int { rows.count + (omittedRows ?? 0) }
 }

@@ -52,6 +52,9 @@ enum TraceText {
         }
         lines.append("")
         if trace.knownBy.count > 1 { lines.append("on the disks of \(formatList(trace.knownBy))") }
+        if let time = trace.completeUpTo {
+            lines.append("reports, opens and clicks are complete only up to \(FindText.displayTime(time)) UTC")
+        }
         if !trace.silent.isEmpty { lines.append("no response from: \(trace.silent.joined(separator: ", "))") }
         lines.append("SMTP dialogue: baton trace \(trace.id) --dialogue  ·  as JSON: --json")
         return lines.joined(separator: "\n") + "\n"

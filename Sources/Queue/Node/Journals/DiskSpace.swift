@@ -54,10 +54,14 @@ struct DiskSpace: Sendable {
 extension NodeConfiguration {
     /// Whether a disk with this much free space is too full to accept new mail.
     package func isBelowMinimumFree(free: ByteCount, total: ByteCount) -> Bool {
+        free.bytes < minimumFreeBytes(of: total)
+    }
+
+    package func minimumFreeBytes(of total: ByteCount) -> UInt64 {
         let share = UInt64(Double(total.bytes) * minimumFreeShare)
         // A small disk might never have 2 GiB free, so only the percentage applies there. If the operator configured a minimum, the
         // percentage is 0 and that minimum always applies.
         let isSmall = minimumFreeShare > 0 && total.bytes < 10 * minimumFree.bytes
-        return free.bytes < (isSmall ? share : max(minimumFree.bytes, share))
+        return isSmall ? share : max(minimumFree.bytes, share)
     }
 }

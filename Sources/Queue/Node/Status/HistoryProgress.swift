@@ -9,6 +9,8 @@ package struct HistoryProgress: Codable, Hashable, Sendable {
     package var copiedRows = 0
     /// Why the last attempt failed.
     package var error: String?
+    /// Set while the history is behind the node's own journals, so that peers cannot copy all of it yet.
+    package var completeUpTo: String?
 
     package init(state: State = .comparing) { self.state = state }
 }

@@ -5,6 +5,8 @@ package import Primitives
 extension Node {
     package var replica: ReplicaID { configuration.replica }
 
+    package func minimumFreeBytes(ofDisk total: ByteCount) -> UInt64 { configuration.minimumFreeBytes(of: total) }
+
     /// The offset up to which this node knows each journal to be committed.
     package var committedJournals: [(journal: JournalID, committed: UInt64)] {
         cluster.journals.keys.map { ($0, cluster.journals[$0]?.committedOffset ?? 0) }

@@ -26,6 +26,7 @@ extension Problem {
         case databaseFailed = "database-failed"
         case storeBehind = "store-behind"
         case storeDamaged = "store-damaged"
+        case historyBehind = "history-behind"
         case historyTrimmed = "history-trimmed"
         case historyDamaged = "history-damaged"
         case descriptorsExhausted = "descriptors-exhausted"
@@ -164,7 +165,8 @@ extension Problem.Kind {
         case .quarantined, .nodeCrashed: Traits(pages: [.quarantine])
         case .reloadRefused, .restartNeeded, .certificateExpiry, .certificateUnusable, .diskSlow, .diskReverted,
             .databaseFailed,
-            .storeDamaged, .historyTrimmed, .historyDamaged, .descriptorsExhausted, .logBlocked, .journalDamaged,
+            .storeDamaged, .historyBehind, .historyTrimmed, .historyDamaged, .descriptorsExhausted, .logBlocked,
+            .journalDamaged,
             .journalNewer,
             .packetLoss, .zoneAtRisk, .peerRefused, .nodeNameTaken:
             Traits()

@@ -25,6 +25,7 @@ struct DatabaseProblems: ProblemSource {
                         : [.step("check the file's permissions and the free space", run: "df -h")])
             }
         }
-        return failures + (services.history?.condition.problems(at: status.time) ?? [])
+        guard let history = services.history else { return failures }
+        return failures + history.condition.problems(at: status.time) + [history.lagProblem].compactMap(\.self)
     }
 }

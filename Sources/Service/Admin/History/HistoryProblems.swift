@@ -2,6 +2,19 @@ internal import Node
 internal import Primitives
 internal import Relay
 
+extension HistoryFollower {
+    var lagProblem: Problem? {
+        // A history that fails has its own problem.
+        guard failure == nil, let time = completeUpTo(ifBehindFor: .minutes(1)) else { return nil }
+        return Problem(
+            .historyBehind, severity: .warning,
+            summary: "the history is complete only up to \(time.rfc3339.prefix(19))Z",
+            effect: "searches and reports lack later mail, and say so; mail is not affected",
+            automaticAction: "catches up with the processor time and disk space that mail leaves free",
+            remedy: [.step("if it lasts, stop other busy programs or add a core", run: "top"), .run("df -h")])
+    }
+}
+
 extension HistoryFileStatus {
     /// How long the warning stays after trimming. Trimming usually ends the disk shortage, which would otherwise go unnoticed.
     private static let trimWarningDuration = Duration.hours(1)
@@ -17,6 +30,12 @@ extension HistoryFileStatus {
                     effect: "this node cannot find those messages, or report them by domain or sender",
                     automaticAction: "drops the oldest days first, and keeps the totals and all unfinished messages",
                     remedy: [.step("free disk space or enlarge the disk", run: "df -h")]))
+        }
+        if let trim = lastTrimForSize, now - trim.at < Problem.sizeLimitWarningDuration {
+            problems.append(
+                .sizeLimitReached(
+                    in: "history", lost: "finished messages were dropped from the history, up to \(trim.file)",
+                    effect: "this node cannot find those messages, or report them by domain or sender"))
         }
         if !quarantinedFiles.isEmpty {
             let names = Set(quarantinedFiles.map(\.originalName)).sorted().joined(separator: ", ")

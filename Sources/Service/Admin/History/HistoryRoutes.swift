@@ -1,3 +1,4 @@
+internal import HTTP
 internal import History
 internal import MailHistory
 internal import NodeServices
@@ -58,12 +59,30 @@ extension AdminAPI {
     }
 
     func report(_ request: RoutedRequest, _ parameters: Query<ReportParameter>) async throws(ServiceError)
-        -> ReportAnswer
+        -> HTTPResponse
     {
         var query = try await reportQuery(parameters)
-        if isPeer { return try await history(request).totals(query) }
+        let history = history(request)
+        // Only nodes of 0.4.0 ask for a whole report.
+        if isPeer { return try await history.response(for: history.count(query), RefusedMailAnswer([])) }
         query.links = hasOperateRole(request) ? .whole : .origins
-        return try await history(request).report(query, compares: parameters[.compare] != nil)
+        let limit = parameters[.limit] == nil ? nil : try request.limit(otherwise: 1)
+        let publish: @Sendable (Double?) -> Void = { [running = subsystems.runningReports] fraction in
+            if let token = parameters[.progress] { running.record(fraction, for: token) }
+        }
+        defer { publish(nil) }
+        let report = try await history.report(
+            query, compares: parameters[.compare] != nil, limit: limit, progress: publish)
+        return try await history.response(for: report, refusals(in: report.summary, parameters))
+    }
+
+    func reportPage(_ request: RoutedRequest, _ parameters: Query<ReportParameter>) async throws(ServiceError)
+        -> ReportPage
+    {
+        let start = parameters[.day].flatMap { Int($0) }.map {
+            ReportScan.Position(day: $0, key: parameters[.key].flatMap { Int64($0) } ?? .min)
+        }
+        return try await history(request).reportPage(reportQuery(parameters), from: start)
     }
 
     private func reportQuery(_ parameters: Query<ReportParameter>) async throws(ServiceError) -> ReportQuery {
@@ -91,8 +110,9 @@ extension AdminAPI {
                     let parts = pair.split(separator: "=").map(String.init)
                     if parts.count == 2 { query.countingNodeBySegment[parts[0]] = parts[1] }
                 }
-            case .compare: break
-            case .links: throw ServiceError("unknown parameter \(name)")
+            case .compare, .limit, .progress: break
+            case .day where isPeer, .key where isPeer: break
+            case .links, .day, .key: throw ServiceError("unknown parameter \(name)")
             }
         }
         if parameters[.since] == nil, query.by == .minute { query.since = query.until + .hours(-1) }

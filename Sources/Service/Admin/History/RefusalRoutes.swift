@@ -15,15 +15,12 @@ extension AdminAPI {
         return "no key or user is named \(name); see baton key list and baton user list"
     }
 
-    func reportWithRefusals(_ request: RoutedRequest, _ parameters: Query<ReportParameter>) async throws(ServiceError)
-        -> WithRefusals<ReportAnswer>
-    {
-        let answer = try await report(request, parameters)
+    func refusals(in answer: ReportAnswer, _ parameters: Query<ReportParameter>) async -> RefusedMailAnswer {
         // Omit refusals if the report cannot cover them: they have no provider, upstream or tag, and are counted by the hour.
-        guard !isPeer, answer.by != "minute",
+        guard answer.by != "minute",
             [ReportParameter.provider, .upstream, .tag].allSatisfy({ parameters[$0] == nil }),
             let since = WallTime(rfc3339: answer.since), let until = WallTime(rfc3339: answer.until)
-        else { return WithRefusals(answer) }
+        else { return RefusedMailAnswer([]) }
         var totals: [String: RefusedMail] = [:]
         do throws(ServiceError) {
             try await SenderActivityLog(services).scanRefusals(.totals, since: since, until: until + .milliseconds(-1))
@@ -35,10 +32,8 @@ extension AdminAPI {
                 return true
             }
         } catch {
-            return WithRefusals(answer, RefusedMailAnswer([], warnings: ["refused mail is missing: \(error)"]))
+            return RefusedMailAnswer([], warnings: ["refused mail is missing: \(error)"])
         }
-        return WithRefusals(
-            answer,
-            RefusedMailAnswer(totals.values.sorted { ($1.count, $0.userOrClient) < ($0.count, $1.userOrClient) }))
+        return RefusedMailAnswer(totals.values.sorted { ($1.count, $0.userOrClient) < ($0.count, $1.userOrClient) })
     }
 }

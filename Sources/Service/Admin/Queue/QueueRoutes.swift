@@ -41,6 +41,7 @@ extension AdminAPI {
         }
         all.message = message
         all.silent = silent
+        all.completeUpTo = isPeer ? nil : services.history?.completeUpTo(ifBehindFor: .seconds(5))?.rfc3339
         return all
     }
 

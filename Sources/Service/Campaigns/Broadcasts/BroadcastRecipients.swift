@@ -66,6 +66,9 @@ extension CampaignService {
         }
         var rest = RemainingAudience(cursor: cursor)
         let reports = BroadcastReports(services: services, store: store)
+        if let time = try await HistoryService(services).completeUpTo(), time < broadcast.progressUpdatedAt {
+            throw ServiceError("the history has not recorded all of the broadcast \(id) yet; try again", .unavailable)
+        }
         let total = services.history == nil ? nil : try await reports.report(of: broadcast).total
         let cancelled = total?.cancelled ?? 0
         let isRecorded = total?.accepted ?? 0 >= cursor.queued && total?.waiting ?? 0 == 0

@@ -17,14 +17,15 @@ struct BroadcastReports {
         let saved = try await store.savedReport(of: broadcast.id)
         if let saved, services.history == nil { return saved }
         let answer = try await HistoryService(services).totals(query)
+        let isPartial = !answer.silent.isEmpty || answer.completeUpTo != nil
         if let saved, saved.total.accepted > answer.total.accepted {
             // Use the saved report if the history is incomplete, but not if it lacks only a few rows, as after an erasure.
             let isExpired = answer.remembered ?? "" > broadcast.startTime.rfc3339
-            if isExpired || !answer.silent.isEmpty || answer.total.accepted * 2 < saved.total.accepted { return saved }
+            if isExpired || isPartial || answer.total.accepted * 2 < saved.total.accepted { return saved }
         }
         return .init(
             total: answer.total, links: answer.links ?? [], counted: broadcast.loadedAt.rfc3339,
-            isPartial: !answer.silent.isEmpty)
+            isPartial: isPartial)
     }
 
     /// Refreshes the saved reports of broadcasts. A report is due when the time since it was saved exceeds a quarter of the

@@ -15,7 +15,8 @@ internal import Store
 package final class EventIndex: @unchecked Sendable {
     /// Older releases use different tables, so the index is rebuilt from the log after an upgrade or a downgrade.
     private static let schema = """
-        PRAGMA page_size = 1024; PRAGMA journal_mode = WAL; PRAGMA synchronous = NORMAL; PRAGMA secure_delete = ON;
+        PRAGMA page_size = 1024; \(Database.incrementalVacuumSQL)
+        PRAGMA journal_mode = WAL; PRAGMA synchronous = NORMAL; PRAGMA secure_delete = ON; PRAGMA journal_size_limit = 4194304;
         CREATE TABLE IF NOT EXISTS progress (key INTEGER PRIMARY KEY, session INTEGER NOT NULL, position INTEGER NOT NULL);
         CREATE TABLE IF NOT EXISTS messages (message BLOB PRIMARY KEY, batch TEXT NOT NULL) WITHOUT ROWID;
         CREATE TABLE IF NOT EXISTS unforwarded (batch TEXT NOT NULL UNIQUE);
@@ -150,6 +151,13 @@ package final class EventIndex: @unchecked Sendable {
                 "DELETE FROM messages WHERE message IN (SELECT message FROM messages WHERE message < ? LIMIT 5000)",
                 [end])
             return database.changedRowCount > 0
+        }
+    }
+
+    func releaseFreeSpace(rewritingUpTo limit: UInt64) async throws(DatabaseError) -> Bool {
+        guard access(path, F_OK) == 0 else { return false }
+        return try await withDatabase { database throws(DatabaseError) in
+            try database.releaseFreeSpace(rewritingUpTo: limit)
         }
     }
 }

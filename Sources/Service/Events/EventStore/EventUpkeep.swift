@@ -10,16 +10,18 @@ extension EventLog {
     /// The maximum number of rows that one deletion removes.
     private static let maximumEntriesPerDeletion = 500
 
-    /// Deletes some expired or excess entries on this node only. Returns whether there is more to delete.
-    package func trim(retention: Duration, maximumSize: UInt64) async throws(DatabaseError) -> Bool {
+    package enum TrimOutcome: Sendable { case done, deletedExpired, deletedForSize }
+
+    /// Deletes some expired or excess entries on this node only. Repeat it until it is `done`.
+    package func trim(retention: Duration, maximumSize: UInt64) async throws(DatabaseError) -> TrimOutcome {
         let now = Clock.wall()
         let agreed = Clock.agreedWall(grace: min(retention, WallTime.expiryGracePeriod)) ?? .epoch
         let (oldest, backlogs) = (agreed + (Duration.zero - retention), Set(webhooks.map(\.backlogCollection)))
         let orphans = store.status.entryCounts.keys.filter {
             $0.hasPrefix(Webhook.backlogPrefix) && !backlogs.contains($0)
         }
-        let (count, beginning) = try await store.read { file throws(DatabaseError) -> (Int, WallTime) in
-            guard file.headPosition > 0 else { return (0, oldest) }
+        let (outcome, beginning) = try await store.read { file throws(DatabaseError) -> (TrimOutcome, WallTime) in
+            guard file.headPosition > 0 else { return (.done, oldest) }
             var count = try file.discard(
                 in: EventLog.batchCollection, expiringBefore: oldest + EventLog.sortTimeToExpiryOffset,
                 limit: EventLog.maximumEntriesPerDeletion)
@@ -33,16 +35,24 @@ extension EventLog {
             count += try file.discardRemovalMarkers(
                 before: try file.earliestEntryTime(in: EventLog.batchCollection) ?? agreed,
                 limit: EventLog.maximumEntriesPerDeletion)
+            var outcome: TrimOutcome = count > 0 ? .deletedExpired : .done
             if count == 0, try file.size() > maximumSize {
                 // Delete one batch (up to 256 KiB) per MiB of the size limit, so that one step cannot empty a small log.
                 let limit = Int(min(max(maximumSize >> 20, 1), 16))
                 count = try file.discard(
                     in: EventLog.batchCollection, expiringBefore: now + EventLog.sortTimeToExpiryOffset, limit: limit)
+                if count > 0 { outcome = .deletedForSize }
             }
-            return (count, try file.earliestEntryTime(in: EventLog.batchCollection) ?? now)
+            return (outcome, try file.earliestEntryTime(in: EventLog.batchCollection) ?? now)
         }.get()
-        guard count == 0 else { return true }
-        return try await index.discard(before: beginning)
+        guard outcome == .done else { return outcome }
+        return try await index.discard(before: beginning) ? .deletedExpired : .done
+    }
+
+    /// Shrinks the files by one step. Returns whether another should follow.
+    package func releaseFreeSpace(rewritingUpTo limit: UInt64) async throws(DatabaseError) -> Bool {
+        if try await store.releaseFreeSpace(rewritingUpTo: limit) { return true }
+        return try await index.releaseFreeSpace(rewritingUpTo: limit)
     }
 
     /// Rewrites the batches that name an erased address. The new versions replace the old ones on all nodes.

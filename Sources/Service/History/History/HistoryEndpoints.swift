@@ -9,7 +9,10 @@ extension Endpoints {
             "mail", .read, "baton find", unlisted: [.ids, .rows, .addressPart])
     package static let report = Endpoint<Query<ReportParameter>, WithRefusals<ReportAnswer>>
         .get(
-            "report", .read, "baton report", unlisted: [.links, .nodes, .counters])
+            "report", .read, "baton report", unlisted: [.links, .nodes, .counters, .day, .key])
+    package static let reportProgress = QueryEndpoint<ReportProgressAnswer>
+        .get("report/progress/{token}", .read, "how far the report that was requested with `progress=TOKEN` is")
+    package static let reportPage = Endpoint<Query<ReportParameter>, ReportPage>.peerOnly("GET", "history/report")
     package static let historyExtent = Endpoint<Query<PeriodParameter>, HistoryExtentAnswer>
         .get(
             "history", .read, "the start date and disk usage of this node's message history",
@@ -46,7 +49,8 @@ package enum MailParameter: String, QueryParameter {
 }
 
 package enum ReportParameter: String, QueryParameter {
-    case by, since, until, provider, upstream, user, tag, compare, fill, links, nodes, counters
+    case by, since, until, provider, upstream, user, tag, compare, fill, limit, progress, links, nodes, counters, day,
+        key
 }
 
 package enum PeriodParameter: String, QueryParameter { case since, until }

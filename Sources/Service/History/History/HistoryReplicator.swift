@@ -30,6 +30,8 @@ package final class HistoryReplicator: Sendable {
         var lastInputs: RoundInputs?
         /// The situation in which the last round began.
         var startedInputs: RoundInputs?
+        /// Set while the history is behind, and then until the peers know that there is more to copy.
+        var completeUpTo: WallTime?
     }
 
     private let services: NodeServices
@@ -45,14 +47,34 @@ package final class HistoryReplicator: Sendable {
     /// The copying progress. If the situation has changed since the last complete round, reports `comparing` and starts a round.
     package func progress(_ members: [Membership.Member], _ history: HistoryFollower) -> HistoryProgress {
         let situation = self.roundInputs(members, history)
-        return state.withLock { state in
+        var progress = state.withLock { state in
             guard state.progress.state == .complete, state.lastInputs != situation else { return state.progress }
             sleeper.wake()
             return HistoryProgress()
         }
+        noteLag(of: history)
+        progress.completeUpTo = state.withLock { $0.completeUpTo?.rfc3339 }
+        return progress
     }
 
-    /// Invalidates earlier comparisons, because a node has restored history from a backup.
+    /// Returns whether the history is behind by more than a few passes.
+    @discardableResult
+    private func noteLag(of history: HistoryFollower) -> Bool {
+        guard let time = history.completeUpTo(ifBehindFor: .seconds(5)) else { return false }
+        state.withLock { $0.completeUpTo = time }
+        return true
+    }
+
+    /// After a backlog, makes the peers compare again. Otherwise this node could be removed before they have its last rows.
+    private func announceCatchUp() async {
+        guard let history = services.history, !noteLag(of: history), state.withLock({ $0.completeUpTo != nil }) else {
+            return
+        }
+        _ = await services.askPeers(Endpoints.compareHistory.request(), timeout: PeerTimeout.listing)
+        state.withLock { $0.completeUpTo = nil }
+    }
+
+    /// Invalidates earlier comparisons, because a node has restored history from a backup, or worked off a backlog.
     package func invalidateComparisons() {
         restoreCount.add(1, ordering: .relaxed)
         sleeper.wake()
@@ -80,6 +102,7 @@ package final class HistoryReplicator: Sendable {
             let end = Clock.instant() + pause
             pause = min(pause * 2, HistoryReplicator.roundIntervalRange.upperBound)
             while Clock.instant() < end, services.history?.condition.quarantineCount == quarantines {
+                await announceCatchUp()
                 if await sleeper.sleep(seconds: 1) { break }
             }
         }

@@ -76,6 +76,7 @@ package struct HistoryService: Sendable {
             mail: own.rows.map { MailSearchAnswer.Mail($0) }, since: extent.begin?.rfc3339,
             endedAt: own.unsearchedBefore?.rfc3339)
         answer.damaged = MailSearchAnswer.mergedDates([extent.damaged])
+        answer.completeUpTo = own.completeUpTo?.rfc3339
         guard queryScope == .cluster else { return answer }
         var peers = await responses
         if query.addressSubstring != nil {
@@ -124,11 +125,31 @@ package struct HistoryService: Sendable {
     /// The id of the message in the history that has this prefix; nil if none has. Throws if several match.
     package func finishedMessageID(_ prefix: String) async throws(ServiceError) -> ULID? {
         guard services.history != nil else { return nil }
-        let ids = Set(try await findMail(id: prefix, limit: 100).mail.map(\.id))
+        let found = try await findMail(id: prefix, limit: 100)
+        try await requireCertainty(of: found, forID: prefix)
+        let ids = Set(found.mail.map(\.id))
         guard ids.count <= 1 else {
             throw ServiceError("\(prefix) matches several message ids; give more characters", .conflict)
         }
         return ids.first.flatMap { ULID(text: $0) }
+    }
+
+    /// Throws if a search by id found nothing, but the message may be in the part that the history has yet to record.
+    package func requireCertainty(of found: MailSearchAnswer, forID prefix: String) async throws(ServiceError) {
+        guard found.mail.isEmpty, let text = found.completeUpTo, let end = WallTime(rfc3339: text) else { return }
+        // An id has the time of its node's clock, shortly before the commit.
+        let (ids, now) = (try Parse.idRange(prefix), await services.state.time())
+        guard ids.upperBound.time >= end + .seconds(-30), ids.lowerBound.time <= max(now, end) + .hours(1) else {
+            return
+        }
+        throw ServiceError(
+            "the history is complete only up to \(text), and has no message \(prefix) yet; try again", .unavailable)
+    }
+
+    /// The time up to which the history is complete; nil unless a node is behind.
+    package func completeUpTo() async throws(ServiceError) -> WallTime? {
+        guard services.history != nil else { return nil }
+        return try await findMail(id: ULID.zero.description, limit: 1).completeUpTo.flatMap { WallTime(rfc3339: $0) }
     }
 
     /// The extent of this node's history. If a period is given, also how far the node has read each journal in it.
@@ -136,7 +157,10 @@ package struct HistoryService: Sendable {
         var answer = HistoryExtentAnswer(node: await services.state.processFacts().name, bytes: 0)
         guard let history = services.history else { return answer }
         if let since, let until {
-            answer.positions = try await history.positions(since: since, until: until).unwrapHistoryRead()
+            answer.completeUpTo = await history.completeUpToAfterWaiting()?.rfc3339
+            answer.positions = try await history.runReportStep { files throws(DatabaseError) in
+                try files.segmentPositions(since: since, until: until)
+            }.unwrapHistoryRead()
         }
         let extent = try await history.storageSummary().unwrapHistoryRead()
         (answer.since, answer.bytes) = (extent.begin?.rfc3339, extent.size.bytes)
@@ -152,6 +176,7 @@ extension MailSearchAnswer {
         damaged = MailSearchAnswer.mergedDates([damaged, other.damaged])
         since = [since, other.since].compactMap(\.self).min()
         endedAt = [endedAt, other.endedAt].compactMap(\.self).max()
+        completeUpTo = [completeUpTo, other.completeUpTo].compactMap(\.self).min()
         silent = Set(silent + other.silent).sorted()
         outdatedNodes += other.outdatedNodes
     }

@@ -89,7 +89,7 @@ package struct MailSearchAnswer: Codable, Hashable, Sendable {
         }
     }
 
-    private enum CodingKeys: CodingKey { case mail, since, endedAt, silent, damaged }
+    private enum CodingKeys: CodingKey { case mail, since, endedAt, silent, damaged, completeUpTo }
 
     package var mail: [Mail]
     /// The first day in any node's history.
@@ -99,6 +99,8 @@ package struct MailSearchAnswer: Codable, Hashable, Sendable {
     package var silent: [String]
     /// Dates that may be incomplete, because a node's file is damaged and not replaced yet.
     package var damaged: [String]?
+    /// Set if a node's history is behind. What happened after this time may be missing.
+    package var completeUpTo: String?
     /// The nodes whose release cannot run this search.
     package var outdatedNodes: [String] = []
 
@@ -114,9 +116,10 @@ package struct HistoryExtentAnswer: Codable, Hashable, Sendable {
     package var bytes: UInt64
     /// The dates that may be incomplete, because a node's history file is damaged and not replaced yet.
     package var damaged: [String]?
+    /// Set if a node's history is behind. What happened after this time may be missing.
+    package var completeUpTo: String?
     /// Only in responses to peers: how far this node has read each journal.
     var positions: [String: MailHistory.SegmentPosition]?
-
 }
 
 package struct EraseRequest: Codable, Hashable, Sendable {

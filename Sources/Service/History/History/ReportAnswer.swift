@@ -101,6 +101,10 @@ package struct ReportAnswer: Codable, Hashable, Sendable {
     package var silent: [String]
     /// The dates that may be incomplete, because a node's history file is damaged and not replaced yet.
     package var damaged: [String]?
+    /// Set if a node's history is behind. What happened after this time may be missing.
+    package var completeUpTo: String?
+    /// The number of rows beyond the requested limit; nil if there are none.
+    package var omittedRows: Int?
 }
 
 extension ReportAnswer.Row {

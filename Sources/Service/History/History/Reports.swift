@@ -1,14 +1,23 @@
+package import HTTP
 package import MailHistory
+internal import Node
 package import NodeServices
 package import Primitives
 internal import Relay
 
 /// Reports. Several nodes hold each segment of the totals, but only the node with the most complete copy counts the segment.
 extension HistoryService {
+    private static let rowsPerEncodingStep = 1000
+
     /// Validates a client's query, and returns its totals.
     ///
-    /// - Parameter compares: Adds the figures of the preceding period.
-    package func report(_ query: ReportQuery, compares: Bool) async throws(ServiceError) -> ReportAnswer {
+    /// - Parameters:
+    ///   - compares: Adds the figures of the preceding period.
+    ///   - limit: The maximum number of rows.
+    ///   - progress: Called with the part that is done, from 0 to 1.
+    package func report(
+        _ query: ReportQuery, compares: Bool, limit: Int?, progress: @escaping @Sendable (Double) -> Void
+    ) async throws(ServiceError) -> Report {
         if query.usesTags {
             guard query.by != .node, query.by != .cause, !compares else {
                 throw ServiceError("tags cannot be combined with compare, or with grouping by node or cause")
@@ -18,37 +27,78 @@ extension HistoryService {
                     "tags are recorded only with cluster version 2; see baton cluster finalize", .conflict)
             }
         }
-        return try await totals(query, compares: compares)
+        return try await count(query, compares: compares, limit: limit, progress: progress)
     }
 
-    package func totals(_ query: ReportQuery, compares: Bool = false) async throws(ServiceError) -> ReportAnswer {
-        if queryScope == .local { return try await localReport(query) }
+    /// A report with all its rows, for groupings that have few.
+    package func totals(_ query: ReportQuery) async throws(ServiceError) -> ReportAnswer {
+        let report = try await count(query)
+        var answer = report.summary
+        answer.rows = report.rows(0..<report.rowCount)
+        return answer
+    }
+
+    /// The report as JSON. The rows are encoded in steps, because the encoder needs ten times the memory of its output.
+    package func response(for report: Report, _ refusals: RefusedMailAnswer) async throws(ServiceError) -> HTTPResponse
+    {
+        var response = HTTPResponse.json(WithRefusals(report.summary, refusals))
+        // Inside a JSON string the quotes would be escaped, so this matches only the key.
+        guard let key = response.body.firstRange(of: Array(#""rows":["#.utf8)) else { return response }
+        let end = Array(response.body[key.upperBound...])
+        response.body.removeLast(end.count)
+        for start in stride(from: 0, to: report.rowCount, by: Self.rowsPerEncodingStep) {
+            try ReportCounter.requireRequester()
+            let rows = try await services.requireHistory().runReportStep { _ in
+                HTTPResponse.json(report.rows(start..<start + Self.rowsPerEncodingStep)).body
+            }.unwrapHistoryRead()
+            // The first rows are the largest. Growing the array instead would need its size twice over.
+            if start == 0 {
+                response.body.reserveCapacity(rows.count * (report.rowCount / Self.rowsPerEncodingStep + 2))
+            }
+            if start > 0 { response.body.append(UInt8(ascii: ",")) }
+            response.body += rows.dropFirst("[".count).dropLast("]\n".count)
+        }
+        response.body += end
+        return response
+    }
+
+    package func count(
+        _ query: ReportQuery, compares: Bool = false, limit: Int? = nil,
+        progress publish: @escaping @Sendable (Double) -> Void = { _ in }
+    ) async throws(ServiceError) -> Report {
+        guard queryScope == .cluster else {
+            let (completeUpTo, counter) = (
+                try await services.requireHistory().completeUpToAfterWaiting(), try ReportCounter(services)
+            )
+            try await counter.countLocally(query, progress: publish)
+            var report = try await finish(query, counter, limit: limit)
+            report.summary.completeUpTo = completeUpTo?.rfc3339
+            return report
+        }
         var query = query
         let length = query.until - query.since
         let earliest = compares ? query.since + (Duration.zero - length) : query.since
-        let extents = await services.gatherFromPeers(
-            Endpoints.historyExtent.query(.since, earliest.rfc3339).query(.until, query.until.rfc3339),
-            timeout: PeerTimeout.command)
-        let others = extents.responses.map(\.answer)
-        let known = [try await localExtent(since: earliest, until: query.until)] + others
+        let endpoint = Endpoints.historyExtent.query(.since, earliest.rfc3339).query(.until, query.until.rfc3339)
+        async let askedExtents = services.gatherFromPeers(endpoint, timeout: PeerTimeout.command)
+        let own = try await localExtent(since: earliest, until: query.until)
+        let extents = await askedExtents
+        let known = [own] + extents.responses.map(\.answer)
         query.nodes = known.filter { $0.positions?.isEmpty == false || $0.since != nil }.map(\.node).sorted()
-        if query.nodes.isEmpty { query.nodes = [known[0].node] }
+        if query.nodes.isEmpty { query.nodes = [own.node] }
         query.countingNodeBySegment = Self.countingNodeOverrides(known, query)
-        var answer = try await gatherReport(query)
-        answer.remembered = known.compactMap(\.since).min()
-        answer.damaged = MailSearchAnswer.mergedDates(known.map(\.damaged))
-        answer.silent = Array(Set(answer.silent + extents.silent)).sorted()
-        guard compares else { return answer }
-        (query.until, query.links) = (query.since, nil)
-        query.since = query.since + (Duration.zero - length)
-        let before = try await gatherReport(query)
-        let earlier = Dictionary(uniqueKeysWithValues: before.rows.map { ($0.key, $0) })
-        // Compare no rows if they are grouped by time, because the preceding period has different keys.
-        for index in answer.rows.indices where query.by.interval == nil {
-            answer.rows[index].setPreviousPeriod(with: earlier[answer.rows[index].key])
+        let periods = compares ? 2.0 : 1.0
+        var report = try await gather(query, limit: limit) { publish($0 / periods) }
+        if compares {
+            (query.since, query.until, query.links) = (earliest, query.since, nil)
+            let earlier = try await gather(query, limit: 0) { publish((1 + $0) / periods) }
+            report.compare(with: earlier)
+            report.summary.silent += earlier.summary.silent
         }
-        answer.total.setPreviousPeriod(with: before.total)
-        return answer
+        report.summary.remembered = known.compactMap(\.since).min()
+        report.summary.damaged = MailSearchAnswer.mergedDates(known.map(\.damaged))
+        report.summary.completeUpTo = known.compactMap(\.completeUpTo).min()
+        report.summary.silent = Set(report.summary.silent + extents.silent).sorted()
+        return report
     }
 
     /// Assigns a counting node to each segment for which the default, its first replica in `query.nodes`, is unsuitable.
@@ -76,56 +126,46 @@ extension HistoryService {
         }
     }
 
-    /// Queries all nodes, and adds up their totals.
-    private func gatherReport(_ query: ReportQuery) async throws(ServiceError) -> ReportAnswer {
-        var sums = ReportSums()
-        var silent: Set<String> = []
+    /// Lets all nodes count at the same time, and adds up their totals.
+    private func gather(_ query: ReportQuery, limit: Int?, publish: @escaping @Sendable (Double) -> Void)
+        async throws(ServiceError) -> Report
+    {
+        let (counter, peers) = (try ReportCounter(services), await services.otherNodes())
         // Split the query: a request between nodes is limited to 256 KiB, and each entry of `counters` takes up to 100 bytes.
-        for part in query.split(maximumCounters: 2000) { silent.formUnion(try await addClusterTotals(part, to: &sums)) }
-        var answer = ReportAnswer(query, sums, isShared: false)
-        answer.silent = silent.sorted()
-        return answer
-    }
-
-    /// Adds every node's totals for the query to `sums`. Returns the nodes that did not respond.
-    private func addClusterTotals(
-        _ query: ReportQuery, to sums: inout ReportSums
-    ) async throws(ServiceError) -> [String] {
-        let counters = query.countingNodeBySegment.sorted { $0.key < $1.key }.map { "\($0.key)=\($0.value)" }
-        let endpoint = Endpoints.report
-            .query(.by, query.by.rawValue).query(.since, query.since.rfc3339).query(.until, query.until.rfc3339)
-            .query(.nodes, query.nodes.joined(separator: ","))
-            .query(.counters, counters.isEmpty ? nil : counters.joined(separator: ","))
-            .query(.provider, query.provider).query(.upstream, query.upstream).query(.user, query.user)
-            .query(.tag, query.tag).query(.links, query.links?.rawValue)
-        let own = try await localReport(query)
-        let peers = await services.gatherFromPeers(endpoint, timeout: PeerTimeout.command)
-        let all = [own] + peers.responses.map(\.answer.accepted)
-        for answer in all {
-            var part = ReportSums()
-            for link in answer.links ?? [] {
-                part.links[link.url] = .init(recipientCount: link.clicked, clickCount: link.clicks)
+        let parts = query.split(maximumCounters: 2000)
+        let progress = ReportProgress(scanCount: parts.count * (peers.count + 1), publish: publish)
+        /// Returns the node's name if it did not respond. Nil stands for this node.
+        @Sendable func count(on peer: Membership.Member?) async throws(ServiceError) -> String? {
+            for (index, part) in parts.enumerated() {
+                func record(_ fraction: Double) { progress.record(fraction, of: "\(index) \(peer?.name ?? "")") }
+                if let peer {
+                    guard try await counter.count(part, on: peer, progress: record) else { return peer.name }
+                } else {
+                    try await counter.countLocally(part, progress: record)
+                }
             }
-            if query.by == .tag { part.total = answer.total.sums }
-            sums.add(part)
-            for row in answer.rows {
-                sums.groups[row.key, default: OutcomeSums()].add(row.sums)
-            }
-            for cause in answer.causes {
-                var found = OutcomeSums()
-                (found.deferred, found.bounced, found.exampleReply) = (cause.deferred, cause.bounced, cause.example)
-                found.noteCounts[.resent] = cause.resent ?? 0
-                sums.causes[cause.cause, default: OutcomeSums()].add(found)
-            }
+            return nil
         }
-        return peers.silent
+        let silent: [String]
+        do {
+            silent = try await withThrowingTaskGroup(of: String?.self) { group in
+                for node in [nil] + peers { group.addTask { try await count(on: node) } }
+                return try await group.reduce(into: []) { if let name = $1 { $0.append(name) } }
+            }
+        } catch {
+            throw error as? ServiceError ?? ServiceError("\(error)", .failed)
+        }
+        var report = try await finish(query, counter, limit: limit)
+        report.summary.silent = silent
+        return report
     }
 
-    private func localReport(_ query: ReportQuery) async throws(ServiceError) -> ReportAnswer {
-        let history = try services.requireHistory()
-        var query = query
-        query.reportingUpstreams = services.process.deliveryReportingUpstreams
-        return ReportAnswer(query, try await history.report(query).unwrapHistoryRead(), isShared: true)
+    private func finish(_ query: ReportQuery, _ counter: ReportCounter, limit: Int?) async throws(ServiceError)
+        -> Report
+    {
+        try await services.requireHistory().runReportStep { [queryScope] _ in
+            Report(query, counter.takeSums(), isShared: queryScope == .local, limit: limit)
+        }.unwrapHistoryRead()
     }
 }
 
@@ -134,69 +174,5 @@ extension ReportQuery {
     package init(lastDayBefore now: WallTime, by grouping: Grouping) {
         self.init(since: WallTime(milliseconds: (now + .days(-1)).milliseconds / 3_600_000 * 3_600_000), until: now)
         by = grouping
-    }
-}
-
-extension ReportAnswer {
-    init(_ query: ReportQuery, _ sums: ReportSums, isShared: Bool) {
-        by = query.by.rawValue
-        since = query.since.rfc3339
-        until = query.until.rfc3339
-        provider = query.provider
-        let groups = isShared ? sums.groups : ReportAnswer.redistributingAcceptedCounts(sums.groups, query)
-        rows = groups.map { Row($0.key, $0.value, isShared: isShared) }
-        if query.by.interval != nil {
-            rows.sort { $0.key < $1.key }
-        } else {
-            rows.sort { ($0.recipientCount, $1.key) > ($1.recipientCount, $0.key) }
-        }
-        var all = sums.total ?? sums.groups.values.reduce(into: OutcomeSums()) { $0.add($1) }
-        all.accepted = max(all.accepted, all.finishedCount)
-        total = Row("", all, isShared: isShared)
-        if query.upstream != nil { total.countResendsAsFailures() }
-        for index in rows.indices where query.by == .upstream || query.upstream != nil {
-            rows[index].countResendsAsFailures()
-        }
-        let clicked = sums.links.map { Link(url: $0, clicked: $1.recipientCount, clicks: $1.clickCount) }
-            .sorted { ($0.clicked, $0.clicks, $1.url) > ($1.clicked, $1.clicks, $0.url) }
-        links = clicked.isEmpty ? nil : Array(clicked.prefix(isShared ? ReportSums.maximumLinks : 20))
-        causes = sums.causes.map {
-            Cause(
-                cause: $0.key, deferred: $0.value.deferred, bounced: $0.value.bounced,
-                resent: $0.value.noteCounts[.resent] > 0 ? $0.value.noteCounts[.resent] : nil,
-                example: $0.value.exampleReply
-            )
-        }
-        func size(_ cause: Cause) -> Int { cause.deferred + cause.bounced + (cause.resent ?? 0) }
-        causes.sort { (size($0), $1.cause) > (size($1), $0.cause) }
-        silent = []
-    }
-
-    /// Accepted recipients are counted under the empty key, because they have no upstream or cause yet. This function moves those
-    /// counts to the groups that have the recipients' results, so that each row adds up.
-    private static func redistributingAcceptedCounts(_ counted: [String: OutcomeSums], _ query: ReportQuery) -> [String:
-        OutcomeSums]
-    {
-        var groups = counted
-        for (key, sums) in counted where sums.accepted < sums.finishedCount {
-            groups[key]?.accepted = sums.finishedCount
-            if query.by == .upstream { groups[""]?.accepted -= sums.finishedCount - sums.accepted }
-        }
-        // A report by cause omits mail that was neither rejected nor deferred.
-        if query.by == .cause || query.by == .upstream && groups[""]?.accepted ?? 0 <= 0 { groups[""] = nil }
-        if query.includesEmptyIntervals {
-            for key in query.intervalKeys where groups[key] == nil { groups[key] = OutcomeSums() }
-        }
-        return groups
-    }
-}
-
-extension ReportAnswer.Row {
-    fileprivate var recipientCount: Int { max(accepted, delivered + bounced + deferred) }
-
-    fileprivate mutating func setPreviousPeriod(with row: ReportAnswer.Row?) {
-        before = PreviousPeriod(
-            accepted: row?.accepted ?? 0, delivered: row?.delivered ?? 0, deferred: row?.deferred ?? 0,
-            bounced: row?.bounced ?? 0)
     }
 }

@@ -13,6 +13,7 @@ struct DayReport {
     private let database: Database
     private let file: HistoryFile
     private let query: ReportQuery
+    private let rowsPerStep: Int
     private let hasNotes: Bool
     /// The origin node of each segment that this node counts, by journal key. Complaints are in `originNodesByComplaintSegment`.
     private var originNodesBySegment: [Int64: String] = [:]
@@ -20,8 +21,10 @@ struct DayReport {
 
     /// - Parameter me: This node's name. The node counts the segments that `query.counters` assigns to it, and each unassigned
     ///   segment for which it is the first replica among `query.nodes`.
-    init(_ database: Database, _ file: HistoryFile, _ query: ReportQuery, me: String) throws(DatabaseError) {
-        (self.database, self.file, self.query) = (database, file, query)
+    init(_ database: Database, _ file: HistoryFile, _ query: ReportQuery, me: String, rowsPerStep: Int)
+        throws(DatabaseError)
+    {
+        (self.database, self.file, self.query, self.rowsPerStep) = (database, file, query, rowsPerStep)
         // Read one snapshot, because `note_sums` holds corrections to `sums`. Closing the connection ends the transaction.
         try database.run("BEGIN")
         hasNotes = try database.hasNotes()
@@ -46,17 +49,41 @@ struct DayReport {
         "journal IN (\(originNodesBySegment.keys.map(String.init).joined(separator: ",")))"
     }
 
-    func sums() throws(DatabaseError) -> ReportSums {
-        var report = query.usesTags ? ReportSums() : try sumStoredTotals()
-        guard file.hasMessages, hasNotes || !query.usesTags else { return report }
-        if query.needsRowScan { report.groups = try countRows(by: query.by) }
-        if query.by == .tag { report.total = try countRows(by: .day).values.first }
-        if query.links != nil, hasNotes { report.links = try clicksByLink() }
-        return report
+    /// Counts the next rows, from this key on. Returns where to continue, and the part of the day that is done; nil at the end.
+    func count(from start: Int64, into report: inout ReportSums) throws(DatabaseError) -> (key: Int64, done: Double)? {
+        if start == .min, !query.usesTags { try addStoredTotals(to: &report) }
+        guard file.hasMessages, hasNotes || !query.usesTags else { return nil }
+        var keys = periodKeys.clamped(to: start..<Int64.max)
+        let next = query.needsRowScan ? try endOfStep(in: keys) : nil
+        keys = keys.lowerBound..<(next ?? keys.upperBound)
+        if query.needsRowScan { try countRows(keys, by: query.by, into: &report.groups) }
+        if query.by == .tag { try countRows(keys, by: .node, into: &report.taggedTotal) }
+        if query.links != nil, hasNotes { try addClicks(keys, to: &report) }
+        guard let next else { return nil }
+        let first = Double(try database.queryInteger("SELECT min(key) FROM mail"))
+        let last = Double(try database.queryInteger("SELECT max(key) FROM mail"))
+        return (next, (Double(next) - first) / max(1, last - first))
     }
 
-    private func sumStoredTotals() throws(DatabaseError) -> ReportSums {
-        var report = ReportSums()
+    /// The keys of the rows in the query's period.
+    private var periodKeys: Range<Int64> {
+        // Round the end up to a full hour, as the totals do, or to a full minute when grouping by minute.
+        let unit = query.by.resolutionMilliseconds
+        let end = WallTime(milliseconds: (query.until.milliseconds - 1) / unit * unit + unit)
+        let first = RowKey.day(of: query.since) == file.day ? RowKey.lowestKey(at: query.since) : .min
+        return first..<max(first, RowKey.day(of: end) == file.day ? RowKey.lowestKey(at: end) : .max)
+    }
+
+    private func endOfStep(in keys: Range<Int64>) throws(DatabaseError) -> Int64? {
+        var end: Int64?
+        try database.run(
+            "SELECT key FROM mail WHERE key >= ? AND key < ? ORDER BY key LIMIT 1 OFFSET \(rowsPerStep)",
+            [.integer(keys.lowerBound), .integer(keys.upperBound)]
+        ) { end = $0.integer(0) }
+        return end
+    }
+
+    private func addStoredTotals(to report: inout ReportSums) throws(DatabaseError) {
         func add(
             _ columns: String, from table: String, _ origins: [Int64: String], _ sums: (Database.Row) -> OutcomeSums
         )
@@ -71,10 +98,8 @@ struct DayReport {
                     return
                 }
                 let found = sums(row)
-                if !key.cause.isEmpty { report.causes[key.cause, default: OutcomeSums()].add(found) }
-                if !query.needsRowScan {
-                    report.groups[query.groupName(key, origin), default: OutcomeSums()].add(found)
-                }
+                if !key.cause.isEmpty { report.causes.add(found, to: key.cause) }
+                if !query.needsRowScan { report.groups.add(found, to: query.groupName(key, origin)) }
             }
         }
         try add("cause, journal, \(OutcomeSums.columns)", from: "sums", originNodesBySegment) { row in
@@ -96,14 +121,15 @@ struct DayReport {
                 return sums
             }
         }
-        return report
     }
 
     // MARK: Rows
 
     /// Counts individual rows, for a grouping or a filter that the stored totals do not support.
-    private func countRows(by grouping: ReportQuery.Grouping) throws(DatabaseError) -> [String: OutcomeSums] {
-        let (condition, values) = try rowFilterSQL()
+    private func countRows(_ keys: Range<Int64>, by grouping: ReportQuery.Grouping, into groups: inout GroupSums)
+        throws(DatabaseError)
+    {
+        let (condition, values) = try rowFilterSQL(keys)
         var isComplaint =
             originNodesByComplaintSegment[MailHistory.ownComplaintsSegmentKey] != nil ? "is_complaint" : "0"
         if try database.has(table: "complaint_marks") {
@@ -115,10 +141,9 @@ struct DayReport {
             (query.usesTags ? "noted CROSS JOIN mail" : hasNotes ? "mail LEFT JOIN noted" : "mail")
             + (hasNotes ? " ON row = mail.key" : "")
             + (grouping == .tag ? " CROSS JOIN notes ON \(MailNote.tagJoinSQL)" : "")
-        var groups: [String: OutcomeSums] = [:]
         func add(_ sums: OutcomeSums, _ upstream: String, _ row: Database.Row) {
             guard sums != OutcomeSums(), query.upstream ?? upstream == upstream else { return }
-            groups[grouping == .upstream ? upstream : name(row), default: OutcomeSums()].add(sums)
+            groups.add(sums, to: grouping == .upstream ? upstream : name(row))
         }
         try database.run(
             """
@@ -151,18 +176,18 @@ struct DayReport {
                 add(OutcomeSums(counts), one.upstream, row)
             }
         }
-        guard grouping == .minute else { return groups }
-        let (delivered, parameters) = try self.rowFilterSQL(upstream: query.upstream)
-        var names: [Int64: String] = [:]
+        guard grouping == .minute else { return }
+        let (delivered, parameters) = try rowFilterSQL(keys, upstream: query.upstream)
+        var minutes: [Int64: (name: String, sums: OutcomeSums)] = [:]
         try database.run(
             "SELECT \(group), delay FROM \(source) WHERE \(delivered) AND state = 1 AND \(countedSegmentsSQL)",
             parameters
         ) {
-            let key = names[$0.integer(0)] ?? name($0)
-            names[$0.integer(0)] = key
-            groups[key]?.delays.record(.milliseconds($0.integer(1)))
+            row in
+            minutes[row.integer(0), default: (name(row), OutcomeSums())].sums.delays.record(
+                .milliseconds(row.integer(1)))
         }
-        return groups
+        for (name, sums) in minutes.values { groups.add(sums, to: name) }
     }
 
     /// Returns the SQL expression to group by, and a function that derives a group's name from a result row.
@@ -182,10 +207,9 @@ struct DayReport {
         }
     }
 
-    private func clicksByLink() throws(DatabaseError) -> [String: ReportSums.Clicks] {
-        guard try database.queryInteger("SELECT 1 FROM noted WHERE is_clicked LIMIT 1") == 1 else { return [:] }
-        let (condition, values) = try rowFilterSQL(upstream: query.upstream)
-        var links: [String: ReportSums.Clicks] = [:]
+    private func addClicks(_ keys: Range<Int64>, to report: inout ReportSums) throws(DatabaseError) {
+        guard try database.queryInteger("SELECT 1 FROM noted WHERE is_clicked LIMIT 1") == 1 else { return }
+        let (condition, values) = try rowFilterSQL(keys, upstream: query.upstream, startsAtNotes: true)
         try database.run(
             """
             SELECT \(query.links == .whole ? "words" : DayReport.publicLinkSQL), count(DISTINCT row), count(*)
@@ -193,12 +217,13 @@ struct DayReport {
             WHERE is_clicked AND words <> '' AND \(countedSegmentsSQL) AND \(condition)
             GROUP BY 1 ORDER BY 2 DESC, 3 DESC, 1 LIMIT \(ReportSums.maximumLinks)
             """, values
-        ) { links[$0.text(0)] = .init(recipientCount: Int($0.integer(1)), clickCount: Int($0.integer(2))) }
-        return links
+        ) { report.add(.init(recipientCount: Int($0.integer(1)), clickCount: Int($0.integer(2))), on: $0.text(0)) }
     }
 
     /// The SQL condition that selects the rows that the report counts.
-    private func rowFilterSQL(upstream: String? = nil) throws(DatabaseError) -> (String, [Database.Value]) {
+    private func rowFilterSQL(_ keys: Range<Int64>, upstream: String? = nil, startsAtNotes: Bool = false)
+        throws(DatabaseError) -> (String, [Database.Value])
+    {
         var conditions = ["is_report IS NULL"]
         var values: [Database.Value] = []
         func add(_ condition: String, _ value: Database.Value) {
@@ -219,11 +244,10 @@ struct DayReport {
             // The unary plus stops SQLite from using the index, which is slower than a scan when many rows match.
             add("+domain IN (SELECT value FROM json_each(?))", .text("[\(domains.joined(separator: ","))]"))
         }
-        // Round the end up to a full hour, as the totals do, or to a full minute when grouping by minute.
-        let unit = query.by.resolutionMilliseconds
-        let end = WallTime(milliseconds: (query.until.milliseconds - 1) / unit * unit + unit)
-        if RowKey.day(of: query.since) == file.day { add("mail.key >= ?", .integer(RowKey.lowestKey(at: query.since))) }
-        if RowKey.day(of: end) == file.day { add("mail.key < ?", .integer(RowKey.lowestKey(at: end))) }
+        // The range must be on the join's first table, or each step would read all of that table.
+        let key = startsAtNotes || query.usesTags ? "row" : "mail.key"
+        add("\(key) >= ?", .integer(keys.lowerBound))
+        add("\(key) < ?", .integer(keys.upperBound))
         return (conditions.joined(separator: " AND "), values)
     }
 }

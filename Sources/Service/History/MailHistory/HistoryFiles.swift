@@ -127,13 +127,13 @@ extension MailHistory {
     func read<Value: Sendable>(
         _ day: Int, _ work: (HistoryFile, Database) throws(DatabaseError) -> Value
     ) throws(DatabaseError) -> Value? {
-        try fileLock.withLock { _ throws(DatabaseError) -> Value? in try readWithoutLock(day, .read, work) }
+        try fileLock.reading { () throws(DatabaseError) -> Value? in try readWithoutLock(day, .read, work) }
     }
 
     /// Runs `work`, which may replace or delete files, while no query has a file open.
     func withExclusiveFileAccess(_ work: () throws(DatabaseError) -> Void) throws(DatabaseError) {
-        try fileLock.withLock { _ throws(DatabaseError) in
-            noteReader.close()
+        try fileLock.writing { () throws(DatabaseError) in
+            noteReader.withLock { $0.close() }
             try work()
         }
     }

@@ -101,7 +101,9 @@ package final class HistoryWriter {
     }
 
     /// Commits the day files, then the read positions. A crash in between is safe, because day files skip repeated frames.
-    package func commit(_ read: [JournalID: ReadPosition]) throws(DatabaseError) {
+    ///
+    /// - Parameter completeUpTo: The time up to which every frame has been read.
+    package func commit(_ read: [JournalID: ReadPosition], completeUpTo: WallTime? = nil) throws(DatabaseError) {
         for (number, day) in openDayFiles {
             try day.commit()
             if day.idleCommitCount > HistoryWriter.idleCommitsBeforeClose { openDayFiles[number] = nil }
@@ -114,6 +116,10 @@ package final class HistoryWriter {
         guard !read.isEmpty else { return }
         try positionDatabase.transaction { () throws(DatabaseError) in
             try gaps.write()
+            if let completeUpTo {
+                try positionDatabase.run(
+                    "REPLACE INTO facts VALUES ('complete', ?)", [.integer(completeUpTo.milliseconds)])
+            }
             for (journal, position) in read {
                 try positionDatabase.run(
                     "INSERT OR REPLACE INTO journals VALUES (?, ?, ?, ?, ?, ?)",
@@ -168,6 +174,13 @@ package final class HistoryWriter {
     /// Records the time from which the history is complete. Only the first call has an effect.
     package func recordHistoryStart(at time: WallTime) throws(DatabaseError) {
         try positionDatabase.run("INSERT OR IGNORE INTO facts VALUES ('since', ?)", [.integer(time.milliseconds)])
+    }
+
+    /// The time that `commit` last stored, or else the start of the history.
+    package func completeUpTo() throws(DatabaseError) -> WallTime {
+        WallTime(
+            milliseconds: try positionDatabase.queryInteger(
+                "SELECT value FROM facts WHERE name IN ('complete', 'since') ORDER BY name LIMIT 1"))
     }
 
     package var pendingRowCount: Int { openDayFiles.values.reduce(0) { $0 + $1.pendingRowCount } }

@@ -46,7 +46,7 @@ extension MailHistory {
 
     /// The stored `JournalGaps`, by journal id.
     package func gaps() throws(DatabaseError) -> [String: Int] {
-        try fileLock.withLock { _ throws(DatabaseError) in
+        try fileLock.reading { () throws(DatabaseError) in
             var gaps: [String: Int] = [:]
             guard let database = try HistoryWriter.openPositions(in: directory, .read), try database.has(table: "gaps")
             else { return gaps }

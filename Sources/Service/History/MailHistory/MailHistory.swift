@@ -1,3 +1,4 @@
+internal import Platform
 package import Primitives
 internal import Synchronization
 
@@ -22,9 +23,9 @@ package final class MailHistory: Sendable {
     let directory: String
     let localNode: String
     package let erasures: Erasures
-    /// Held while a query has a file open and while a file is replaced, because SQLite finds a file's WAL by name.
-    let fileLock = Mutex(())
-    let noteReader = NoteReader()
+    /// Queries share it, and replacing a file excludes them, because SQLite finds a file's WAL by name.
+    let fileLock = ReadWriteLock()
+    let noteReader = Mutex(NoteReader())
     /// The names of damaged files that are not quarantined yet.
     let damagedFileNames = Mutex<Set<String>>([])
 
@@ -64,12 +65,13 @@ package final class MailHistory: Sendable {
     package func size(of day: Int) -> ByteCount { ByteCount(bytes: file(of: day)?.size ?? 0) }
 
     /// The days in the period that have a file, newest first.
-    private func days(from since: WallTime, to until: WallTime) throws(DatabaseError) -> [Int] {
+    func days(from since: WallTime, to until: WallTime) throws(DatabaseError) -> [Int] {
         let range = RowKey.day(of: since)...max(RowKey.day(of: since), RowKey.day(of: until))
         return try files().map(\.day).filter(range.contains)
     }
 
-    package func find(_ query: MailQuery) throws(DatabaseError) -> MailSearchResult {
+    package func find(_ query: MailQuery, for requester: Requester = .current) throws(DatabaseError) -> MailSearchResult
+    {
         var findings = MailSearchResult()
         let began = ContinuousClock.now
         for day in try days(from: query.since, to: query.until) {
@@ -77,6 +79,10 @@ package final class MailHistory: Sendable {
                 day < RowKey.day(of: ids.lowerBound.time) || day > RowKey.day(of: ids.upperBound.time)
             {
                 continue
+            }
+            guard query.isLookup || !requester.hasLeft else {
+                findings.unsearchedBefore = MailHistory.start(of: day + 1)
+                break
             }
             let limit = query.limit - findings.rows.count
             do throws(DatabaseError) {
@@ -134,17 +140,6 @@ package final class MailHistory: Sendable {
             }
         }
         return found
-    }
-
-    package func report(_ query: ReportQuery) throws(DatabaseError) -> ReportSums {
-        var report = ReportSums()
-        for day in try days(from: query.since, to: query.until) {
-            let sums = try read(day) { file, database throws(DatabaseError) in
-                try DayReport(database, file, query, me: localNode).sums()
-            }
-            if let sums { report.add(sums) }
-        }
-        return report
     }
 
     /// How complete this node's copy of each segment in the period is. Keys are the day number, a dot and the journal id.

@@ -171,10 +171,10 @@ extension MailHistory {
     {
         var found: [MailNote.RecipientKey: [MailNote]] = [:]
         for (day, subjects) in Dictionary(grouping: subjects, by: { RowKey.day(of: $0.message.ulid.time) }) {
-            let notes = try fileLock.withLock { _ throws(DatabaseError) -> [[MailNote]]? in
+            let notes = try fileLock.reading { () throws(DatabaseError) -> [[MailNote]]? in
                 guard let file = file(of: day) else { return nil }
                 return try runRecordingDamage(file) { () throws(DatabaseError) in
-                    try noteReader.notes(on: subjects, in: file)
+                    try noteReader.withLock { reader throws(DatabaseError) in try reader.notes(on: subjects, in: file) }
                 }
             }
             for (subject, notes) in zip(subjects, notes ?? []) { found[subject] = notes }

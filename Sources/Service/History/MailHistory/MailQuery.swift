@@ -40,6 +40,13 @@ package struct MailSearchResult: Hashable, Sendable {
     package var rows: [MailRow] = []
     /// Set if the search timed out. Mail older than this time was not searched.
     package var unsearchedBefore: WallTime?
+    /// Set if the history is behind. It lacks what happened after this time.
+    package var completeUpTo: WallTime?
+}
+
+extension MailQuery {
+    /// Whether it names a message, so that an index answers it at once.
+    package var isLookup: Bool { ids != nil || messageID != nil || queueID != nil }
 }
 
 /// Searches one day's file.

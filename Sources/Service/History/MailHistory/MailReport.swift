@@ -96,7 +96,7 @@ package struct ReportQuery: Hashable, Sendable {
 
 /// A report's totals by the requested grouping, and its rejections and deferrals by cause.
 package struct ReportSums: Hashable, Sendable {
-    package struct Clicks: Hashable, Sendable {
+    package struct Clicks: Codable, Hashable, Sendable {
         package var recipientCount: Int
         package var clickCount: Int
 
@@ -105,24 +105,22 @@ package struct ReportSums: Hashable, Sendable {
         }
     }
 
-    /// How many links one day or one node contributes to a report.
+    /// How many links one step of a `ReportScan` contributes to a report.
     package static let maximumLinks = 200
 
-    package var groups: [String: OutcomeSums] = [:]
-    package var causes: [String: OutcomeSums] = [:]
+    package var groups = GroupSums()
+    package var causes = GroupSums()
     package var links: [String: Clicks] = [:]
-    /// Set if the groups do not add up to the total, because a message can have several tags.
-    package var total: OutcomeSums?
+    /// The total of a report by tag, as one group. Its groups do not add up to that, because a message can have several tags.
+    package var taggedTotal = GroupSums()
 
     package init() {}
 
-    package mutating func add(_ other: ReportSums) {
-        for (name, sums) in other.groups { groups[name, default: OutcomeSums()].add(sums) }
-        for (name, sums) in other.causes { causes[name, default: OutcomeSums()].add(sums) }
-        links.merge(other.links) {
-            Clicks(recipientCount: $0.recipientCount &+ $1.recipientCount, clickCount: $0.clickCount &+ $1.clickCount)
-        }
-        if total == nil { total = other.total } else if let added = other.total { total?.add(added) }
+    package mutating func add(_ clicks: Clicks, on link: String) {
+        let known = links[link] ?? Clicks(recipientCount: 0, clickCount: 0)
+        links[link] = Clicks(
+            recipientCount: known.recipientCount &+ clicks.recipientCount,
+            clickCount: known.clickCount &+ clicks.clickCount)
     }
 }
 

@@ -1,10 +1,11 @@
 /// Looks up the notes for incoming reports. It keeps the last file open, because opening one costs far more than a lookup.
-// Sendable: it is used only under `MailHistory.fileLock`.
-final class NoteReader: @unchecked Sendable {
+struct NoteReader {
     private var openFile: (path: String, database: Database)?
 
     /// The notes on each subject, in order; nil if the file has no notes.
-    func notes(on subjects: [MailNote.RecipientKey], in file: HistoryFile) throws(DatabaseError) -> [[MailNote]]? {
+    mutating func notes(on subjects: [MailNote.RecipientKey], in file: HistoryFile) throws(DatabaseError)
+        -> [[MailNote]]?
+    {
         // The connection is kept only after a success.
         let open = openFile.take().flatMap { $0.path == file.path ? $0.database : nil }
         let database = if let open { open } else { try Database(file.path, .read) }
@@ -14,5 +15,5 @@ final class NoteReader: @unchecked Sendable {
         return notes
     }
 
-    func close() { openFile = nil }
+    mutating func close() { openFile = nil }
 }

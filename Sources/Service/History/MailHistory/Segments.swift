@@ -47,7 +47,7 @@ extension MailHistory {
 
     /// The number of the last frame read from each of these journals. Journals that were read to their end are omitted.
     package func lastFrameNumbers(of journals: Set<JournalID>) throws(DatabaseError) -> [String: Int] {
-        try fileLock.withLock { _ throws(DatabaseError) in
+        try fileLock.reading { () throws(DatabaseError) in
             try HistoryWriter.lastFrameNumbers(of: journals, in: directory)
         }
     }

@@ -30,7 +30,7 @@ extension MailHistory {
         let today = RowKey.day(of: now)
         let first = today - Int(retention.components.seconds / 86400)
         // An idle connection would keep an earlier day's write-ahead log on disk.
-        fileLock.withLock { _ in noteReader.close() }
+        noteReader.withLock { $0.close() }
         try removeRewriteLeftovers()
         if pressure() > .none { for name in try truncateQuarantinedFiles() { dropped(name, .disk) } }
         for file in try quarantinedFiles where now - file.time > retention {

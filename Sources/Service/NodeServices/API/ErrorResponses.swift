@@ -15,7 +15,9 @@ extension ServiceError: HTTPError {
             case .peerFailed: 502
             case .unavailable: 503
             }
-        return .error(status, text)
+        var response = HTTPResponse.error(status, text)
+        if kind == .unavailable { response.headers.append(("Retry-After", "1")) }
+        return response
     }
 }
 

@@ -24,8 +24,8 @@ package struct HTTPRoute<Context: Sendable>: Sendable {
     }
 
     /// Binds a handler that builds the HTTP response itself.
-    package static func bindRaw<Request>(
-        _ endpoint: Endpoint<Request, HTTPResponse>,
+    package static func bindRaw<Request, Response>(
+        _ endpoint: Endpoint<Request, Response>,
         _ handler: @escaping @Sendable (Context, RoutedRequest, Request) async throws -> HTTPResponse
     ) -> Self {
         Self(endpoint.description, handler)

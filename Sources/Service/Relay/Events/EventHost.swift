@@ -27,6 +27,7 @@ package final class EventHost: @unchecked Sendable {
     private let directory: String
     private let storeLink: StoreLink
     private let collector: EventCollector
+    private let lastSizeTrim = Mutex<SizeTrim?>(nil)
     private let sleeper = Sleeper("event-upkeep")
     private let webhookSenders = Mutex<[String: (webhook: Webhook, sender: WebhookSender, task: Task<Void, Never>)]>([:]
     )
@@ -140,7 +141,15 @@ package final class EventHost: @unchecked Sendable {
             let room = min(settings.maximumSize.bytes, DiskSpace(at: directory).map { $0.total.bytes / 10 } ?? .max)
             do throws(DatabaseError) {
                 try await updateWebhookProblems()
-                isBusy = try await eventLog.trim(retention: settings.retention, maximumSize: room)
+                let outcome = try await eventLog.trim(retention: settings.retention, maximumSize: room)
+                if outcome == .deletedForSize {
+                    let trim = SizeTrim(
+                        at: Clock.instant(), settings: settings, isForDisk: room < settings.maximumSize.bytes)
+                    lastSizeTrim.withLock { $0 = trim }
+                }
+                // Rewrite an old file only when nothing more is to be deleted from it.
+                let limit = outcome == .done ? await host.roomForRewrite : 0
+                isBusy = try await eventLog.releaseFreeSpace(rewritingUpTo: limit) || outcome != .done
                 try await eventLog.index.catchUp()
             } catch {
                 // The store and the index keep their last failure, which `status` shows.
@@ -165,6 +174,15 @@ package final class EventHost: @unchecked Sendable {
         storeLink.reportStatus(
             in: &status, otherFailure: eventLog.index.health.failure,
             effect: "this node may not record events, or report opens and clicks")
+        if let trim = lastSizeTrim.withLock({ $0 }), Clock.instant() - trim.at < Problem.sizeLimitWarningDuration,
+            trim.settings == host.eventSettings.withLock({ $0.limits })
+        {
+            status.problems.append(
+                .sizeLimitReached(
+                    in: "events", limit: trim.isForDisk ? "the events' share of the disk (a tenth)" : nil,
+                    lost: "events were deleted before the end of events.retention",
+                    effect: "feeds, and webhooks that are behind, lack them"))
+        }
         if case (let count, let last?) = eventLog.lostEventSummary, Clock.instant() - last.at < .days(1) {
             status.problems.append(
                 Problem(
@@ -205,6 +223,13 @@ extension Problem {
             automaticAction: "retries each event for 3 days",
             remedy: [.run("baton webhook list"), .run("baton webhook test \(webhook.name.shellQuoted)")])
     }
+}
+
+/// A deletion of events that had not expired, and the settings that caused it.
+private struct SizeTrim {
+    let at: Instant
+    let settings: Configuration.Events
+    let isForDisk: Bool
 }
 
 struct EventSettings: Sendable {

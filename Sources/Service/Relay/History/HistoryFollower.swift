@@ -12,8 +12,8 @@ package import Primitives
 internal import Routing
 internal import Synchronization
 
-/// Runs the message history's two threads: a lowest-priority thread that records committed frames, and a search thread
-/// (`architecture.md`, 'History'). The queue does not depend on either.
+/// Runs the lowest-priority thread that records committed frames in the message history (`architecture.md`, 'History'). The queue
+/// does not depend on it.
 package final class HistoryFollower: Sendable {
     /// The polling interval for new journal frames, in seconds.
     private static let pollSeconds = 1.0
@@ -33,7 +33,6 @@ package final class HistoryFollower: Sendable {
     }
 
     /// Each activity has its own health, so that a successful search does not hide a failing writer.
-    private let searchHealth = DatabaseHealth()
     private let writerHealth = DatabaseHealth()
     private let upkeepHealth = DatabaseHealth()
     let directory: DataDirectory
@@ -44,7 +43,11 @@ package final class HistoryFollower: Sendable {
     let readLimit = Mutex<HistoryReader.Limit?>(nil)
     let eventLog = Mutex<EventLog?>(nil)
     let eventCollector = Mutex<EventCollector?>(nil)
-    private let complaintBatcher = Batcher<MailNote.RecipientKey, Void>()
+    let completeness = HistoryCompleteness()
+    let queryThreads = HistoryQueryThreads()
+    /// The complaints that wait for the end of the current pass, which may bring their rows.
+    private let pendingComplaints = Mutex<[MailNote.RecipientKey]>([])
+    private let isStopping = Atomic(false)
     let isCopyingNotes = Atomic(false)
     let hasImportedFeedback = Atomic(false)
     private let feedbackMigrationTask = Mutex<Task<Void, Never>?>(nil)
@@ -53,7 +56,6 @@ package final class HistoryFollower: Sendable {
     let log: LogWriter
     private let limits: Mutex<MailHistory.Limits>
     private let inbox = Mailbox<Work>()
-    private let searchThread = WorkThread("searches")
     private let thread = Mutex<SystemThread?>(nil)
 
     init(_ configuration: Configuration, _ directory: DataDirectory, _ quarantined: QuarantinedItems, _ log: LogWriter)
@@ -79,13 +81,13 @@ package final class HistoryFollower: Sendable {
     /// - Parameter traces: The trace files. The history thread prunes them too, since an idle node has no writes to trigger that.
     func start(with host: NodeHost, traces: TraceFiles) {
         let loop = host.loop
-        let journals: @Sendable () -> HistoryReader.JournalCommitOffsets = {
+        let journals: @Sendable () -> HistoryReader.JournalCommitOffsets? = {
             let answer = Mailbox<HistoryReader.JournalCommitOffsets>()
             loop.post { _ in answer.put(host.withNode { $0.committedJournals.map { (id: $0, committed: $1) } }) }
             var batch: [HistoryReader.JournalCommitOffsets] = []
             // Wait with a timeout, because the loop may have stopped.
             _ = answer.receive(into: &batch, within: 2)
-            return batch.first ?? []
+            return batch.first
         }
         feedbackMigrationTask.withLock {
             $0 = Task(executorPreference: TaskPool.shared) { await self.migrateFeedbackFiles(on: host) }
@@ -98,18 +100,23 @@ package final class HistoryFollower: Sendable {
         }
     }
 
-    func reload(_ new: MailHistory.Limits) { limits.withLock { $0 = new } }
+    func reload(_ new: MailHistory.Limits) {
+        if limits.withLock({ exchange(&$0, with: new) }) != new { upkeep.limitsChanged() }
+    }
 
+    /// Does not wait for the backlog, which stays in the journals and trace files.
     func stop() {
+        isStopping.store(true, ordering: .relaxed)
         feedbackMigrationTask.withLock { $0.take() }?.cancel()
         eventCollector.withLock { $0 = nil }
         inbox.close()
         thread.withLock { $0.take() }?.join()
-        searchThread.stop()
+        log.catchingHistoryFailure { try history.postpone(complaints: pendingComplaints.withLock { $0 }) }
+        queryThreads.stop()
         exportThread.stop()
     }
 
-    // MARK: Queries
+    // MARK: State
 
     package var isEnabled: Bool { limits.withLock { $0.retention != nil } }
 
@@ -118,7 +125,7 @@ package final class HistoryFollower: Sendable {
     /// Erasures apply even while the history is off, since trace files are still written.
     package var erasures: Erasures { history.erasures }
 
-    package var failure: DatabaseError? { writerFailure ?? upkeepHealth.failure ?? searchHealth.failure }
+    package var failure: DatabaseError? { writerFailure ?? upkeepHealth.failure ?? queryThreads.health.failure }
     var writerFailure: DatabaseError? { writerHealth.failure }
 
     package var condition: HistoryFileStatus { upkeep.condition }
@@ -132,42 +139,10 @@ package final class HistoryFollower: Sendable {
         return MailHistory.day(of: now + (Duration.zero - retention))
     }
 
-    package func find(_ query: MailQuery) async -> Result<MailSearchResult, DatabaseError> {
-        await search { history throws(DatabaseError) in try history.find(query) }
-    }
+    /// Trace files that were written from this time on may not have been read, and are kept unless the disk is short.
+    var oldestUnreadTime: WallTime? { isEnabled && upkeep.diskPressure == .none ? completeness.time : nil }
 
-    package func report(_ query: ReportQuery) async -> Result<ReportSums, DatabaseError> {
-        await search { history throws(DatabaseError) in try history.report(query) }
-    }
-
-    package func find(_ ids: [ULID], recipients: [ULID: [UInt32]]) async -> Result<[MailRow], DatabaseError> {
-        await search { history throws(DatabaseError) in try history.find(ids, recipients: recipients) }
-    }
-
-    package func positions(
-        since: WallTime, until: WallTime
-    ) async -> Result<[String: MailHistory.SegmentPosition], DatabaseError> {
-        await search { history throws(DatabaseError) in try history.segmentPositions(since: since, until: until) }
-    }
-
-    func search<Value: Sendable>(
-        _ work: @escaping @Sendable (MailHistory) throws(DatabaseError) -> Value
-    ) async -> Result<Value, DatabaseError> {
-        await catchUp()
-        return await searchThread.run { [history, searchHealth] in
-            searchHealth.runRecordingFailure { () throws(DatabaseError) in try work(history) }
-        }
-    }
-
-    /// The time of the oldest stored message, the history's size, and the dates whose files are damaged.
-    package func storageSummary() async -> Result<(begin: WallTime?, size: ByteCount, damaged: [String]), DatabaseError>
-    {
-        await searchThread.run { [history] in
-            Result { () throws(DatabaseError) in
-                try (history.earliestRetainedTime(), history.size, history.damagedDates)
-            }
-        }
-    }
+    // MARK: Changes
 
     /// Erases an address, and prevents its mail up to `time` from being recorded again. Returns the number of affected rows.
     package func erase(_ address: String, at time: WallTime, key: String) async -> Result<Int, DatabaseError> {
@@ -194,19 +169,21 @@ package final class HistoryFollower: Sendable {
     /// Counts complaints, each once. It waits only briefly, because a busy history must not make an upstream give up.
     func recordComplaints(_ subjects: [MailNote.RecipientKey]) async {
         guard !subjects.isEmpty else { return }
+        pendingComplaints.withLock { $0 += subjects }
         await TaskPool.wait(atMost: .seconds(2)) { [self] in
-            await complaintBatcher.run(subjects) { [self] in await writeComplaints($0) }
+            let result = await runOnWriterThread { [self] writer throws(DatabaseError) in
+                guard !isStopping.load(ordering: .relaxed) else { return }
+                try write(pendingComplaints.withLock { exchange(&$0, with: []) }, writer)
+            }
+            if case .failure(let error) = result { log.logHistoryFailure(error) }
         }
     }
 
-    private func writeComplaints(_ subjects: [MailNote.RecipientKey]) async {
-        let result = await runOnWriterThread { [history] writer throws(DatabaseError) in
-            for subject in subjects { try writer?.recordComplaint(subject.message, by: subject.address) }
-            for day in Set(subjects.map { MailHistory.day(of: $0.message.ulid.time) }) {
-                try history.updateComplaintsSegment(of: day)
-            }
+    private func write(_ complaints: [MailNote.RecipientKey], _ writer: HistoryWriter?) throws(DatabaseError) {
+        for complaint in complaints { try writer?.recordComplaint(complaint.message, by: complaint.address) }
+        for day in Set(complaints.map { MailHistory.day(of: $0.message.ulid.time) }) {
+            try history.updateComplaintsSegment(of: day)
         }
-        if case .failure(let error) = result { log.logHistoryFailure(error) }
     }
 
     /// Waits until all committed frames and new notes are read. Returns false if some may be missing.
@@ -235,13 +212,15 @@ package final class HistoryFollower: Sendable {
 
     // MARK: The thread
 
-    private func run(_ journals: () -> HistoryReader.JournalCommitOffsets, _ traces: TraceFiles) {
+    private func run(_ journals: () -> HistoryReader.JournalCommitOffsets?, _ traces: TraceFiles) {
         // Lowers the priority of this thread only.
         _ = baton_yield_to_others()
         var reader: HistoryReader?
         var retryAt = Instant(nanoseconds: 0)
         var limitsDueAt = Clock.instant() + .minutes(1)
         var quarantines = 0
+        var mayHavePostponedComplaints = true
+        let start = Clock.instant()
         var batch: [Work] = []
         while inbox.receive(into: &batch, within: upkeep.hasMaintenanceDue ? 0 : HistoryFollower.pollSeconds) {
             let now = Clock.instant()
@@ -250,21 +229,28 @@ package final class HistoryFollower: Sendable {
                 if now >= retryAt { try upkeep.quarantineDamagedFiles(reader?.writer) }
                 if quarantines != condition.quarantineCount {
                     (reader, quarantines) = (nil, condition.quarantineCount)
-                    for health in [writerHealth, upkeepHealth, searchHealth] { health.reset() }
+                    for health in [writerHealth, upkeepHealth, queryThreads.health] { health.reset() }
                 }
                 if limits.retention == nil {
                     reader = nil
+                    completeness.restartLag()
                 } else if now >= retryAt, !upkeep.isDiskFull {
                     try writerHealth.runRecordingFailure { () throws(DatabaseError) in
                         if reader == nil {
                             reader = try HistoryReader(
                                 history, classifier: classifier, directory: directory, drafts: traceDrafts,
-                                quarantine: quarantinedItems, log: log)
+                                quarantine: quarantinedItems, log: log, completeness: completeness,
+                                isStopping: { [self] in isStopping.load(ordering: .relaxed) })
                         }
                         reader?.writer.firstRetainedDay = firstRetainedDay
                         reader?.keepsSubjects = keepsSubjects
                         reader?.limit = readLimit.withLock { $0 }
-                        try reader?.readNewFrames(of: journals())
+                        try reader?.readNewFrames(upTo: journals)
+                        guard mayHavePostponedComplaints, completeness.time(ifBefore: start) == nil else { return }
+                        try history.takePostponedComplaints { found throws(DatabaseError) in
+                            try write(found, reader?.writer)
+                        }
+                        mayHavePostponedComplaints = false
                     }.get()
                 }
             } catch {
@@ -274,7 +260,12 @@ package final class HistoryFollower: Sendable {
                 history.recordDamage(error)
                 if !error.isDamaged || !history.hasDamage { retryAt = now + .minutes(1) }
             }
-            upkeep.run(limits, reader?.writer, health: upkeepHealth)
+            if isStopping.load(ordering: .relaxed) {
+                // The pass may have been interrupted. Closing its files rolls back what it has not committed.
+                reader = nil
+            } else {
+                upkeep.run(limits, reader?.writer, health: upkeepHealth)
+            }
             if now >= limitsDueAt {
                 traces.enforceLimits()
                 limitsDueAt = now + .minutes(1)

@@ -8,7 +8,7 @@ internal import Synchronization
 /// Stores and reads notes. Upstreams' reports, opens and clicks are kept even while the history is off.
 extension HistoryFollower {
     package func notes(on message: MessageID) async -> Result<[MailNote.WithRecipientKey], DatabaseError> {
-        await search { history throws(DatabaseError) in try history.notes(on: message) }
+        await lookUp { history throws(DatabaseError) in try history.notes(on: message) }
     }
 
     func store(_ all: [MailNote.WithRecipientKey]) async throws(DatabaseError) {

@@ -21,6 +21,7 @@ final class HistoryReader {
     }
 
     private struct LimitReached: Error {}
+    private struct Interrupted: Error {}
 
     private static let readBufferSize = 1 << 20
     private static let rowsPerTransaction = 4000
@@ -34,6 +35,10 @@ final class HistoryReader {
     private let drafts: TraceDrafts
     private let quarantine: QuarantinedItems
     private let log: LogWriter
+    private let completeness: HistoryCompleteness
+    private let isStopping: () -> Bool
+    /// Whether the current pass has left out no frame so far.
+    private var isPassComplete = true
     private var positions: [JournalID: Position] = [:]
     /// The positions that the next transaction stores.
     private var uncommittedPositions: [JournalID: Position] = [:]
@@ -42,18 +47,28 @@ final class HistoryReader {
 
     init(
         _ history: MailHistory, classifier: ReplyClassifier, directory: DataDirectory, drafts: TraceDrafts,
-        quarantine: QuarantinedItems, log: LogWriter
+        quarantine: QuarantinedItems, log: LogWriter, completeness: HistoryCompleteness,
+        isStopping: @escaping () -> Bool
     ) throws(DatabaseError) {
         self.history = history
         self.directory = directory
         self.drafts = drafts
         self.quarantine = quarantine
         self.log = log
+        self.completeness = completeness
+        self.isStopping = isStopping
         writer = try HistoryWriter(history, classifier: classifier)
         try writer.recordHistoryStart(at: Clock.wall())
+        completeness.restore(try writer.completeUpTo())
     }
 
-    func readNewFrames(of journals: JournalCommitOffsets) throws(DatabaseError) {
+    /// Makes one pass over all files. It ends at once if the node stops; the next start repeats what is not committed by then.
+    ///
+    /// - Parameter offsets: Returns nil if the event loop does not answer.
+    func readNewFrames(upTo offsets: () -> JournalCommitOffsets?) throws(DatabaseError) {
+        let began = Clock.now()
+        guard let journals = offsets() else { return }
+        isPassComplete = true
         let live = Set(journals.map(\.id))
         drafts.discardAll(but: live)
         let names = try history.fileNames()
@@ -63,17 +78,19 @@ final class HistoryReader {
         for part in parts { try readTracePart(part) }
         for (id, committed) in journals { try readJournal(id, upTo: committed) }
         for id in traces { try readTrace(of: id) }
-        try commit()
-        // Forget nothing if the list is empty, because that can also mean that the event loop did not answer.
+        guard !isStopping() else { return }
+        try commit(completeUpTo: isPassComplete ? began.wall : nil)
+        if isPassComplete { completeness.recordPass(began: began) }
+        // A node that has just started may not list its journals yet.
         if !journals.isEmpty { try forgetJournals(but: live.union(traces).union(parts.map(\.journal))) }
     }
 
     private func readJournal(_ journal: JournalID, upTo committed: UInt64) throws(DatabaseError) {
         var position = try position(of: journal)
-        guard committed > position.offset else { return }
-        try withFile(of: journal, at: directory.journalPath(journal)) { file in
+        guard committed > position.offset, !isStopping() else { return }
+        let exists = try withFile(of: journal, at: directory.journalPath(journal)) { file in
             if position.offset < file.layout.compactedEndOffset {
-                guard try !hasUnreadPart(journal, after: position.offset) else { return }
+                guard try !hasUnreadPart(journal, after: position.offset) else { return isPassComplete = false }
                 // The `TracePart` with these compacted frames has expired. Skip to the next frame that is still in the journal.
                 let stored =
                     file.layout.storedExtents(position.offset..<file.layout.compactedEndOffset + 1)[0].range.lowerBound
@@ -96,12 +113,14 @@ final class HistoryReader {
                 }
             }
         }
+        // If the journal has just been deleted, the next pass reads its trace file.
+        if !exists, try history.fileNames().contains(where: { $0.hasPrefix("\(journal).") }) { isPassComplete = false }
     }
 
     /// Reads the unread frames of a deleted journal from its trace file, where they lack content and so have different offsets.
     private func readTrace(of journal: JournalID) throws(DatabaseError) {
         let known = try position(of: journal)
-        guard !known.isReadToEnd else { return }
+        guard !known.isReadToEnd, !isStopping() else { return }
         try withFile(of: journal, at: "\(directory.historyPath)/\(journal).journal") { file in
             let size = try file.size
             var start = known
@@ -125,12 +144,13 @@ final class HistoryReader {
     /// Reads from a `TracePart` the frames that compaction removed from the journal before this reader reached them.
     private func readTracePart(_ part: TracePart) throws(DatabaseError) {
         var position = try position(of: part.journal)
-        guard part.end > position.offset else { return }
+        guard part.end > position.offset, !isStopping() else { return }
         drafts.discard(part.journal)
         var hasGap = false
         do {
             try scanTraceFrames(of: part.journal, in: try OpenFile.openWaitingForDescriptor(part.path, .read)) {
                 frame in
+                guard !isStopping() else { throw Interrupted() }
                 guard frame.offset >= position.offset else { return }
                 if frame.header.isGap { hasGap = true }
                 guard position.advance(to: frame) else { return }
@@ -141,6 +161,8 @@ final class HistoryReader {
                 }
                 if writer.pendingRowCount >= HistoryReader.rowsPerTransaction { try commit() }
             }
+        } catch is Interrupted {
+            return
         } catch let error as DatabaseError {
             throw error
         } catch {
@@ -173,21 +195,24 @@ final class HistoryReader {
             .contains { $0.journal == journal && $0.end > offset }
     }
 
+    /// Returns false if the file does not exist.
+    @discardableResult
     private func withFile(
         of journal: JournalID, at path: String, _ read: (OpenJournal) throws -> Void
-    ) throws(DatabaseError) {
+    ) throws(DatabaseError) -> Bool {
         do {
-            // If the journal has just been deleted, the next pass reads its trace file.
-            if let file = try TraceFiles.open(path) { try read(OpenJournal(journal, file)) }
-        } catch is LimitReached {
-            // `scan` has saved the position, from which a later pass continues.
+            guard let file = try TraceFiles.open(path) else { return false }
+            try read(OpenJournal(journal, file))
+        } catch is LimitReached, is Interrupted {
+            // A later pass continues from the saved position.
+            isPassComplete = false
         } catch let error as DatabaseError {
             throw error
         } catch {
             // One unreadable file must not stop the history of the others. A journal is tried again each second.
-            guard unreadableJournals.insert(journal).inserted else { return }
-            log.logHistoryFailure(error)
+            if unreadableJournals.insert(journal).inserted { log.logHistoryFailure(error) }
         }
+        return true
     }
 
     /// Scans a journal, and saves the position after the last frame for which `visit` did not throw.
@@ -201,6 +226,7 @@ final class HistoryReader {
             journal, from: start.offset, epoch: start.epoch, length: length, afterDamage: afterDamage,
             window: HistoryReader.readBufferSize, read: { offset, count in try file.read(at: offset, count: count) },
             frame: { frame in
+                guard !isStopping() else { throw Interrupted() }
                 var next = position
                 try visit(frame, &next)
                 (next.offset, next.epoch) = (frame.end, frame.header.epoch)
@@ -225,8 +251,8 @@ final class HistoryReader {
         uncommittedPositions[journal] = position
     }
 
-    private func commit() throws(DatabaseError) {
-        try writer.commit(uncommittedPositions)
+    private func commit(completeUpTo: WallTime? = nil) throws(DatabaseError) {
+        try writer.commit(uncommittedPositions, completeUpTo: completeUpTo ?? completeness.time)
         uncommittedPositions = [:]
     }
 

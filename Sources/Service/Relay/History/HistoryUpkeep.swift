@@ -13,6 +13,8 @@ package struct HistoryFileStatus: Sendable {
     package var quarantineCount = 0
     /// When history was last dropped for lack of disk space, and the newest file that was affected.
     package var lastTrim: (at: WallTime, file: String)?
+    /// The same for `history.maximumSize`, since the limits last changed.
+    package var lastTrimForSize: (at: WallTime, file: String)?
 }
 
 /// Maintains the history's files: limits, quarantine and erasure. `condition` and `diskPressure` are thread-safe.
@@ -100,8 +102,17 @@ final class HistoryUpkeep: Sendable {
         log.log(
             "history-trimmed", reason == .retention ? .info : .warning,
             [.init("file", name), .init("reason", reason.rawValue)])
-        guard reason == .disk, name.hasPrefix("mail-") else { return }
-        publishedCondition.withLock { $0.lastTrim = (Clock.wall(), max(name, $0.lastTrim?.file ?? "")) }
+        guard name.hasPrefix("mail-") else { return }
+        publishedCondition.withLock {
+            if reason == .disk { $0.lastTrim = (Clock.wall(), max(name, $0.lastTrim?.file ?? "")) }
+            if reason == .size { $0.lastTrimForSize = (Clock.wall(), max(name, $0.lastTrimForSize?.file ?? "")) }
+        }
+    }
+
+    /// Applies new limits at once. Any thread may call this.
+    func limitsChanged() {
+        publishedCondition.withLock { $0.lastTrimForSize = nil }
+        schedule.withLock { $0.limitCheckDueAt = Instant(nanoseconds: 0) }
     }
 
     // MARK: Quarantine

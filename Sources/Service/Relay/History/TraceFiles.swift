@@ -22,13 +22,15 @@ package final class TraceFiles: Sendable {
     private let erasures: Erasures
     private let quarantine: QuarantinedItems
     private let keepsSubjects: @Sendable () -> Bool
+    private let oldestUnreadTime: @Sendable () -> WallTime?
     private let log: LogWriter
 
     init(
         directory: DataDirectory, limits: Limits, erasures: Erasures, drafts: TraceDrafts, quarantine: QuarantinedItems,
         log: LogWriter,
-        keepsSubjects: @escaping @Sendable () -> Bool
+        keepsSubjects: @escaping @Sendable () -> Bool, oldestUnreadTime: @escaping @Sendable () -> WallTime? = { nil }
     ) {
+        self.oldestUnreadTime = oldestUnreadTime
         self.directory = directory
         self.limits = limits
         self.erasures = erasures
@@ -125,20 +127,23 @@ package final class TraceFiles: Sendable {
 
     // MARK: Limits
 
-    /// Deletes the oldest trace files beyond the age and size limits.
+    /// Deletes the oldest trace files beyond the age and size limits, except those that the history still needs.
     func enforceLimits() { log.catchingHistoryFailure(dropOldest) }
 
     private func dropOldest() throws {
         var left = limits.maximumTotalSize.bytes
         let oldest =
             (ClockWatch.timeForDeletion(retention: limits.maximumAge) ?? .epoch) + (Duration.zero - limits.maximumAge)
+        // File times come from a coarser clock.
+        let unread = oldestUnreadTime().map { $0 + .seconds(-2) }
         for name in try files().sorted(by: >) {
             let path = directory.historyPath + "/" + name
             var status = stat()
             guard stat(path, &status) == 0 else { continue }
             let size = UInt64(status.st_size)
-            if size > left || WallTime(milliseconds: 0) + .seconds(status.st_mtim.tv_sec) < oldest {
-                try removeFile(at: path)
+            let written = WallTime.epoch + .seconds(status.st_mtim.tv_sec)
+            if size > left || written < oldest {
+                if unread.map({ written < $0 }) ?? true { try removeFile(at: path) }
                 left = size > left ? 0 : left
             } else {
                 left -= size

@@ -75,7 +75,8 @@ package final class NodeRunner: Sendable {
             directory: directory, limits: options.traceLimits, erasures: historyFollower.erasures,
             drafts: historyFollower.traceDrafts,
             quarantine: quarantine, log: log,
-            keepsSubjects: { [historyFollower] in historyFollower.keepsSubjects })
+            keepsSubjects: { [historyFollower] in historyFollower.keepsSubjects },
+            oldestUnreadTime: { [historyFollower] in historyFollower.oldestUnreadTime })
         var node = Node(configuration: configuration.nodeConfiguration(in: directory), at: Clock.now())
         let found = try NodeRunner.recover(directory, into: &node, log)
         quarantine.replace(with: node.recover(crashes: crashFile?.crashes ?? [], at: Clock.now()))

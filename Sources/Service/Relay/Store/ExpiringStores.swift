@@ -30,6 +30,11 @@ final class ExpiringStores {
                     await link.tick()
                     guard Clock.instant() >= nextDeletion else { continue }
                     while await ExpiringStores.deleteExpired(from: link.store), !host.isStopped { await link.tick() }
+                    // Requests wait for these stores, so only a small file may be rewritten. `status` reports a failure.
+                    let limit = min(await host.roomForRewrite, 16 << 20)
+                    while (try? await link.store.releaseFreeSpace(rewritingUpTo: limit)) == true, !host.isStopped {
+                        await link.tick()
+                    }
                     nextDeletion = Clock.instant() + ExpiringStores.deletionInterval
                 } while await host.sleepWhileRunning(StoreHost.tickInterval)
             }
@@ -57,5 +62,16 @@ final class ExpiringStores {
         auditLink.reportStatus(in: &status, effect: "operator actions are not recorded in this node's audit log")
         requestsLink.reportStatus(
             in: &status, effect: "this node may recognise repeated API requests for only 15 minutes")
+    }
+}
+
+extension NodeHost {
+    /// How many bytes of rows a database may have to be rewritten now. `VACUUM` needs twice that, and mail keeps as much again.
+    var roomForRewrite: UInt64 {
+        get async {
+            guard let space = DiskSpace(at: dataPath) else { return 0 }
+            let reserve = await loop.perform { self.withNode { $0.minimumFreeBytes(ofDisk: space.total) } }
+            return (space.free.bytes - min(space.free.bytes, reserve)) / 3
+        }
     }
 }

@@ -11,6 +11,7 @@ const ROLES = ["read", "operate", "administer"];
 const TIMEOUT_SECONDS = 60;
 /** Enough for 50 MB over a slow connection. */
 const FILE_TIMEOUT_SECONDS = 600;
+const REPORT_TIMEOUT_SECONDS = 3600;
 
 export const session = {
   /** Kept until the tab is closed. */
@@ -54,6 +55,21 @@ export function get(path, query = {}, timeoutSeconds = TIMEOUT_SECONDS) {
 }
 
 /**
+ * Requests a report that may read every message of its period. It ends when the user leaves the page.
+ * @param {Record<string, string>} query
+ */
+export async function getLongReport(query) {
+  const controller = new AbortController(), page = location.hash;
+  const onNavigation = () => location.hash !== page && controller.abort();
+  addEventListener("hashchange", onNavigation);
+  try {
+    return await request(`report?${new URLSearchParams(query)}`, undefined, REPORT_TIMEOUT_SECONDS, controller);
+  } finally {
+    removeEventListener("hashchange", onNavigation);
+  }
+}
+
+/**
  * @param {string} path Of a message's content, relative to /api/v1/.
  * @returns {Promise<Uint8Array>}
  */
@@ -75,13 +91,12 @@ export function post(path, body) {
  * @param {number} timeoutSeconds
  * @returns {Promise<any>}
  */
-async function request(path, body, timeoutSeconds) {
+async function request(path, body, timeoutSeconds, controller = new AbortController()) {
   const { token } = session;
   // A header cannot hold other characters.
   if (!/^[ -\xff]*$/.test(token)) throw unauthorized(token);
   const headers = new Headers(body ? { "Content-Type": "application/json" } : {});
   if (token) headers.set("Authorization", `Bearer ${token}`);
-  const controller = new AbortController();
   const timer = setTimeout(() => controller.abort(), 1000 * timeoutSeconds);
   const options = { method: body ? "POST" : "GET", headers, body, signal: controller.signal };
   let response, result;

@@ -3,6 +3,8 @@
 // Addresses, subjects, replies and reasons are untrusted. They only ever become text nodes or attribute values;
 // only content/preview.js parses HTML.
 
+import { formatTime } from "./format.js";
+
 /**
  * @typedef {Node | string | null} Child Null is skipped.
  * @typedef {"good" | "warn" | "bad" | "muted"} Tone A CSS class that sets the colour.
@@ -86,11 +88,12 @@ export function warning(text) {
   return element("p", { class: "banner warn" }, text);
 }
 
-/** @param {{silent: string[], damaged?: string[]}} response */
-export function incompleteWarning({ silent, damaged = [] }) {
+/** @param {{silent: string[], damaged?: string[], completeUpTo?: string}} response */
+export function incompleteWarning({ silent, damaged = [], completeUpTo }) {
   const reasons = [];
   if (silent.length > 0) reasons.push(`no response from ${silent.join(", ")}`);
   if (damaged.length > 0) reasons.push(`the history of ${damaged.join(", ")} is damaged`);
+  if (completeUpTo) reasons.push(`the history is catching up, and complete only up to ${formatTime(completeUpTo)}`);
   return reasons.length > 0 ? warning(`This may be incomplete: ${reasons.join("; ")}.`) : null;
 }
 

@@ -1,6 +1,6 @@
 // Reports: charts and totals for any period, grouped and filtered.
 
-import { get } from "../api.js";
+import { getLongReport } from "../api.js";
 import { exportButton } from "../csv.js";
 import { heading, link, note, pageURL, section, tabs } from "../elements.js";
 import { PROVIDER, TAG, UPSTREAM, USER } from "../filters.js";
@@ -30,11 +30,12 @@ const RANGE_FIELDS = [
 const FILTER_FIELDS = [PROVIDER, UPSTREAM, USER, TAG];
 
 /**
- * @param {DeliveryReport & {refused?: import("./sender.js").Refusal[]}} report
- * @param {string} by
+ * @param {DeliveryReport & {omittedRows?: number, refused?: import("./sender.js").Refusal[]}} report
+ * @param {Record<string, string>} query
  */
-function groupSections(report, by) {
-  const rows = report.rows.slice(0, MAXIMUM_ROWS);
+function groupSections(report, query) {
+  const { by } = query, { rows, omittedRows } = report;
+  const allRows = async () => omittedRows ? (await getLongReport(query)).rows : rows;
   /** @type {Column} */
   const key = { title: capitalized(by), value: row => row.key || "(none)" };
   // A cause belongs to a failure, so it has no other counts and no rates.
@@ -47,11 +48,11 @@ function groupSections(report, by) {
     uncertain ? note("Recipients who may have got a message twice: ",
       link(formatCount(uncertain), pageURL("mail", { uncertain: "on", since: report.since }))) : null,
     section(
-      heading(`Recipients by ${by}`, exportButton(`recipients-by-${by}`, () => reportCSV(by, report.rows))),
+      heading(`Recipients by ${by}`, exportButton(`recipients-by-${by}`, async () => reportCSV(by, await allRows()))),
       table("totals", rows, [key, ...counts.map(name => number(reportWord(name), row => formatCount(row[name])))],
         "No mail in this period."),
-      note(`Since ${formatTime(report.since)}.`, report.rows.length > rows.length
-        ? ` These are the largest ${rows.length} rows. The export has all ${formatCount(report.rows.length)}.`
+      note(`Since ${formatTime(report.since)}.`, omittedRows
+        ? ` These are the largest ${rows.length} rows. The export has all ${formatCount(rows.length + omittedRows)}.`
         : null)),
     by === "cause" || rows.length === 0 ? null : section(heading(`Rates by ${by}`), table("rates", rows, [
       key,
@@ -98,11 +99,12 @@ export function reportPage(parameters) {
     if (range.last && !range.first) throw new Error("Enter the first day too.");
     const period = range.first ? dateRange(range.first, range.last) : recentPeriod(since);
     if (range.interval) period.interval = /** @type {import("../axes.js").Interval} */ (range.interval);
+    const query = { by, ...period.range, ...filter };
     const [timeline, report] = await Promise.all(
-      [loadTimeline(period, filter), get("report", { by, ...period.range, ...filter })]);
+      [loadTimeline(period, filter), getLongReport({ ...query, limit: String(MAXIMUM_ROWS) })]);
     const groups = tabs("Group by", GROUPS.map(text =>
       ({ text, url: pageURL("report", { by: text, since, ...range, ...filter }), isCurrent: text === by })));
-    return [...timelineSections(timeline, period.interval), groups, ...groupSections(report, by)];
+    return [...timelineSections(timeline, period.interval), groups, ...groupSections(report, query)];
   }
   return [
     periodTabs("report", range.first ? undefined : since, { by, ...filter }),

@@ -30,7 +30,7 @@ struct TokenTests {
             return schedule.nextRequestAt - now
         }
         #expect(pauses == [1, 2, 4, 8, 16, 30, 30].map { .seconds($0) })
-        #expect(schedule.token(at: start + .seconds(899))?.text == "t")
+        #expect(schedule.token(at: start + .seconds(899))?.text.revealed == "t")
         #expect(schedule.token(at: start + .seconds(901)) == nil)
     }
 
@@ -40,7 +40,7 @@ struct TokenTests {
         let hour = try grant(#"{"access_token": "t"}"#)
         let isDue = [("old", 0), ("t", 1), ("t", 10), ("t", 11)].map { token, seconds in
             schedule.recordGrant(hour, start: start)
-            schedule.recordTokenRejection(token, at: start + .seconds(seconds))
+            schedule.recordTokenRejection(Sensitive(token), at: start + .seconds(seconds))
             return schedule.nextRequestAt == start + .seconds(seconds)
         }
         #expect(isDue == [false, true, false, true])

@@ -8,7 +8,9 @@ func fuzzTokenResponse(_ bytes: [UInt8]) throws(Broken) {
         let result = Result { () throws(TokenRequest.Failure) in try request.parseGrant(status: status, body: bytes) }
         switch result {
         case .success(let grant):
-            try expect(status == 200 && !grant.accessToken.utf8.contains { $0 < 0x20 }, "an unusable token is accepted")
+            try expect(
+                status == 200 && !grant.accessToken.revealed.utf8.contains { $0 < 0x20 },
+                "an unusable token is accepted")
             try expect(grant.lifetime >= .seconds(1), "the token would be renewed without a pause")
         case .failure(let failure):
             try expect(

@@ -712,6 +712,24 @@ def export_audit(page):
 
 @declare("all", needs="optimised")
 @browser_test
+def nested_content(page):
+    """HTML that is nested to make the browser hang is shown in part, and ordinary nested tables are shown whole"""
+    def show(name, html):
+        page.open(f"message/{page.queue(dashboard_mail.html_message(html), f'{name}@example.net')}")
+        page.click("button", "Show content")
+        check(page.preview("mail.body.innerText").strip().startswith("The top"), f"the preview of {name}")
+
+    for name, html in dashboard_mail.NESTED.items():
+        show(name, f"The top{html}")
+        page.expect_text(".viewer .banner", "only the beginning")
+        check(page.preview("mail.querySelectorAll('*').length") < 25_000, f"the elements of {name}")
+    show("ordinary", "The top" + "<table><tr><td>" * 15 + "<p>Text</p>" * 1000 + "The end")
+    equal(page.preview("[mail.querySelectorAll('table').length, mail.body.innerText.trim().slice(-7)]"),
+          [15, "The end"], "ordinary tables")
+    equal(page.texts(".viewer .banner"), [], "warnings about ordinary tables")
+
+
+@browser_test
 def large_content(page):
     """a message of 30 MB on another node is shown in part, and downloaded whole"""
     sent = dashboard_mail.large_message()
@@ -988,5 +1006,5 @@ if __name__ == "__main__":
     with Stage() as shared_stage:
         main(sign_in, overview, time_zones, reports, search, message_actions, bulk_actions, router, cluster,
              suppressions, users, sender, domains, webhooks, alerts_and_unsubscribes, broadcasts, template_preview,
-             template_data, connect, content, awkward_content, export_audit, large_content, drained_node, roles, layout,
-             canaries, held_sender, silent_upstream, quarantined_message, outage)
+             template_data, connect, content, awkward_content, export_audit, nested_content, large_content, drained_node,
+             roles, layout, canaries, held_sender, silent_upstream, quarantined_message, outage)

@@ -58,6 +58,21 @@ def hostile_message(html):
     return message.as_bytes()
 
 
+REOPENED = "<p>" + "".join(f"<b a{n}>" for n in range(4000)) + "<p>x" * 5000
+NESTED = {
+    "reopened": REOPENED, "template": f"<template>{REOPENED}", "tables": "<table><td>" * 4990,
+    "late": "<br>" * 4000 + "<p>" + "".join(f"<i a{n}>" for n in range(2500)) + "<p>x" * 3000,
+    **{kind: f"<style>q{{display:{kind}}}</style>" + "<q>x y" * 9000
+       for kind in ("inline-table", "inline-grid", "inline-flex", "inline-block", "ruby")},
+}
+
+
+def html_message(html):
+    message = EmailMessage(SMTP)
+    message.set_content(html, subtype="html", cte="base64")
+    return message.as_bytes()
+
+
 def large_message():
     message = EmailMessage(SMTP)
     message.set_content("A long line of text\n" * 100_000)

@@ -113,6 +113,7 @@ def lasting_lag():
             node.await_ready()
         settle(*cluster.nodes)
         check("history-behind" not in first.problems(), "an idle history is behind")
+        os.sched_setscheduler(int(thread(leaving, "history").name), os.SCHED_IDLE, os.sched_param(0))
         with starved_history(leaving):
             newsletter(leaving, 400)
             removal = subprocess.Popen([BATON, "node", "remove", leaving.name, "--yes", "--data", first.data])

@@ -1,13 +1,13 @@
 internal import FoundationEssentials
-internal import Primitives
+package import Primitives
 
 /// A request to an OAuth 2 token endpoint (RFC 6749 §4.4.2, §6), and the parser of its response (§5).
 package struct TokenRequest: Sendable {
     package struct Grant: Hashable, Sendable {
-        package var accessToken: String
+        package var accessToken: Sensitive<String>
         package var lifetime: Duration
         /// A new refresh token, which replaces the one in the request.
-        package var refreshToken: String?
+        package var refreshToken: Sensitive<String>?
     }
 
     package struct Failure: Error, Hashable, Sendable {
@@ -25,13 +25,13 @@ package struct TokenRequest: Sendable {
     private static let defaultLifetimeSeconds = 3600.0
 
     private let clientID: String
-    private let clientSecret: String
-    private let refreshToken: String?
+    private let clientSecret: Sensitive<String>
+    private let refreshToken: Sensitive<String>?
     private let scope: String?
 
     package init(clientID: String, clientSecret: String, refreshToken: String?, scope: String?) {
         (self.clientID, self.clientSecret, self.refreshToken, self.scope) = (
-            clientID, clientSecret, refreshToken, scope
+            clientID, Sensitive(clientSecret), refreshToken.map { Sensitive($0) }, scope
         )
     }
 
@@ -39,7 +39,7 @@ package struct TokenRequest: Sendable {
     package var body: [UInt8] {
         let fields: KeyValuePairs<String, String?> = [
             "grant_type": refreshToken == nil ? "client_credentials" : "refresh_token", "client_id": clientID,
-            "client_secret": clientSecret, "refresh_token": refreshToken, "scope": scope,
+            "client_secret": clientSecret.revealed, "refresh_token": refreshToken?.revealed, "scope": scope,
         ]
         let pairs = fields.compactMap { name, value in value.map { "\(name)=\($0.percentEncoded)" } }
         return Array(pairs.joined(separator: "&").utf8)
@@ -59,13 +59,14 @@ package struct TokenRequest: Sendable {
         }
         let seconds = response?.expiresIn.flatMap { $0.isFinite ? $0 : nil } ?? TokenRequest.defaultLifetimeSeconds
         return Grant(
-            accessToken: token, lifetime: .seconds(min(max(seconds, 1), 86_400)),
-            refreshToken: refreshToken == nil || response?.refreshToken == "" ? nil : response?.refreshToken)
+            accessToken: Sensitive(token), lifetime: .seconds(min(max(seconds, 1), 86_400)),
+            refreshToken: refreshToken == nil || response?.refreshToken == ""
+                ? nil : response?.refreshToken.map { Sensitive($0) })
     }
 
     /// Removes the secrets from an error text, because some servers quote the request.
     private func redacted(_ reason: String) -> String {
-        let secrets = [refreshToken, clientSecret].compactMap(\.self).flatMap { [$0, $0.percentEncoded] }
+        let secrets = [refreshToken, clientSecret].compactMap { $0?.revealed }.flatMap { [$0, $0.percentEncoded] }
         let text = secrets.filter { !$0.isEmpty }.reduce(reason) { $0.replacing(bytes: $1, with: "[secret]") }
         return String(String.UnicodeScalarView(text.unicodeScalars.prefix(TokenRequest.maximumReasonLength)))
             .escapingScalars { $0.isTerminalControl ? " " : nil }

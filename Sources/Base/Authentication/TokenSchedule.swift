@@ -3,7 +3,7 @@ package import Primitives
 /// The current OAuth 2 access token of an upstream, and when to request the next one.
 package struct TokenSchedule: Sendable {
     package struct Token: Hashable, Sendable {
-        package var text: String
+        package var text: Sensitive<String>
         package var expiry: Instant
     }
 
@@ -38,7 +38,7 @@ package struct TokenSchedule: Sendable {
     }
 
     /// Schedules an immediate token request after the upstream rejected this token. The token stays in use until it is replaced.
-    package mutating func recordTokenRejection(_ text: String, at now: Instant) {
+    package mutating func recordTokenRejection(_ text: Sensitive<String>, at now: Instant) {
         guard text == token?.text, lastRejection.map({ now - $0 >= TokenSchedule.rejectionRefreshInterval }) ?? true
         else {
             return

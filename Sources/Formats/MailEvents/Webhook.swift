@@ -26,7 +26,7 @@ package struct Webhook: Codable, Hashable, Sendable {
     /// Identifies the webhook's backlog, which a new webhook with the same name must not inherit.
     package var id: String
     /// The endpoint's URL, which may contain a user name and password.
-    package var url = ""
+    package var url = Sensitive("")
     package var format = Format.standard
     /// The users and API keys whose events the webhook receives; empty for all.
     package var users: [String] = []
@@ -37,9 +37,9 @@ package struct Webhook: Codable, Hashable, Sendable {
     package var concurrency: Int?
     package var allowsPrivate = false
     /// The signing secret; for SendGrid's format, the private key. Empty in formats without a signature.
-    package var secret = ""
+    package var secret = Sensitive("")
     /// After a rotation, requests are also signed with the previous secret until the given time, in milliseconds.
-    package var previousSecret: String?
+    package var previousSecret: Sensitive<String>?
     package var previousSecretUntil: Int64?
     package var by: String
     /// The creation time, in Unix milliseconds. The webhook receives no earlier events, unless they are replayed.
@@ -64,42 +64,12 @@ package struct Webhook: Codable, Hashable, Sendable {
         }
     }
 
-    // MARK: The URL
-
-    /// The part of the URL between the scheme and the path.
-    private var authority: String {
-        let rest = url.split(bytes: "://", maxSplits: 1).last ?? ""
-        return String(decoding: rest.utf8.prefix { !"/?#".utf8.contains($0) }, as: UTF8.self)
-    }
-
-    /// The URL with its password and its query masked; the query often holds a token.
-    package var displayedURL: String {
-        let shown = authority.split(atLast: "@").map { url.replacing(bytes: $0.before + "@", with: "***@") } ?? url
-        return shown.split(atFirst: "?").map { $0.before + "?***" } ?? shown
-    }
-
-    /// The host and port.
-    package var hostAndPort: String { (authority.split(atLast: "@")?.after ?? authority).lowercased() }
-
-    /// Why the URL cannot be used; nil if it can. Host names are checked when they are resolved.
-    package var urlProblem: String? {
-        guard url.hasPrefix(bytes: "https://") || url.hasPrefix(bytes: "http://"), !hostAndPort.isEmpty,
-            url.utf8.count <= 1000,
-            url.utf8.allSatisfy({ $0 > 0x20 && $0 < 0x7f })
-        else { return "expected a URL such as https://app.example.com/events, of up to 1000 ASCII characters" }
-        guard !allowsPrivate else { return nil }
-        guard url.hasPrefix(bytes: "https://") else {
-            return "plain HTTP needs --allow-private; otherwise use https://"
-        }
-        let isPrivate =
-            IPAddress(client: hostAndPort).map { !$0.isPublic } ?? (hostAndPort.split(bytes: ":").first == "localhost")
-        return isPrivate ? "\(hostAndPort) is not a public address; to permit it, add --allow-private" : nil
-    }
-
     // MARK: The secret
 
     /// - Parameter random: 32 random bytes.
-    package func newSecret(_ random: [UInt8]) -> String {
+    package func newSecret(_ random: [UInt8]) -> Sensitive<String> { Sensitive(secretText(random)) }
+
+    private func secretText(_ random: [UInt8]) -> String {
         switch format {
         case .standard, .resend: "whsec_" + String(decoding: Base64.encode(random), as: UTF8.self)
         case .mailgun: hexadecimal(random)
@@ -120,7 +90,9 @@ package struct Webhook: Codable, Hashable, Sendable {
     }
 
     /// The key with which the receiver verifies requests; empty in formats without a signature.
-    package var verificationKey: String { format == .sendgrid ? EllipticKey(secret)?.publicKeyBase64 ?? "" : secret }
+    package var verificationKey: String {
+        format == .sendgrid ? EllipticKey(secret.revealed)?.publicKeyBase64 ?? "" : secret.revealed
+    }
 
     static func hmacKey(_ secret: String) -> [UInt8] {
         secret.removing(prefix: "whsec_").flatMap { Base64.decode(Array($0.utf8)) } ?? []

@@ -31,13 +31,13 @@ package struct WebhookRequest: Sendable {
             sign(as: "svix", id: event.id, webhook, now)
         case .sendgrid:
             body = list(\.sendGridPayload).bytes
-            let signature = EllipticKey(webhook.secret)?.signature(of: Array(timestamp.utf8) + body) ?? ""
+            let signature = EllipticKey(webhook.secret.revealed)?.signature(of: Array(timestamp.utf8) + body) ?? ""
             headers.append("X-Twilio-Email-Event-Webhook-Timestamp: \(timestamp)")
             headers.append("X-Twilio-Email-Event-Webhook-Signature: \(signature)")
         case .mailgun:
             // Anymail uses the token as the event's id, so the token must be the same in every attempt.
             let token = String(hexadecimal(event.digest).prefix(50))
-            let hash = hmacSHA256(key: Array(webhook.secret.utf8), Array((timestamp + token).utf8))
+            let hash = hmacSHA256(key: Array(webhook.secret.revealed.utf8), Array((timestamp + token).utf8))
             let signature = JSON.object([
                 "timestamp": .text(timestamp), "token": .text(token), "signature": .text(hexadecimal(hash)),
             ])
@@ -61,7 +61,7 @@ package struct WebhookRequest: Sendable {
     /// A request with any JSON body. It is signed like the standard format if the webhook has a secret.
     package init(_ json: JSON, for webhook: Webhook, at now: WallTime) {
         body = json.bytes
-        guard !webhook.secret.isEmpty else { return }
+        guard !webhook.secret.revealed.isEmpty else { return }
         sign(as: "webhook", id: hexadecimal(Array(SHA256.hash(body).prefix(16))), webhook, now)
     }
 
@@ -70,7 +70,7 @@ package struct WebhookRequest: Sendable {
         let timestamp = now.milliseconds / 1000
         let signed = Array("\(id).\(timestamp).".utf8) + body
         let previous = webhook.previousSecretUntil ?? 0 > now.milliseconds ? webhook.previousSecret : nil
-        let signatures = [webhook.secret, previous].compactMap(\.self).map {
+        let signatures = [webhook.secret, previous].compactMap { $0?.revealed }.map {
             "v1," + String(decoding: Base64.encode(hmacSHA256(key: Webhook.hmacKey($0), signed)), as: UTF8.self)
         }
         headers += [

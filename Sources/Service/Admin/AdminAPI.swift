@@ -55,7 +55,10 @@ package struct AdminAPI: HTTPService {
     }
 
     package func answer(_ request: HTTPRequest) async -> HTTPResponse {
-        if let response = await HealthAPI(subsystems).response(to: request) ?? Dashboard.fileResponse(request.path) {
+        let isLocal = if case .unixSocket = requestOrigin { true } else { false }
+        if let response = await HealthAPI(subsystems, describesProblems: isLocal).response(to: request)
+            ?? Dashboard.fileResponse(request.path)
+        {
             return response
         }
         guard request.path.hasPrefix(bytes: Endpoints.prefix) else {
@@ -99,6 +102,9 @@ package struct AdminAPI: HTTPService {
         case .peer: return .peer
         case .tcp(let users):
             guard let user = request.bearerToken.flatMap(users.user) else {
+                if request.bearerToken != nil {
+                    subsystems.wrongTokens.record(from: request.clientAddress, in: services.process.log)
+                }
                 let problem = request.bearerToken == nil ? "no token" : "wrong token"
                 throw BadRequest(
                     "\(problem): expected Authorization: Bearer with a token from admin.tokenFile or admin.users",

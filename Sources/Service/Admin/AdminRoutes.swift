@@ -174,7 +174,7 @@ extension AdminAPI {
     ]
 
     private static let backupRoutes: Routes = [
-        .bind(Endpoints.beginBackup) { try await $0.backups($1).beginBackup($2) },
+        .bind(Endpoints.beginBackup) { try await $0.beginBackup($1, $2) },
         .bindRaw(Endpoints.backupPart) { try await $0.backupPage($1, $2) },
         .bind(Endpoints.beginRestore) { try await $0.backups($1).beginRestore($2) },
         .bind(Endpoints.restorePart) { try await $0.backups($1).restore($2) },

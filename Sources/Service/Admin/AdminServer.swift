@@ -2,6 +2,7 @@ package import Configuration
 internal import Glibc
 package import HTTP
 internal import Platform
+internal import Primitives
 
 /// All admin listeners of one node: the Unix socket in its data directory and, if configured, the TCP and health listeners.
 package struct AdminServer: Sendable {
@@ -118,10 +119,10 @@ package struct AdminServer: Sendable {
         return users
     }
 
-    private static func readToken(_ file: String, _ name: String) throws(HTTPServerError) -> [UInt8] {
-        if let text = try? SecretFile.readText(file) { return text }
+    private static func readToken(_ file: String, _ name: String) throws(HTTPServerError) -> Sensitive<[UInt8]> {
+        if let text = try? SecretFile.readText(file) { return Sensitive(text) }
         // Accept a token that is not text, so that the node still starts. It matches no request, and `load` warns about it.
-        do throws(SecretFile.Refusal) { return try SecretFile.read(file) } catch {
+        do throws(SecretFile.Refusal) { return Sensitive(try SecretFile.read(file)) } catch {
             throw HTTPServerError(text: "\(name): \(error.text)")
         }
     }

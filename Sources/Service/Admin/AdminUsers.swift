@@ -1,5 +1,5 @@
 package import HTTP
-internal import Primitives
+package import Primitives
 internal import Synchronization
 
 /// The users of the admin API over TCP, each with a token.
@@ -9,7 +9,7 @@ package final class AdminUsers: Sendable {
     package struct User: Sendable {
         package var name: String
         package var role: AdminRole
-        package var token: [UInt8]
+        package var token: Sensitive<[UInt8]>
     }
 
     private let users: Mutex<[User]>
@@ -17,7 +17,9 @@ package final class AdminUsers: Sendable {
     package init(_ users: [User]) { self.users = Mutex(users) }
 
     /// A single user with every permission.
-    package convenience init(token: [UInt8]) { self.init([User(name: "admin", role: .administer, token: token)]) }
+    package convenience init(token: [UInt8]) {
+        self.init([User(name: "admin", role: .administer, token: Sensitive(token))])
+    }
 
     package func replace(by new: [User]) { users.withLock { $0 = new } }
 
@@ -26,6 +28,8 @@ package final class AdminUsers: Sendable {
     func user(with token: [UInt8]) -> User? {
         guard !token.isEmpty else { return nil }
         let hash = SHA256.hash(token)
-        return users.withLock { $0.filter { constantTimeEqual(SHA256.hash($0.token), hash) }.min { $0.role < $1.role } }
+        return users.withLock {
+            $0.filter { constantTimeEqual(SHA256.hash($0.token.revealed), hash) }.min { $0.role < $1.role }
+        }
     }
 }

@@ -10,9 +10,13 @@ package struct HealthAPI: HTTPService {
     private static let blockedLoopThreshold = Duration.seconds(5)
 
     private let subsystems: NodeSubsystems
+    private let describesProblems: Bool
     private var services: NodeServices { subsystems.services }
 
-    package init(_ features: NodeSubsystems) { self.subsystems = features }
+    /// - Parameter describesProblems: For the Unix socket only, because the descriptions name addresses and users.
+    package init(_ features: NodeSubsystems, describesProblems: Bool = false) {
+        (subsystems, self.describesProblems) = (features, describesProblems)
+    }
 
     package func refusal(of head: HTTPRequest) -> HTTPResponse? {
         head.method == "GET" && HealthAPI.paths.contains(head.path) ? nil : .text("", status: 404)
@@ -51,6 +55,10 @@ package struct HealthAPI: HTTPService {
         let isDraining = status.state == .draining || status.state == .drained
         var text = isDraining ? "draining\n" : status.isReady ? "ready\n" : "not ready\n"
         for problem in await AdminAPI.locallyKnownClusterStatus(status, services.state.processFacts()).problems {
+            guard describesProblems else {
+                text += ([problem.name] + (problem.includes ?? []).map(\.name)).map { "\($0)\n" }.joined()
+                continue
+            }
             text += "\(problem.name)  \(problem.summary)\n"
             if let says = problem.says { text += "  it says \(says)\n" }
             text += "  effect  \(problem.effect)\n"
@@ -65,7 +73,8 @@ package struct HealthAPI: HTTPService {
         let clocks = await services.clockOffsets(status, facts)
         let text = Metrics.render(
             status, facts, AdminAPI.locallyKnownClusterStatus(status, facts, clocks: clocks), clocks: clocks,
-            requests: subsystems.sending.requestCounts.all, events: await services.state.eventServices()?.log.counts)
+            requests: subsystems.sending.requestCounts.all, events: await services.state.eventServices()?.log.counts,
+            wrongTokens: subsystems.wrongTokens.count)
         return HTTPResponse(contentType: "text/plain; version=0.0.4; charset=utf-8", body: Array(text.utf8))
     }
 }

@@ -29,6 +29,8 @@ package struct NodeSubsystems: Sendable {
     let domains: DKIMRecordMonitor
     let alerts: AlertDispatcher
     let exportTickets = ExportTickets()
+    let auditedBackups = AuditedBackups()
+    let wrongTokens = WrongTokens()
     // These need the relay itself, so they are nil in unit tests.
     var periodicChecks: PeriodicDoctorChecks?
     var upstreamChecker: UpstreamChecker?

@@ -22,8 +22,7 @@ struct AlertChannel: ClusterRecordValue, Equatable {
     var onlyDegraded: Bool
 
     var recordName: String { endpoint.name }
-    /// The destination for display. It omits a URL's path, which is a secret for Slack and heartbeat services.
-    var displayDestination: String { format == .mail ? to.joined(separator: ", ") : endpoint.hostAndPort }
+    var displayDestination: String { format == .mail ? to.joined(separator: ", ") : endpoint.displayedURL }
 
     /// Sends the alerts; returns the error text, or nil on success. Unlike mail, a webhook needs only this node's network to work.
     func send(_ alerts: [Alert], _ services: NodeServices) async -> String? {

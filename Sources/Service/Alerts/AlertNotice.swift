@@ -28,7 +28,8 @@ struct AlertNotice {
 
     /// The Slack message. Its text is escaped and in a code block, so that a quoted SMTP reply cannot mention users or add links.
     var slackPayload: JSON {
-        let text = lines.map { $0.xmlEscaped.replacing(bytes: "`", with: "'") }.joined(separator: "\n")
+        // A backtick could end the block, and Slack has no escape for it. Its look-alike means nothing to a shell either.
+        let text = lines.map { $0.xmlEscaped.replacing(bytes: "`", with: "\u{2cb}") }.joined(separator: "\n")
         return .object(["text": .text("\(subject.xmlEscaped)\n```\n\(text)```")])
     }
 

@@ -1,6 +1,7 @@
 internal import Cluster
 internal import ClusterStatus
 internal import Configuration
+internal import EventStore
 internal import MailAPI
 internal import MailEvents
 package import NodeServices
@@ -45,13 +46,13 @@ package struct AlertService: Service {
 
     package func add(_ request: AddAlertChannelRequest) async throws(ServiceError) -> AddedAlertChannelAnswer {
         let (status, all) = await (services.state.status(), services.recordValues(AlertChannel.self))
-        var channel = try AlertService.channel(request, by: caller.name, at: status.time)
+        let old = all.first { $0.recordName == request.name }
+        var channel = try AlertService.channel(request, replacing: old, by: caller.name, at: status.time)
         let name = channel.recordName
         // An older node could be selected to send alerts (`AlertDispatcher`), but would never send any.
         guard status.versions.mayWrite(3) else {
             throw ServiceError("alerts need cluster version 3: \(VersionGate.finalizeCommand)", .conflict)
         }
-        let old = all.first { $0.recordName == name }
         if var old {
             guard EnsureMode.isRequested else {
                 throw ServiceError(
@@ -73,7 +74,7 @@ package struct AlertService: Service {
         return AddedAlertChannelAnswer(
             text:
                 "\(name) is added; \(channel.format == .mail ? caveat : "")try it: baton alert test \(name.shellQuoted)",
-            secret: channel.format == .json && old?.format != .json ? channel.endpoint.secret : nil)
+            secret: channel.format == .json && old?.format != .json ? channel.endpoint.secret.revealed : nil)
     }
 
     package func remove(_ name: String) async throws(ServiceError) -> DoneAnswer {
@@ -105,11 +106,13 @@ package struct AlertService: Service {
         return channel
     }
 
-    private static func channel(_ request: AddAlertChannelRequest, by: String, at now: WallTime) throws(ServiceError)
+    private static func channel(
+        _ request: AddAlertChannelRequest, replacing old: AlertChannel?, by: String, at now: WallTime
+    ) throws(ServiceError)
         -> AlertChannel
     {
         var endpoint = Webhook(name: request.name ?? "", id: hexadecimal(randomBytes(8)), by: by, at: now)
-        endpoint.url = request.url ?? ""
+        endpoint.url = Sensitive(request.url ?? "")
         endpoint.allowsPrivate = request.allowPrivate
         let (word, from, to) = (request.format, request.from, request.to)
         let severity = request.severity ?? "warning"
@@ -123,7 +126,7 @@ package struct AlertService: Service {
             throw ServiceError("severity: expected warning or degraded, got \(severity)")
         }
         if format == .mail {
-            guard let from, endpoint.url.isEmpty, (1...maximumChannelsOrRecipients).contains(to.count) else {
+            guard let from, endpoint.url.revealed.isEmpty, (1...maximumChannelsOrRecipients).contains(to.count) else {
                 throw ServiceError("mail needs from, 1 to \(maximumChannelsOrRecipients) addresses in to, and no url")
             }
             for (field, address) in [("from", from)] + to.map({ ("to", $0) }) {
@@ -135,9 +138,9 @@ package struct AlertService: Service {
             guard from == nil, to.isEmpty else {
                 throw ServiceError("from and to are valid only for mail, without url")
             }
-            if let problem = endpoint.urlProblem { throw ServiceError("url: \(problem)") }
+            if let problem = endpoint.urlProblem(replacing: old?.endpoint.url) { throw ServiceError("url: \(problem)") }
         }
-        if format == .alertmanager, !endpoint.url.contains(bytes: "/api/v2/alerts") {
+        if format == .alertmanager, !endpoint.url.revealed.contains(bytes: "/api/v2/alerts") {
             throw ServiceError(
                 "url: expected Alertmanager's API, such as http://alertmanager.example.com:9093/api/v2/alerts")
         }

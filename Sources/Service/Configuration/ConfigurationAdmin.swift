@@ -15,7 +15,7 @@ extension Configuration {
         }
     }
 
-    /// Warnings about admin tokens that are shared or are not text. Unreadable files are reported as errors elsewhere.
+    /// Warnings about admin tokens that are shared, short or not text. Unreadable files are reported as errors elsewhere.
     var adminTokenWarnings: [ConfigurationProblem] {
         let files =
             [(path: "admin.tokenFile", file: admin.tokenFile)]
@@ -24,7 +24,13 @@ extension Configuration {
         return files.compactMap { path, file in
             guard let file, SecretFile.problem(of: file) == nil else { return nil }
             do throws(SecretFile.Refusal) {
-                guard let other = owners.updateValue(path, forKey: try SecretFile.readText(file)) else { return nil }
+                let token = try SecretFile.readText(file)
+                guard let other = owners.updateValue(path, forKey: token) else {
+                    guard token.count < 16 else { return nil }
+                    let text =
+                        "the token has fewer than 16 characters, and can be guessed; replace it: openssl rand -hex 32"
+                    return ConfigurationProblem(path: path, line: 0, text: text)
+                }
                 let text = "has the same token as \(other), so both get the lower role; give each user a separate token"
                 return ConfigurationProblem(path: path, line: 0, text: text)
             } catch {

@@ -1,3 +1,4 @@
+internal import HTTP
 internal import Authentication
 internal import EventLoop
 internal import Primitives
@@ -97,12 +98,7 @@ extension Configuration {
 
     /// The request carries the client secret, so it needs TLS (RFC 6749 §3.2).
     private static func isSecureTokenURL(_ url: String) -> Bool {
-        guard let rest = url.removing(prefix: "https://") ?? url.removing(prefix: "http://"),
-            url.utf8.allSatisfy({ $0 > 0x20 && $0 < 0x7f })
-        else { return false }
-        let authority = String(rest.prefix { !"/?#".contains($0) })
-        guard !authority.isEmpty, !authority.contains(bytes: "@") else { return false }
-        let host = HostPort(text: authority)?.host ?? authority
-        return url.hasPrefix(bytes: "https://") || host == "localhost" || IPAddress(host)?.isLoopback == true
+        guard let parsed = WebURL(url), !parsed.hasCredentials, !parsed.isAmbiguous else { return false }
+        return parsed.isHTTPS || parsed.host == "localhost" || parsed.address?.isLoopback == true
     }
 }

@@ -49,7 +49,11 @@ extension Configuration {
         package var description: String {
             var words = envelopeSender.map { ["envelope sender \($0)"] } ?? []
             words += authors.map { "From address \($0.address)" }
-            words += replaced.map { "\($0.name): \($0.value)" } + added.map { "adds \($0.name): \($0.value)" }
+            // Other fields' values may be a provider's token.
+            words += replaced.map {
+                ["From", "Reply-To"].contains($0.name) ? "\($0.name): \($0.value)" : "replaces \($0.name)"
+            }
+            words += added.map { "adds \($0.name)" }
             return (words + removed.map { "removes \($0)" }).joined(separator: "; ")
         }
     }

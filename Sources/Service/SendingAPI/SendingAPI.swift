@@ -253,7 +253,7 @@ extension TemplateLibrary {
 extension Credentials {
     /// Verifies the request's signature, if it has one. The signature covers the body, so the body must have arrived.
     func verify(_ request: MailAPIRequest, _ key: SendingKey) throws(RequestError) {
-        if case .signature(let signature) = self { try signature.check(request, secret: key.secret ?? "") }
+        if case .signature(let signature) = self { try signature.check(request, secret: key.secret?.revealed ?? "") }
     }
 }
 

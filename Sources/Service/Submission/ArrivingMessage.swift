@@ -239,7 +239,7 @@ package final class ArrivingMessage {
     private func processHeader(
         in piece: inout [UInt8], isWhole: Bool, user: String, _ senders: PermittedSenders?
     ) throws(Refusal) {
-        if let senders { try authorizeFromAddress(Originators(ofStuffed: piece), user: user, senders) }
+        if let senders { try authorizeFromAddress(in: piece, isWhole: isWhole, user: user, senders) }
         if let rewrite {
             let growth = rewrite.apply(to: &piece, hops: summary.hopCount)
             summary.size = UInt64(max(0, Int64(summary.size) + Int64(growth)))
@@ -255,12 +255,16 @@ package final class ArrivingMessage {
 
     /// Authorizes the From address. SMTP allows any by default, because forwarders and mailing lists keep the original From.
     private func authorizeFromAddress(
-        _ originators: Originators, user: String, _ senders: PermittedSenders
+        in piece: [UInt8], isWhole: Bool, user: String, _ senders: PermittedSenders
     ) throws(Refusal) {
+        let originators = Originators(ofStuffed: piece)
         let isKey = purpose == .httpRequest && !usesForeignFromSetting
         if isKey || pipeline.settings.foreignFrom == .reject {
             let name = isKey ? "The key \(user)" : "The user \(user)"
-            if let reply = senders.rejection(of: originators, by: name) { throw Refusal(reply: reply) }
+            let reply =
+                senders.rejection(of: originators, by: name)
+                ?? senders.rejection(of: ApparentAuthors(ofStuffed: piece, isWhole: isWhole), by: name)
+            if let reply { throw Refusal(reply: reply) }
         }
         guard rewrite?.replacesAuthors(of: originators) != true else { return }
         dkimDigest?.restrict(to: originators)

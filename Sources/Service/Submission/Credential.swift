@@ -35,7 +35,9 @@ package struct StoredSecret: Codable, Hashable, Sendable {
     /// A key's SHA-256, or a user's `StoredPassword`. It identifies the secret.
     package var hash: String
     /// The properties of the same names in `SendingKey`; nil for an SMTP user.
-    package var accessKeyID, secret, password: String?
+    package var accessKeyID: String?
+    package var secret: Sensitive<String>?
+    package var password: String?
     /// When a rotated-out secret expires, in Unix milliseconds.
     package var until: Int64?
 }

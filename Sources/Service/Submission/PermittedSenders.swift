@@ -35,6 +35,19 @@ package struct PermittedSenders {
         return Reply(553, 5, 7, 1, "\(name) may not send as \(foreign.abbreviated)".printableASCII)
     }
 
+    /// Nil unless mail programs may show an author who is not permitted, or one without an address.
+    func rejection(of apparent: ApparentAuthors, by name: String) -> Reply? {
+        guard !patterns.contains("*") else { return nil }
+        if let doubt = apparent.doubt {
+            return Reply(553, 5, 7, 1, "The author of the message cannot be verified: \(doubt)")
+        }
+        return apparent.addresses.first { !contains($0) }.map {
+            Reply(
+                553, 5, 7, 1,
+                "\(name) may not send as \($0.abbreviated); if it is only a name, put it in quotes".printableASCII)
+        }
+    }
+
     private func matches(_ address: Address, by test: (_ pattern: Address, Address) -> Bool) -> Bool {
         if patterns.contains("*") { return true }
         // Reject an ambiguous address such as `a@bank.example@shop.example`, because parsers disagree on its domain.

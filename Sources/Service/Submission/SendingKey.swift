@@ -16,7 +16,7 @@ package struct SendingKey: Credential, Hashable {
     /// The public access key id for Amazon SES clients; nil for other keys.
     package var accessKeyID: String?
     /// The key in clear text, which is needed to verify SES request signatures. Set only with `accessKeyID`.
-    package var secret: String?
+    package var secret: Sensitive<String>?
     /// A `StoredPassword` as text, for logins with SCRAM. Keys from older releases have none.
     package var password: String?
     package var terms: CredentialOptions?
@@ -34,7 +34,7 @@ package struct SendingKey: Credential, Hashable {
         self.name = name
         hash = SendingKey.hash(Array(secret.utf8))
         self.accessKeyID = accessKeyID
-        self.secret = accessKeyID == nil ? nil : secret
+        self.secret = accessKeyID == nil ? nil : Sensitive(secret)
         self.senders = senders
         self.by = by
         self.at = at.rfc3339

@@ -1,3 +1,4 @@
+package import Primitives
 package import SMTP
 
 /// A DKIM key from `baton domain add` or `rotate`: the cluster record `dkim/DOMAIN/SELECTOR`. The record is immutable.
@@ -19,7 +20,7 @@ package struct StoredDomainKey: ClusterRecordValue, Hashable {
     package var domain: String
     package var selector: String
     /// The private key as PEM.
-    package var privateKey: String
+    package var privateKey: Sensitive<String>
     package var subdomains: Bool
     package var by: String
     /// The creation time in Unix milliseconds, by which a domain's keys are ordered.
@@ -29,7 +30,7 @@ package struct StoredDomainKey: ClusterRecordValue, Hashable {
         (self.domain, self.selector, self.subdomains, self.by, self.created) = (
             domain, selector, subdomains, by, created
         )
-        privateKey = String(decoding: key.pem, as: UTF8.self)
+        privateKey = Sensitive(String(decoding: key.pem, as: UTF8.self))
     }
 
     package var recordName: String { "\(domain)/\(selector)" }
@@ -50,7 +51,7 @@ package struct ManagedDKIMKey: Sendable {
 
     /// Parses the stored key, which takes about a millisecond. Nil if OpenSSL rejects the key.
     package init?(_ stored: StoredDomainKey) {
-        guard let parsed = try? SigningKey(pem: Array(stored.privateKey.utf8)) else { return nil }
+        guard let parsed = try? SigningKey(pem: Array(stored.privateKey.revealed.utf8)) else { return nil }
         self.stored = stored
         key = DomainKey(domain: stored.domain, selector: stored.selector, key: parsed)
         key.signsSubdomains = stored.subdomains

@@ -95,9 +95,9 @@ struct AdminAPITests {
     @Test("each user may do what his role allows")
     func roles() async {
         let users = AdminUsers([
-            .init(name: "ann", role: .read, token: Array("1".utf8)),
-            .init(name: "bob", role: .operate, token: Array("2".utf8)),
-            .init(name: "eve", role: .administer, token: Array("3".utf8)),
+            .init(name: "ann", role: .read, token: Sensitive(Array("1".utf8))),
+            .init(name: "bob", role: .operate, token: Sensitive(Array("2".utf8))),
+            .init(name: "eve", role: .administer, token: Sensitive(Array("3".utf8))),
         ])
         let remote = AdminAPI(source.features, requestOrigin: .tcp(users: users))
         let cases = [

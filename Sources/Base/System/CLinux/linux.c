@@ -3,4 +3,4 @@
 
 _Thread_local const void *baton_loop_of_this_thread = 0;
 
-int baton_yield_to_others(void) { return setpriority(PRIO_PROCESS, 0, 19); }
+int baton_yield_to_others(int niceness) { return setpriority(PRIO_PROCESS, 0, niceness); }

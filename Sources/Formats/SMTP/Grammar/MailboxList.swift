@@ -8,6 +8,8 @@ package enum MailboxList {
         var range: Range<Int>
         /// Like `range`, but including the angle brackets; nil if there are none.
         var brackets: Range<Int>?
+        /// The text before the angle brackets, without comments.
+        var displayName: [UInt8] = []
     }
 
     /// The names of the header fields that hold addresses, in lower case.
@@ -36,6 +38,7 @@ package enum MailboxList {
     private struct Reader {
         var entries: [Entry] = []
         private var text: [UInt8] = []
+        private var displayName: [UInt8] = []
         private var range = 0..<0
         private var openBracket: Int?
         /// The byte that ends the current quoted string or domain literal.
@@ -65,7 +68,7 @@ package enum MailboxList {
                 isAfterAddress = true
             case "<":
                 if openBracket != nil { endMailbox(at: index) }
-                (text, openBracket) = ([], index)
+                (displayName, text, openBracket) = (text, [], index)
             case ">" where openBracket != nil:
                 endMailbox(at: index + 1)
                 isAfterAddress = true
@@ -98,9 +101,13 @@ package enum MailboxList {
         mutating func endMailbox(at index: Int) {
             // Ignore text after a complete address, unless a mail client could interpret it as another address.
             if !text.isEmpty, openBracket != nil || !isAfterAddress || text.contains(0x40) {
-                entries.append(Entry(address: text, range: range, brackets: openBracket.map { $0..<index }))
+                entries.append(
+                    Entry(
+                        address: text, range: range, brackets: openBracket.map { $0..<index }, displayName: displayName)
+                )
             }
             (text, openBracket, isAfterAddress, hasAtSign) = ([], nil, false, false)
+            displayName = []
         }
     }
 }

@@ -1,4 +1,5 @@
 internal import AdminTypes
+internal import HTTP
 internal import MailHistory
 internal import NodeServices
 internal import Primitives
@@ -27,15 +28,37 @@ extension AdminAPI {
     func auditEntries(matching query: AuditLog.Query, parameters: Query<AuditParameter>, reach: QueryScope)
         async throws(ServiceError) -> AuditAnswer
     {
-        var answer = AuditAnswer(entries: try await services.audit.find(query).unwrapAuditRead(), silent: [])
+        func shown(_ entries: [AuditEntry]) -> [AuditEntry] {
+            isPeer ? entries : entries.compactMap { $0.withMaskedURL(ifItMatches: query.text) }
+        }
+        var answer = AuditAnswer(entries: shown(try await services.audit.find(query).unwrapAuditRead()), silent: [])
         guard reach == .cluster else { return answer }
         let peers = await services.gatherFromPeers(Endpoints.audit.query(parameters), timeout: PeerTimeout.listing)
         var known = Set(answer.entries.map(\.id))
         for (_, other) in peers.responses {
-            answer.entries += other.entries.filter { known.insert($0.id).inserted }
+            answer.entries += shown(other.entries).filter { known.insert($0.id).inserted }
         }
         answer.entries = Array(answer.entries.sorted { $0.id > $1.id }.prefix(query.limit))
         answer.silent = peers.silent
         return answer
+    }
+}
+
+extension AuditEntry {
+    /// Up to 0.4.0, the subject `NAME: URL` could contain a password or a secret path. Returns nil if the entry was found only by
+    /// that part, because searches would reveal it letter by letter.
+    fileprivate func withMaskedURL(ifItMatches text: String?) -> AuditEntry? {
+        guard ["webhook add", "alert add"].contains(action), let (name, rest) = subject.split(atFirst: ":") else {
+            return self
+        }
+        let target = String(rest.dropFirst().prefix { $0 != " " }).trimmingScalars { $0 == "," }
+        // An alert channel was shown by its mail addresses, or by its host and port.
+        let isURL = target.contains(bytes: "://")
+        guard isURL || !target.contains(bytes: "@") && WebURL("https://\(target)") == nil else { return self }
+        var entry = self
+        let isMasked = ["https://***", "http://***"].contains(target)
+        entry.subject = "\(name): \(isMasked ? target : WebURL.masked(target))\(rest.dropFirst(1 + target.count))"
+        let isMatch = text.map { "\(action) \(entry.subject) \(reason)".lowercased().contains(bytes: $0.lowercased()) }
+        return isMatch == false ? nil : entry
     }
 }

@@ -13,11 +13,11 @@ struct Metrics {
     /// `view` is the cluster as this node sees it; `clocks` has the seconds by which each peer's clock is ahead.
     static func render(
         _ status: NodeStatus, _ facts: NodeProcessFacts, _ view: StatusAnswer, clocks: [String: Double],
-        requests: [RequestCounts.Key: UInt64], events: EventLog.Counts? = nil
+        requests: [RequestCounts.Key: UInt64], events: EventLog.Counts? = nil, wrongTokens: UInt64 = 0
     ) -> String {
         var metrics = Metrics()
         metrics.addMessages(status, facts)
-        metrics.addRequests(requests)
+        metrics.addRequests(requests, wrongTokens: wrongTokens)
         metrics.addEvents(events)
         metrics.addQueue(status, locallyCountedQueue(status, facts, view))
         metrics.addRecentMailFlow(view)
@@ -69,7 +69,9 @@ struct Metrics {
         addSample("baton_kept_dropped_total", [], Double(status.counters.unconfirmedDroppedEarly))
     }
 
-    private mutating func addRequests(_ counts: [RequestCounts.Key: UInt64]) {
+    private mutating func addRequests(_ counts: [RequestCounts.Key: UInt64], wrongTokens: UInt64) {
+        addHeader("baton_admin_wrong_tokens_total", "counter", "Requests to the admin API with a wrong token.")
+        addSample("baton_admin_wrong_tokens_total", [], Double(wrongTokens))
         addHeader("baton_api_requests_total", "counter", "Requests to the sending API, by API and HTTP status.")
         for (key, count) in counts.sorted(by: { ($0.key.api, $0.key.status) < ($1.key.api, $1.key.status) }) {
             addSample("baton_api_requests_total", [("api", key.api), ("status", String(key.status))], Double(count))

@@ -1,6 +1,7 @@
 internal import AdminTypes
 internal import Cluster
 internal import ClusterStatus
+internal import HTTP
 internal import History
 internal import MailHistory
 internal import Node
@@ -20,23 +21,36 @@ extension AdminAPI {
         guard !hasLocalScope(request) else { return answer }
         // Search for the address after erasing, because the reason in the erasure's own audit entry may contain it.
         answer.remains =
-            try await remainingLocations(of: Parse.mailbox(body.address, "address"), caller(request)) + answer.remains
+            try await remainingLocations(of: Parse.mailbox(body.address, "address"), request) + answer.remains
         return answer
     }
 
     /// The places in the cluster that still contain the address after erasure, and those that could not be checked.
-    private func remainingLocations(of address: String, _ caller: Caller) async -> [String] {
+    private func remainingLocations(of address: String, _ request: RoutedRequest) async -> [String] {
         var remains: [String] = []
         for spelling in spellings(of: address) {
-            for place in await storageLocations(naming: spelling, caller) where !remains.contains(place) {
+            for place in await storageLocations(naming: spelling, caller(request)) where !remains.contains(place) {
                 remains.append(place)
             }
         }
+        remains += await currentTroubles(naming: address, request)
         if await !services.state.status().versions.mayWrite(2) {
             remains.append(
                 "finished messages in journals that are still in use; to drop them: \(VersionGate.finalizeCommand)")
         }
         return remains + ["the log, wherever it is stored"]
+    }
+
+    /// Problems and upstreams' last replies describe the present, so they keep the address for as long as they last.
+    private func currentTroubles(naming address: String, _ request: RoutedRequest) async -> [String] {
+        func names(in value: some Encodable) -> Bool {
+            let text = String(decoding: HTTPResponse.json(value).body, as: UTF8.self).lowercased()
+            return spellings(of: address).contains { text.contains(bytes: $0.lowercased()) }
+        }
+        let problems = Set(await status(request).problems.filter { names(in: $0) }.map { "\($0.name)" })
+        return problems.sorted().map { "the problem \($0) and its alerts, until it ends: baton status" }
+            + (names(in: await upstreams(request))
+                ? ["an upstream's last replies, until newer ones or a restart: baton upstreams list"] : [])
     }
 
     private func storageLocations(naming address: String, _ caller: Caller) async -> [String] {

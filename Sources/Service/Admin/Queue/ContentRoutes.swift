@@ -4,7 +4,7 @@ internal import NodeServices
 internal import Primitives
 internal import QueueControl
 
-/// The routes that reveal the content of mail. The node that the user asked writes the audit entry before it responds.
+/// The routes that reveal secrets or the content of mail. The node that the user asked writes the audit entry before it responds.
 extension AdminAPI {
     func issueExportTicket(_ request: RoutedRequest, _ body: ExportRequest) async throws -> ExportAnswer {
         guard (1...RequestLimits.maximumPageSize).contains(body.ids.count) else {
@@ -31,16 +31,36 @@ extension AdminAPI {
         return message
     }
 
+    func beginBackup(_ request: RoutedRequest, _ body: BackupRequest) async throws -> BeginBackupAnswer {
+        let answer = try await backups(request).beginBackup(body)
+        subsystems.auditedBackups.begin(by: try backupReader(request), hasQueue: body.queue == true)
+        return answer
+    }
+
     func backupPage(_ request: RoutedRequest, _ query: Query<BackupParameter>) async throws -> HTTPResponse {
         struct Page: Decodable {
             struct Message: Decodable { let id: String }
             let messages: [Message]
         }
-        let response = try await backups(request).page(request.pathParameter, query)
-        if request.pathParameter == "messages", !isPeer, let page: Page = response.decode() {
-            await auditContentAccess(of: page.messages.map(\.id), as: "backup", request)
+        let part = request.pathParameter
+        let response = try await backups(request).page(part, query)
+        guard !isPeer, response.status == 200 else { return response }
+        let (reader, audited) = (try backupReader(request), subsystems.auditedBackups)
+        if part == "messages" {
+            if !audited.coversMessages(for: reader), let page: Page = response.decode() {
+                await auditContentAccess(of: page.messages.map(\.id), as: "backup", request)
+            }
+            return response
+        }
+        let isFirst = ["records", "store"].contains(part) && query[.after] ?? "" == ""
+        if !audited.covers(firstPage: isFirst ? "\(part) \(query[.node] ?? "")" : nil, for: reader) {
+            await auditRead(.init("\(part) and further pages, without POST backup"), as: "backup", request)
         }
         return response
+    }
+
+    private func backupReader(_ request: RoutedRequest) throws(BadRequest) -> String {
+        "\(try currentUser(request).name) \(request.client)"
     }
 
     /// - Parameter form: The form in which the content was revealed, if not as the message itself.
@@ -49,9 +69,13 @@ extension AdminAPI {
         var view = AuditedChange(listing: ids)
         if let form { view.subject += " (\(form))" }
         if ids.count > AuditedChange.maximumListedNames { view.messageIDs = ids }
+        await auditRead(view, as: "queue view", request)
+    }
+
+    private func auditRead(_ view: AuditedChange, as action: String, _ request: RoutedRequest) async {
         let viewer = Caller(
             name: viewerName(request), reason: request.reason, clientAddress: caller(request).clientAddress,
-            auditAction: "queue view")
+            auditAction: action)
         // An export must stay fast in a cluster that has lost its majority.
         await services.audit(view, by: viewer, waitsForMajority: false)
     }

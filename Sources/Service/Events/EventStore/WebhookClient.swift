@@ -39,8 +39,13 @@ package struct WebhookClient: Sendable {
     }
 
     package func post(_ request: WebhookRequest, timeout: Duration = timeout) async -> Outcome {
-        switch await pool.post(to: webhook.url, headers: request.headers, body: request.body, timeout: timeout) {
-        case .failure(let failure): return .unavailable(failure.text, retryAfter: .zero)
+        switch await pool.post(to: webhook.url.revealed, headers: request.headers, body: request.body, timeout: timeout)
+        {
+        case .failure(let failure):
+            // libcurl's text names the host, which may be part of a password in a URL from 0.4.0.
+            let isClear = WebURL(webhook.url.revealed)?.isAmbiguous == false
+            return .unavailable(
+                isClear ? failure.text : "the request failed; check the URL, and add it again", retryAfter: .zero)
         case .success(let response):
             let text = "HTTP status \(response.status)"
             // Standard Webhooks 1.0.0, 'Delivery success and failure'.

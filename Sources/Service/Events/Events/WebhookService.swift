@@ -62,16 +62,18 @@ package struct WebhookService: Service {
         if let secret = asked.secret, let problem = webhook.problem(ofSecret: secret) {
             throw ServiceError("secret: \(problem)")
         }
-        if old?.format != webhook.format || asked.secret.map({ $0 != old?.secret }) ?? (asked.newSecret == true) {
+        if old?.format != webhook.format
+            || asked.secret.map({ $0 != old?.secret.revealed }) ?? (asked.newSecret == true)
+        {
             // Where a format allows two signatures, receivers get a day to switch to the new secret.
             webhook.previousSecret = old?.format == webhook.format ? old?.secret : nil
             webhook.previousSecretUntil = webhook.previousSecret.map { _ in (now + .days(1)).milliseconds }
-            webhook.secret = asked.secret ?? webhook.newSecret(randomBytes(32))
+            webhook.secret = asked.secret.map { Sensitive($0) } ?? webhook.newSecret(randomBytes(32))
         }
         var answer = AddedWebhookAnswer(
-            name: webhook.name, secret: webhook.secret.isEmpty ? nil : webhook.verificationKey)
+            name: webhook.name, secret: webhook.secret.revealed.isEmpty ? nil : webhook.verificationKey)
         // A secret is shown only once. The verification key of the format `sendgrid` is public.
-        if let old, answer.secret == old.secret { (answer.secret, answer.secretKept) = (nil, true) }
+        if let old, answer.secret == old.secret.revealed { (answer.secret, answer.secretKept) = (nil, true) }
         if EnsureMode.isRequested, webhook == old { return answer }
         let value: Data
         do { value = try JSONEncoder().encode(webhook) } catch { throw ServiceError("\(error)", .failed) }
@@ -147,8 +149,9 @@ extension Webhook {
     fileprivate mutating func apply(_ settings: WebhookSettings) throws(ServiceError) {
         // Permission to post to private addresses does not carry over when a URL is given.
         allowsPrivate = settings.allowPrivate ?? (allowsPrivate && settings.url == nil)
-        url = settings.url ?? url
-        if let urlProblem { throw ServiceError("url: \(urlProblem)") }
+        let stored = url
+        url = settings.url.map { Sensitive($0) } ?? url
+        if let problem = urlProblem(replacing: stored) { throw ServiceError("url: \(problem)") }
         guard let chosen = Format(rawValue: settings.format ?? format.rawValue) else {
             let names = Format.allCases.map(\.rawValue).joined(separator: ", ")
             throw ServiceError("format: expected one of \(names), got \(settings.format ?? "")")

@@ -42,6 +42,12 @@ extension HistoryService {
     ) async throws(ServiceError) -> EraseAnswer {
         var answer = EraseAnswer(removed: 0, remains: [], silent: [])
         let node = await services.state.processFacts().name
+        // Remove the contacts first: the sweep begins as soon as the erasure is recorded, and must find them gone.
+        do throws(ServiceError) {
+            try await eraseContacts(address)
+        } catch {
+            answer.remains.append("possibly lists on \(node), which cannot be updated: \(error.text)")
+        }
         // Use `storage.historyFiles`, so that files left from before the history was disabled are erased too.
         answer.removed =
             try await services.storage.historyEvenIfDisabled?.erase(address, at: time, key: key).unwrapHistoryWrite()
@@ -59,11 +65,6 @@ extension HistoryService {
         } catch {
             answer.remains.append(
                 "possibly responses to idempotent requests on \(node), which cannot be updated: \(error)")
-        }
-        do throws(ServiceError) {
-            try await eraseContacts(address)
-        } catch {
-            answer.remains.append("possibly lists on \(node), which cannot be updated: \(error.text)")
         }
         do throws(DatabaseError) {
             let names = try await services.journalMaintenance.damagedFiles()

@@ -14,8 +14,8 @@ final class AccessTokens {
     /// A refresh token that the server rotated. `current` is used instead of `tokenInFile` until the token file changes
     /// (RFC 6749 §6).
     private struct RefreshTokenRotation {
-        var tokenInFile: String?
-        var current: String?
+        var tokenInFile: Sensitive<String>?
+        var current: Sensitive<String>?
     }
 
     private let upstream: String
@@ -47,7 +47,7 @@ final class AccessTokens {
     func stop() { timer.take()?.cancel() }
 
     /// - Parameter rejected: A token that the upstream has just rejected.
-    func token(replacing rejected: String?) async throws(TokenRequest.Failure) -> TokenSchedule.Token {
+    func token(replacing rejected: Sensitive<String>?) async throws(TokenRequest.Failure) -> TokenSchedule.Token {
         if let rejected { schedule.recordTokenRejection(rejected, at: Clock.instant()) }
         if rejected != nil || schedule.token(at: Clock.instant()) == nil { await renewIfDue() }
         guard let token = schedule.token(at: Clock.instant()) else {
@@ -79,10 +79,10 @@ final class AccessTokens {
     private static func fetch(_ client: UpstreamLogin.OAuthClient, _ last: RefreshTokenRotation) throws(Failure) -> (
         TokenRequest.Grant, RefreshTokenRotation
     ) {
-        let inFile = try client.refreshTokenFile.map(readSecret)
+        let inFile = try client.refreshTokenFile.map(readSecret).map { Sensitive($0) }
         let refreshToken = inFile == last.tokenInFile ? last.current : inFile
         let request = TokenRequest(
-            clientID: client.id, clientSecret: try readSecret(client.secretFile), refreshToken: refreshToken,
+            clientID: client.id, clientSecret: try readSecret(client.secretFile), refreshToken: refreshToken?.revealed,
             scope: client.scope)
         var http = HTTPClient(timeout: .seconds(15), maximumResponseSize: 256 << 10)
         (http.caFile, http.contentType) = (client.caFile, "application/x-www-form-urlencoded")

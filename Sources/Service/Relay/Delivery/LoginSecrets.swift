@@ -8,7 +8,7 @@ internal import SMTP
 /// Supplies the password or the access tokens of one login, at an upstream or a mailbox. Confined to the loop.
 final class LoginSecrets {
     struct Secret: Equatable {
-        var text: String
+        var text: Sensitive<String>
         var expiry = Instant.distantFuture
     }
 
@@ -50,7 +50,7 @@ final class LoginSecrets {
         }
         switch found {
         case .success(let bytes):
-            (lastSecret, secretFileFailure) = (Secret(text: String(decoding: bytes, as: UTF8.self)), nil)
+            (lastSecret, secretFileFailure) = (Secret(text: Sensitive(String(decoding: bytes, as: UTF8.self))), nil)
         case .failure(let error):
             if error != secretFileFailure {
                 host.log.log(

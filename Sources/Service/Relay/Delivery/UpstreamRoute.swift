@@ -44,7 +44,7 @@ final class UpstreamRoute {
     func makeSASLExchange(_ mechanism: String, _ secret: LoginSecrets.Secret?) -> SASLClientExchange? {
         guard let login = upstream.login, let secret, let mechanism = SASLClientExchange.Mechanism(rawValue: mechanism)
         else { return nil }
-        return SASLClientExchange(mechanism, user: login.user, secret: secret.text)
+        return SASLClientExchange(mechanism, user: login.user, secret: secret.text.revealed)
     }
 
 }

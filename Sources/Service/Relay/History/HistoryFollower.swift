@@ -214,7 +214,7 @@ package final class HistoryFollower: Sendable {
 
     private func run(_ journals: () -> HistoryReader.JournalCommitOffsets?, _ traces: TraceFiles) {
         // Lowers the priority of this thread only.
-        _ = baton_yield_to_others()
+        _ = baton_yield_to_others(19)
         var reader: HistoryReader?
         var retryAt = Instant(nanoseconds: 0)
         var limitsDueAt = Clock.instant() + .minutes(1)

@@ -1,3 +1,4 @@
+internal import CLinux
 internal import EventLoop
 package import MailHistory
 internal import Platform
@@ -9,6 +10,11 @@ struct HistoryQueryThreads: Sendable {
     let searches = WorkThread("searches")
     let reports = WorkThread("reports")
     let health = DatabaseHealth()
+
+    init() {
+        // A report must neither slow mail nor starve the history's writer, for which lookups wait.
+        reports.enqueue { _ = baton_yield_to_others(10) }
+    }
 
     func stop() { for thread in [lookups, searches, reports] { thread.stop() } }
 }

@@ -1,6 +1,7 @@
 internal import Configuration
 internal import Node
 internal import Platform
+internal import Primitives
 package import Routing
 package import SMTP
 
@@ -20,8 +21,8 @@ extension RelayHandle {
         await onLoopAsync { [self] _ in
             do throws(ConnectionSetupFailure) {
                 let secret = try await deliveries.secrets(forMailbox: login).secret(
-                    replacing: rejected.map { .init(text: $0) })
-                return .success(secret?.text ?? "")
+                    replacing: rejected.map { .init(text: Sensitive($0)) })
+                return .success(secret?.text.revealed ?? "")
             } catch {
                 return .failure(error)
             }

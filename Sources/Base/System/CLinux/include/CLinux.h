@@ -38,9 +38,9 @@ int sync_file_range(int descriptor, off_t offset, off_t length, unsigned int fla
 #define RWF_DSYNC 0x00000002
 #endif
 
-/// Gives the calling thread the lowest scheduling priority (nice 19); returns 0 on success. On Linux, `setpriority`
+/// Lowers the calling thread's scheduling priority, at most to 19; returns 0 on success. On Linux, `setpriority`
 /// applies to a single thread (setpriority(2), 'C library/kernel differences').
-int baton_yield_to_others(void);
+int baton_yield_to_others(int niceness);
 
 /// How many data segments a TCP socket has sent, and how many of them were retransmissions; 0 on success.
 int baton_tcp_segments(int socket, uint32_t *sent, uint32_t *retransmitted);

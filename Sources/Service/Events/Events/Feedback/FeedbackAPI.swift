@@ -12,7 +12,7 @@ package final class FeedbackAPI: HTTPService {
     /// The secret or key that authenticates an upstream's requests.
     struct UpstreamCredential: Sendable {
         var form: UpstreamFeedback.EventFormat
-        var secret: [UInt8] = []
+        var secret = Sensitive<[UInt8]>([])
         var key: PublicKey?
         var topics: Set<String> = []
     }
@@ -64,13 +64,16 @@ package final class FeedbackAPI: HTTPService {
             guard let key = proof.key else { return .error(500, "no public key is configured for this upstream") }
             return await record(SendGridEvents.read(given, key: key), request, upstream)
         case .mailgun:
-            return await record(MailgunEvents.read(given, secret: proof.secret, at: Clock.wall()), request, upstream)
-        case .postmark: return await record(PostmarkEvents.read(given, secret: proof.secret), request, upstream)
+            return await record(
+                MailgunEvents.read(given, secret: proof.secret.revealed, at: Clock.wall()), request, upstream)
+        case .postmark:
+            return await record(PostmarkEvents.read(given, secret: proof.secret.revealed), request, upstream)
         case .resend:
-            return await record(ResendEvents.read(given, key: proof.secret, at: Clock.wall()), request, upstream)
+            return await record(
+                ResendEvents.read(given, key: proof.secret.revealed, at: Clock.wall()), request, upstream)
         case .plain:
             let reading = NativeFormatEvents.read(
-                given, secret: proof.secret, tags: recorder.envelopeTags, at: Clock.wall())
+                given, secret: proof.secret.revealed, tags: recorder.envelopeTags, at: Clock.wall())
             return await record(reading, request, upstream)
         }
     }

@@ -4,6 +4,7 @@ internal import Glibc
 package import HTTP
 package import NodeServices
 internal import Platform
+internal import Primitives
 internal import Relay
 
 /// The listener for upstreams' events (`feedback.listen`). It also connects `FeedbackRecorder` to the other nodes.
@@ -79,17 +80,17 @@ package final class FeedbackServer: Sendable {
             let name = "upstream \(upstream.name): feedback"
             if let file = feedback.secretFile {
                 do throws(SecretFile.Refusal) {
-                    proof.secret = try SecretFile.read(file)
+                    proof.secret = Sensitive(try SecretFile.read(file))
                 } catch {
                     throw HTTPServerError(text: "\(name).secretFile: \(error.text)")
                 }
             }
             if feedback.form == .resend {
-                guard let key = ResendEvents.key(in: proof.secret) else {
+                guard let key = ResendEvents.key(in: proof.secret.revealed) else {
                     throw HTTPServerError(
                         text: "\(name).secretFile: expected the webhook's signing secret, which begins with whsec_")
                 }
-                proof.secret = key
+                proof.secret = Sensitive(key)
             }
             if let file = feedback.publicKeyFile {
                 proof.key = PublicKey.publicKey(text: Array(try text(of: file, "\(name).publicKeyFile").utf8))

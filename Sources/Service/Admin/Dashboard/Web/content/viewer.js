@@ -16,7 +16,7 @@ import { previewFrame } from "./preview.js";
  */
 
 // More would make the browser hang.
-const MAXIMUM_TEXT = 200000, MAXIMUM_HTML = 1000000, MAXIMUM_TAGS = 10000, MAXIMUM_IMAGE_BYTES = 10000000;
+const MAXIMUM_TEXT = 200000, MAXIMUM_IMAGE_BYTES = 10000000;
 const SUMMARY_FIELDS = ["Subject", "From", "To", "Cc", "Reply-To"];
 const TRUNCATED = "This is only the beginning, because the content is very long.";
 const MESSAGE_TYPES = ["message/rfc822", "message/global"];
@@ -58,10 +58,9 @@ function attachedImages(attachments) {
  * @param {Entity[]} attachments
  */
 function htmlView(html, attachments) {
-  const shown = html.slice(0, MAXIMUM_HTML).split("<", MAXIMUM_TAGS).join("<");
+  const frame = previewFrame(html, attachedImages(attachments), () => frame.before(warning(TRUNCATED)));
   return [
-    shown.length < html.length ? warning(TRUNCATED) : null,
-    previewFrame(shown, attachedImages(attachments)),
+    frame,
     note("Remote images, scripts and links are turned off. Point at a link to see its address."),
   ];
 }

@@ -254,9 +254,7 @@ let service: [Target] = [
         name: "Mailboxes",
         dependencies: [
             "Primitives", "Platform", "EventLoop", "Authentication", "SMTP", "IMAP", "Cluster", "Routing", "Node",
-            "Configuration",
-            "Logging",
-            "Submission", "Relay", "NodeServices",
+            "Configuration", "Logging", "Submission", "Relay", "NodeServices", "MailHistory", "History",
         ], path: "Sources/Service/Mailboxes", swiftSettings: unoptimised),
     .target(
         name: "Canaries",

@@ -55,6 +55,43 @@ struct EgressTests {
         EgressTests.expectCleanEnd(simulation)
     }
 
+    private static let unmatchedConnector = [
+        Reply(550, 5, 7, 64, "TenantAttribution; Relay Access Denied"),
+        Reply(451, 4, 4, 62, "Mail sent to the wrong Office 365 region. ATTR35."),
+    ]
+
+    private static func namesNode(_ simulation: Simulation, _ node: Int) -> Bool {
+        simulation.status(of: node)?.problems.contains { $0.kind == .upstreamUnreachableHere } == true
+    }
+
+    @Test(
+        "a node that may send only internal mail hands its external mail over, and is named",
+        arguments: unmatchedConnector)
+    func missingFromConnector(_ denial: Reply) throws {
+        let simulation = EgressTests.cluster()
+        simulation.relayDenial = { node, recipient in node == 0 && recipient.hasSuffix("outside.example") ? denial : nil
+        }
+        let recipients = ["r@outside.example", "r@up1.example"]
+        #expect(try EgressTests.longestDelay(simulation, to: recipients, seconds: 30) < .seconds(15))
+        #expect((0..<3).map { EgressTests.namesNode(simulation, $0) } == [true, false, false])
+        simulation.relayDenial = nil
+        _ = try EgressTests.longestDelay(simulation, to: recipients, seconds: 1)
+        #expect(!EgressTests.namesNode(simulation, 0))
+        EgressTests.expectCleanEnd(simulation)
+    }
+
+    @Test("mail that no node may relay names no node, and soon stops moving")
+    func relayingDeniedToAll() throws {
+        let simulation = EgressTests.cluster()
+        simulation.relayDenial = { _, recipient in
+            recipient.hasSuffix("outside.example") ? Self.unmatchedConnector[0] : nil
+        }
+        for _ in 0..<5 { simulation.send(to: ["r@outside.example"]) }
+        #expect(try EgressTests.longestDelay(simulation, to: ["r@up1.example"], seconds: 120) < .seconds(5))
+        #expect(!EgressTests.namesNode(simulation, 0))
+        #expect(simulation.totals.strandedJournalTransfers <= 2)
+    }
+
     @Test("direct delivery fails over too", arguments: [1, 8])
     func direct(domains: Int) throws {
         let simulation = EgressTests.cluster {

@@ -5,8 +5,8 @@ internal import SMTP
 /// may use.
 ///
 /// It keeps hashes, each of an identifier together with the recipient, since a report is about one recipient.
-/// Everything else about a message is read from its journal or the history. A delivery takes about 150 bytes; beyond
-/// the limit, the oldest are dropped.
+/// Everything else about a message is read from its journal or the history. Beyond the limit, the oldest deliveries are
+/// dropped. `ops/docs/operate/sizing.md` has its size.
 package struct SentIndex: Sendable {
     /// An identifier by which a report may refer to a message.
     package enum LookupKey: Hashable, Sendable {
@@ -15,7 +15,7 @@ package struct SentIndex: Sendable {
         case message(MessageID)
         /// The message and the recipient's index, from a tagged sender.
         case index(MessageID, Int)
-        /// The upstream's id for a transaction with one recipient, whom its reports need not name.
+        /// The upstream's id for a transaction, whose reports do not name a recipient.
         case transaction(String, upstream: String)
     }
 
@@ -35,6 +35,8 @@ package struct SentIndex: Sendable {
         package var categories: MailCategories?
         /// The recipient as it was submitted, if a report may spell it otherwise or omit it.
         package var submittedAddress: [UInt8]?
+        /// Whether a report by `transaction` may concern another recipient instead.
+        package var sharesTransaction = false
 
         package init(
             message: MessageID, journal: JournalID?, recipient: Int, at: WallTime, isSentByThisNode: Bool,
@@ -73,6 +75,7 @@ package struct SentIndex: Sendable {
     private var firstEntryNumber: UInt32 = 0
     private var entryNumbersByKeyHash: [Int: UInt32] = [:]
     private var submittedAddresses: [UInt32: [UInt8]] = [:]
+    private var entriesSharingTransaction: Set<UInt32> = []
     private var submitters = [""]
     private var submitterIndices: [String: UInt16] = ["": 0]
 
@@ -88,8 +91,15 @@ package struct SentIndex: Sendable {
         for (position, name) in names.prefix(SentIndex.maximumKeysPerDelivery).enumerated() {
             let hash = SentIndex.hash(name, address)
             hashes[position] = hash
+            if case .transaction = name {
+                let other = find(name, to: address, at: sent.at)
+                let isShared = other.map {
+                    $0.sharesTransaction || ($0.message, $0.recipient) != (sent.message, sent.recipient)
+                }
+                if sent.sharesTransaction || isShared == true { entriesSharingTransaction.insert(number) }
+                submittedAddresses[number] = Array(address)
+            }
             entryNumbersByKeyHash[hash] = number
-            if case .transaction = name { submittedAddresses[number] = Array(address) }
         }
         if address.contains(where: { $0 >= 0x80 }) { submittedAddresses[number] = Array(address) }
         entries.append(
@@ -116,6 +126,7 @@ package struct SentIndex: Sendable {
         if let client = sent.user.removing(prefix: "\0") { (sent.user, sent.client) = ("", client) }
         if entry.hasCategories { sent.categories = entry.categories }
         sent.submittedAddress = submittedAddresses[number]
+        sent.sharesTransaction = entriesSharingTransaction.contains(number)
         return sent
     }
 
@@ -147,6 +158,7 @@ package struct SentIndex: Sendable {
                 entryNumbersByKeyHash[name] = nil
             }
             submittedAddresses[firstEntryNumber] = nil
+            entriesSharingTransaction.remove(firstEntryNumber)
             firstEntryNumber &+= 1
         }
     }

@@ -4,9 +4,15 @@ internal import SMTP
 package struct IMAPFolder: Hashable, Sendable {
     package static let inbox = IMAPFolder(encodedName: Array("INBOX".utf8), isMarkedAsSpam: false)
 
+    fileprivate static let otherUses = [
+        "ALL", "ARCHIVE", "DRAFTS", "FLAGGED", "IMPORTANT", "NOSELECT", "SENT", "TRASH",
+    ].map { "\\" + $0 }
+
     let encodedName: [UInt8]
     /// Whether it has the attribute `\Junk` (RFC 6154 §2).
     package let isMarkedAsSpam: Bool
+    /// Whether an attribute shows that spam is not delivered to it.
+    package var hasOtherUse = false
 
     /// The name, decoded from modified UTF-7 (RFC 3501 §5.1.3).
     package var name: String {
@@ -52,7 +58,8 @@ extension [IMAPResponse] {
             guard let values = response.values(after: "LIST"), values.count >= 3, case .list(let attributes) = values[0]
             else { return nil }
             return IMAPFolder(
-                encodedName: values[2].bytes, isMarkedAsSpam: attributes.contains { $0.keyword == "\\JUNK" })
+                encodedName: values[2].bytes, isMarkedAsSpam: attributes.contains { $0.keyword == "\\JUNK" },
+                hasOtherUse: attributes.contains { IMAPFolder.otherUses.contains($0.keyword ?? "") })
         }
     }
 

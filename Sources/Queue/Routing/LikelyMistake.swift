@@ -7,6 +7,7 @@ extension Upstream {
         // These words are OpenSSL's and Baton's own, not the upstream's.
         func mentions(_ words: String) -> Bool { failure.reply == nil && failure.text.contains(bytes: words) }
         guard kind == .smtp else { return nil }
+        if failure.text.contains(bytes: "closing connection. (EHLO)") { return Upstream.googleHeloAdvice }
         switch failure.stage {
         case .connect where implicitTLS && (mentions("wrong version number") || mentions("packet length too long")):
             return addresses.allSatisfy { $0.hasSuffix(":465") }
@@ -15,7 +16,8 @@ extension Upstream {
         case .connect where mentions("certificate"), .startTLS where mentions("certificate"):
             return "check the certificate: address must have its name, and a private authority needs caFile"
         case .connect where mentions("timed out") && addresses.allSatisfy { $0.hasSuffix(":25") }:
-            return "many networks block port 25: check the firewall, or use port 587"
+            let other = hostedRelay == .microsoftConnector ? "" : ", or use port 587"
+            return "many networks block port 25: check the firewall\(other)"
         case .connect: return "check the host and port in address, and the firewall"
         case .greeting where !implicitTLS && (mentions("timed out") || mentions("connection lost")):
             return "if this port begins with TLS, as 465 does, set implicitTls: true"

@@ -13,13 +13,14 @@ extension Endpoints {
 package struct CanaryTestRequest: StrictRequest, Encodable {
     package static let fields = BodyField.all(in: Self())
 
-    package var from, to, by: String?
+    package var from, to, node, by: String?
 
     package init() {}
 
     package init(_ fields: inout ObjectReader) throws(RequestError) {
         from = try fields.text("from")
         to = try fields.text("to")
+        node = try fields.text("node")
     }
 }
 

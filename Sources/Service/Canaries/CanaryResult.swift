@@ -40,7 +40,7 @@ struct CanaryResult: Sendable {
         switch outcome {
         case .refused, .unsent: hasBounced ? report?.reason : sent.attempt?.text
         case .unknown where sent.attempt == nil: "node \(sent.node) did not record the upstream's reply"
-        case .unknown: mailbox?.reason ?? "no node has read the mailbox"
+        case .unknown: mailbox?.reason ?? "no node has read all of the mailbox"
         case .missing where report?.outcome == .delivered: "the upstream has confirmed its delivery"
         case .inbox, .spam: mailbox?.reason
         default: nil

@@ -28,8 +28,8 @@ struct SeedWatcher: Sendable {
         let interval = awaited.map { min(max((ledger.now - $0.sent.time) / 3, .seconds(1)), .minutes(1)) }.min()
         reader.poll(watch, every: interval) { [self] message in
             await recordArrival(message, at: seed)
-        } finish: { [self] failure in
-            await conclude(awaited, failure: failure)
+        } finish: { [self] pass in
+            await conclude(awaited, after: pass)
         }
     }
 
@@ -48,21 +48,33 @@ struct SeedWatcher: Sendable {
         ])
     }
 
-    /// A canary is missing only if a whole pass that began after its deadline has not found it. After a failure it is unknown
-    /// instead: a receiver that was down gets each upstream's retry at another time.
-    private func conclude(_ awaited: [CanaryResult], failure: String?) async {
-        let ended = Set(awaited.filter { failure != nil || $0.timeOverdue >= .zero }.map(\.sent.id))
-        guard !ended.isEmpty, let ledger = await store.currentLedger() else { return }
-        let findings = ledger.results.filter { ended.contains($0.sent.id) && $0.mailbox == nil }.map { canary in
-            var finding = CanaryFinding(failure == nil ? .missing : .unknown, of: canary.sent, by: .mailbox)
-            finding.reason = failure.map { "the mailbox cannot be read: \($0.forCanaryRecord)" }
-            return finding
-        }
-        await store.save(findings)
+    private func conclude(_ awaited: [CanaryResult], after pass: MailboxPass) async {
+        let findings = awaited.compactMap { CanaryFinding(ofAbsent: $0, after: pass) }
+        guard !findings.isEmpty, let ledger = await store.currentLedger() else { return }
+        let open = Set(ledger.results.filter { $0.mailbox == nil }.map(\.sent.id))
+        await store.save(findings.filter { open.contains($0.id) })
     }
 }
 
 extension CanaryFinding {
+    /// A canary is missing only if a whole pass that began after its deadline has not found it. After an outage it is unknown
+    /// instead: a receiver that was down gets each upstream's retry at another time. Nil while later passes must decide.
+    fileprivate init?(ofAbsent canary: CanaryResult, after pass: MailboxPass) {
+        switch pass {
+        case .failed(let failure):
+            self.init(.unknown, of: canary.sent, by: .mailbox)
+            reason = "the mailbox cannot be read: \(failure.forCanaryRecord)"
+        case .doubtful(let doubt) where canary.timeOverdue >= .zero:
+            self.init(.unknown, of: canary.sent, by: .mailbox)
+            reason = doubt.forCanaryRecord
+        // A message that could not be fetched may be the canary, unless it was there before.
+        case .complete(let unfetchedSince)
+        where canary.timeOverdue >= .zero && unfetchedSince ?? .epoch <= canary.sent.time:
+            self.init(.missing, of: canary.sent, by: .mailbox)
+        default: return nil
+        }
+    }
+
     fileprivate init(of canary: SentCanary, in message: MailboxMessage, receiver: String?, at now: WallTime) {
         let header = message.header
         // Providers and filters may change any of these, but hardly all.

@@ -66,11 +66,6 @@ extension Configuration {
         if upstream.feedback != nil, feedback.listen == nil {
             file.report.addError("\(path).feedback", file.position, "needs feedback.listen to receive its events")
         }
-        if upstream.feedback?.form == .resend, upstream.maximumRecipients != 1 {
-            file.report.addError(
-                "\(path).maximumRecipients", file.position,
-                "must be 1, because Resend's events do not name the recipient")
-        }
         guard let sender = upstream.envelopeSender, let halves = EnvelopeTags.prefixAndSuffix(of: sender) else {
             return
         }
@@ -127,7 +122,7 @@ extension Configuration {
         feedback.isFailuresOnly = given.boolean("failuresOnly") ?? false
         checkAuthenticationSettings(of: feedback, given)
         upstream.feedback = feedback
-        if form == .resend, section.value("maximumRecipients") == nil { upstream.maximumRecipients = 1 }
+        if form == .resend, section.value("maximumRecipients") == nil { upstream.maximumRecipients = 50 }
     }
 
     /// Each feedback type authenticates its events differently, and so requires a different key.

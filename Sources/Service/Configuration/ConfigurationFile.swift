@@ -43,6 +43,9 @@ extension Configuration {
         var (configuration, _) = parse(text, directory: directory)
         reading.errors += configuration.fileProblems
         reading.warnings += configuration.adminTokenWarnings
+        reading.warnings += configuration.hostedRelayWarnings.map {
+            ConfigurationProblem(path: "upstreams[\($0.index)]", line: 0, text: $0.text)
+        }
         reading.errors += configuration.readReplyRules()
         reading.configuration?.delivery.replyRules = configuration.delivery.replyRules
         reading.errors += configuration.readUsers()

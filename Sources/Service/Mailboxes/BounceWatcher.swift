@@ -1,6 +1,8 @@
 internal import Cluster
 internal import Configuration
 internal import EventLoop
+internal import History
+internal import MailHistory
 package import Node
 package import NodeServices
 internal import Platform
@@ -28,10 +30,31 @@ package struct BounceWatcher: ProblemSource {
             guard await duty.review(isConfigured: !mailboxes.isEmpty, services, relay).isHeld else { continue }
             for mailbox in mailboxes {
                 reader.poll(mailbox.watch, every: mailbox.interval) {
-                    await relay.record(mailboxMessage: $0.content, of: mailbox.upstream, from: mailbox.origin)
+                    await relay.record(mailboxMessage: $0.content, of: mailbox.upstream, from: mailbox.origin) {
+                        await lastRecipients(of: $0, at: mailbox.upstream)
+                    }
                 }
             }
         }
+    }
+
+    /// A message may have left in several transactions, each with a notice of its own. A limit stops the last ones.
+    private func lastRecipients(of messageID: String, at upstream: String) async -> [String]? {
+        guard services.history != nil else { return [] }
+        var query = MailQuery()
+        (query.messageID, query.since, query.limit) = (
+            messageID, Clock.wall() + .days(-7), RequestLimits.maximumPageSize
+        )
+        let parameters: Query<MailParameter> = [
+            .messageId: messageID, .since: query.since.rfc3339, .limit: "\(query.limit)",
+        ]
+        // The notice is offered again after an error, which `status` shows.
+        guard let found = try? await HistoryService(services).findMail(query, parameters: parameters),
+            found.completeUpTo == nil
+        else { return nil }
+        let delivered = found.mail.filter { $0.state == "delivered" && $0.upstream == upstream }
+        let last = delivered.max { $0.changed < $1.changed }
+        return delivered.filter { $0.id == last?.id && $0.changed == last?.changed }.map(\.recipient)
     }
 
     /// Reads these upstreams' mailboxes now, even after a refused login.

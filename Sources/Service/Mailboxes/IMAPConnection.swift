@@ -59,10 +59,11 @@ final class IMAPConnection {
                     SASLClientExchange(.xoauth2, user: login.user, secret: secret)?.respond(nil) ?? "")
             }
         guard let refusal = try await exchange(command).refusal else { return }
-        // These codes do not blame the credentials (RFC 5530 §3).
-        let isTemporary = ["[UNAVAILABLE]", "[INUSE]", "[LIMIT]", "[SERVERBUG]"].contains {
-            refusal.hasPrefix(bytes: $0)
-        }
+        // These codes do not blame the credentials (RFC 5530 §3). Gmail sends none for its limit on connections.
+        let isTemporary =
+            ["[UNAVAILABLE]", "[INUSE]", "[LIMIT]", "[SERVERBUG]"].contains {
+                refusal.hasPrefix(bytes: $0)
+            } || refusal.lowercased().contains(bytes: "too many simultaneous connections")
         throw IMAPError(
             "the login was \(isTemporary ? "deferred" : "refused"): \(refusal.replacing(bytes: secret, with: "…"))",
             isLoginRefusal: !isTemporary)

@@ -26,10 +26,9 @@ package final class MailboxReader: Sendable {
     /// - Parameters:
     ///   - interval: Nil while no message is expected.
     ///   - visit: Returns false to get the message again in the next pass.
-    ///   - finish: Gets the reason if the pass may have missed a message.
     package func poll(
         _ watch: MailboxWatch, every interval: Duration?, visit: @escaping @Sendable (MailboxMessage) async -> Bool,
-        finish: @escaping @Sendable (_ failure: String?) async -> Void = { _ in }
+        finish: @escaping @Sendable (MailboxPass) async -> Void = { _ in }
     ) {
         guard withSchedule(of: watch, { $0.beginIfDue(every: interval, at: Clock.instant()) }) else { return }
         Task(executorPreference: TaskPool.shared) {
@@ -42,19 +41,19 @@ package final class MailboxReader: Sendable {
     package func endPause(of watch: MailboxWatch) { withSchedule(of: watch) { $0.endPause(at: Clock.instant()) } }
 
     private func read(_ watch: MailboxWatch, _ visit: @escaping @Sendable (MailboxMessage) async -> Bool) async
-        -> String?
+        -> MailboxPass
     {
         // A new node that lacks the position would skip to the end of the mailbox.
-        guard await services.records.catchUpRecords() else { return "no majority of the nodes responds" }
+        guard await services.records.catchUpRecords() else { return .interrupted }
         let before = await storedState(of: watch)
         var start = before
         for rewind in await services.recordValues(MailboxRewind.self) { start.apply(rewind) }
-        var (state, error) = await scan(watch, from: start, visit)
-        let isConfirmed = withSchedule(of: watch) {
+        var (state, doubt, error) = await scan(watch, from: start, visit)
+        let schedule = withSchedule(of: watch) {
             $0.recordResult(hasFailed: error != nil)
-            return $0.isFailureConfirmed
+            return $0
         }
-        if error == nil || isConfirmed { state.failure = error?.text }
+        if error == nil || schedule.isFailureConfirmed { state.failure = error?.text }
         if state.failure != before.failure {
             relay.log.log(
                 error == nil ? "mailbox-recovered" : "mailbox-unreadable", error == nil ? .info : .warning,
@@ -62,13 +61,18 @@ package final class MailboxReader: Sendable {
         }
         // If this fails, the messages are read again, and recognised as duplicates.
         if state != before { _ = await services.records.write([state.recordWrite], by: "baton") }
-        let isComplete = [state.inbox, state.spam].allSatisfy { $0?.postponed.isEmpty != false }
-        return error?.text ?? (isComplete ? nil : "a message in the mailbox could not be read")
+        if let error { return schedule.isFailureLasting ? .failed(reason: error.text) : .interrupted }
+        guard state.positions.allSatisfy({ $0.postponed.count == $0.unfetchedSince?.count ?? 0 }) else {
+            return .interrupted
+        }
+        let latest = state.positions.compactMap { $0.unfetchedSince?.values.max() }.max()
+        return doubt.map { .doubtful(reason: $0) }
+            ?? .complete(unfetchedSince: latest.map { .epoch + .seconds($0 + 1) })
     }
 
     private func scan(
         _ watch: MailboxWatch, from before: MailboxState, _ visit: @escaping @Sendable (MailboxMessage) async -> Bool
-    ) async -> (MailboxState, IMAPError?) {
+    ) async -> (MailboxState, doubt: String?, IMAPError?) {
         do throws(IMAPError) {
             let (loop, resolver) = try startedNetwork()
             let secret = try await secret(for: watch)
@@ -78,17 +82,22 @@ package final class MailboxReader: Sendable {
                     let connection = try await IMAPConnection(to: watch.account, on: loop, resolver)
                     defer { connection.close() }
                     try await connection.logIn(watch.account.login, secret: secret)
-                    try await MailboxScan(watch: watch, connection: connection, visit: visit).run(&state)
-                    return (state, nil)
+                    let scan = MailboxScan(watch: watch, connection: connection, visit: visit) { uid in
+                        self.relay.log.log(
+                            "mailbox-message-skipped", .warning,
+                            [.init("mailbox", watch.subject), .init("uid", "\(uid)")])
+                    }
+                    let doubt = try await scan.run(&state)
+                    return (state, doubt, nil)
                 } catch {
                     if error.isLoginRefusal {
                         self.withSchedule(of: watch) { $0.recordRefusal(error, of: secret, at: Clock.instant()) }
                     }
-                    return (state, error)
+                    return (state, nil, error)
                 }
             }
         } catch {
-            return (before, error)
+            return (before, nil, error)
         }
     }
 

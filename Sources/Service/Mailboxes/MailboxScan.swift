@@ -6,109 +6,139 @@ internal import SMTP
 
 /// One pass over the new messages in a mailbox's inbox and spam folder.
 struct MailboxScan {
+    private enum Outcome { case done, notRecorded, unfetched }
+
     /// With this many postponed messages in a folder, later ones wait, so that the position fits into its record.
-    private static let maximumPostponed = 100
-    /// For servers that do not mark the folder, such as Exchange Online.
-    private static let usualSpamFolders = ["junk", "spam", "junk email", "junk e-mail", "inbox.junk", "inbox.spam"]
+    private static let maximumPostponed = 60
+    /// Beyond this number or time, a message that the server does not produce is given up. It may have been deleted.
+    private static let maximumUnfetched = 20
+    private static let fetchPatience = Duration.hours(1)
+    /// For servers that do not mark their folders, such as Exchange Online.
+    private static let usualSpamFolders = ["junk", "spam", "junk email", "junk e-mail"]
+    private static let usualOtherFolders = [
+        "archive", "drafts", "sent", "sent items", "sent messages", "trash", "deleted items",
+    ]
 
     let watch: MailboxWatch
     let connection: IMAPConnection
     /// Returns false to get the message again in the next pass.
     let visit: (MailboxMessage) async -> Bool
+    /// Called with the UID of a message that is given up.
+    let skip: (UInt32) -> Void
 
-    /// Advances the positions as far as it gets, also if it throws.
-    func run(_ state: inout MailboxState) async throws(IMAPError) {
+    /// Advances the positions as far as it gets, also if it throws. Returns why a message may be in a folder that was not read.
+    func run(_ state: inout MailboxState) async throws(IMAPError) -> String? {
         try await read(.inbox, from: &state.inbox)
-        guard let folder = try await spamFolder() else { return state.spam = nil }
-        try await read(folder, from: &state.spam)
+        let (folders, doubt) = try await spamFolders()
+        // A folder that does not exist yet is empty. When it appears, all its messages are new.
+        if folders.isEmpty { state.spam = .unread } else { try await read(folders[0], from: &state.spam) }
+        if folders.count < 2 { state.secondSpam = .unread } else { try await read(folders[1], from: &state.secondSpam) }
+        return doubt
     }
 
-    private func spamFolder() async throws(IMAPError) -> IMAPFolder? {
-        guard watch.account.spamFolder != .off else { return nil }
+    private func spamFolders() async throws(IMAPError) -> (found: [IMAPFolder], doubt: String?) {
+        guard watch.account.spamFolder != .off else { return ([], nil) }
         let folders = try await connection.run(.list).folders.filter { $0.name.uppercased() != "INBOX" }
-        if case .named(let name) = watch.account.spamFolder {
-            guard let named = folders.first(where: { $0.name == name }) else {
-                throw IMAPError("spamFolder: the mailbox has no folder \(name) beside its inbox")
-            }
-            return named
+        func isNamed(_ folder: IMAPFolder, oneOf names: [String]) -> Bool {
+            let name = folder.name.lowercased()
+            return names.contains(name.removing(prefix: "inbox.") ?? name)
         }
-        let found =
-            folders.first(where: \.isMarkedAsSpam)
-            ?? folders.first { Self.usualSpamFolders.contains($0.name.lowercased()) }
-        // A canary in an unknown spam folder would count as lost.
-        guard found != nil || watch.isForBounces else {
-            throw IMAPError("the spam folder is not known: set spamFolder to its name, or to \"off\" if there is none")
-        }
-        return found
+        var found =
+            folders.filter(\.isMarkedAsSpam)
+            + folders.filter { !$0.isMarkedAsSpam && isNamed($0, oneOf: Self.usualSpamFolders) }
+        if case .named(let name) = watch.account.spamFolder { found = folders.filter { $0.name == name } }
+        guard found.isEmpty,
+            let other = folders.first(where: { !$0.hasOtherUse && !isNamed($0, oneOf: Self.usualOtherFolders) })
+        else { return (found, nil) }
+        return ([], "the spam folder is not known, and may be \(other.name): set spamFolder to its name, or to \"off\"")
     }
 
     private func read(_ folder: IMAPFolder, from stored: inout MailboxState.Position?) async throws(IMAPError) {
         var (position, unread) = try await examine(folder, since: stored)
         defer { stored = position }
-        let isSpam = folder != .inbox
         var earlier = position.postponed[...]
         while case let batch = Array(earlier.prefix(IMAPCommand.maximumHeadersPerFetch)), !batch.isEmpty {
-            let again = try await read(batch, isSpam: isSpam)
-            position.postponed.removeAll { batch.contains($0) && !again.contains($0) }
+            record(try await read(batch, isSpam: folder != .inbox), in: &position)
             earlier = earlier.dropFirst(batch.count)
         }
         while case let batch = Array(unread.prefix(IMAPCommand.maximumHeadersPerFetch)), let last = batch.last {
             guard position.postponed.count < Self.maximumPostponed else {
-                throw IMAPError(
-                    "\(position.postponed.count) messages wait for a node that is down, or cannot be fetched")
+                throw IMAPError("\(position.postponed.count) messages wait for a node that is down")
             }
-            position.postponed += try await read(batch, isSpam: isSpam)
+            record(try await read(batch, isSpam: folder != .inbox), in: &position)
             position.lastUID = last
             unread = unread.dropFirst(batch.count)
         }
+    }
+
+    private func record(_ outcomes: [(uid: UInt32, Outcome)], in position: inout MailboxState.Position) {
+        let now = Clock.wall().milliseconds / 1000
+        var (postponed, unfetched) = (Set(position.postponed), position.unfetchedSince ?? [:])
+        for (uid, outcome) in outcomes {
+            if outcome == .done { postponed.remove(uid) } else { postponed.insert(uid) }
+            unfetched[uid] = outcome == .unfetched ? min(unfetched[uid] ?? now, now) : nil
+        }
+        for (uid, since) in unfetched.sorted(by: { $0.key < $1.key })
+        where unfetched.count > Self.maximumUnfetched || .seconds(now - since) >= Self.fetchPatience {
+            unfetched[uid] = nil
+            postponed.remove(uid)
+            skip(uid)
+        }
+        (position.postponed, position.unfetchedSince) = (postponed.sorted(), unfetched.isEmpty ? nil : unfetched)
     }
 
     private func examine(_ folder: IMAPFolder, since stored: MailboxState.Position?) async throws(IMAPError) -> (
         MailboxState.Position, unread: ArraySlice<UInt32>
     ) {
         let status = try await connection.run(.examine(folder))
-        guard let validity = status.uidValidity, let next = status.nextUID, next > 0 else {
-            throw IMAPError("the server gives no UIDVALIDITY or UIDNEXT")
-        }
-        if let stored, stored.uidValidity == validity, stored.lastUID < next {
+        guard let validity = status.uidValidity else { throw IMAPError("the server gives no UIDVALIDITY") }
+        // Courier gives no UIDNEXT.
+        let announced = status.nextUID.flatMap { $0 > 0 ? $0 : nil }
+        if let stored, stored.uidValidity == validity, stored.lastUID < announced ?? .max {
             let found =
-                stored.lastUID + 1 == next
+                stored.lastUID + 1 == announced
                 ? [] : try await connection.run(.searchFrom(uid: stored.lastUID + 1)).foundUIDs
             return (stored, found.filter { $0 > stored.lastUID }.sorted()[...])
         }
+        let last =
+            if let announced { announced - 1 } else {
+                try await connection.run(.searchFrom(uid: 1)).foundUIDs.max() ?? 0
+            }
         // Bounces from before the first pass are left alone: a block that has long ended would move mail.
-        let isEmpty = next == 1 || stored == nil && watch.isForBounces
+        let isEmpty = last == 0 || stored == nil && watch.isForBounces
         // Reports match mail of the last seven days, and the server compares dates in its own time zone.
         let since = Clock.wall() + .days(watch.isForBounces ? -8 : -2)
         let found = isEmpty ? [] : try await connection.run(.searchSince(since)).foundUIDs.filter { $0 > 0 }.sorted()
-        return (MailboxState.Position(uidValidity: validity, lastUID: (found.first ?? next) - 1), found[...])
+        return (MailboxState.Position(uidValidity: validity, lastUID: found.first.map { $0 - 1 } ?? last), found[...])
     }
 
-    /// Returns the messages to postpone. One that the server cannot produce must not hold up the others.
-    private func read(_ uids: [UInt32], isSpam: Bool) async throws(IMAPError) -> [UInt32] {
+    /// A message that the server does not produce must not hold up the others. Exchange may even reply OK, and have it later.
+    private func read(_ uids: [UInt32], isSpam: Bool) async throws(IMAPError) -> [(uid: UInt32, Outcome)] {
         let (responses, refusal) = try await connection.exchange(.fetchHeaders(uids))
         let messages = responses.messages
-        var postponed: [UInt32] = []
+        var outcomes: [(uid: UInt32, Outcome)] = []
         for uid in uids {
             if let message = messages.first(where: { $0.uid == uid }) {
-                if try await !offer(message, isSpam: isSpam) { postponed.append(uid) }
-            } else if refusal != nil {
-                postponed += uids.count == 1 ? [uid] : try await read([uid], isSpam: isSpam)
+                outcomes.append((uid, try await offer(message, isSpam: isSpam)))
+            } else {
+                outcomes +=
+                    refusal == nil || uids.count == 1 ? [(uid, .unfetched)] : try await read([uid], isSpam: isSpam)
             }
         }
-        return postponed
+        return outcomes
     }
 
-    private func offer(_ message: IMAPMessage, isSpam: Bool) async throws(IMAPError) -> Bool {
+    private func offer(_ message: IMAPMessage, isSpam: Bool) async throws(IMAPError) -> Outcome {
         let header = DeliveredHeader(message.content)
         var content = message.content
         if watch.isForBounces {
-            guard header.mayBeReport else { return true }
-            let (responses, refusal) = try await connection.exchange(.fetchMessage(message.uid))
-            guard let whole = responses.messages.first else { return refusal == nil }
+            guard header.mayBeReport else { return .done }
+            guard let whole = try await connection.exchange(.fetchMessage(message.uid)).responses.messages.first else {
+                return .unfetched
+            }
             content = whole.content
         }
-        return await visit(
-            MailboxMessage(header: header, isSpam: isSpam, arrivedAt: message.arrivedAt, content: content))
+        let offered = MailboxMessage(header: header, isSpam: isSpam, arrivedAt: message.arrivedAt, content: content)
+        return await visit(offered) ? .done : .notRecorded
     }
 }

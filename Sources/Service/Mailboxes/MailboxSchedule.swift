@@ -15,6 +15,9 @@ struct MailboxSchedule {
     /// A single failure can be a passing one.
     var isFailureConfirmed: Bool { failures > 1 || loginRefusal != nil }
 
+    /// Whether the server seems to be down, and not only flaky.
+    var isFailureLasting: Bool { failures > 3 || loginRefusal != nil }
+
     /// A token that was refused once may have been revoked. After that, the fault is not the token's.
     var secretToReplace: String? { loginRefusal.flatMap { $0.count == 1 ? $0.secret : nil } }
 

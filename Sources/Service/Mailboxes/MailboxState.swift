@@ -10,19 +10,27 @@ struct MailboxState: ClusterRecordValue, Equatable {
         var lastUID: UInt32 = 0
         /// Earlier messages that could not be fetched or recorded yet.
         var postponed: [UInt32] = []
+        /// For those that the server did not produce: since when, in Unix seconds. Nil from 0.4.0.
+        var unfetchedSince: [UInt32: Int64]?
+
+        /// No folder has this UIDVALIDITY, so the folder is read as if it had been rebuilt.
+        static let unread = Position(uidValidity: 0)
     }
 
     var recordName: String
     var inbox, spam: Position?
+    /// For a mailbox with two spam folders, such as Junk and Junk Email.
+    var secondSpam: Position?
     /// Why the mailbox cannot be read.
     var failure: String?
     /// The last `MailboxRewind` that was applied.
     var rewindID: String?
 
+    var positions: [Position] { [inbox, spam, secondSpam].compactMap(\.self) }
+
     mutating func apply(_ rewind: MailboxRewind) {
         guard rewindID != rewind.id else { return }
-        // No folder has this UIDVALIDITY, so each is read as if it had been rebuilt.
-        (inbox, spam, rewindID) = (Position(uidValidity: 0), Position(uidValidity: 0), rewind.id)
+        (inbox, spam, secondSpam, rewindID) = (.unread, .unread, .unread, rewind.id)
     }
 }
 

@@ -11,6 +11,18 @@ package struct MailboxMessage: Sendable {
     let content: [UInt8]
 }
 
+/// What one pass over a mailbox says about a message that it has not found.
+package enum MailboxPass: Sendable {
+    /// The pass read everything, except messages that the server has not produced. The latest of those appeared at this time.
+    case complete(unfetchedSince: WallTime?)
+    /// The message may be in a folder that is not read.
+    case doubtful(reason: String)
+    /// The next pass may well succeed.
+    case interrupted
+    /// The mailbox has been unreadable for a while, or the login was refused.
+    case failed(reason: String)
+}
+
 /// A mailbox, and what it is read for.
 package struct MailboxWatch: Hashable, Sendable {
     package enum Purpose: Hashable, Sendable {

@@ -24,7 +24,7 @@ extension TraceAnswer {
                 }
                 guard isKnown != true else { continue }
                 event.text += ": \(words), \(note.reportSourcePhrase)"
-                if !note.isSuperseded {
+                if !note.isSuperseded, address != MailNote.unknownRecipient {
                     (event.mark, feedback) = (mark, feedback ?? Feedback())
                     feedback?[keyPath: counter] += 1
                 }

@@ -13,13 +13,17 @@ extension SendingSetupAnswer.Upstream {
         ("brevo.com", "spf.brevo.com", true), ("sendinblue.com", "spf.brevo.com", true),
         ("gmail.com", "_spf.google.com", false), ("google.com", "_spf.google.com", false),
         ("office365.com", "spf.protection.outlook.com", false), ("outlook.com", "spf.protection.outlook.com", false),
+        ("mx.microsoft", "spf.protection.outlook.com", false),
     ]
 
     var hosts: [String] { addresses.compactMap { SocketAddress.splitHostPort($0)?.host.lowercased() } }
 
     private var provider: (domain: String, include: String, replacesSender: Bool)? {
         // Any machine at AWS has a name in amazonaws.com.
-        let names = hosts.filter { !$0.hasSuffix(".amazonaws.com") || $0.contains(bytes: "email-smtp") }
+        let names = hosts.filter {
+            !$0.hasSuffix(".amazonaws.com") || $0.contains(bytes: "email-smtp")
+                || $0.contains(bytes: ".mail-manager-smtp.")
+        }
         return Self.knownRelayProviders.first { known in names.contains { $0.hasSuffix("." + known.0) } }
     }
 

@@ -202,6 +202,9 @@ extension Simulation {
         if barrier(link) == .blockedAtRecipient {
             return reply(makeReply(554, 5, 7, 1, "<relay[192.0.2.7]>: Client host rejected: Access denied"), link)
         }
+        if let denial = relayDenial?(link.machine.index, String(decoding: address, as: UTF8.self)) {
+            return reply(denial, link)
+        }
         if barrier(link) == .blocklisted {
             let text = "Service unavailable; Client host [192.0.2.7] blocked using zen.spamhaus.org"
             markRefused(address, link)

@@ -1,3 +1,4 @@
+package import SMTP
 import Cluster
 import Node
 package import Primitives
@@ -68,6 +69,8 @@ package final class Simulation {
     var finalizeRefusal: String?
     /// For scenarios: called for every delivery, with the message, the recipient and the upstream's name.
     package var onDelivery: ((MessageID, [UInt8], String) -> Void)?
+    /// The reply with which every upstream refuses this recipient from the node with this index; nil to accept it.
+    package var relayDenial: ((Int, String) -> Reply?)?
     /// For scenarios: called for every new connection, with the upstream's name.
     package var onConnect: ((String, Instant) -> Void)?
     /// For scenarios: called for every new transaction.

@@ -57,7 +57,7 @@ enum MailProvider: String, CaseIterable, Codable {
                 "maximumMessageSize": "10MB", "maximumRecipients": 50,
                 "defaultHeaders": ["X-PM-KeepID": "true", "X-PM-Message-Stream": "outbound"],
             ]
-        case .resend: ["maximumMessageSize": "40MB", "maximumRecipients": 1, "nullSender": false]
+        case .resend: ["maximumMessageSize": "40MB", "maximumRecipients": 50, "nullSender": false]
         case .microsoft365: ["maximumConnections": 3, "rate": ["30 messages/m", "10000/24h"], "nullSender": false]
         // Google allows 10,000 recipients, but only 2,000 different ones outside the account's domain.
         case .google: ["maximumRecipients": 100, "rate": ["2000 messages/24h", "2000/24h"]]
@@ -68,6 +68,7 @@ enum MailProvider: String, CaseIterable, Codable {
     var legacyUpstreamPresets: JSON? {
         switch self {
         case .postmark: ["tls": "verify", "maximumMessageSize": "10MB", "maximumRecipients": 50]
+        case .resend: ["tls": "verify", "maximumMessageSize": "40MB", "maximumRecipients": 1, "nullSender": false]
         case .microsoft365:
             ["tls": "verify", "maximumConnections": 3, "rate": ["30 messages/m", "10000/d"], "nullSender": false]
         case .google: ["tls": "verify", "maximumRecipients": 100, "rate": ["2000 messages/d", "10000/d"]]
@@ -92,7 +93,7 @@ enum MailProvider: String, CaseIterable, Codable {
     /// What `--user` is at this provider.
     var smtpUsernameHint: String {
         switch self {
-        case .ses: "the SMTP user name"
+        case .ses: "the user name of IAM SMTP credentials"
         case .sendgrid, .resend: fixedSMTPUsername ?? ""
         case .mailgun: "the domain's SMTP login"
         case .postmark: "the access key of an SMTP token"
@@ -102,6 +103,12 @@ enum MailProvider: String, CaseIterable, Codable {
 
     func check(user: String) throws(UsageError) {
         if user.isEmpty { throw UsageError("--provider \(rawValue) needs --user with \(smtpUsernameHint)") }
+        if self == .ses, user.hasPrefix("inp-") {
+            throw UsageError(
+                "--user: \(user) belongs to SES Mail Manager, which accepts mail before SES does, and so hides a suspended "
+                    + "account. Create IAM SMTP credentials in the SES console instead; their user name begins with AKIA"
+            )
+        }
         if let fixedSMTPUsername, user != fixedSMTPUsername {
             throw UsageError(
                 "--user: at \(rawValue), the user name is always \(fixedSMTPUsername), got \(user); omit the option")

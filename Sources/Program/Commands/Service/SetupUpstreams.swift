@@ -13,7 +13,10 @@ extension SetupOptionApplier {
     mutating func applyUpstream() throws {
         let (provider, address) = try requestedProviderAndAddress()
         let role = try arguments.text("role").map(UpstreamRole.init(text:))
-        let details = ["role", "ca-file", "server-name", "user", "password-file", "feedback-topic", "feedback-file"]
+        let details = [
+            "role", "ca-file", "server-name", "user", "password-file", "feedback-topic", "feedback-file",
+            "client-certificate-file", "client-key-file",
+        ]
         let detail = details.first(where: arguments.has)
         guard address != nil || detail != nil else { return }
         var found = try findUpstreamPath(address, role)
@@ -37,6 +40,7 @@ extension SetupOptionApplier {
         let known = provider ?? MailProvider(upstream: name(of: upstream))
         try applyLogin(to: upstream, known)
         try applyCertificateAuthorities(to: upstream)
+        try applyClientCertificate(to: upstream)
         try applyFeedbackOptions(to: upstream, known)
         if let port = provider?.alternativePort, let address, addresses(of: upstream) == [address] {
             let other = "\(ClusterPlan.host(of: address)):\(port)"
@@ -99,6 +103,7 @@ extension SetupOptionApplier {
         try file.insert(settings, into: "upstreams")
         if usesImplicitTLS(address, at: upstream) { try file.set("\(upstream).implicitTls", to: true) }
         if let provider { try addPresets(of: provider, to: upstream) }
+        try applyPresets(ofHostAt: address, to: upstream)
         for comment in ExistingConfiguration.noUpstreamComments { try file.removeComment(comment) }
         return upstream
     }
@@ -124,6 +129,7 @@ extension SetupOptionApplier {
                 try addPresets(of: provider, to: upstream)
             }
         }
+        if onSameHost == nil { try applyPresets(ofHostAt: new, to: upstream) }
         // Naming the provider again keeps a port that was chosen since.
         guard !all.contains(new), provider == nil || onSameHost == nil else { return }
         let item = file.itemPaths("\(upstream).address").first { file.string($0) == former }
@@ -160,7 +166,8 @@ extension SetupOptionApplier {
                 try removeFeedbackSettings(of: upstream)
             }
         }
-        let given = ["caFile": "ca-file", "serverName": "server-name"].filter { arguments.has($0.value) }
+        let given = ["caFile": "ca-file", "serverName": "server-name", "certificateFile": "client-certificate-file"]
+            .filter { arguments.has($0.value) }
         var bound = Self.hostSpecificSettingNames.filter { file.has("\(upstream).\($0)") && given[$0] == nil }
         if file.string("\(upstream).type") == "smtp" { bound.removeAll { $0 == "type" } }
         if former.count > 1 { bound.append("several addresses") }
@@ -186,7 +193,11 @@ extension SetupOptionApplier {
     }
 
     private mutating func addPresets(of provider: MailProvider, to upstream: String) throws {
-        for (key, value) in provider.upstreamPresets.entries where !file.has("\(upstream).\(key)", value) {
+        try add(provider.upstreamPresets, for: provider.rawValue, to: upstream)
+    }
+
+    mutating func add(_ presets: JSON, for provider: String, to upstream: String) throws {
+        for (key, value) in presets.entries where !file.has("\(upstream).\(key)", value) {
             if file.has("\(upstream).\(key)") {
                 let preset = String(decoding: value.bytes, as: UTF8.self)
                 operatorNotes.append(

@@ -21,6 +21,7 @@ let upstreamCommands = [
         options: [
             OptionSpec("from", "ADDRESS", "the sender (default: canary.from)"),
             OptionSpec("to", "ADDRESS", "the recipient (default: each of canary.seeds)"),
+            OptionSpec("every-node", nil, "tests from each node in turn, instead of only this one"),
         ] + AdminClient.options,
         examples: [
             "baton upstreams test ses", "baton upstreams test ses --from shop@example.com --to ann@example.net",

@@ -73,6 +73,7 @@ extension Node {
                 if queue[key].recipients.read(Int(recipient), { $0.accessRefusedSince != nil }) {
                     found.hasAccessAgain = true
                 }
+                reviewDenials(afterDeliveryTo: Int(recipient), of: key, by: lane)
                 // Each rejection causes a bounce, so delivered bounces would keep a storm at half of the results.
                 found.evidence.deliveredOwnMail = queue[key].isOwnMail
                 if !found.evidence.deliveredOwnMail {
@@ -190,6 +191,9 @@ extension Node {
         // another upstream: a fallback upstream may get only such mail, which would distort its rejection rate.
         if judgement.deniesAccess {
             egress.recordDenial(by: lane, reply, router, now)
+            if stage == .rcpt, meaning.attribution == .access {
+                egress.recordRelayDenial(by: lane, reply, to: address, in: queue[key].journal, router, at: now.instant)
+            }
         } else if job.tried == 0 {
             // Verdicts on one sender after another suggest a broken filter. A message with many recipients counts once.
             let isSuspect =

@@ -13,6 +13,8 @@ struct EgressFailover: Sendable {
         /// The number of denials since then, and the last one.
         var denials = 0
         var lastDenial: (reply: Reply, at: Instant)?
+        /// Whether a recent one of `relayDenials` makes the upstream faulty, whatever else it has accepted since.
+        var hasRecentRelayDenial = false
         /// With direct delivery: the domain of the most recent failure, which peers are asked to probe.
         var failedDomain = ""
         /// Since when some peer has been able to use the upstream while this node cannot.
@@ -23,6 +25,7 @@ struct EgressFailover: Sendable {
     }
 
     private var accessByUpstream: [UpstreamID: UpstreamAccess] = [:]
+    private var relayDenials: [UpstreamID: RelayDenials] = [:]
     /// The upstreams that this node cannot use.
     private(set) var faulty: Router.UpstreamMask = 0
     /// Per journal and faulty upstream, the message deferred there most recently. It serves as a sample of all such messages.
@@ -71,13 +74,42 @@ struct EgressFailover: Sendable {
         faulty |= Router.UpstreamMask.only(lane)
     }
 
+    /// Call this after `recordDenial`, if a relay host has denied access at RCPT.
+    mutating func recordRelayDenial(
+        by lane: UpstreamID, _ reply: Reply, to recipient: Address, in journal: JournalID, _ router: Router,
+        at now: Instant
+    ) {
+        relayDenials[lane, default: RelayDenials()].record(
+            reply, to: recipient, in: journal, by: router.upstreams[lane].name, at: now)
+        accessByUpstream[lane]?.hasRecentRelayDenial = true
+    }
+
+    var hasRelayDenials: Bool { !relayDenials.isEmpty }
+
+    mutating func recordDelivery(to recipient: Address, by lane: UpstreamID) {
+        relayDenials[lane]?.recordDelivery(to: recipient)
+    }
+
     /// Reports an upstream that keeps denying this node's transactions although a peer can use it.
     func denialProblem(_ lane: UpstreamID, peers: [ReplicaID], _ router: Router, at now: Now) -> Problem? {
-        guard deniedSince(lane, router) != nil, router.upstreams[lane].kind != .mx, let path = accessByUpstream[lane],
+        let name = router.upstreams[lane].name
+        if let (reply, rescuer) = relayDenials[lane]?.finding(at: now.instant) {
+            return Problem(
+                .upstreamUnreachableHere, severity: .warning,
+                summary: "\(name) refused to relay mail from this node, and then accepted it from \(rescuer)",
+                remoteReply: reply.description, effect: "such mail is delayed by a few seconds",
+                automaticAction: "hands it to another node",
+                remedy: [
+                    .step(
+                        "permit this node's public address at the upstream, as in a Microsoft 365 connector, then",
+                        run: "baton upstreams test \(name) --every-node --from ADDRESS --to OUTSIDE-ADDRESS")
+                ])
+        }
+        guard let since = deniedSince(lane, router), !router.monitor.results[lane].hasDelivered(since: since),
+            router.upstreams[lane].kind != .mx, let path = accessByUpstream[lane],
             path.denials >= 3, let denial = path.lastDenial, now.instant - denial.at < .minutes(5),
             peers.contains(where: { peerCanUseUpstream($0, lane, router, now) })
         else { return nil }
-        let name = router.upstreams[lane].name
         return Problem(
             .upstreamUnreachableHere, severity: .warning,
             summary: "\(name) refused the last \(path.denials) attempts from this node",
@@ -90,9 +122,8 @@ struct EgressFailover: Sendable {
     }
 
     private func deniedSince(_ lane: UpstreamID, _ router: Router) -> Instant? {
-        guard let since = accessByUpstream[lane]?.deniedSince, !router.monitor.results[lane].hasDelivered(since: since)
-        else { return nil }
-        return since
+        guard let access = accessByUpstream[lane], let since = access.deniedSince else { return nil }
+        return access.hasRecentRelayDenial || !router.monitor.results[lane].hasDelivered(since: since) ? since : nil
     }
 
     private func faultySince(_ lane: UpstreamID, _ router: Router) -> Instant? {
@@ -101,7 +132,8 @@ struct EgressFailover: Sendable {
         return deniedSince(lane, router)
     }
 
-    mutating func updateFaults(_ router: Router) {
+    mutating func updateFaults(_ router: Router, at now: Instant) {
+        for (lane, denials) in relayDenials { accessByUpstream[lane]?.hasRecentRelayDenial = denials.isFaulty(at: now) }
         faulty = 0
         for lane in router.upstreams.upstreamIDs where faultySince(lane, router) != nil { faulty |= .only(lane) }
     }
@@ -155,7 +187,12 @@ struct EgressFailover: Sendable {
     // MARK: What peers can do
 
     /// - Parameter report: Nil if it cannot be read. The peer is then treated like an older version.
-    mutating func receive(_ report: EgressReport?, from peer: ReplicaID) { reports[peer] = report }
+    mutating func receive(_ report: EgressReport?, from peer: ReplicaID) {
+        reports[peer] = report
+        for rescue in report?.rescues ?? [] {
+            for lane in relayDenials.keys { relayDenials[lane]?.record(rescue, by: peer.node) }
+        }
+    }
 
     /// A peer may have been forgotten, or restarted with an older version.
     mutating func dropReports(missingFrom gossip: Gossip) {

@@ -21,8 +21,22 @@ package struct EgressReport: Hashable, Sendable {
         var upstreamsToRetry: [String]
     }
 
+    /// After a handover, the upstream has accepted from this node a recipient that it had refused from the former owner.
+    struct Rescue: Hashable, Sendable {
+        var journal: JournalID
+        var upstream: String
+        /// The start of the refusal, with its codes.
+        var refusal: String
+
+        init(journal: JournalID, upstream: String, refusal: String) {
+            (self.journal, self.upstream, self.refusal) = (journal, upstream, refusal.truncated(toBytes: 10))
+        }
+    }
+
     var probeRequests: [ProbeRequest] = []
     var nominations: [SuccessorNomination] = []
+    /// Since 0.5.0.
+    var rescues: [Rescue] = []
 
     package var encoded: [UInt8] {
         var writer = ByteWriter()
@@ -38,6 +52,12 @@ package struct EgressReport: Hashable, Sendable {
             writer.writeString(nomination.successor)
             writer.writeVarint(UInt64(nomination.upstreamsToRetry.count))
             for upstream in nomination.upstreamsToRetry { writer.writeString(upstream) }
+        }
+        if !rescues.isEmpty { writer.writeVarint(UInt64(rescues.count)) }
+        for rescue in rescues {
+            writer.write(rescue.journal.ulid)
+            writer.writeString(rescue.upstream)
+            writer.writeString(rescue.refusal)
         }
         return writer.bytes
     }
@@ -58,6 +78,12 @@ extension EgressReport {
                     successor: try reader.readText(), upstreamsToRetry: [])
                 for _ in 0..<(try reader.readVarint()) { nomination.upstreamsToRetry.append(try reader.readText()) }
                 nominations.append(nomination)
+            }
+            for _ in 0..<(reader.isAtEnd ? 0 : try reader.readVarint()) {
+                rescues.append(
+                    Rescue(
+                        journal: JournalID(try reader.readULID()), upstream: try reader.readText(),
+                        refusal: try reader.readText()))
             }
         } catch {
             return nil

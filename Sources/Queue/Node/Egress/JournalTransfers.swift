@@ -41,6 +41,8 @@ struct JournalTransfers: Sendable {
     /// The epoch of the last nomination whose mail this node retried.
     private var retriedEpochs: [JournalID: UInt64] = [:]
 
+    var rescueWatch = RescueWatch()
+
     var isEmpty: Bool { running.isEmpty }
     var all: [(key: JournalID, value: Transfer)] { running.sorted { $0.key < $1.key } }
 
@@ -175,6 +177,9 @@ struct JournalTransfers: Sendable {
                 guard case .waiting(let due) = recipient.state, due > now.instant,
                     offer.upstreamsToRetry.contains(recipient.upstream)
                 else { continue }
+                let rescue = EgressReport.Rescue(
+                    journal: offer.journal, upstream: recipient.upstream, refusal: recipient.lastReply)
+                rescueWatch.watch(position, of: queue[key].id, as: rescue, at: now.instant)
                 queue[key].wait(position, until: now.instant)
                 queue.schedule(key)
             }

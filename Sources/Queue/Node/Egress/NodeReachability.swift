@@ -6,6 +6,7 @@ internal import SMTP
 /// Finds mail that is stranded on this node, and the peers that could deliver it (`protocol.md`, 'Egress failover').
 ///
 /// An upstream is *faulty* on this node while it is down here, or while it has denied this node access and accepted nothing since.
+/// A denial of relaying lasts a minute even so (`RelayDenials`).
 /// Mail is *stranded* if it is stalled, or was deferred, because of a faulty upstream. The node lists those upstreams in its
 /// `EgressReport`. Each peer responds with its health record for the upstream, which says when it last reached that upstream.
 extension Node {
@@ -19,15 +20,26 @@ extension Node {
         }
         egress.dropReports(missingFrom: cluster.gossip)
         transfers.retryStranded(&queue, journals, cluster, now)
-        egress.updateFaults(router)
+        transfers.rescueWatch.expire(at: now.instant)
+        egress.updateFaults(router, at: now.instant)
         egress.confirmFaults(by: egress.faulty == 0 ? [] : placement(at: now).candidates, router, now)
         probeForPeers()
         let stranded = egress.strandedUpstreams(stalled: waits.stalled.upstreamsByJournal, queue)
         if !isMutationEnabled(.noEgressHandover) { reviewTransfers(stranded) }
         let report = EgressReport(
             probeRequests: egress.probeRequests(for: stranded.values.reduce(0, |), router, now),
-            nominations: transfers.nominations(journals, router, egress))
+            nominations: transfers.nominations(journals, router, egress), rescues: transfers.rescueWatch.recent)
         cluster.publishGossip(EgressReport.gossipKey, report.encoded)
+    }
+
+    /// Lets a delivery end this node's denials, or show that a former owner's were its own.
+    mutating func reviewDenials(afterDeliveryTo recipient: Int, of key: MessageKey, by lane: UpstreamID) {
+        if egress.hasRelayDenials {
+            egress.recordDelivery(to: queue[key].recipients.read(recipient) { $0.address }, by: lane)
+        }
+        guard transfers.rescueWatch.isWatching else { return }
+        transfers.rescueWatch.recordDelivery(
+            of: queue[key].id, to: recipient, by: router.upstreams[lane].name, at: now.instant)
     }
 
     // MARK: Probing for peers

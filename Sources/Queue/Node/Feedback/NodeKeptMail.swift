@@ -18,6 +18,12 @@ extension Node {
         guard configuration.keep.duration != nil, mayWrite(3), queue[key].reversePath != nil, outcome.attempt > 0,
             let lane = router.index(of: outcome.upstream), router.upstreams[lane].reportsDeliveryStatus
         else { return }
+        // No report will say which recipient of this transaction it concerns.
+        if router.monitor.upstreamsMailingWholeHeader.has(upstream: lane),
+            outcome.results.count(where: { $0.status == .delivered }) > 1
+        {
+            return
+        }
         for index in outcome.results.indices where outcome.results[index].status == .delivered {
             let position = Int(outcome.results[index].recipientIndex)
             queue[key].recordDelivery(of: position, by: outcome.upstream)

@@ -8,7 +8,7 @@ internal import SMTP
 /// What recipients must have in common to share a job.
 struct JobGrouping: Hashable {
     let route: Int
-    let provider: ProviderID
+    var provider: ProviderID
     let backedOffDestination: DestinationKey?
     let isInternationalized: Bool
     /// The address has no ASCII form.
@@ -37,11 +37,35 @@ extension Node {
                 groups.append((grouping, [UInt32(position)]))
             }
         }
+        if groups.count > 1 { groups = joiningProviders(of: groups, key) }
         return groups.enumerated().map { number, group in
             // `DestinationBackOffs.unparkNext` has already counted the first job against the window.
             let isCounted = releasedBy != nil && number == 0
             return createJob(group.grouping, group.recipients, key, isRetry: isRetry, isCounted: isCounted, begun)
         }
+    }
+
+    /// Joins the groups that differ only in their provider, if their route has an upstream that would mail each one to all.
+    private func joiningProviders(of groups: [(grouping: JobGrouping, recipients: [UInt32])], _ key: MessageKey)
+        -> [(grouping: JobGrouping, recipients: [UInt32])]
+    {
+        let upstreams = router.monitor.upstreamsMailingWholeHeader
+        guard upstreams != 0 else { return groups }
+        var joined: [(grouping: JobGrouping, recipients: [UInt32])] = []
+        var indices: [JobGrouping: Int] = [:]
+        for group in groups {
+            var mixed = group.grouping
+            mixed.provider = .other
+            if let index = indices[mixed] {
+                joined[index] = (mixed, (joined[index].recipients + group.recipients).sorted())
+                continue
+            }
+            if router.upstreamMask(route: mixed.route, isNullSender: queue[key].reversePath == nil) & upstreams != 0 {
+                indices[mixed] = joined.count
+            }
+            joined.append(group)
+        }
+        return joined
     }
 
     /// Routes one recipient, and increments its count of tries.

@@ -73,8 +73,8 @@ extension Reply {
                 "this session", "one session", "per session", "this connection", "one connection", "per connection")
     }
 
-    /// Amazon SES says so after the final dot.
-    package var namesAccountRate: Bool { mentions("maximum sending rate") }
+    /// Amazon SES says so after the final dot. Google's relay uses the status of a mailbox for it.
+    package var namesAccountRate: Bool { mentions("maximum sending rate", "relay limit exceeded for customer") }
 
     package var containsIPAddress: Bool {
         text.split(whereSeparator: " []()".utf8.contains).contains {

@@ -76,7 +76,9 @@ extension UpstreamMonitor {
             rejectedSenders[upstream].recordAccepted(mail.senderHash)
             // The sender's new mail no longer queues behind the retries.
             refusedSenders.remove(mail.senderHash, at: .upstream(upstream))
-            if upstreamsWithFeedback.has(upstream: upstream) {
+            let isConfirmable =
+                evidence.deliveredRecipientCount == 1 || !upstreamsMailingWholeHeader.has(upstream: upstream)
+            if upstreamsWithFeedback.has(upstream: upstream), isConfirmable {
                 confirmationWatches[upstream].recordAccepted(mail, at: now)
             }
             if !outliers[upstream].isEmpty, !evidence.isOverdue {

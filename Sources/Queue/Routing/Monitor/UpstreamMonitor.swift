@@ -34,6 +34,8 @@ package struct UpstreamMonitor: Sendable {
     private(set) var upstreamsAwaitingDemand: Router.UpstreamMask = 0
     /// The upstreams that report on mail after accepting it.
     private(set) var upstreamsWithFeedback: Router.UpstreamMask = 0
+    /// See `Upstream.mailsWholeHeader`.
+    package private(set) var upstreamsMailingWholeHeader: Router.UpstreamMask = 0
     /// The upstreams that some new mail avoids because their reports are overdue.
     package internal(set) var upstreamsWithOverdueReports: Router.UpstreamMask = 0
     private(set) var targetDelay: Duration
@@ -67,6 +69,7 @@ package struct UpstreamMonitor: Sendable {
         }
         directUpstreams = Router.UpstreamMask(upstreams.upstreamIDs) { upstreams[$0].kind == .mx }
         authoritativeUpstreams = Router.UpstreamMask(upstreams.upstreamIDs) { upstreams[$0].isAuthoritative == true }
+        upstreamsMailingWholeHeader = Router.UpstreamMask(upstreams.upstreamIDs) { upstreams[$0].mailsWholeHeader }
         upstreamsWithFeedback = Router.UpstreamMask(upstreams.upstreamIDs) { upstreams[$0].reportsDeliveryStatus }
     }
 

@@ -1,5 +1,6 @@
 internal import AdminTypes
 internal import Canaries
+internal import HTTP
 internal import Mailboxes
 internal import Node
 internal import NodeServices
@@ -99,8 +100,30 @@ extension AdminAPI {
 
     func testUpstream(_ request: RoutedRequest, _ body: CanaryTestRequest) async throws(ServiceError) -> CanariesAnswer
     {
-        let answer = try await canaryCommands().test(request.pathParameter, body)
+        let answer: CanariesAnswer
+        if let node = body.node, await node != services.state.processFacts().name {
+            answer = try await testUpstream(request.pathParameter, body, from: node)
+        } else {
+            answer = try await canaryCommands().test(request.pathParameter, body)
+        }
         await audit(.init(request.pathParameter, count: answer.canaries.count), request)
         return answer
+    }
+
+    private func testUpstream(_ name: String, _ body: CanaryTestRequest, from node: String) async throws(ServiceError)
+        -> CanariesAnswer
+    {
+        guard await services.otherNodes().contains(where: { $0.name == node }) else {
+            throw ServiceError("no node is named \(node); see baton nodes", .notFound)
+        }
+        var body = body
+        body.node = nil
+        let response = await services.askPeer(
+            node, Endpoints.testUpstream[name].request(body), timeout: PeerTimeout.command)
+        if response?.status == 200, let answer: CanariesAnswer = response?.decode() { return answer }
+        guard let failure: ErrorAnswer = response?.decode() else {
+            throw ServiceError("\(node) did not respond; see baton status", .unavailable)
+        }
+        throw ServiceError("\(node): \(failure.error)", response?.status == 400 ? .invalid : .peerFailed)
     }
 }

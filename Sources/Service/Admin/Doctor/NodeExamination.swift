@@ -18,7 +18,7 @@ extension RelayHandle {
         let machine = MachineExamination(
             currentConfiguration, syncTimes: diskSyncDurations, status: status, certificates: await certificates())
         return await peerFindings() + machine.runChecks() + resolverFindings() + smtpSessionFindings()
-            + feedbackAndBounceFindings(status) + spoolFindings()
+            + feedbackAndBounceFindings(status) + spoolFindings() + hostedRelayFindings()
             + status.problems.filter { $0.kind == .reloadRefused }.map { finding(.fail, "configuration", $0.summary) }
     }
 
@@ -49,6 +49,13 @@ extension RelayHandle {
             [finding($0.0, "sendmail", $0.1)]
         }
             ?? []
+    }
+
+    private func hostedRelayFindings() -> [Line] {
+        let configuration = currentConfiguration
+        return configuration.hostedRelayWarnings.map {
+            finding(.warn, "configuration", "\(configuration.upstreams[$0.index].name): \($0.text)")
+        }
     }
 
     /// What only real mail can show.

@@ -96,6 +96,9 @@ extension MailRow {
 }
 
 extension MailNote {
+    /// Stands for the address in a note that concerns one of a message's recipients, but does not say which.
+    package static let unknownRecipient = "one of its recipients"
+
     static let columns = "kind, serial, via, happened, heard, status, words, host, source, node, is_superseded"
     /// The SQL condition that joins the table `notes` to the table `mail`.
     static let rowJoinSQL = """

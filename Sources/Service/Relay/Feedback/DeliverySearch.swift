@@ -26,7 +26,11 @@ extension FeedbackRecorder {
         if !event.remoteID.isEmpty {
             names += [.remoteID(event.remoteID, upstream: upstream), .transaction(event.remoteID, upstream: upstream)]
         }
-        if !event.messageID.isEmpty { names.append(.messageID(event.messageID, upstream: upstream)) }
+        if !event.messageID.isEmpty {
+            names += [
+                .messageID(event.messageID, upstream: upstream), .transaction(event.messageID, upstream: upstream),
+            ]
+        }
         return state.withLock { state -> SentIndex.SentDelivery? in
             for name in names {
                 if let sent = state.deliveryIndex.find(name, to: address, at: now) { return sent }
@@ -77,6 +81,7 @@ extension FeedbackRecorder {
                     isSentByThisNode: false,
                     user: $0.user)
             }
+            found[index].sent?.sharesTransaction = byTransaction && query.queueID != nil && rows.count > 1
             if row?.isGeneratedDSN == true { found[index].sent?.client = Node.systemActorName }
             if let row, row.size > 0, row.address != canonicalAddress(events[index].recipient) {
                 found[index].sent?.submittedAddress = Array(row.address.utf8)

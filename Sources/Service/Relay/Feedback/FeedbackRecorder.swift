@@ -86,7 +86,7 @@ package final class FeedbackRecorder: Sendable {
         /// How often reports were kept without a majority, and how many of those are repaired. An earlier process counts as one.
         var replicationFailures = (all: 1, repaired: 0)
         /// The recipients whose transaction with a reporting upstream has no result yet.
-        var inFlightRecipients: [Recipient: (upstream: String, address: [UInt8], since: Instant)] = [:]
+        var inFlightRecipients: [Recipient: (upstream: String, address: [UInt8], since: Instant, isAlone: Bool)] = [:]
         var nextInFlightPurgeAt = Instant(nanoseconds: 0)
         /// Deliveries made while the index is being loaded; nil once it is loaded.
         var deliveriesDuringLoad: [SentRecipient]? = []
@@ -206,6 +206,12 @@ package final class FeedbackRecorder: Sendable {
         guard !names.isEmpty else { return }
         monitor.recordDelivery(to: result.to, by: result.upstream, at: Clock.instant())
         state.withLock { state in
+            if case .transaction = names.last {
+                // A report can arrive before the transaction's next recipient is indexed.
+                sent.sharesTransaction =
+                    state.inFlightRecipients[Recipient(message: result.id, index: result.recipientIndex)]?.isAlone
+                    == false
+            }
             if state.deliveriesDuringLoad == nil {
                 state.deliveryIndex.add(sent, to: result.to, names: names)
             } else {
@@ -232,8 +238,9 @@ package final class FeedbackRecorder: Sendable {
         guard let form else { return names }
         if !isTagged, form.echoesMessageIDHeader { names.append(.message(sent.message)) }
         let remoteID = QuotedReply.remoteID(ofAccepting: reply[...])
-        if form.reportsPerTransaction, let remoteID {
-            return names + [.transaction(String(decoding: remoteID, as: UTF8.self), upstream: upstream)]
+        if form.reportsPerTransaction {
+            let id = remoteID ?? messageID
+            return names + (id.isEmpty ? [] : [.transaction(String(decoding: id, as: UTF8.self), upstream: upstream)])
         }
         if form != .mailgun, let remoteID {
             names.append(.remoteID(String(decoding: remoteID, as: UTF8.self), upstream: upstream))
@@ -280,7 +287,7 @@ package final class FeedbackRecorder: Sendable {
             }
             for (index, address) in zip(transaction.recipientIndices, transaction.request.recipients) {
                 state.inFlightRecipients[Recipient(message: transaction.message, index: index)] = (
-                    upstream, address.bytes, now
+                    upstream, address.bytes, now, transaction.recipientIndices.count == 1
                 )
             }
         }

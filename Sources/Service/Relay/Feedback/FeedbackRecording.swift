@@ -77,6 +77,8 @@ extension FeedbackRecorder {
             taken.tryAgain = "\(localNode) has no upstream that reports back"
             return taken
         }
+        await recordWithoutRecipient(events.filter { $0.sent?.sharesTransaction == true }, batch, &taken)
+        let events = events.filter { $0.sent?.sharesTransaction != true }
         let reserved = await reserveNewReports(await matchToMessages(events, batch, &taken), &taken)
         defer {
             state.withLock {
@@ -115,7 +117,7 @@ extension FeedbackRecorder {
         case .onThisNode: taken.tryAgain = unconfirmedReason
         case .onMajority: if taken.known > 0, await !areStoredReportsSafe() { taken.tryAgain = unconfirmedReason }
         }
-        taken.new = reports.count
+        taken.new += reports.count
         for report in reports {
             countEvent(report.record.kind.rawValue, at: batch.upstream)
             monitor.recordReport(by: batch.upstream, isDelivery: report.record.kind == .delivered)

@@ -1,0 +1,38 @@
+internal import Primitives
+
+/// The relay hosts whose peculiarities Baton knows by their names (`ops/docs/guides/providers.md`).
+package enum HostedRelay: Sendable {
+    /// A Microsoft 365 tenant's MX host, which relays for the clients that an inbound connector names.
+    case microsoftConnector
+    /// Microsoft's High Volume Email, for the tenant's own recipients.
+    case microsoftHighVolume
+    case googleRelay
+    /// It replies `250` before it asks Amazon SES.
+    case sesMailManager
+    case resend
+
+    /// - Parameter address: `HOST:PORT`.
+    package init?(address: String) {
+        let host = (address.split(atLast: ":")?.before ?? address).lowercased().trimmingScalars { $0 == "." }
+        switch host {
+        case "smtp.hve.mx.microsoft", "smtp-hve.office365.com": self = .microsoftHighVolume
+        case "smtp-relay.gmail.com": self = .googleRelay
+        case "smtp.resend.com": self = .resend
+        case _ where host.hasSuffix(".mail-manager-smtp.amazonaws.com"): self = .sesMailManager
+        case _ where [".mail.protection.outlook.com", ".mx.microsoft"].contains(where: host.hasSuffix):
+            self = .microsoftConnector
+        default: return nil
+        }
+    }
+}
+
+extension Upstream {
+    package static let googleHeloAdvice =
+        "Google's relay turns away a generic name in EHLO: set helo to a name in one of your Workspace domains"
+
+    package var hostedRelay: HostedRelay? { addresses.lazy.compactMap(HostedRelay.init).first }
+
+    /// Resend mails each transaction to all addressees in the header, so a message must not be split. Its events concern a whole
+    /// transaction.
+    package var mailsWholeHeader: Bool { feedback?.form == .resend || hostedRelay == .resend }
+}

@@ -3,7 +3,7 @@ internal import Primitives
 /// Encodes CSV fields (RFC 4180) so that spreadsheets can open them safely.
 package enum CSV {
     /// Quotes a field if necessary. A field that would start a formula gets a leading apostrophe, which
-    /// `DelimitedTable` removes.
+    /// `FileTable` removes.
     package static func encodeField(_ text: String) -> String {
         let text = startsLikeFormula(text) ? "'" + text : text
         // Spreadsheets in many locales also split at semicolons and tabs, which would start a new cell.

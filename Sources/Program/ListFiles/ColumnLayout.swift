@@ -4,7 +4,7 @@ internal import Primitives
 
 /// Decides what each column of a file means, and collects the questions that remain.
 struct ColumnLayout {
-    typealias Malformed = DelimitedTable.Malformed
+    typealias Malformed = FileTable.Malformed
 
     /// In order of preference. `address` is last because it may be a postal address.
     static let addressHeadings = ["email", "emailaddress", "emailadresse", "email1", "mail", "recipient", "address"]
@@ -14,6 +14,8 @@ struct ColumnLayout {
 
     private(set) var columns: [ImportColumn]
     private(set) var questions: [ImportQuestion] = []
+    /// Questions that only a column's shape raises.
+    private(set) var suspicions: [ImportQuestion] = []
     private let content: ImportFile.RecordKind
     private let options: ImportOptions
     /// The line of the header.
@@ -28,11 +30,12 @@ struct ColumnLayout {
         self.options = options
         self.headerLineNumber = headerLineNumber
         let headings = surveys.map(\.heading.text)
-        columns = surveys.enumerated().map { index, survey in
+        columns = surveys.map { survey in
             let text = survey.heading.text
             let isUsable = text.count <= 200 && printable(text) == text && headings.count { $0 == text } == 1
             return ImportColumn(
-                survey, nameInOptions: isUsable && (!isGarbled || text.allSatisfy(\.isASCII)) ? text : "#\(index + 1)")
+                survey,
+                nameInOptions: isUsable && (!isGarbled || text.allSatisfy(\.isASCII)) ? text : "#\(survey.number)")
         }
         if content != .unsubscribes, headings == ["address", "user", "list", "at", "origin"] {
             throw Malformed(
@@ -48,6 +51,7 @@ struct ColumnLayout {
         chooseConsentRules()
         let suspects = flagPossibleConsentColumns()
         dropMisleadingFields()
+        for index in columns.indices { columns[index].judgeUnreadableCells(isConsentDeclared: options.declaresConsent) }
         if content == .contacts { try chooseAttributeColumns(first: suspects) }
         for index in columns.indices {
             if let question = columns[index].chooseDateOrNumberFormat(options.dateOrder) { questions.append(question) }
@@ -63,8 +67,8 @@ struct ColumnLayout {
     }
 
     private func indices(named text: String, by option: String) throws(Malformed) -> [Int] {
-        let name = DelimitedTable.normalizedName(text)
-        let numbered = columns.indices.filter { text == "#\($0 + 1)" }
+        let name = FileTable.normalizedName(text)
+        let numbered = columns.indices.filter { text == "#\(columns[$0].profile.number)" }
         let similar = columns.indices.filter { columns[$0].profile.heading.normalizedName == name }
         if let found = [indices(exactly: text), numbered, similar].first(where: { !$0.isEmpty }) { return found }
         throw Malformed(
@@ -199,7 +203,7 @@ struct ColumnLayout {
     private mutating func flagPossibleConsentColumns() -> [Int] {
         // A file with origins is Baton's own export. It marks contacts who never subscribed, as a status column does.
         let known = columns.compactMap { $0.field == .origin ? .status : $0.consentRule?.kind }
-        var suspects: [Int] = []
+        var (suspects, shaped) = ([Int](), [Int]())
         for (index, column) in columns.enumerated() where column.isUnassigned {
             let advice = "if it marks an opt-out, add \(ImportOption.column(column.nameInOptions, "opt-out"))"
             // Without a consent column, a team keeps its opt-outs as notes.
@@ -207,9 +211,15 @@ struct ColumnLayout {
                 content == .contacts && known.isEmpty
                 && column.profile.sample.contains(where: YesNoAnswerDetector.isOptOutNote)
             if hasNotes || column.profile.mayExpressConsent(beside: known) {
-                if !options.declaresConsent { suspects.append(index) }
+                if column.profile.isBesideTable, !column.profile.hasOptOutWording {
+                    shaped.append(index)
+                } else if !options.declaresConsent {
+                    suspects.append(index)
+                }
                 guard column.profile.heading.suggestsOptOut else { continue }
                 columns[index].warnings.append("\(column.heading) is not read as consent; \(advice)")
+            } else if content == .contacts, known.isEmpty, column.profile.looksLikeFormAnswers {
+                shaped.append(index)
             } else if content == .contacts, column.profile.mayHoldOptOutDates {
                 columns[index].warnings.append("\(column.heading): only some rows have a date; \(advice)")
             } else if known.isEmpty, !options.declaresConsent, column.profile.filledCount == 0,
@@ -219,6 +229,7 @@ struct ColumnLayout {
             }
         }
         questions += suspects.map { columns[$0].consentQuestion }
+        if !options.declaresConsent { suspicions = shaped.map { columns[$0].consentQuestion } }
         return suspects
     }
 
@@ -236,7 +247,7 @@ struct ColumnLayout {
         for (index, column) in columns.enumerated() where column.field == nil && !column.isIgnored {
             guard column.consentRule == nil || column.profile.heading.normalizedName != "unsubscribed" else { continue }
             let converted = Contact.attributeName(forHeading: column.profile.heading.text)
-            let base = converted.isEmpty ? "column_\(index + 1)" : converted
+            let base = converted.isEmpty ? "column_\(column.profile.number)" : converted
             var (name, number) = (base.truncated(toBytes: Contact.maximumAttributeNameLength), 1)
             while !taken.insert(name.lowercased()).inserted {
                 number += 1
@@ -252,7 +263,8 @@ struct ColumnLayout {
             columns[index].consentRule != nil || suspects.contains(index) ? .max : columns[index].profile.filledCount
         }
         let names = attributes.sorted { rank($0) > rank($1) }.prefix(Contact.maximumAttributes).sorted().map {
-            columns[$0].nameInOptions.contains(bytes: ",") ? "#\($0 + 1)" : columns[$0].nameInOptions
+            columns[$0].nameInOptions.contains(bytes: ",")
+                ? "#\(columns[$0].profile.number)" : columns[$0].nameInOptions
         }
         questions.append(
             ImportQuestion(

@@ -6,6 +6,11 @@ struct ColumnProfile {
     private static let maximumSampleSize = 500
 
     let heading: ColumnHeading
+    /// Its position in the file, from 1.
+    let number: Int
+    /// Whether it lies beyond a sheet's last heading, where people put remarks.
+    let isBesideTable: Bool
+    private(set) var errors = CellTally(), uncalculatedFormulas = CellTally()
     private(set) var filledCount = 0, blankCount = 0, addressCount = 0
     /// The column's first distinct values, up to `maximumSampleSize` of them.
     private(set) var sample: [String] = []
@@ -14,9 +19,14 @@ struct ColumnProfile {
     /// The number of cells with each value of the sample.
     private var countsByValue: [String: Int] = [:]
 
-    init(_ heading: String) { self.heading = ColumnHeading(heading) }
+    init(_ heading: String, number: Int, isBesideTable: Bool) {
+        self.heading = ColumnHeading(heading.isEmpty ? "column_\(number)" : heading)
+        (self.number, self.isBesideTable) = (number, isBesideTable)
+    }
 
-    mutating func add(_ value: String, line: Int) {
+    mutating func add(_ value: String, _ type: SheetCells.CellType = .text, line: Int) {
+        if type == .error { return errors.add(line: line) }
+        if type == .uncalculated { return uncalculatedFormulas.add(line: line) }
         guard !value.isEmpty else { return blankCount += 1 }
         filledCount += 1
         if let index = countsByValue.index(forKey: value) {
@@ -25,10 +35,11 @@ struct ColumnProfile {
             countsByValue[value] = 1
             sample.append(value)
         }
-        decimalSeparatorDetector.add(value)
-        if DelimitedTable.isAddress(value) { addressCount += 1 } else { dateOrderDetector.add(value, line: line) }
+        if type == .text { decimalSeparatorDetector.add(value) }
+        if FileTable.isAddress(value) { addressCount += 1 } else { dateOrderDetector.add(value, line: line) }
     }
 
+    var unreadableCount: Int { errors.count + uncalculatedFormulas.count }
     var sampleHasAllValues: Bool { sample.count < Self.maximumSampleSize }
 
     /// The values to show in a question: first those that suggest an opt-out, then the most frequent.
@@ -94,13 +105,40 @@ struct ColumnProfile {
     /// The column's consent rule, inferred from its heading or from values such as `unsubscribed`; nil if neither gives one.
     var consentRule: ConsentRule? {
         // An empty opt-in column is one that the system has, but the team never used.
-        guard !isUnrelatedToConsent, filledCount > 0 || ConsentRule(heading)?.kind != .optIn else { return nil }
+        guard !isUnrelatedToConsent, filledCount + unreadableCount > 0 || ConsentRule(heading)?.kind != .optIn else {
+            return nil
+        }
         if let rule = ConsentRule(heading) { return rule }
         let (rule, words) = (ConsentRule(.status), Array(normalizedValues))
         let isStatus =
             (words.contains("unsubscribed") || WordSet.neverSubscribed.hasAny(of: words))
             && !WordSet.yes.hasAny(of: words) && !WordSet.no.hasAny(of: words)
         return isStatus && sample.allSatisfy { rule.consent($0) != nil } ? rule : nil
+    }
+
+    /// Whether the values are shaped like a form's answers: a checkbox's label among blanks, or a few choices under a question.
+    var looksLikeFormAnswers: Bool {
+        guard !isBesideTable, !isUnrelatedToConsent, !isMostlyAddresses, dateOrderDetector.dateCount == 0,
+            filledCount > sample.count, sample.allSatisfy({ $0.contains(where: \.isLetter) })
+        else { return false }
+        if sample.count == 1, blankCount > 0 {
+            let label = ColumnHeading(String(sample[0].prefix(200)))
+            if WordSet.consentStems.anyWordOccurs(in: label.normalizedName) { return true }
+            return label.words.count > 1 && !heading.isUnrelatedToConsent
+                && !WordSet.descriptiveHeadingWords.hasAny(of: heading.words)
+        }
+        // A question about the past, such as "How did you find us?", asks for no permission.
+        return (2...6).contains(sample.count) && heading.isQuestion && !heading.isUnrelatedToConsent
+            && !heading.words.contains("did")
+    }
+
+    /// Whether some value says in words that its contact wants no mail.
+    var hasOptOutWording: Bool {
+        let words = Array(normalizedValues)
+        return WordSet.unsubscribed.hasAny(of: words) || words.contains(where: WordSet.refusalPrefixes.containsPrefixOf)
+            || sample.contains {
+                ColumnHeading(String($0.prefix(200))).suggestsOptOut || YesNoAnswerDetector.isOptOutNote($0)
+            }
     }
 
     /// Whether a column without a `ConsentRule` might still be about consent.
@@ -132,6 +170,9 @@ struct ColumnProfile {
         let spelt = words.filter { Int($0) == nil && name != "state" }
         if answers == words.count || words.count < 8 && WordSet.yes.hasAny(of: spelt) && WordSet.no.hasAny(of: spelt) {
             if isDetail, words.allSatisfy({ Int($0) != nil }) { return false }
+            if words.count == 1, blankCount == 0, WordSet.no.has(words[0]) {
+                return isAboutConsent || WordSet.permissionStems.anyWordOccurs(in: name)
+            }
             return isAboutConsent || !isHarmless && (words.count > 1 || blankCount > 0 || words[0].utf8.count > 1)
         }
         if isDetail {
@@ -169,4 +210,12 @@ struct ColumnProfile {
         return words.count + min(blankCount, 1) == 2 && filledCount > words.count
             && !(name + words.joined()).allSatisfy(\.isASCII)
     }
+}
+
+/// How many cells of one kind a column has, and where they begin.
+struct CellTally {
+    private(set) var count = 0
+    private(set) var firstLine: Int?
+
+    mutating func add(line: Int) { (count, firstLine) = (count + 1, firstLine ?? line) }
 }

@@ -138,7 +138,7 @@ struct ConsentRule {
     static func normalizedValue(_ value: String) -> String {
         if ["", "-", "[]", "\\N"].contains(value) || value.hasPrefix("0000-00-00") { return "" }
         if let number = Double(value), number.isFinite { return number == 0 ? "0" : number == 1 ? "1" : value }
-        let name = DelimitedTable.normalizedName(value)
+        let name = FileTable.normalizedName(value)
         if name.isEmpty { return String(value.unicodeScalars.filter { !$0.properties.isVariationSelector }) }
         return WordSet.nullValues.has(name) ? "" : name
     }
@@ -164,6 +164,15 @@ struct ColumnHeading {
 
     /// In many CRMs, "Do Not Mail" is about letters.
     var mayReferToPostalMail: Bool { normalizedName == "donotmail" }
+
+    var hasQuestionMark: Bool { text.contains { "?？؟".contains($0) } }
+    var isQuestion: Bool { hasQuestionMark || words.count > 2 && WordSet.interrogatives.has(words[0]) }
+
+    /// Judges a column whose values cannot be read.
+    var mayBeAboutConsent: Bool {
+        !isUnrelatedToConsent && isQuestion || suggestsOptOut
+            || [WordSet.consentStems, .statusStems, .permissionStems].contains { $0.anyWordOccurs(in: normalizedName) }
+    }
 
     var isOptInTime: Bool {
         WordSet.timeHeadingWords.hasAny(of: words)

@@ -1,6 +1,6 @@
 internal import Primitives
 
-/// A set of words or stems, written as `DelimitedTable.normalizedName` spells them: in lower case, without spaces and punctuation.
+/// A set of words or stems, written as `FileTable.normalizedName` spells them: in lower case, without spaces and punctuation.
 struct WordSet: ExpressibleByStringLiteral {
     private let all: Set<String>
 
@@ -86,6 +86,16 @@ extension WordSet {
         mail contact kontakt market news promo offer send receiv activ abled valid confirm verif delet remov agree accept
         allow left cancel stop ban mute exclu dnc dnd paus archiv reach
         """
+    /// Stems of headings under which a no in every row may forbid mail.
+    static let permissionStems: WordSet = """
+        mail contact kontakt market news promo offer send receiv agree accept allow reach touch update
+        """
+    /// Heading words of columns in which some rows share a phrase that describes them.
+    static let descriptiveHeadingWords: WordSet = """
+        tag tags group groups segment category label labels source campaign title role team department organization
+        organisation address street state province county remark
+        """
+    static let interrogatives: WordSet = "how what which where when who why wie was welche wo woher comment quel quelle"
     static let statusStems: WordSet =
         "status statut stato estado état stav tila állapot durum статус состояние ステータス 状态 狀態 상태"
     /// Stems that suggest an opt-out, in a heading or a value.

@@ -13,6 +13,8 @@ struct ImportColumn {
     /// The name under which the column's values are stored with the contacts; nil if they are not.
     var attributeName: String?
     var warnings: [String] = []
+    /// Whether a row is skipped if its cell in this column is an error.
+    private(set) var isEssential = false
     private var isDate = false
     private var dateOrder: FreeFormDate.Order?
     /// Caches the consent of each sampled value, so that not every cell has to be parsed.
@@ -63,6 +65,31 @@ struct ImportColumn {
             consentRule?.resolveUnknownValues(hasEverybodyAgreed: options.allContactsConsented)
         }
         for value in profile.sample + [""] { consentCache[value] = consentRule?.consent(value) }
+    }
+
+    mutating func judgeUnreadableCells(isConsentDeclared: Bool) {
+        isEssential =
+            consentRule != nil
+            || isUnassigned && !isConsentDeclared && profile.filledCount == 0 && profile.heading.mayBeAboutConsent
+        guard !isEssential, !isIgnored else { return }
+        for (tally, defect) in [
+            (profile.errors, "an error"), (profile.uncalculatedFormulas, "a formula without a result"),
+        ] {
+            guard let line = tally.firstLine else { continue }
+            warnings.append(
+                "\(heading): \(countWithNoun(tally.count, "cell")) with \(defect) \(tally.count == 1 ? "is" : "are") read as empty, "
+                    + "first \(SheetCells.place(column: profile.number, row: line))")
+        }
+    }
+
+    /// The first formula without a result, if the import would go wrong without it: the column decides who gets mail, or is computed
+    /// throughout.
+    var missingFormulaResult: String? {
+        let formulas = profile.uncalculatedFormulas
+        guard let line = formulas.firstLine, !isIgnored,
+            isEssential || field == .address || formulas.count > max(1, profile.filledCount + profile.blankCount)
+        else { return nil }
+        return SheetCells.place(column: profile.number, row: line)
     }
 
     /// Such as an order's: beside "completed", the value "cancelled" is no opt-out.

@@ -5,7 +5,7 @@ internal import Primitives
 /// The reader of contacts, unsubscribes and suppressions (`importing.md`). It examines the whole file when it is created, and
 /// throws `UnansweredImportQuestions` if its meaning is in doubt.
 package struct ImportFile {
-    package typealias Malformed = DelimitedTable.Malformed
+    package typealias Malformed = FileTable.Malformed
 
     package enum RecordKind: CaseIterable, Sendable { case contacts, unsubscribes, suppressions }
 
@@ -54,12 +54,16 @@ package struct ImportFile {
     static let skippedOptOutWarning =
         "; the row's opt-out was not recorded, so correct it and import again before sending"
 
-    let table: DelimitedTable
+    let table: FileTable
     private(set) var columns: [ImportColumn]
     /// The first text such as "Unsubscribed contacts": the sheet's name, a title above the table, the heading of the
     /// address column, or a section title between the rows.
-    private var titleSuggestingOptOuts: DelimitedTable.Row?
+    private var titleSuggestingOptOuts: FileTable.Row?
     private var questions: [ImportQuestion] = []
+    /// Doubts that stop no script.
+    private var suspicions: [ImportQuestion] = []
+    /// The contacts whose opt-out is on another sheet, by their ids.
+    private var idsOptedOutElsewhere: Set<String> = []
     package private(set) var rowCount = 0
     /// Of the rows with a dated opt-out and a sign of a subscription: those who came back, and the lines of the others.
     private var resubscribedCount = 0
@@ -83,9 +87,51 @@ package struct ImportFile {
             throw UnansweredImportQuestions(tables: try chosen.map { try Self.describe($0, of: content, options) })
         }
         guard let sheet = chosen.first else { throw UnreadableFile.damagedWorkbook("it has no sheet") }
-        if let defect = sheet.unreadableReason { throw UnreadableFile(defect) }
         try self.init(examining: sheet, of: content, options)
-        guard questions.isEmpty else { throw UnansweredImportQuestions(tables: [(nil, "", questions)]) }
+        if let place = columns.lazy.compactMap(\.missingFormulaResult).first {
+            throw UnreadableFile(
+                "the formula in \(sheet.name)!\(place) has no result yet; open and save the workbook in a spreadsheet program"
+            )
+        }
+        if content == .contacts, options.obeysOtherSheets != false {
+            try compare(with: sheets.filter { $0.name != sheet.name && $0.containsAtSign }, options)
+        }
+        let open = questions + (options.isInteractive ? suspicions : [])
+        guard open.isEmpty else { throw UnansweredImportQuestions(tables: [(nil, "", open)]) }
+    }
+
+    /// Looks for contacts who would get mail, although another sheet says that they have opted out.
+    private mutating func compare(with others: [Sheet], _ options: ImportOptions) throws {
+        var sheetsByID: [String: String] = [:]
+        for other in others { for id in try Self.optedOutIDs(in: other) { sheetsByID[id] = other.name } }
+        guard !sheetsByID.isEmpty else { return }
+        var ids: Set<String> = []
+        try forEachRow { row in
+            let id = Contact.id(of: row.address, key: "")
+            if row.consent ?? .unstated < .neverSubscribed, sheetsByID[id] != nil { ids.insert(id) }
+        }
+        guard options.obeysOtherSheets == nil, !ids.isEmpty else { return idsOptedOutElsewhere = ids }
+        let names = Set(ids.compactMap { sheetsByID[$0] }).sorted().prefix(5).map { "\"\($0)\"" }
+        suspicions.append(
+            ImportQuestion(
+                "\(countWithNoun(ids.count, "contact")) would get mail, although \(names.joinedAsList()) may list their opt-out",
+                .choice(["opt-out", "ignore"].map { ImportOption("other-sheets", $0) })))
+    }
+
+    private static func optedOutIDs(in sheet: Sheet) throws -> [String] {
+        let name = ColumnHeading(sheet.name)
+        let isNamedSo = name.suggestsOptOut && !name.words.contains("cleaned")
+        var ids: [String] = []
+        do {
+            let file = try ImportFile(examining: sheet, of: .unsubscribes, ImportOptions())
+            let isAboutOptOuts = isNamedSo || file.titleSuggestingOptOuts != nil && !file.containsConsent(.unsubscribed)
+            try file.forEachRow { row in
+                if isAboutOptOuts || row.consent == .unsubscribed { ids.append(Contact.id(of: row.address, key: "")) }
+            }
+        } catch is Malformed {
+            // It is no table of addresses, such as a sheet of instructions, and was not chosen.
+        }
+        return ids
     }
 
     private static func describe(_ sheet: Sheet, of content: RecordKind, _ options: ImportOptions) throws -> (
@@ -102,17 +148,25 @@ package struct ImportFile {
 
     /// If the encoding is unknown, reads the text as Latin-1, so that the other questions can be asked together with that one.
     private static func table(in sheet: Sheet, _ options: ImportOptions) throws(Malformed) -> (
-        DelimitedTable, ImportQuestion?
+        FileTable, ImportQuestion?
     ) {
-        if let json = try DelimitedTable(json: sheet.text) { return (json, nil) }
-        let wanted = options.addressColumn.map { [DelimitedTable.normalizedName($0)] } ?? ColumnLayout.addressHeadings
-        func read(_ encoding: String?) throws(Malformed) -> DelimitedTable {
-            try DelimitedTable(sheet.text, encoding: encoding, batchSize: 5000, hasAddresses: true) {
-                $0.contains(where: wanted.contains)
-            }
+        let wanted = options.addressColumn.map { [FileTable.normalizedName($0)] } ?? ColumnLayout.addressHeadings
+        func isHeader(_ names: [String]) -> Bool { names.contains(where: wanted.contains) }
+        let text: [UInt8]
+        switch sheet.content {
+        case .text(let bytes): text = bytes
+        case .cells(let cells):
+            return (
+                try FileTable(options.skipsHiddenRows == true ? cells.withoutHiddenRows : cells, isHeader: isHeader),
+                nil
+            )
+        }
+        if let json = try FileTable(json: text) { return (json, nil) }
+        func read(_ encoding: String?) throws(Malformed) -> FileTable {
+            try FileTable(text, encoding: encoding, batchSize: 5000, hasAddresses: true, isHeader: isHeader)
         }
         do {
-            return (try read(sheet.isConvertedToUTF8 ? nil : options.encoding), nil)
+            return (try read(options.encoding), nil)
         } catch {
             guard error.isUnknownEncoding, options.encoding == nil, let table = try? read("ISO-8859-1"),
                 table.normalizedHeader != nil
@@ -138,19 +192,26 @@ package struct ImportFile {
                     + "columns must be separated by commas, semicolons, tabs or |")
         }
         var surveys = (table.normalizedHeader == nil ? ["address"] : table.headingsWithGroupTitles).enumerated().map {
-            ColumnProfile($1.isEmpty ? "column_\($0 + 1)" : $1)
+            ColumnProfile(
+                $1, number: table.sheetColumnNumbers?[$0] ?? $0 + 1, isBesideTable: $0 >= table.headedColumnCount)
         }
         // A line of text is a section's title if an address follows it; otherwise it is a footer.
-        var (lastText, section) = (nil as DelimitedTable.Row?, nil as DelimitedTable.Row?)
+        var (lastText, section) = (nil as FileTable.Row?, nil as FileTable.Row?)
         try table.forEachRow { row in
-            if row.fields.contains(where: { $0.contains(bytes: "@") }) {
+            let hasAddress = row.fields.contains { $0.contains(bytes: "@") }
+            if hasAddress {
                 section = section ?? lastText
             } else if lastText == nil, row.fields.dropFirst().allSatisfy(\.isEmpty), row.suggestsOptOuts {
                 lastText = row
             }
             guard row.fields.count <= surveys.count else { return }
-            for (index, cell) in row.fields.enumerated() { surveys[index].add(cell, line: row.line) }
-            guard row.fields.count < surveys.count, row.fields.contains(where: DelimitedTable.isAddress) else { return }
+            for (index, cell) in row.fields.enumerated() {
+                // A total below the table needs no result.
+                let isTotal =
+                    row.type(at: index) == .uncalculated && !hasAddress && surveys.contains { $0.addressCount > 0 }
+                surveys[index].add(cell, isTotal ? .text : row.type(at: index), line: row.line)
+            }
+            guard row.fields.count < surveys.count, row.fields.contains(where: FileTable.isAddress) else { return }
             for index in row.fields.count..<surveys.count { surveys[index].add("", line: row.line) }
         }
         let line = table.normalizedHeader?.line ?? 1
@@ -161,6 +222,13 @@ package struct ImportFile {
         questions =
             [encodingQuestion].compactMap(\.self) + columns.filter(\.hasUnknownConsentCell).map(\.consentQuestion)
             + layout.questions
+        suspicions = layout.suspicions
+        if case .cells(let cells) = sheet.content, options.skipsHiddenRows == nil, let first = cells.hiddenRows.min() {
+            suspicions.append(
+                ImportQuestion(
+                    "the sheet has \(countWithNoun(cells.hiddenRows.count, "hidden row")), which would be imported, first row \(first)",
+                    .choice(["skip", "import"].map { ImportOption("hidden-rows", $0) })))
+        }
         let address = columns.filter { $0.field == .address }.map(\.profile)
         rowCount = address.first?.filledCount ?? 0
         // A name such as "cleaned.csv" more often means a tidy file than one of opt-outs.
@@ -208,7 +276,7 @@ package struct ImportFile {
                 "\(columns[index].heading) excludes \(countWithNoun(count, "row")) with an opt-in in another column; "
                     + "if it is not about this mail, add \(ImportOption.column(columns[index].nameInOptions, "text"))")
         }
-        return warnings + columns.flatMap(\.warnings)
+        return warnings + columns.flatMap(\.warnings) + suspicions.map(\.warning)
     }
 
     package var hasConflictingConsentColumns: Bool { !overruledOptInsByColumn.isEmpty }
@@ -226,7 +294,7 @@ package struct ImportFile {
     }
 
     package func forEachRow(_ visit: (Row) throws -> Void) throws {
-        try table.forEachRow { try visit(interpretRow($0)) }
+        try table.forEachRow { if $0.fields.contains(where: { !$0.isEmpty }) { try visit(interpretRow($0)) } }
     }
 
     /// Whether some cell states this consent.
@@ -242,7 +310,7 @@ package struct ImportFile {
 
     /// Looks for an opt-out in a row with too many or too few cells, both in each consent column and shifted by the difference.
     private func hasOptOut(misaligned cells: [String]) -> Bool {
-        guard cells.contains(where: DelimitedTable.isAddress) else { return false }
+        guard cells.contains(where: FileTable.isAddress) else { return false }
         return WordSet.unsubscribed.hasAny(of: cells.map(ConsentRule.normalizedValue))
             || columns.enumerated().contains { index, column in
                 [index, index + cells.count - columns.count].filter(cells.indices.contains)
@@ -256,7 +324,9 @@ package struct ImportFile {
         try table.forEachRow { row in
             // A row without an address, such as a total, is skipped later.
             guard hasRequiredCells(row), row.fields[address].contains(bytes: "@") else { return }
-            for index in indices { columns[index].countConsent(row.fields[index], line: row.line) }
+            for index in indices where row.type(at: index) != .error {
+                columns[index].countConsent(row.fields[index], line: row.line)
+            }
             if indices.count > 1, indices.contains(where: { columns[$0].consent(row.fields[$0]) == .subscribed }) {
                 for index in indices where columns[index].isAmbiguousOptOut(row.fields[index]) {
                     overruledOptInsByColumn[index, default: 0] += 1
@@ -287,13 +357,13 @@ package struct ImportFile {
     }
 
     /// A row may omit trailing empty cells, unless they belong to a consent column or the address column.
-    private func hasRequiredCells(_ row: DelimitedTable.Row) -> Bool {
+    private func hasRequiredCells(_ row: FileTable.Row) -> Bool {
         row.fields.count == columns.count
-            || row.fields.count < columns.count && row.fields.contains(where: DelimitedTable.isAddress)
+            || row.fields.count < columns.count && row.fields.contains(where: FileTable.isAddress)
                 && columns[row.fields.count...].allSatisfy { $0.consentRule == nil && $0.field != .address }
     }
 
-    private func interpretRow(_ source: DelimitedTable.Row) -> Row {
+    private func interpretRow(_ source: FileTable.Row) -> Row {
         var row = Row(line: source.line, cells: source.fields)
         if !hasRequiredCells(source) {
             row.skipReason = "expected \(columns.count) columns, got \(source.fields.count)"
@@ -304,10 +374,16 @@ package struct ImportFile {
         for (index, cell) in zip(columns.indices, source.fields) {
             let date = columns[index].hasDates ? columns[index].date(cell) : nil
             var time: String? { date.flatMap { WallTime(date: Array($0.utf8)) }?.rfc3339 }
-            if let converted = date ?? columns[index].number(cell) { row.cells[index] = converted }
+            if let converted = date ?? (source.type(at: index) == .text ? columns[index].number(cell) : nil) {
+                row.cells[index] = converted
+            }
             if let field = columns[index].field, !cell.isEmpty {
                 row.fields[field] =
                     field == .address ? columns[index].address(cell) : field == .at ? time : time ?? cell
+            }
+            if source.type(at: index) == .error, columns[index].isEssential {
+                row.skipReason = "the cell under \(columns[index].quotedHeading) is an error"
+                continue
             }
             guard columns[index].consentRule != nil, let consent = columns[index].consent(cell) else { continue }
             if consent == .unsubscribed, resubscriptionEvidenceCount(after: index, in: source.fields) == 2 { continue }
@@ -316,6 +392,12 @@ package struct ImportFile {
                 row.hasExplicitNo = true
             }
             if consent == .unsubscribed { optedOutAt = optedOutAt ?? time }
+        }
+        if row.skipReason != nil, !source.types.isEmpty, row.consent == .unsubscribed {
+            row.skipReason?.append(Self.skippedOptOutWarning)
+        }
+        if !idsOptedOutElsewhere.isEmpty, idsOptedOutElsewhere.contains(Contact.id(of: row.address, key: "")) {
+            row.consent = .unsubscribed
         }
         if let optedOutAt { row.fields[.at] = optedOutAt }
         if row.skipReason == nil, !row.address.contains(bytes: "@"), columns.contains(where: { $0.consentRule != nil })
@@ -326,7 +408,7 @@ package struct ImportFile {
     }
 }
 
-extension DelimitedTable {
+extension FileTable {
     /// A merged cell above the header can reverse its meaning, as "Opted out of" does above "Newsletter".
     fileprivate var headingsWithGroupTitles: [String] {
         guard let above = preambleRows.last, above.line + 1 == normalizedHeader?.line else { return headings }
@@ -340,7 +422,7 @@ extension DelimitedTable {
     }
 }
 
-extension DelimitedTable.Row {
+extension FileTable.Row {
     fileprivate var text: String { String(fields.filter { !$0.isEmpty }.joined(separator: " ").prefix(200)) }
 
     fileprivate var suggestsOptOuts: Bool {

@@ -40,11 +40,16 @@ package struct ImportOptions {
     private(set) var consentDeclarations: [String] = []
     private(set) var keptColumns: [String] = []
     private(set) var allContactsConsented = false
+    /// Nil while the operator has not said it.
+    private(set) var skipsHiddenRows, obeysOtherSheets: Bool?
+    /// Whether somebody is there to answer questions about mere suspicions. Otherwise those cause warnings.
+    let isInteractive: Bool
 
     /// Whether the operator has said who wants mail, so that no column is in doubt.
     var declaresConsent: Bool { allContactsConsented || !consentDeclarations.isEmpty }
 
-    package init(_ options: [ImportOption] = []) throws(CommandFailure) {
+    package init(_ options: [ImportOption] = [], isInteractive: Bool = false) throws(CommandFailure) {
+        self.isInteractive = isInteractive
         for option in options { try add(option.name, option.value ?? "") }
     }
 
@@ -80,6 +85,12 @@ package struct ImportOptions {
                 throw failure("a heading and the values of those who want mail, such as 'Newsletter=Yes please|Sure'")
             }
             consentDeclarations.append(text)
+        case "hidden-rows":
+            skipsHiddenRows = ["skip": true, "import": false][text]
+            if skipsHiddenRows == nil { throw failure("skip or import") }
+        case "other-sheets":
+            obeysOtherSheets = ["opt-out": true, "ignore": false][text]
+            if obeysOtherSheets == nil { throw failure("opt-out or ignore") }
         case "all-agreed": allContactsConsented = true
         case "keep": keptColumns.append(text)
         case "email-column": addressColumn = text

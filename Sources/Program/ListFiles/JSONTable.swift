@@ -1,7 +1,7 @@
 internal import FoundationEssentials
 
 /// The JSON that providers' APIs return, as a table.
-extension DelimitedTable {
+extension FileTable {
     private static let maximumCells = 100_000_000
 
     private enum Value: Decodable {
@@ -66,7 +66,7 @@ extension DelimitedTable {
         let start = String(decoding: bytes.prefix(1000).filter { $0 > 0x20 && $0 < 0x80 }.prefix(2), as: UTF8.self)
         guard ["[{", "[]", "[\"", "{\""].contains(start) else { return nil }
         let tables = (try? JSONDecoder().decode(Value.self, from: Data(bytes)))?.tables ?? []
-        let candidates = tables.filter { $0.contains { $0.values.contains(where: DelimitedTable.isAddress) } }
+        let candidates = tables.filter { $0.contains { $0.values.contains(where: FileTable.isAddress) } }
         guard let list = candidates.first ?? tables.min(by: { $0.count < $1.count }), candidates.count <= 1 else {
             throw Malformed(line: 1, text: "expected one JSON array of objects, each with an address or email key")
         }

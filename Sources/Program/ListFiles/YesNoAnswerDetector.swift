@@ -4,8 +4,6 @@ struct YesNoAnswerDetector {
     /// With these, people speak of themselves or are spoken to.
     private static let conversationalWords: WordSet =
         "i me my we you ich mich mir wir je j moi vous ik mij quiero acepto deseo please thanks"
-    private static let interrogatives: WordSet =
-        "how what which where when who why wie was welche wo woher comment quel quelle"
 
     private static let mailWords: WordSet = "email emails mails mailing mailings newsletter newsletters"
     private static let removalWords: WordSet = "no remove stop"
@@ -66,8 +64,8 @@ struct YesNoAnswerDetector {
     }
 
     private var asksYesOrNo: Bool {
-        guard !Self.interrogatives.hasAny(of: Array(heading.words.prefix(2))) else { return false }
-        return heading.text.contains { "?？؟".contains($0) }
+        guard !WordSet.interrogatives.hasAny(of: Array(heading.words.prefix(2))) else { return false }
+        return heading.hasQuestionMark
             || heading.words.count > 2 && Self.conversationalWords.hasAny(of: heading.words)
     }
 

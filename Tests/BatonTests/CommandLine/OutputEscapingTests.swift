@@ -18,7 +18,7 @@ import Testing
 
     @Test func csvFieldsAreReadBackAndStartNoFormula() throws {
         for text in samples {
-            let table = try DelimitedTable(Array("x,\(CSV.encodeField(text)),\(singleLineCSVField(text)),y\n".utf8)) {
+            let table = try FileTable(Array("x,\(CSV.encodeField(text)),\(singleLineCSVField(text)),y\n".utf8)) {
                 _ in false
             }
             try #require(table.batchRows.map(\.fields.count) == [4])

@@ -101,6 +101,40 @@ struct ImportFileTests {
         #expect(consents == [.subscribed, .neverSubscribed])
     }
 
+    private func file(_ heading: String, _ values: [String], isInteractive: Bool) throws -> ImportFile {
+        let rows = (0..<12).map { "p\($0)@example.net;\(values[$0 % values.count])\n" }
+        let sheets = try Sheet.all(in: Array(("email;\(heading)\n" + rows.joined()).utf8))
+        return try ImportFile(sheets, of: .contacts, ImportOptions(isInteractive: isInteractive))
+    }
+
+    @Test(
+        "a column that is shaped like a form's answers is a question on a terminal, and a warning elsewhere",
+        arguments: [
+            ("Checkboxes", ["Sign up for our newsletter", ""]), ("Options", ["Join the club", ""]),
+            ("Auswahl", ["Newsletter abonnieren", ""]), ("What would you like to receive", ["News", "Nothing"]),
+            ("How often would you like to hear from us?", ["Monthly", "Not at all"]),
+        ])
+    func shapes(_ heading: String, _ values: [String]) throws {
+        #expect(throws: UnansweredImportQuestions.self) { try file(heading, values, isInteractive: true) }
+        #expect(try file(heading, values, isInteractive: false).warnings.count == 1)
+    }
+
+    @Test(
+        "similar ordinary columns raise nothing",
+        arguments: [
+            ("Company", ["Acme Corp", ""]), ("Tags", ["Spring fair", ""]), ("Segment", ["Retail", ""]),
+            ("How did you hear of us?", ["A friend", "Radio"]), ("How many guests?", ["1", "2"]),
+            ("Which country?", ["France", "Spain"]), ("archived", ["false"]), ("gift_wrap", ["FALSE"]),
+        ])
+    func ordinaryShapes(_ heading: String, _ values: [String]) throws {
+        #expect(try file(heading, values, isInteractive: true).warnings == [])
+    }
+
+    @Test("a no in every row still stops an import if it may be about consent", arguments: ["can_email", "gdpr_ok"])
+    func constantNo(_ heading: String) {
+        #expect(throws: UnansweredImportQuestions.self) { try file(heading, ["false"], isInteractive: false) }
+    }
+
     @Test("whatever columns a file has, the suggested options leave no question open")
     func twoRuns() throws {
         let columns = [

@@ -6,6 +6,7 @@ internal import Primitives
 /// The options that the imports of contacts, unsubscribes and suppressions share.
 let importFileOptions = [
     OptionSpec("sheet", "NAME", "the sheet of a workbook, or the file of an archive"),
+    OptionSpec("hidden-rows", "skip", "what to do with a sheet's hidden rows: skip or import"),
     OptionSpec("consent", "NAME=VALUES", "the consent column, and the values of those who want mail"),
     OptionSpec("email-column", "NAME", "the column with the addresses (default: detected)"),
     OptionSpec("column", "NAME=USE", "how to read a column: opt-in, opt-out, status, text or ignore"),
@@ -16,6 +17,7 @@ let importFileOptions = [
 
 let contactFileOptions = [
     OptionSpec("all-agreed", nil, "states that everybody without a known opt-out wants mail"),
+    OptionSpec("other-sheets", "opt-out", "what to do with opt-outs on other sheets: opt-out or ignore"),
     OptionSpec("keep", "NAMES", "the columns to keep as attributes, with commas between them"),
 ]
 
@@ -57,7 +59,7 @@ extension ImportFile {
         let given = (importFileOptions + contactFileOptions).flatMap { option in
             arguments.texts(option.name).map { ImportOption(option.name, $0) }
         }
-        var options = try ImportOptions(given)
+        var options = try ImportOptions(given, isInteractive: arguments.isInteractive)
         let sheets = try Sheet.all(in: FileContent.readOrThrow(path))
         var answers: [ImportOption] = []
         while true {
@@ -69,7 +71,7 @@ extension ImportFile {
                 return file
             } catch let open as UnansweredImportQuestions where arguments.isInteractive {
                 answers += try ImportPrompter.ask(open)
-                options = try ImportOptions(given + answers)
+                options = try ImportOptions(given + answers, isInteractive: true)
             }
         }
     }

@@ -81,9 +81,9 @@ struct ReplyTable {
 
     /// Errors start with `file:line`.
     init(_ bytes: [UInt8], named file: String) throws(CommandFailure) {
-        let table: DelimitedTable
-        do throws(DelimitedTable.Malformed) {
-            table = try DelimitedTable(bytes) { $0.contains("code") && $0.contains("text") }
+        let table: FileTable
+        do throws(FileTable.Malformed) {
+            table = try FileTable(bytes) { $0.contains("code") && $0.contains("text") }
         } catch {
             throw Self.failure(file, error.line, error.text)
         }

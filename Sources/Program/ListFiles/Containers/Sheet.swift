@@ -28,6 +28,11 @@ final class UnpackingBudget {
 
 /// One table of an imported file: the file itself, a file of an archive, or a sheet of a workbook.
 package struct Sheet {
+    enum Content {
+        case text([UInt8])
+        case cells(SheetCells)
+    }
+
     /// Such as a compressed workbook in an archive.
     private static let maximumArchiveDepth = 3
     private static let tableFileExtensions = [
@@ -36,13 +41,14 @@ package struct Sheet {
 
     /// Empty for the file itself.
     let name: String
-    let text: [UInt8]
-    /// Whether `text` is a conversion to UTF-8.
-    var isConvertedToUTF8 = false
-    /// Why it cannot be imported.
-    var unreadableReason: String?
+    let content: Content
 
-    var containsAtSign: Bool { text.contains(0x40) }
+    var containsAtSign: Bool {
+        switch content {
+        case .text(let bytes): bytes.contains(0x40)
+        case .cells(let cells): cells.containsAtSign
+        }
+    }
 
     /// Recognises the format by the content, so that it works in a pipe.
     package static func all(in bytes: [UInt8], limit: Int = 1 << 30) throws(UnreadableFile) -> [Sheet] {
@@ -65,13 +71,15 @@ package struct Sheet {
             return try unpack(inflate(bytes, budget), named: name, depth: depth + 1, budget)
         }
         guard bytes.starts(with: [0x50, 0x4b, 3, 4]) || bytes.starts(with: [0x50, 0x4b, 5, 6]) else {
-            return [Sheet(name: name, text: bytes)]
+            return [Sheet(name: name, content: .text(bytes))]
         }
         let archive = try ZipArchive(bytes, budget)
         var sheets: [Sheet] = []
         if archive.has(Workbook.workbookXMLPath) {
             let workbook = try Workbook(archive, budget)
-            for sheet in workbook.sheets { sheets.append(try workbook.sheet(path(sheet.name), at: sheet.path)) }
+            for sheet in workbook.sheets {
+                sheets.append(Sheet(name: path(sheet.name), content: .cells(try workbook.cells(at: sheet.path))))
+            }
             return sheets
         }
         for file in archive.names

@@ -57,29 +57,32 @@ struct Workbook {
         }
     }
 
-    /// Converts a sheet to CSV, so that it is read exactly as its export would be.
-    func sheet(_ name: String, at path: String) throws(UnreadableFile) -> Sheet {
-        var (grid, text) = (SheetCSVBuilder(budget), RichTextCollector())
+    func cells(at path: String) throws(UnreadableFile) -> SheetCells {
+        var (cells, text) = (SheetCellCollector(budget), RichTextCollector())
         var cell: (attributes: [String: String], value: String, hasFormula: Bool) = ([:], "", false)
-        var defect: String?
         try XMLReader.read(path, in: archive) { event throws(UnreadableFile) in
             switch event {
-            case .start("row", let attributes): try grid.beginRow(attributes["r"].flatMap { Int($0) })
+            case .start("row", let attributes):
+                try cells.beginRow(
+                    attributes["r"].flatMap { Int($0) }, isHidden: ["1", "true"].contains(attributes["hidden"]))
             case .start("c", let attributes): cell = (attributes, "", false)
             case .end("f", _): cell.hasFormula = true
             case .end("v", let value): cell.value = value
             case .end("is", _): cell.value = text.take()
             case .end("c", _):
-                let place = cell.attributes["r"] ?? ""
-                if cell.hasFormula, cell.value.isEmpty, cell.attributes["t"] != "str", defect == nil {
-                    defect =
-                        "the formula in \(name)!\(place) has no result yet; open and save the workbook in a spreadsheet program"
+                let (place, type) = (cell.attributes["r"] ?? "", cell.attributes["t"] ?? "n")
+                if cell.value.isEmpty {
+                    try cells.add("", cell.hasFormula && type != "str" ? .uncalculated : .text, at: place)
+                } else if type == "e" {
+                    try cells.add("", .error, at: place)
+                } else {
+                    try cells.add(cellText(cell.value, cell.attributes), type == "n" ? .number : .text, at: place)
                 }
-                try grid.add(cell.value.isEmpty ? "" : cellText(cell.value, cell.attributes), at: place)
+            case .start("mergeCell", let attributes): cells.merge(attributes["ref"] ?? "")
             default: text.read(event)
             }
         }
-        return Sheet(name: name, text: try grid.csv(), isConvertedToUTF8: true, unreadableReason: defect)
+        return try cells.finish()
     }
 
     private func cellText(_ stored: String, _ attributes: [String: String]) throws(UnreadableFile) -> String {
@@ -121,52 +124,5 @@ private struct RichTextCollector {
         return text.replacing(/_x([0-9A-Fa-f]{4})_/) { match in
             UInt32(match.1, radix: 16).flatMap(Unicode.Scalar.init).map(String.init) ?? String(match.0)
         }
-    }
-}
-
-/// Collects the cells of a sheet, which omits the empty ones, as rows of equal width.
-private struct SheetCSVBuilder {
-    private static let maximumRows = 1 << 23
-
-    private let budget: UnpackingBudget
-    private var bytes: [UInt8] = []
-    private var rows: [(end: Int, width: Int)] = []
-
-    init(_ budget: UnpackingBudget) { self.budget = budget }
-
-    mutating func beginRow(_ given: Int?) throws(UnreadableFile) {
-        let number = given ?? rows.count + 1
-        guard number > rows.count, number <= Self.maximumRows else {
-            throw .damagedWorkbook("row \(number) is out of order")
-        }
-        try budget.spend(number - rows.count)
-        rows += repeatElement((end: bytes.count, width: 0), count: number - rows.count)
-    }
-
-    /// - Parameter place: Such as `AB12`; empty for the next cell.
-    mutating func add(_ value: String, at place: String) throws(UnreadableFile) {
-        let letters = place.utf8.prefix(3).prefix { (0x41...0x5a).contains($0) }
-        guard let width = rows.last?.width,
-            case let column = letters.isEmpty ? width + 1 : letters.reduce(0, { $0 * 26 + Int($1 - 0x40) }),
-            column > width
-        else { throw .damagedWorkbook("the cell \(place) is out of order") }
-        guard !value.isEmpty || letters.isEmpty else { return }
-        try budget.spend(column - width + value.utf8.count)
-        bytes += repeatElement(0x2c, count: column - max(1, width))
-        bytes += "\"\(value.replacing(bytes: "\"", with: "\"\""))\"".utf8
-        rows[rows.count - 1] = (bytes.count, column)
-    }
-
-    func csv() throws(UnreadableFile) -> [UInt8] {
-        let widest = rows.map(\.width).max() ?? 0
-        try budget.spend(widest * rows.count { $0.width > 0 })
-        var (csv, start) = ([UInt8](), 0)
-        for (end, width) in rows {
-            csv += bytes[start..<end]
-            if width > 0 { csv += repeatElement(0x2c, count: widest - width) }
-            csv.append(0x0a)
-            start = end
-        }
-        return csv
     }
 }

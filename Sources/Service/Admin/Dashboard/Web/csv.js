@@ -6,7 +6,7 @@ import { button, notify, saveFile } from "./elements.js";
 /** @typedef {Record<string, string | number | boolean | undefined>} Row All rows have the same keys. */
 
 /**
- * Text that a spreadsheet would run as a formula gets an apostrophe. The rule is that of `DelimitedTable.swift`, so
+ * Text that a spreadsheet would run as a formula gets an apostrophe. The rule is that of `FileTable.swift`, so
  * that Baton's import commands remove it again.
  * @param {Row[string]} value
  */

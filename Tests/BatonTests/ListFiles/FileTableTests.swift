@@ -6,7 +6,7 @@ import Testing
 @testable import ListFiles
 
 @Suite("Tables as people and programs save them", .timeLimited)
-struct DelimitedTableTests {
+struct FileTableTests {
     private static let plain = "address,reason\nann@example.net,Grüße\nbob@example.net,x\n"
 
     private func check(_ bytes: [UInt8], _ comment: Comment) throws {

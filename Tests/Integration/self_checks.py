@@ -9,6 +9,7 @@ import subprocess
 import time
 import urllib.error
 import urllib.request
+from pathlib import Path
 
 from hosted_provider import SECRET, Provider
 from nameserver import NameServer
@@ -247,6 +248,11 @@ def spool():
         node.process = stage.spawn([*private_etc, "-", BATON, "serve", "--config", node.path], node.log_path)
         check("set server in" in await_problem(node, "check-failed")["summary"], node.problems())
         write_file(stage, settings, f"spool {directory}\nserver 127.0.0.1:{free_port()}\n")
+        write_file(stage, "etc/aliases", "webmaster: root\nroot: ops@example.com\n")
+        original = Path(settings).read_text()
+        for key, diverts in ("domain", True), ("origin", False):
+            write_file(stage, settings, f"{original}{key} example.com\n")
+            equal("webmaster@example.com" in command(node, "doctor").stdout, diverts, f"a warning with {key}")
         sendmail = [BATON, "sendmail", "-C", settings]
         subprocess.run([*sendmail, "ann@example.net"], input=b"Subject: cron\n\n", capture_output=True, check=True)
         await_none(node)

@@ -3,6 +3,7 @@
 
 import resource
 import signal
+import socket
 import subprocess
 from pathlib import Path
 
@@ -11,13 +12,13 @@ from tiers import declare
 
 
 class Sendmail:
-    def __init__(self, stage, *ports, aliases="root: admin@example.net\n"):
+    def __init__(self, stage, *ports, aliases="root: admin@example.net\n", domain="domain example.com"):
         self.spool = Path(stage.directory, "spool")
         self.spool.mkdir(exist_ok=True)
         self.settings = write_file(
             stage, "sendmail.conf",
             "".join(f"server 127.0.0.1:{port}\n" for port in ports)
-            + f"domain example.com\nspool {self.spool}\naliases {write_file(stage, 'aliases', aliases)}\n")
+            + f"{domain}\nspool {self.spool}\naliases {write_file(stage, 'aliases', aliases)}\n")
         self.command = [BATON, "sendmail", "-C", self.settings]
 
     def __call__(self, *words, text=b"Subject: test\n\nHello\n", status=0, **options):
@@ -50,6 +51,27 @@ def repair():
               "names")
         check(max(map(len, cron.content.splitlines())) <= 998 and b"bob@" not in cron.content, "a long line or Bcc")
         equal(cron.parsed().get_payload(decode=True).replace(b"\r\n", b"\n"), body, "body")
+
+
+def origin():
+    """origin completes names without making the company's addresses local; domain does both"""
+    with Stage() as stage:
+        server = Upstream(stage, lambda _, __, to: "550 5.1.1 no" if to == "gone@example.net" else None)
+        host, aliases = socket.gethostname(), "webmaster: root\nroot: ops@example.com\n"
+        addresses = ["webmaster", "ann", "webmaster@example.com", f"root@{host}", f"ann@{host}"]
+        for setting, expected in (
+            ("domain example.com", ["ops@example.com", "ann@example.com", "ops@example.com", "ops@example.com"]),
+            (f"origin {host}", ["ops@example.com", f"ann@{host}", "webmaster@example.com", f"root@{host}"]),
+            ("origin example.com", ["ops@example.com", "ann@example.com", "webmaster@example.com", "ops@example.com"]),
+        ):
+            sendmail = Sendmail(stage, server.port, aliases=aliases, domain=setting)
+            equal([sendmail("-bv", to).strip() for to in addresses], [*expected, f"ann@{host}"], setting)
+        sendmail("-t", text=b"To: root\n\nFrom cron\n")
+        sendmail("-bs", text=b"HELO a\r\nMAIL FROM:<root>\r\nRCPT TO:<root>\r\nDATA\r\n\r\nFrom PHP\r\n.\r\nQUIT\r\n")
+        sendmail("-f", "root", "gone@example.net", status=69)
+        equal([(mail.sender, mail.recipients) for mail in server.mail[1:]],
+              [("root@example.com", ["ops@example.com"]), ("", ["ops@example.com"])], "a session and a bounce")
+        equal((server.mail[0].parsed()["To"], server.mail[0].recipients), ("root@example.com", ["ops@example.com"]), "-t")
 
 
 def many_recipients():
@@ -164,4 +186,4 @@ def endless_input():
 
 
 if __name__ == "__main__":
-    main(repair, many_recipients, held, relay_denied, full_spool, smtp_mode, endless_input)
+    main(repair, origin, many_recipients, held, relay_denied, full_spool, smtp_mode, endless_input)

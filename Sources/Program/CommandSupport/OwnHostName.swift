@@ -18,6 +18,13 @@ package func fullHostName() -> String {
     return name.contains(".") && !name.hasPrefix("localhost.") ? name : ownHostName()
 }
 
+/// Whether a domain, in lower case, is one of this machine's names. Only a name that could be its canonical one costs a lookup.
+package func isOwnHostName(_ domain: String) -> Bool {
+    let name = ownHostName().lowercased()
+    let short = String(name.prefix { $0 != "." })
+    return domain == name || domain == short || domain.hasPrefix(short + ".") && domain == fullHostName().lowercased()
+}
+
 private func kernelHostName() -> String {
     var buffer = [CChar](repeating: 0, count: 256)
     gethostname(&buffer, buffer.count - 1)

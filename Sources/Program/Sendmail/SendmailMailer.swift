@@ -148,7 +148,7 @@ struct SendmailMailer {
             original: returnsWhole ? .whole(letter.content) : .header(letter.content))
         report.envelopeID = XText.encode((letter.envelopeID ?? "").utf8)
         var notice = SendmailSubmission(sender: "", recipients: [], content: report.content().bytes)
-        var delivery = expandAliases([letter.sender])
+        var delivery = expandAliases([settings.bounceAddress(of: letter.sender)])
         deliver(notice, &delivery)
         guard !delivery.pendingRecipients.isEmpty else { return delivery.acceptedCount > 0 }
         notice.recipients = delivery.pendingRecipients

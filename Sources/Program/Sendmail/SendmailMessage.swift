@@ -14,20 +14,27 @@ struct SendmailMessage {
 
     init(_ text: [UInt8], defaults: MessageRepair.AddressDefaults, id: String, date: WallTime) {
         var content = DotStuffing.stuffed(MessageRepair.repaired(text, defaults: defaults))
-        func fields(_ names: [String]) -> [Range<Int>] {
-            names.flatMap { HeaderSection.fieldRanges(of: Array($0.utf8), inStuffed: content) }
+        // Read the recipients before they get a domain, which would hide that they are local.
+        let emptyLine = text.indices.dropFirst(2).first {
+            text[$0] == 0x0a && (text[$0 - 1] == 0x0a || text[$0 - 1] == 0x0d && text[$0 - 2] == 0x0a)
         }
-        let resent = fields(Self.recipientFields.map { "resent-" + $0 })
-        recipients = (resent.isEmpty ? fields(Self.recipientFields) : resent).flatMap { field in
-            Self.addresses(in: content[field].drop { $0 != UInt8(ascii: ":") }.dropFirst())
+        let start = Array(text.prefix((emptyLine ?? text.count) + 1))
+        let header = DotStuffing.stuffed(MessageRepair.repaired(start, defaults: .init(domain: "", author: nil)))
+        let resent = Self.fields(Self.recipientFields.map { "resent-" + $0 }, in: header)
+        recipients = (resent.isEmpty ? Self.fields(Self.recipientFields, in: header) : resent).flatMap { field in
+            Self.addresses(in: header[field].drop { $0 != UInt8(ascii: ":") }.dropFirst())
         }
         // Nodes need both fields to recognize a message that is submitted twice.
         for (name, value) in [("Message-ID", "<\(id)>"), ("Date", date.rfc5322)]
-        where fields([name.lowercased()]).isEmpty {
+        where Self.fields([name.lowercased()], in: content).isEmpty {
             content.insert(contentsOf: "\(name): \(value)\r\n".utf8, at: 0)
         }
         HeaderSection.remove(Self.removedFields.map { Array($0.utf8) }, fromStuffed: &content)
         self.content = content
+    }
+
+    private static func fields(_ names: [String], in content: [UInt8]) -> [Range<Int>] {
+        names.flatMap { HeaderSection.fieldRanges(of: Array($0.utf8), inStuffed: content) }
     }
 
     /// Reads an address list, in which complete addresses may also be separated by spaces.

@@ -11,12 +11,14 @@ struct SendmailServer {
 
     /// Only extensions whose parameters a spool file can store are offered.
     private static let extensions = "\nPIPELINING\n8BITMIME\nSMTPUTF8\nENHANCEDSTATUSCODES"
+    /// The session needs a domain for each address. This one marks those that had none, and so are local.
+    private static let missingDomain = "unqualified.invalid"
 
     func run() throws(CommandFailure) {
         var policy = ServerPolicy(
             hostname: mailer.settings.hostname, maximumMessageSize: .max, maximumRecipients: Int(Int32.max),
             mayRelay: true, maximumErrors: .max, maximumNonMailCommands: .max)
-        policy.defaultAddressDomain = Array(mailer.settings.defaultDomain.utf8)
+        policy.defaultAddressDomain = Array(Self.missingDomain.utf8)
         policy.offersDSN = false
         var session = ServerSession(policy: policy, client: ClientInfo(address: "127.0.0.1"))
         var input = SendmailInput()
@@ -44,8 +46,11 @@ struct SendmailServer {
     /// Prints no warnings: clients either mix standard error into the replies or never read it.
     private func submit(_ text: [UInt8], _ envelope: Envelope) -> Reply {
         var options = options
-        options.sender = envelope.reversePath?.description ?? ""
-        options.recipients = envelope.recipients.map(\.description)
+        let asGiven = { (address: Address) in
+            address.description.removing(suffix: "@" + Self.missingDomain) ?? address.description
+        }
+        options.sender = envelope.reversePath.map(asGiven) ?? ""
+        options.recipients = envelope.recipients.map(asGiven)
         options.readsRecipientsFromHeader = false
         do {
             let outcome = try mailer.submit(mailer.makeSubmission(text, options))

@@ -3,6 +3,7 @@ internal import CommandSupport
 internal import EventLoop
 internal import Glibc
 internal import Platform
+internal import Primitives
 internal import SMTP
 
 /// `/etc/baton-sendmail.conf`: one key and its value per line.
@@ -12,6 +13,8 @@ struct SendmailSettings {
     private(set) var spoolDirectory = "/var/spool/baton"
     /// The domain that is appended to addresses without one.
     private(set) var defaultDomain = ""
+    /// Both settings complete addresses. Only `domain` also makes its addresses local.
+    private var origin, localDomain: String?
     private(set) var aliasesFile = "/etc/aliases"
     private(set) var aliases = SendmailAliases()
     /// The first error in the file. The other lines still apply, so that a message can be held in the right spool.
@@ -27,11 +30,13 @@ struct SendmailSettings {
             }
         }
         if servers.isEmpty { servers = [HostPort(host: "127.0.0.1", port: 2525)] }
-        if defaultDomain.isEmpty {
+        if origin == nil, localDomain == nil {
             let name = String(decoding: FileContent.read("/etc/mailname") ?? [], as: UTF8.self)
-            defaultDomain = name.split(whereSeparator: \.isWhitespace).first.map(String.init) ?? ownHostName()
+            localDomain = name.split(whereSeparator: \.isWhitespace).first.map(String.init) ?? ownHostName()
         }
-        aliases = SendmailAliases(readTextIfPresent(aliasesFile), domain: defaultDomain)
+        defaultDomain = origin ?? localDomain ?? ""
+        aliases = SendmailAliases(
+            readTextIfPresent(aliasesFile), domain: localDomain ?? "", origin: origin, isHostName: isOwnHostName)
     }
 
     /// Our name in EHLO and `Message-ID`, which must be ASCII.
@@ -42,7 +47,17 @@ struct SendmailSettings {
     }
 
     func expandAliases(_ address: String) -> SendmailAliases.Expansion {
-        aliases.expand(address, readFile: Self.readText)
+        aliases.expand(address) { path throws(SendmailAliases.ReadError) in
+            do throws(CommandFailure) { return try Self.readText(path) } catch { throw .init(error.text) }
+        }
+    }
+
+    /// Where a sender's bounces go. The address of an account such as root, which `origin` has completed, is rarely a mailbox.
+    func bounceAddress(of sender: String) -> String {
+        guard let (name, domain) = sender.split(atLast: "@"), domain == origin, aliases.hasAlias(name),
+            getpwnam(name) != nil
+        else { return sender }
+        return name
     }
 
     /// Returns what is wrong with the setting, if anything.
@@ -51,14 +66,14 @@ struct SendmailSettings {
         case "server":
             guard let server = HostPort(text: value), server.port > 0 else { return "expected HOST:PORT, got \(value)" }
             servers.append(server)
-        case "domain":
+        case "domain", "origin":
             guard (try? Address(path: "a@\(value)".utf8, isLenient: true)) != nil else {
                 return "expected a domain name, got \(value)"
             }
-            defaultDomain = value
+            if key == "origin" { origin = value } else { localDomain = value }
         case "spool": spoolDirectory = value
         case "aliases": aliasesFile = value
-        default: return "\(key) is not a known setting; expected server, spool, domain or aliases"
+        default: return "\(key) is not a known setting; expected server, spool, origin, domain or aliases"
         }
         return nil
     }

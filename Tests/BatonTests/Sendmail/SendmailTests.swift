@@ -1,5 +1,6 @@
 import CommandSupport
 import Primitives
+@testable import SMTP
 import TestSupport
 import Testing
 
@@ -29,8 +30,8 @@ struct SendmailTests {
     }
 
     private func expand(_ address: String, _ text: String) -> SendmailAliases.Expansion {
-        SendmailAliases(text, domain: "host").expand(address) { path throws(CommandFailure) in
-            guard path == "/list" else { throw CommandFailure("\(path): missing") }
+        SendmailAliases(text, domain: "host").expand(address) { path throws(SendmailAliases.ReadError) in
+            guard path == "/list" else { throw .init("\(path): missing") }
             return "# members\na@x\nb@x, :include:/list\n"
         }
     }

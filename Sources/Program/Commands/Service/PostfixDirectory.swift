@@ -1,7 +1,7 @@
 internal import Glibc
 internal import PostfixImport
 internal import Primitives
-internal import Sendmail
+internal import SMTP
 
 /// A Postfix configuration directory on this machine, read through Postfix's own programs.
 struct PostfixDirectory: PostfixInstallation {
@@ -45,11 +45,11 @@ struct PostfixDirectory: PostfixInstallation {
         let aliases = SendmailAliases(String(decoding: try read(file), as: UTF8.self), domain: domain)
         var (targets, problems) = ([String: [String]](), aliases.warnings)
         for name in aliases.names {
-            let expansion = aliases.expand(name) { included throws(CommandFailure) in
+            let expansion = aliases.expand(name) { included throws(SendmailAliases.ReadError) in
                 do throws(ImportFailure) {
                     return String(decoding: try read(included), as: UTF8.self)
                 } catch {
-                    throw CommandFailure(error.text)
+                    throw .init(error.text)
                 }
             }
             problems += (expansion.warnings + [expansion.failure].compactMap(\.self)).map { "alias \(name): \($0)" }

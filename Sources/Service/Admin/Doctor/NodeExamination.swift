@@ -45,10 +45,11 @@ extension RelayHandle {
 
     func spoolFindings() async -> [Line] {
         let ports = await smtpAddresses().compactMap(\.port)
-        return await runOnNewThread { SendmailSpoolExamination().checkSpool(listening: ports) }.map {
-            [finding($0.0, "sendmail", $0.1)]
+        let (spool, warning) = await runOnNewThread {
+            (SendmailExamination().checkSpool(listening: ports), SendmailExamination().divertedMailWarning())
         }
-            ?? []
+        return [spool.map { finding($0.0, "sendmail", $0.1) }, warning.map { finding(.warn, "aliases", $0) }]
+            .compactMap(\.self)
     }
 
     private func hostedRelayFindings() -> [Line] {

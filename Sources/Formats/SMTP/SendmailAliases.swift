@@ -1,11 +1,13 @@
-package import CommandSupport
-internal import Platform
-internal import SMTP
+internal import Primitives
 
 /// An aliases(5) file: `root: ann@example.com, bob`. Baton is a relay, so it does not deliver to programs or files.
 package struct SendmailAliases {
-    /// This typealias exists because the compiler reports an import as unused if only a closure's `throws` names its type.
-    package typealias ReadError = CommandFailure
+    /// Why a file cannot be included.
+    package struct ReadError: Error {
+        let text: String
+
+        package init(_ text: String) { self.text = text }
+    }
 
     /// The result of expanding one address.
     package struct Expansion: Equatable {
@@ -28,10 +30,18 @@ package struct SendmailAliases {
     /// Lines that were ignored, and why.
     package private(set) var warnings: [String] = []
     private var entries: [String: [Target]] = [:]
-    private let domain: String
+    private let localDomain, origin: String
+    private let isHostName: (String) -> Bool
 
-    package init(_ text: String = "", domain: String = "") {
-        self.domain = domain
+    /// - Parameters:
+    ///   - domain: All its addresses are local.
+    ///   - origin: Completes a name without an alias; nil for `domain`.
+    ///   - isHostName: Whether a domain, in lower case, is a name of this host.
+    package init(
+        _ text: String = "", domain: String = "", origin: String? = nil,
+        isHostName: @escaping (String) -> Bool = { _ in false }
+    ) {
+        (localDomain, self.origin, self.isHostName) = (domain.lowercased(), origin ?? domain, isHostName)
         for (number, line) in Self.logicalLines(text) {
             let parts = Self.split(line, at: ":")
             let name = Self.unquoted(parts[0])
@@ -48,11 +58,15 @@ package struct SendmailAliases {
     package var names: [String] { entries.keys.sorted() }
 
     /// The local part of an address on this host; nil for any other address.
-    func localPartIfOnThisHost(_ address: String) -> String? {
+    package func localPartIfOnThisHost(_ address: String) -> String? {
         let parsed = Address(parsed: Array(address.utf8))
-        guard ["", "localhost", domain.lowercased()].contains(parsed.domainKey) else { return nil }
-        return String(decoding: parsed.localPart, as: UTF8.self)
+        let (name, domain) = (String(decoding: parsed.localPart, as: UTF8.self), parsed.domainKey)
+        if ["", "localhost", localDomain].contains(domain) { return name }
+        // A host may be named like the company's domain, whose mailboxes are elsewhere.
+        return hasAlias(name) && domain != origin.lowercased() && isHostName(domain) ? name : nil
     }
+
+    package func hasAlias(_ name: String) -> Bool { entries[Self.unquoted(name).lowercased()]?.isEmpty == false }
 
     /// Expands an address recursively. Each alias and included file is expanded only once, so alias loops terminate.
     package func expand(_ address: String, readFile: (String) throws(ReadError) -> String) -> Expansion {
@@ -68,9 +82,9 @@ package struct SendmailAliases {
                 } else {
                     result.addresses.append(address)
                 }
-            case .user(let name): result.addresses.append(localPartIfOnThisHost(name).map { "\($0)@\(domain)" } ?? name)
+            case .user(let name): result.addresses.append(localPartIfOnThisHost(name).map { "\($0)@\(origin)" } ?? name)
             case .include(let path):
-                do throws(CommandFailure) {
+                do throws(ReadError) {
                     pending += Self.lines(try readFile(path)).flatMap(Self.targets).reversed()
                 } catch {
                     result.failure = "cannot include \(error.text)"

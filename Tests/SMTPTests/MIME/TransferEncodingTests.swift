@@ -72,6 +72,11 @@ struct TransferEncodingTests {
             "MIME-Version: 1.0\nContent-Type: text/plain; charset=utf-8\nContent-Transfer-Encoding: 8bit\nX: y\n\nGrüße \n.\na=b\n",
             "MIME-Version: 1.0\nContent-Type: text/plain; charset=utf-8\nX: y\nContent-Transfer-Encoding: quoted-printable\n\nGr=C3=BC=C3=9Fe=20\n=2E\na=3Db\n"
         ),
+        // A uuencoded body must keep its label, so only the file's name changes.
+        (
+            "Content-Transfer-Encoding: x-uuencode\n\nbegin 644 ü.txt\n#86)C\n`\nend\n",
+            "Content-Transfer-Encoding: x-uuencode\n\nbegin 644 ??.txt\n#86)C\n`\nend\n"
+        ),
         // It says nothing of what it is.
         (
             "Subject: x\n\nü\n",

@@ -48,6 +48,8 @@ struct MessageRepairTests {
         ("From : a@x.example\r\n\r\n", "\(from)\r\n"),
         ("From root Tue Nov 24\r\n\(from)\r\n", "\(from)\r\n"),
         ("\u{ef}\u{bb}\u{bf}\(from)\r\n", "\(from)\r\n"),
+        ("\(from)Subject: =?koi8-r?Q?\u{c4}_\u{c1}?=\r\n", "\(from)Subject: =?utf-8?B?0LQg0LA=?=\r\n"),
+        ("\(from)Subject: =?utf-8?Q?für?=\r\n", "\(from)Subject: =?utf-8?B?ZsO8cg==?=\r\n"),
         ("\(from)Subject: 5 \u{80} für\r\n", "\(from)Subject: 5 =?utf-8?B?4oKsIGbDvHI=?=\r\n"),
         (
             "\(from)Subject: \u{c4}\u{c1}\r\nContent-Type: text/plain; charset=koi8-r\r\n",

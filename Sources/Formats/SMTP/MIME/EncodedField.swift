@@ -41,6 +41,9 @@ package struct EncodedField {
             let colon = sourceField.firstIndex(of: 0x3a),
             Self.canEncode(name)
         else { return }
+        if String(validating: sourceField, as: UTF8.self) == nil {
+            sourceField = original[...colon] + EncodedWordDecoder.reencodingEightBitWords(in: original[(colon + 1)...])
+        }
         // The label for text in an unknown charset (RFC 1428 §3).
         if String(validating: sourceField, as: UTF8.self) == nil { charset = "unknown-8bit" }
         let hasAddresses = MailboxList.fieldNames.contains(name)
@@ -217,13 +220,21 @@ package struct EncodedField {
 
     /// Writes the text as encoded words that split no character (§5). Existing encoded words are decoded first.
     private mutating func encode(_ text: [UInt8]) {
-        var rest = (charset == "utf-8" ? EncodedWordDecoder.decoded(text[...]) : text)[...]
-        while !rest.isEmpty {
-            let piece = rest.characterSafePrefix(Self.maximumOctetsPerWord)
-            write(word: Array("=?\(charset)?B?".utf8) + Base64.encode(Array(piece)) + [0x3f, 0x3d])
-            rest = rest.dropFirst(piece.count)
-            if !rest.isEmpty { bytes.append(0x20) }
+        let text = charset == "utf-8" ? EncodedWordDecoder.decoded(text[...]) : text
+        for (index, word) in Self.encodedWords(text, charset: charset).enumerated() {
+            if index > 0 { bytes.append(0x20) }
+            write(word: word)
         }
+    }
+
+    static func encodedWords(_ text: [UInt8], charset: String) -> [[UInt8]] {
+        var (words, rest) = ([[UInt8]](), text[...])
+        while !rest.isEmpty {
+            let piece = rest.characterSafePrefix(maximumOctetsPerWord)
+            words.append(Array("=?\(charset)?B?".utf8) + Base64.encode(Array(piece)) + [0x3f, 0x3d])
+            rest = rest.dropFirst(piece.count)
+        }
+        return words
     }
 
     private mutating func write(word: [UInt8]) {

@@ -17,6 +17,24 @@ package enum EncodedWordDecoder {
 
     /// White space between two encoded words is dropped (§6.2). Words that cannot be decoded are kept.
     static func decoded(_ text: ArraySlice<UInt8>) -> [UInt8] {
+        replacingWords(in: text, joinsWords: true) { _, decoded in decoded }
+    }
+
+    /// Encodes the words again that have raw 8-bit text. Mail programs read it in the word's own charset, not in that of the field.
+    static func reencodingEightBitWords(in text: ArraySlice<UInt8>) -> [UInt8] {
+        replacingWords(in: text, joinsWords: false) { word, decoded in
+            guard word.contains(where: { $0 >= 0x80 }), !word.contains(0x0a), isValidUTF8(decoded) else {
+                return Array(word)
+            }
+            return Array(EncodedField.encodedWords(decoded, charset: "utf-8").joined(separator: [0x20]))
+        }
+    }
+
+    private static func isValidUTF8(_ bytes: [UInt8]) -> Bool { String(validating: bytes, as: UTF8.self) != nil }
+
+    private static func replacingWords(
+        in text: ArraySlice<UInt8>, joinsWords: Bool, with replacement: (ArraySlice<UInt8>, [UInt8]) -> [UInt8]
+    ) -> [UInt8] {
         var result: [UInt8] = []
         var rest = text
         var isAfterWord = false
@@ -31,9 +49,9 @@ package enum EncodedWordDecoder {
                 continue
             }
             if !isAfterWord || !rest[..<start].allSatisfy(isBlank) { result += rest[..<start] }
-            result += word
+            result += replacement(rest[start...parts[3].startIndex], word)
             rest = parts[3].dropFirst()
-            isAfterWord = true
+            isAfterWord = joinsWords
         }
         return result + rest
     }

@@ -35,8 +35,9 @@ package struct TransferEncoder: Sendable {
         case base64, quotedPrintable
         /// A body that is already base64. Stray 8-bit bytes are removed from it.
         case alreadyBase64
-        /// A multipart's preamble or epilogue, which readers ignore (RFC 2046 §5.1.1).
-        case preambleOrEpilogue
+        /// A multipart's preamble or epilogue, which readers ignore (RFC 2046 §5.1.1), or a uuencoded body, in which only the
+        /// file's name can have 8-bit bytes.
+        case unencodable
     }
 
     private struct Multipart: Hashable {
@@ -129,7 +130,7 @@ package struct TransferEncoder: Sendable {
             endPart(&output)
             output += line
             multiparts.removeSubrange((isLast ? level : level + 1)...)
-            section = isLast ? .preambleOrEpilogue : .header
+            section = isLast ? .unencodable : .header
             header = header.makeNextHeader(isPart: true)
         } else if section == .header {
             consumeHeaderLine(line, &output)
@@ -172,9 +173,9 @@ package struct TransferEncoder: Sendable {
         case .alreadyBase64 where isEightBit(bytes):
             // Decoders ignore 8-bit bytes in base64 (RFC 2045 §6.8).
             output.append(contentsOf: bytes.lazy.filter { $0 < 0x80 })
-        case .preambleOrEpilogue where targetFormat == .sevenBit && isEightBit(bytes):
+        case .unencodable where targetFormat == .sevenBit && isEightBit(bytes):
             output.append(contentsOf: bytes.lazy.map { $0 < 0x80 ? $0 : 0x3f })
-        case .alreadyBase64, .preambleOrEpilogue: output.append(contentsOf: bytes)
+        case .alreadyBase64, .unencodable: output.append(contentsOf: bytes)
         }
     }
 
@@ -186,7 +187,7 @@ package struct TransferEncoder: Sendable {
         case .undecided: writePartUnencoded(&output)
         case .base64: base64.finish(&output)
         case .quotedPrintable: quotedPrintable.finish(&output)
-        case .verbatim, .alreadyBase64, .preambleOrEpilogue: break
+        case .verbatim, .alreadyBase64, .unencodable: break
         }
     }
 
@@ -235,7 +236,7 @@ package struct TransferEncoder: Sendable {
                 Multipart(
                     delimiter: Array("--\(type.parameter("boundary") ?? "")".utf8),
                     isDigest: type.type == "multipart/digest"))
-            section = .preambleOrEpilogue
+            section = .unencodable
         } else if type.type == "message/rfc822" || (type.type == "message/global" && targetFormat == .text),
             !header.isEncoded
         {
@@ -256,6 +257,8 @@ package struct TransferEncoder: Sendable {
             writeHeaderAndEnter(.quotedPrintable, &output)
         } else if header.encoding == "base64" {
             writeHeaderAndEnter(.alreadyBase64, &output)
+        } else if header.encoding.contains(bytes: "uu") {
+            writeHeaderAndEnter(.unencodable, &output)
         } else {
             section = .undecided
         }

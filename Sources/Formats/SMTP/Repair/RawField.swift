@@ -59,7 +59,8 @@ struct RawField {
     /// Turns 8-bit text that is not UTF-8 into encoded words.
     mutating func encodeNonUTF8Text(charset: @autoclosure () -> String) {
         guard String(validating: bytes, as: UTF8.self) == nil, EncodedField.canEncode(name) else { return }
-        let text = Charset.utf8(Array(value), from: charset()) ?? Self.guessedUTF8(Array(value))
+        let value = EncodedWordDecoder.reencodingEightBitWords(in: value)
+        let text = Charset.utf8(value, from: charset()) ?? Self.guessedUTF8(value)
         let field = bytes[...colon] + text + [0x0d, 0x0a]
         bytes = EncodedField(name, Array(field)).bytes
     }

@@ -371,6 +371,41 @@ def smtp_options():
 
 
 @declare(minutes=15)
+def untrackable():
+    """SMTP mail that cannot be tracked is relayed as without tracking, unless it has a list or a provider's header"""
+    with Stage() as stage:
+        service = Service(stage, smtp={"maximumMessageSize": "64KiB"})
+        service.node.configuration["smtp"]["listeners"][0].update(
+            authentication="optional", authenticationWithoutTls=True)
+        service.node.write()
+        service.start()
+        key = service.json("key", "add", "site", "--sender", "example.com", "--smtp", "on", "--tracking", "all")["key"]
+
+        def send(header, html=HTML):
+            with connect(service.node) as client:
+                client.login("site", key)
+                client.mail(SENDER)
+                client.rcpt(ANN)
+                code, text = client.data(f"{header}\r\nContent-Type: text/html\r\n\r\n{html}\r\n")
+            return code, text.split()[-1].decode()
+
+        equal(send("From: visitor@example.org\r\nSubject: form")[0], 250, "the reply to a foreign From")
+        check(links(service.upstream.find(b"Subject: form")), "mail with a foreign From is not tracked")
+        for subject, author, html in ("garbled", "<>", HTML), ("grown", SENDER, '<a href="http://a.example/">\r\n' * 900):
+            header = f"From: {author}\r\nSubject: {subject}\r\nX-Baton-Track: clicks\r\nX-Baton-Tag: receipts"
+            code, queued = send(header, html)
+            equal(code, 250, subject)
+            mail = service.upstream.find(f"Subject: {subject}".encode())
+            check(b"X-Baton" not in mail.content and not links(mail), mail.content[:1000])
+            trace = service.run("trace", queued, "--json")
+            check("not tracked: " in trace and "receipts" in trace, trace)
+            check(send(f"{header}\r\nX-Baton-List: news", html)[0] >= 500, f"{subject} list mail is accepted")
+        equal(send("From: visitor@example.org\r\nX-Mailgun-Tag: form")[0], 553, "the reply with a provider's header")
+        service.send("twice", ANN, cc=[ANN.capitalize()])
+        service.node.await_empty()
+        equal([mail.recipients for mail in service.upstream.mail if b"twice" in mail.content], [[ANN]], "HTTP mail")
+
+
 def reports():
     """reports count total and unique visits, flag machines, limit repeats, and warn of a complaint rate"""
     with Stage() as stage:
@@ -412,4 +447,4 @@ def reports():
 
 if __name__ == "__main__":
     main(rewriting, copies_and_signatures, switches, provider_headers, redirects, unsubscribing, crash_between_copies,
-         one_message, smtp_options, reports)
+         one_message, smtp_options, untrackable, reports)

@@ -22,6 +22,8 @@ package enum StoredField: String, Sendable {
     case silent
     /// Records the message's events even without a webhook. The value lists what is tracked: `opens`, `clicks`, both or neither.
     case events
+    /// Why opens and clicks are not tracked, although that was wanted.
+    case untracked
     /// The index of the first envelope recipient that is an archive copy. All later ones are archive copies too.
     case archive
 

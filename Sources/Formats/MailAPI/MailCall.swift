@@ -47,10 +47,7 @@ package struct MailCall: Sendable {
         smtp content: RequestBody, from sender: Address?, to recipients: [Address], obeysProviderHeaders: Bool,
         maximumMessageSize: Int
     ) throws(RequestError) {
-        var mail = MailRequest()
-        try mail.setRaw(
-            MessagePart(
-                EncodedContent(text: BodyText(body: content, range: content.fullRange, encoding: .plain)), "message"))
+        var mail = try MailRequest(smtp: content)
         (mail.envelopeSender, mail.obeysProviderHeaders) = (sender, obeysProviderHeaders)
         mail.to = try recipients.map { address throws(RequestError) in
             try Mailbox(address: address.description, "RCPT")

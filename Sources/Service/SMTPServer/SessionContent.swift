@@ -165,8 +165,11 @@ extension SMTPSession {
         connection.whenPeerEnds = { client.isGone.store(true, ordering: .relaxed) }
         defer { connection.whenPeerEnds = nil }
         switch await handler.submit(mail, isClientGone: { client.isGone.load(ordering: .relaxed) }) {
-        case .queued(let id): return .queued(id)
-        case .refused(let reply): return reply
+        case .answered(.queued(let id)): return .queued(id)
+        case .answered(.refused(let reply)): return reply
+        case .untracked(let storedFields):
+            message.replaceOptionHeaders(with: storedFields)
+            return nil
         }
     }
 

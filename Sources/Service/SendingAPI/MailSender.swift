@@ -232,11 +232,12 @@ struct MailSender: Sendable {
         let outcome = Outcome(results: results, queuedIDs: accepted.compactMap { $0?.messageID })
         let errors = failures.compactMap(\.self)
         // A batch reports a result per entry, unless all entries failed transiently or one entry was only partly accepted.
-        guard let failure = partial ?? errors.first,
+        guard var failure = partial ?? errors.first,
             call.isAllOrNothing || partial != nil || errors.count(where: \.isTransient) == results.count
         else { return outcome }
         // Treat the response as lost, so that a retry of the request does not duplicate the messages that were accepted.
         await pipeline.reportLostResponse(for: outcome.queuedIDs)
+        if !outcome.queuedIDs.isEmpty { failure.followsAcceptedCopies = true }
         throw failure
     }
 

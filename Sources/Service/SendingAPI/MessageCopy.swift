@@ -43,10 +43,7 @@ struct MessageCopy: Sendable {
         let positions = Dictionary(zip(order.envelope?.recipients ?? [], 0...)) { first, _ in first }
         for case (let entry, .success(var request)) in order.call.messages.enumerated() {
             request.guessAttachmentTypes(from: MessageCopy.mediaTypes)
-            var labels: [(field: StoredField, value: String)] =
-                request.labels.map { (.label, "\($0.name)=\($0.value)") } + request.tags.map { (.tag, $0) }
-            labels += request.metadata.compactMap(\.unambiguousEncoding).map { (.metadata, $0) }
-            if request.areLabelsTemplateData { labels.append((.templated, "")) }
+            let labels = request.storedLabels
             let sharesID = order.call.isAllOrNothing && request.isPersonalizedCopy
             let isSplit = request.trackingPlan != nil && !request.isTest
             let groups = isSplit ? request.recipients.map { [$0] } : [request.recipients]
@@ -98,6 +95,7 @@ struct MessageCopy: Sendable {
             retryIdentity: identity.map { .idempotencyKey(Array($0.utf8), digest: digest) } ?? .digest(digest),
             nextChunk: { writer.next() })
         if let list = request.list { mail.storedFields.append((.list, list)) }
+        if let reason = request.untrackedReason { mail.storedFields.append((.untracked, reason)) }
         // Record events for API mail, which a key can poll for, and for tagged, tracked and list mail, which reports count.
         if order.envelope == nil || request.trackingPlan != nil || request.list != nil || !request.tags.isEmpty {
             let words = [
@@ -184,6 +182,16 @@ struct MessageCopy: Sendable {
         // To and Cc are in the header already, but mail from SMTP has its whole envelope in `to`.
         sketch.add(recipients: (request.bcc + request.to).prefix(100).map(\.address.bytes))
         return sketch
+    }
+}
+
+extension MailRequest {
+    var storedLabels: [(field: StoredField, value: String)] {
+        var fields: [(field: StoredField, value: String)] =
+            labels.map { (.label, "\($0.name)=\($0.value)") } + tags.map { (.tag, $0) }
+        fields += metadata.compactMap(\.unambiguousEncoding).map { (.metadata, $0) }
+        if areLabelsTemplateData { fields.append((.templated, "")) }
+        return fields
     }
 }
 

@@ -1,11 +1,13 @@
 internal import Configuration
 internal import EventLoop
+internal import Journal
 internal import MailAPI
 internal import Node
 internal import Platform
 internal import Primitives
 internal import SMTP
 internal import Submission
+internal import Tracking
 
 /// Converts SMTP mail that is tracked or has control headers into an API request, treating the SMTP user as an API key.
 struct SMTPToAPIAdapter: ControlHeaderHandler {
@@ -17,29 +19,53 @@ struct SMTPToAPIAdapter: ControlHeaderHandler {
         }
     }
 
-    func submit(_ mail: MailWithControlHeaders, isClientGone: @escaping @Sendable () -> Bool) async -> SubmissionAnswer
+    func submit(_ mail: MailWithControlHeaders, isClientGone: @escaping @Sendable () -> Bool) async
+        -> ControlHeaderResult
     {
         // Use the task pool, so that this work does not block the pipeline's event loop.
         await Task(executorPreference: TaskPool.shared) {
+            let tracking = await sender.pipeline.trackingContext()
+            let followsAPIRules = hasProviderHeaders(mail, isTracking: tracking != nil)
             do throws(RequestError) {
-                let outcome = try await sender.send(makeSendRequest(for: mail))
+                var order = try await makeSendRequest(for: mail, tracking)
+                order.followsSMTPAuthorRule = !followsAPIRules
+                let outcome = try await sender.send(order)
                 if isClientGone() { await sender.reportLostResponse(outcome) }
-                return outcome.results.first?.messageID.map { .queued($0) }
-                    ?? .refused(Reply(250, 2, 0, 0, "Ok: test mode, nothing was sent"))
+                return .answered(
+                    outcome.results.first?.messageID.map { .queued($0) }
+                        ?? .refused(Reply(250, 2, 0, 0, "Ok: test mode, nothing was sent")))
             } catch {
-                return .refused(Reply(error))
+                return followsAPIRules ? .answered(.refused(Reply(error))) : fallBack(mail, after: error)
             }
         }.value
     }
 
-    private func makeSendRequest(for mail: MailWithControlHeaders) async throws(RequestError) -> MailSender.SendRequest
+    private func hasProviderHeaders(_ mail: MailWithControlHeaders, isTracking: Bool) -> Bool {
+        guard mail.user?.obeysProviderHeaders == true else { return false }
+        let header = DotStuffing.stuffed(mail.content[0..<mail.headerSize])
+        return controlHeaderNames(isTracking: isTracking).contains {
+            !HeaderSection.fieldRanges(of: $0, inStuffed: header).isEmpty
+        }
+    }
+
+    /// Tracking must not decide which mail is accepted. List mail is still rejected, because it would ignore unsubscribes.
+    private func fallBack(_ mail: MailWithControlHeaders, after error: RequestError) -> ControlHeaderResult {
+        // A mistake in the options is what `error` reports.
+        guard !error.isTransient, error.followsAcceptedCopies != true,
+            let options = try? MailRequest(optionsOfSMTP: mail.content), !options.namesList
+        else { return .answered(.refused(Reply(error))) }
+        let fields = options.storedLabels + [(.untracked, error.text.truncated(toBytes: 300))]
+        return .untracked(storedFields: fields.map { $0.field.encodedField($0.value) })
+    }
+
+    private func makeSendRequest(for mail: MailWithControlHeaders, _ tracking: TrackingContext?)
+        async throws(RequestError) -> MailSender.SendRequest
     {
         let (user, envelope) = (mail.user, mail.envelope)
         var key = SendingKey(
             name: user?.name ?? "", secret: "", accessKeyID: nil, senders: user?.senders ?? ["*"], by: "",
             at: Clock.wall())
         (key.messagesPerHour, key.recipientsPerHour) = (user?.limits.messages, user?.limits.recipients)
-        let tracking = await sender.pipeline.trackingContext()
         var order = try await sender.threads.run(for: key.name) { [key] in
             Result { () throws(RequestError) in
                 let call = try MailCall(
@@ -49,8 +75,7 @@ struct SMTPToAPIAdapter: ControlHeaderHandler {
                     call, key, clientAddress: mail.client, at: Clock.wall(), tracking: tracking)
             }
         }.get()
-        order.receivedHeader = mail.receivedField
-        (order.envelope, order.followsSMTPAuthorRule) = (envelope, user?.obeysProviderHeaders != true)
+        (order.envelope, order.receivedHeader) = (envelope, mail.receivedField)
         guard !mail.idempotencyHeaderName.isEmpty,
             let name = HeaderSection(ofStuffed: DotStuffing.stuffed(mail.content[0..<mail.headerSize]), limit: 1 << 20)
                 .values(of: mail.idempotencyHeaderName).first

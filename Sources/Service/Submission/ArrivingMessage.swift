@@ -192,14 +192,22 @@ package final class ArrivingMessage {
     }
 
     /// After `validate`: whether the header has one of `Pipeline.optionFieldNames`.
-    package var hasBatonOptionHeaders: Bool {
-        summary.headerFields.contains {
-            $0.starts(with: "x-baton-".utf8) && Pipeline.optionFieldNames.contains(Array($0.prefix { $0 != 0x3a }))
-        }
+    package var hasBatonOptionHeaders: Bool { summary.headerFields.contains(where: Self.isOptionField) }
+
+    /// Removes Baton's option fields from SMTP mail, and stores these fields instead. Call it between `validate` and `finishProcessing`.
+    package func replaceOptionHeaders(with storedFields: [[UInt8]]) {
+        fingerprinter = MessageFingerprinter(
+            idempotencyHeaderName: pipeline.idempotencyHeaderName, removing: pipeline.removedFieldNames,
+            and: Pipeline.optionFieldNames)
+        summary.headerFields = summary.headerFields.filter { !Self.isOptionField($0) } + storedFields
     }
 
-    /// Returns the repaired message without dot-stuffing, and frees the buffers that held it. Returns nil instead if `names` is
-    /// given and the header has none of those fields. Call it before `finishProcessing`.
+    private static func isOptionField(_ field: [UInt8]) -> Bool {
+        field.starts(with: "x-baton-".utf8) && Pipeline.optionFieldNames.contains(Array(field.prefix { $0 != 0x3a }))
+    }
+
+    /// Returns the repaired message without dot-stuffing. Returns nil instead if `names` is given and the header has none of those
+    /// fields. Call it before `finishProcessing`.
     package func content(ifHeaderHas names: [[UInt8]]?, _ envelope: Envelope) async throws(Refusal) -> RequestBody? {
         try await validate(envelope)
         var (bytes, extents) = ([UInt8](), content.extents[...])
@@ -208,7 +216,6 @@ package final class ArrivingMessage {
         guard names?.contains(where: { !HeaderSection.fieldRanges(of: $0, inStuffed: bytes).isEmpty }) != false else {
             return nil
         }
-        defer { release() }
         let unstuff = { @Sendable [content, spool = pipeline.spool, directory = pipeline.spoolDirectory] in
             Result { () throws(FileError) in try content.unstuffed(from: spool, in: directory) }
         }

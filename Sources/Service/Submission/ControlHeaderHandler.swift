@@ -9,10 +9,16 @@ package protocol ControlHeaderHandler: Sendable {
     /// The lower-case names of the providers' control header fields.
     func controlHeaderNames(isTracking: Bool) -> [[UInt8]]
 
-    /// Returns the id of the first copy; a test message gets a 250 without being queued.
-    ///
     /// - Parameter isClientGone: Called after submission. If true, the client missed the reply, and a repeat counts as a retry.
-    func submit(_ mail: MailWithControlHeaders, isClientGone: @escaping @Sendable () -> Bool) async -> SubmissionAnswer
+    func submit(_ mail: MailWithControlHeaders, isClientGone: @escaping @Sendable () -> Bool) async
+        -> ControlHeaderResult
+}
+
+package enum ControlHeaderResult: Sendable {
+    /// The id of the first copy, or a reply. A test message gets a 250 without being queued.
+    case answered(SubmissionAnswer)
+    /// Nothing was queued, and the message is to be relayed like any other, with these stored fields.
+    case untracked(storedFields: [[UInt8]])
 }
 
 package struct MailWithControlHeaders: Sendable {

@@ -53,6 +53,7 @@ package struct MailRequest: Sendable {
     var tracking = TrackingOptions()
     /// Whether providers' control headers apply. False for SMTP mail from a user without `providerHeaders`.
     var obeysProviderHeaders = true
+    var isFromSMTP = false
 
     /// The application's metadata, which is stored with the message and never sent.
     package var labels: [NamedValue] = []
@@ -99,12 +100,17 @@ package struct MailRequest: Sendable {
 
     // The tracking edits, set by `planTracking`. If set, each recipient gets a separate copy; if nil, the content is unchanged.
     package internal(set) var trackingPlan: TrackingPlan?
+    /// Why raw MIME gets none of the tracking that was wanted.
+    package internal(set) var untrackedReason: String?
     package internal(set) var list: String?
 
     /// The addresses of `to`, `cc` and `bcc`, without duplicates.
     package var recipients: [Address] {
         var seen: Set<[UInt8]> = []
-        return (to + cc + bcc).map(\.address).filter { seen.insert($0.comparisonKey).inserted }
+        // An SMTP client has chosen its envelope, in which case may matter (RFC 5321 §2.4).
+        return (to + cc + bcc).map(\.address).filter {
+            seen.insert(isFromSMTP ? $0.bytes : $0.comparisonKey).inserted
+        }
     }
 
     /// The `To` field as text, for responses that repeat it.
@@ -170,10 +176,7 @@ package struct MailRequest: Sendable {
         try renderTemplate()
         try prepareContent()
         try normalizeHeaders()
-        dropOversizedLabels()
-        guard labelBytes <= MailRequest.maximumLabelBytes, labels.count <= MailRequest.maximumLabels else {
-            throw MailRequest.tooManyLabels
-        }
+        try checkLabels()
         let layout = try MessageLayout(self, boundary: MessageLayout.longestBoundary)
         originators = Originators(ofStuffed: DotStuffing.stuffed(layout.header + (raw?.header.bytes ?? [])))
         fieldBytes =
@@ -191,9 +194,18 @@ package struct MailRequest: Sendable {
             throw RequestError(.tooLarge, "the message is larger than \(maximumSize) bytes (smtp.maximumMessageSize)")
         }
     }
+
+    mutating func checkLabels() throws(RequestError) {
+        dropOversizedLabels()
+        guard labelBytes <= MailRequest.maximumLabelBytes, labels.count <= MailRequest.maximumLabels else {
+            throw MailRequest.tooManyLabels
+        }
+    }
 }
 
 extension Address {
-    /// A key for comparisons, which is equal for addresses that differ only in the case of their domain.
-    var comparisonKey: [UInt8] { Array(localPart) + [0x40] + domainKey.utf8 }
+    /// A key for comparisons, which is equal for addresses that differ only in case.
+    var comparisonKey: [UInt8] {
+        Array((String(decoding: localPart, as: UTF8.self).lowercased() + "@" + domainKey).utf8)
+    }
 }

@@ -1,4 +1,4 @@
-internal import Primitives
+package import Primitives
 internal import SMTP
 
 /// A MIME message that the application composed.
@@ -30,6 +30,22 @@ struct RawMail: Sendable {
 }
 
 extension MailRequest {
+    init(smtp content: RequestBody) throws(RequestError) {
+        self.init()
+        try setRaw(
+            MessagePart(
+                EncodedContent(text: BodyText(body: content, range: content.fullRange, encoding: .plain)), "message"))
+        isFromSMTP = true
+    }
+
+    /// Reads only Baton's own header fields of a message from SMTP.
+    package init(optionsOfSMTP content: RequestBody) throws(RequestError) {
+        try self.init(smtp: content)
+        obeysProviderHeaders = false
+        _ = try obeyControlHeaders()
+        try checkLabels()
+    }
+
     mutating func setRaw(_ message: MessagePart) throws(RequestError) {
         raw = RawMail(message: message, header: try RawHeader(message))
     }

@@ -68,6 +68,7 @@ package struct TrackingDefaults: Sendable {
 
 extension MailRequest {
     package var isListImplied: Bool { tracking.isListImplied }
+    package var namesList: Bool { tracking.list != nil }
 
     /// Sets `plan` and `list`. While tracking is off, open and click options are ignored, and unsubscribe links are rejected.
     ///
@@ -113,6 +114,7 @@ extension MailRequest {
             let message = EditableMessage(RawHeader.repaired(raw.message.encodedContent.prefix(1 << 20)))
             if message.isSignedOrEncrypted {
                 if let first = found.first { throw first.error("a signed or encrypted message cannot be changed") }
+                if plan.tracksOpens || clicks != .none { untrackedReason = "the message is signed or encrypted" }
                 guard let list = tracking.list, !hasOwnLink else { return }
                 guard
                     !lowercasedHeaderValues(named: "dkim-signature").contains(where: {
@@ -128,6 +130,7 @@ extension MailRequest {
             }
             // Only the first MiB was examined, so a longer message may still have an HTML body.
             if raw.message.byteCount <= 1 << 20, !message.bodies.contains(where: \.isHTML) { plan.tracksOpens = false }
+            if plan.isEmpty { untrackedReason = "the message has no HTML body" }
         } else if html == nil, rawSegments.isEmpty {
             plan.tracksOpens = false
         }

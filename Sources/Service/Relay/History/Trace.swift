@@ -108,6 +108,9 @@ struct TraceBuilder {
                 record.time,
                 isAgain ? "recovered from a damaged journal" : "accepted from \(record.clientAddress)\(how)")
         }
+        if !isAgain, let reason = StoredField.untracked.values(in: record.headerFields).first {
+            addEvent(record.time, "not tracked: \(reason)")
+        }
         let place = journal.map(\.abbreviation) ?? "?"
         addEvent(record.time, "on disk: journal \(place) at \(frame.offset), epoch \(frame.header.epoch)", .durable)
     }

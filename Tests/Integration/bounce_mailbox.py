@@ -128,6 +128,23 @@ def reports():
 
 
 @declare("all")
+def sending_limit():
+    """Google's notice of a limit resends the message that it answers; a forged one, or an absence note, does not"""
+    with Stage() as stage:
+        mailbox = Dovecot(stage)
+        service, second = start(stage, mailbox)
+        send(service.node, "victim", "away", "limited")
+        limit = "You have reached a limit for sending mail. Your message was not sent."
+        mailbox.deliver("", OWNER, *(
+            f"{origin}\nAuto-Submitted: auto-replied\nSubject: Re: {name}\nIn-Reply-To: <{name}@example.com>\n\n{text}\n"
+            for origin, name, text in [(FORGED, "victim", limit), (GOOGLE, "away", "Away."), (GOOGLE, "limited", limit)]))
+        second.find(b"limited")
+        service.node.await_empty()
+        equal([mail.recipients for mail in second.mail], [["limited@example.net"]], "resent mail")
+        equal(service.json("suppressions", "list")["suppressions"], [], "suppressions")
+
+
+@declare("all")
 def position():
     """bounces are read once across a failover, an outage and new machines, and again after the UIDs have changed"""
     with Stage() as stage:
@@ -203,4 +220,4 @@ def oauth():
         check(revoked not in service.node.log(), "the token is logged")
 
 
-main(reports, ignored, position, restore, oauth)
+main(reports, ignored, sending_limit, position, restore, oauth)

@@ -24,7 +24,7 @@ PERSON, HELD = f"{PERSONAL}.ann@example.net", f"{PERSONAL}.bob@example.org"
 def documented_routes():
     """From the tables that ops/reference generates from the route table."""
     text = "".join(Path(ROOT, "ops/docs/reference", name).read_text() for name in ("http.md", "lists.md"))
-    return sorted(set(re.findall(r"^\| (GET|POST) `([^`]+)` \|", text, re.M)))
+    return sorted(set(re.findall(r"^\| (GET|POST) `([^`…]+)` \|", text, re.M)))
 
 
 class Guarded(Service):
@@ -137,7 +137,7 @@ def markers():
         equal(secrets_in(service.node.log() + alerts), [], "the secrets in the log and in alerts")
         check(PERSON in service.node.log(), "the log lacks the address")
 
-        output = service.run("erase", PERSON)
+        output = service.run("erase", PERSON, "--yes")
         check("the problem sender-held" in output, f"erase does not name the problem: {output}")
         check(PERSON not in service.run("events"), "the events have the erased address")
 
@@ -219,33 +219,62 @@ def released_urls():
 
 ACCEPTED = ["app@example.com", "app@example.com <app@example.com>", '"ceo@bank.example" <app@example.com>',
             "Ann @ Shop <app@example.com>", "Doe, John <app@example.com>", "app@example.com (ceo@bank.example)",
-            "=?utf-8?q?ceo@bank.example?= <app@example.com>", "root (Cron Daemon)",
+            "=?utf-8?q?ceo@bank.example?= <app@example.com>",
             "app@example.com\r\njunk\r\nFrom: app@example.com", "app@example.com\r\n\r\nFrom: ceo@bank.example"]
 REJECTED = ["ceo@bank.example <app@example.com>", "The boss ceo@bank.example <app@example.com>",
-            '"ceo"@bank.example <app@example.com>', "The Bank", '"The Bank" <>', "Bank:;",
-            "app@example.com\r\njunk\r\nFrom: ceo@bank.example",
-            "app@example.com\r\njunk\r\n" + "X-Pad: a long line of padding\r\n" * 60_000 + "From: ceo@bank.example"]
+            '"ceo"@bank.example <app@example.com>', '"The Bank" <>', "Bank:;"]
+# A repair gives these the sender's address, or makes the later field body text.
+REPAIRABLE = ["The Bank", "app@example.com\r\njunk\r\nFrom: ceo@bank.example",
+              "app@example.com\r\njunk\r\n" + "X-Pad: a long line of padding\r\n" * 60_000 + "From: ceo@bank.example"]
+
+
+def replies(port, password, authors):
+    codes = []
+    with smtplib.SMTP("127.0.0.1", port) as client:
+        client.login("app", password)
+        for author in authors:
+            try:
+                client.sendmail("app@example.com", [PERSON], f"Subject: Hi\r\nFrom: {author}\r\n\r\nHello\r\n")
+                codes.append(250)
+            except smtplib.SMTPDataError as error:
+                codes.append(error.smtp_code)
+    return codes
 
 
 def authors():
     """foreignFrom: "reject" decides by the author that mail programs may show"""
     with Stage() as stage:
-        node = stage.node([Upstream(stage).port], smtp={"foreignFrom": "reject"})
-        node.configuration["smtp"]["listeners"][0] |= {"authentication": "required", "authenticationWithoutTls": True}
+        upstream, strict = Upstream(stage), free_port()
+        node = stage.node([upstream.port], smtp={"foreignFrom": "reject"})
+        listeners = node.configuration["smtp"]["listeners"]
+        listeners[0] |= {"authentication": "required", "authenticationWithoutTls": True}
+        listeners.append(listeners[0] | {"address": f"127.0.0.1:{strict}", "malformed": "reject"})
         node.write()
         node.start()
-        password = json.loads(command(node, "user", "add", "app", "--sender", "example.com", "--json").stdout)["password"]
-        results = {}
-        with smtplib.SMTP("127.0.0.1", node.port) as client:
-            client.login("app", password)
-            for author in ACCEPTED + REJECTED:
-                try:
-                    client.sendmail("app@example.com", [PERSON], f"Subject: Hi\r\nFrom: {author}\r\n\r\nHello\r\n")
-                    results[author[:80]] = 250
-                except smtplib.SMTPDataError as error:
-                    results[author[:80]] = error.smtp_code
-        expected = {author[:80]: 250 if author in ACCEPTED else 553 for author in ACCEPTED + REJECTED}
-        equal({author: code for author, code in results.items() if code != expected[author]}, {}, "the wrong replies")
+        user = command(node, "user", "add", "app", "--sender", "example.com", "--json")
+        password = json.loads(user.stdout)["password"]
+        for port, authors, code in ((strict, REJECTED + REPAIRABLE, 553), (node.port, REJECTED, 553),
+                                    (node.port, REPAIRABLE + ["root (Cron Daemon)"], 250)):
+            equal(replies(port, password, authors), [code] * len(authors), f"the replies on port {port}")
+        node.await_empty()
+        shown = [re.findall(rb"(?m)^From:.*@([\w.]+)", mail.content.split(b"\r\n\r\n")[0]) for mail in upstream.mail]
+        equal(shown, [[b"example.com"]] * 4, "the authors of repaired mail")
+        for port in strict, node.port:
+            equal(replies(port, password, ACCEPTED), [250] * len(ACCEPTED), f"legal authors on port {port}")
 
 
-main(markers, backups, wrong_tokens, urls, released_urls, authors)
+@declare("all")
+def erased_contacts():
+    """when erase --wait returns, the store's files no longer have the contact"""
+    with Stage() as stage:
+        service = Service(stage).start()
+        for number in range(15):
+            address = f"{PERSONAL}{number:02}@example.net"
+            service.run("list", "add", "news", address, "--key", "shop")
+            service.run("erase", address, "--yes", "--wait")
+            files = [path.name for path in Path(service.node.data, "store").iterdir()
+                     if address.encode() in path.read_bytes()]
+            equal(files, [], f"the files with {address}")
+
+
+main(markers, backups, wrong_tokens, urls, released_urls, authors, erased_contacts)

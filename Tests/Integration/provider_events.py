@@ -228,15 +228,21 @@ def keeping():
 
 
 def unnamed_recipient():
-    """Resend's event for a blind copy affects its recipient and not the addressee, also after the node has died"""
+    """Resend gets a message whole, and its event applies only to a sole recipient, also after the node has died"""
     with Stage() as stage:
         (a, b, _), first, _ = start(stage, 3, "resend")
-        submit(a, "From: app@example.com\r\nTo: ann@example.net\r\n\r\nHello\r\n",
-               to=[f"{name}@example.net" for name in ("ann", "bob", "carl")])
-        await_kept(a, 1)
+        header, several = "From: app@example.com\r\nTo: ann@gmail.com\r\n", ["ann@gmail.com", "dora@outlook.com"]
+        submit(a, f"{header}\r\nTo several\r\n", to=several)
+        equal(first.find(b"To several").recipients, several, "the transaction's recipients")
+        for name in "bob", "carl":
+            submit(a, f"{header}\r\nTo {name}\r\n", to=[f"{name}@example.net"])
+        await_kept(a, 2)
+        first.report(b, several[0], "email.bounced/Permanent/General", UNKNOWN_USER)
         first.report(b, "bob@example.net", "email.bounced/Permanent/General", UNKNOWN_USER)
         await_equal(lambda: listed(b, "suppressions"), {"bob@example.net"}, "the suppressions")
+        until(lambda: "feedback-unattributed" in a.log() + b.log(), "the other event is logged")
         a.kill()
+        first.report(b, several[1], "email.complained")
         first.report(b, "carl@example.net", "email.complained")
         await_equal(lambda: listed(b, "suppressions"), {"bob@example.net", "carl@example.net"}, "the suppressions")
 

@@ -130,7 +130,43 @@ def providers():
         for words in ("--upstream smtp.resend.com:2587", resend):
             setup(stage, words)
             text = Path(stage.directory, "baton.json5").read_text()
-            check(all(part in text for part in (":2587", 'user: "resend"', "maximumRecipients: 1")), text)
+            check(all(part in text for part in (":2587", 'user: "resend"', "maximumRecipients: 50")), text)
+
+
+def hosted_relays():
+    """setup knows the entrances for servers and Mail Manager, and config check warns of settings that harm mail"""
+    with Stage() as stage:
+        path, secret = Path(stage.directory, "baton.json5"), write_file(stage, "secret", "secret")
+        pem, key = certificate(stage)
+        for words, present, absent in (
+            ("example-com.mail.protection.outlook.com:25", ['tls: "verify"', "nullSender: false"], []),
+            (f"example-com.a-v1.mx.microsoft:25 --client-cert-file {pem} --client-key-file {key}",
+             ['tls: "verify"', ".client.key"], ["nullSender"]),
+            ("smtp-relay.gmail.com:587", ['tls: "verify"', "maximumRecipients: 100"], []),
+            ("mx.microsoft.example.com:25", [], ['tls: "verify"', "nullSender"]),
+        ):
+            setup(stage, f"--upstream {words} --replace")
+            settings = re.sub(r"//.*", "", path.read_text())
+            equal([part for part in present + absent if part in settings], present, f"the settings for {words}")
+        said = setup(stage, f"--provider ses --region eu-west-1 --user inp-abc --password-file {secret}", 2)
+        check("IAM SMTP credentials" in said, said)
+
+        def warnings():
+            done = subprocess.run([BATON, "config", "check", path], capture_output=True, text=True, check=True)
+            return re.findall("several copies|Mail Manager replies|generic name", done.stdout + done.stderr)
+
+        for words, expected in (
+            ("--upstream smtp-relay.gmail.com:587 --hostname relay.lan", ["generic name"]),
+            ("--upstream smtp-relay.gmail.com:587 --hostname relay.example.com", []),
+            ("--upstream a.b.mail-manager-smtp.amazonaws.com:587", ["Mail Manager replies"]),
+            (f"--provider resend --password-file {secret}", []),
+        ):
+            setup(stage, f"{words} --replace")
+            equal(warnings(), expected, words)
+        path.write_text(path.read_text().replace("maximumRecipients: 50", "maximumRecipients: 1"))
+        equal(warnings(), ["several copies"], "the file of 0.4.0")
+        setup(stage, f"--provider resend --password-file {secret}")
+        equal(warnings(), [], "the renewed preset")
 
 
 def former_presets():
@@ -478,5 +514,5 @@ def calm_start():
         equal(re.findall(r"warning:|degraded|mv /|WARN +\S+ +name", said), [], f"alarming words in {said}")
 
 
-main(member, refusals, providers, former_presets, invitations, deployment, renewal, joining, hand_edits, released_files,
-     forced_senders, ports, any_order, replaced_values, many_rules, one_machine, calm_start)
+main(member, refusals, providers, hosted_relays, former_presets, invitations, deployment, renewal, joining, hand_edits,
+     released_files, forced_senders, ports, any_order, replaced_values, many_rules, one_machine, calm_start)

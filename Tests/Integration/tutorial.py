@@ -11,9 +11,10 @@ from dovecot import Dovecot
 from event_shapes import SHAPES, Event
 from event_support import Endpoint
 from pages import Page
+from postfix import Postfix
 from support import ROOT, Upstream, check, equal, main, until
 from tiers import declare
-from tutorial_site import HOME, SERVICES, Site
+from tutorial_site import HOME, SERVICES, TENANT, Site
 
 NEEDS = "root knot dkimpy"
 PUBLIC = "--public-name mail.example.com --certificate-file fullchain.pem --key-file privkey.pem"
@@ -153,6 +154,51 @@ def providers():
         Page("guides/providers.md", site).follow()
         routing = machine.execute("baton upstreams explain --to ann@example.net --header 'List-Unsubscribe: <x>'")[1]
         check(re.search(r"(?m)^bulk ", routing), f"list mail does not use the broadcast stream: {routing}")
+
+
+def start_tenant(site, connector):
+    """Postfix takes mail for example.com from anybody, and relays only for the connector's addresses."""
+    def listen(directory):
+        with open(f"{directory}/etc/master.cf", "a") as services:
+            services.write(f"{SERVICES}:25 inet n - n - - smtpd\n")
+
+    site.names[TENANT] = SERVICES
+    return Postfix(site, prepare=listen, settings=f"""
+mynetworks = {" ".join(connector)}
+relay_domains = example.com
+relay_transport = capture
+smtpd_peername_lookup = no
+smtpd_tls_security_level = may
+smtpd_tls_chain_files = {site.certificate[1]} {site.certificate[0]}
+smtpd_relay_restrictions = permit_mynetworks, permit_auth_destination,
+  check_client_access static:{{{{550 5.7.64 TenantAttribution; Relay Access Denied}}}}, reject
+""")
+
+
+@declare("all", needs="postfix")
+def connector():
+    """With one of three nodes missing from the connector, no external mail bounces, and status names that node"""
+    with Site() as site, Page("guides/microsoft-and-google.md", site) as page:
+        tenant = start_tenant(site, HOSTS[:2])
+        first = cluster(site)
+        (_, setup), = page.remaining[0].commands
+        page.follow("upstreams test")
+        for host in HOSTS[1:]:
+            site.machine(host).run(setup)
+        first.run("baton wait --for can-lose-one --timeout 2m")
+        page.follow()
+        for number in range(10):
+            for host in HOSTS:
+                for to in "colleague@example.com", f"customer{number}@example.net":
+                    site.machine(host).run(f"echo 'Subject: A scan' | baton sendmail -f scans@example.com {to}")
+        until(lambda: sum(b"A scan" in mail for mail in tenant.captured()) == 60, "all mail has arrived", 120)
+        equal(json.loads(first.execute("baton find --state bounced --json")[1])["mail"], [], "bounced mail")
+
+        def named_nodes():
+            problems = json.loads(first.execute("baton status --json")[1])["problems"]
+            return [name for one in problems if one["name"] == "upstream-unreachable-here" for name in one["nodes"]]
+
+        equal(until(named_nodes, "status names a node"), ["node-10-0-0-3"], "the named nodes")
 
 
 def fallback():
@@ -371,6 +417,6 @@ def hosts():
         site.sendgrid.find(b"from the dead host")
 
 
-main(install, first_message, one_node, three_hosts, containers, postfix, providers, fallback, inbox, domains,
-     provider_feedback, direct_delivery, printers, applications, aliases, http_api, opens_and_clicks, campaign, imports,
-     troubleshooting, operation, stopping_mail, maintenance, hosts)
+main(install, first_message, one_node, three_hosts, containers, postfix, providers, connector, fallback, inbox,
+     domains, provider_feedback, direct_delivery, printers, applications, aliases, http_api, opens_and_clicks, campaign,
+     imports, troubleshooting, operation, stopping_mail, maintenance, hosts)

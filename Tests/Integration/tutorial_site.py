@@ -20,6 +20,7 @@ from tutorial_support import HOSTS, SYSTEMCTL, PresetProvider, certificate_for
 CLONE_NEWNET = 0x40000000
 FIRST, SERVICES = "10.0.0.1", "10.0.0.100"
 PROVIDERS = {"sendgrid": "10.0.0.101", "ses": "10.0.0.102"}
+TENANT = "example-com.mail.protection.outlook.com"
 PASSWORD = "the password of the examples"
 HOME = "/run/home"
 
@@ -137,7 +138,7 @@ class Site(Stage):
             ip(f"address add {address}/24 dev wire")
         self.machines = {}
         self.names = {"mail.example.com": public_address} | {HOSTS[name]: at for name, at in PROVIDERS.items()}
-        self.certificate = certificate_for(self, "DNS:mail.example.com", "DNS:imap.example.net")
+        self.certificate = certificate_for(self, "DNS:mail.example.com", "DNS:imap.example.net", f"DNS:{TENANT}")
         self.sendgrid, self.ses = (PresetProvider(self, name, at, self.certificate) for name, at in PROVIDERS.items())
         self.sendgrid.password = self.ses.password = PASSWORD
         zones = dict.fromkeys(["example.com", "example.net", "0.0.10.in-addr.arpa"], "")

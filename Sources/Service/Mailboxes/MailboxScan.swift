@@ -46,7 +46,13 @@ struct MailboxScan {
         var found =
             folders.filter(\.isMarkedAsSpam)
             + folders.filter { !$0.isMarkedAsSpam && isNamed($0, oneOf: Self.usualSpamFolders) }
-        if case .named(let name) = watch.account.spamFolder { found = folders.filter { $0.name == name } }
+        if case .named(let name) = watch.account.spamFolder {
+            let named = folders.filter { $0.name == name }
+            if named.isEmpty, let usual = found.first {
+                throw IMAPError("spamFolder: the mailbox has no folder \(name), but one named \(usual.name)")
+            }
+            found = named
+        }
         guard found.isEmpty,
             let other = folders.first(where: { !$0.hasOtherUse && !isNamed($0, oneOf: Self.usualOtherFolders) })
         else { return (found, nil) }

@@ -18,7 +18,10 @@ enum ReturnedMailKind {
             header.value("auto-submitted").map { $0.lowercased() != "no" }
             ?? ["x-autoreply", "x-autorespond", "x-auto-response-suppress"].contains { header.value($0) != nil }
 
-        if header.value("x-failed-recipients") != nil {
+        // Google answers with `Re:` when the account has reached a sending limit.
+        let saysNotSent = header.isFromMailSystem && body.contains(any: ["your message was not sent"])
+
+        if header.value("x-failed-recipients") != nil || saysNotSent {
             self = .failure
         } else if subject.starts(withAny: ["complaint about message from"]), message.has("message/rfc822") {
             self = .complaint  // Microsoft's Junk Mail Reporting Program.

@@ -16,7 +16,7 @@ let setupCommands: [CommandSpec] = [
             OptionSpec("password-file", "FILE", "file with the upstream password; - asks for it and stores it"),
             OptionSpec("ca-file", "FILE", "verifies the upstream with these authorities; it is copied"),
             OptionSpec("server-name", "NAME", "the name in the upstream's certificate (default: its host)"),
-            OptionSpec("client-certificate-file", "FILE", "shown to the upstream, with its chain; it is copied"),
+            OptionSpec("client-cert-file", "FILE", "shown to the upstream, with its chain; it is copied"),
             OptionSpec("client-key-file", "FILE", "that certificate's private key; it is copied"),
             OptionSpec("tenant", "ID", "OAuth 2 at microsoft365: the directory (tenant) ID"),
             OptionSpec("client-id", "ID", "OAuth 2: the application's client ID"),

@@ -9,7 +9,7 @@ extension SetupOptionApplier {
         guard let relay = HostedRelay(address: address), let (limits, note) = relay.setup else { return }
         var presets = JSON.object(["tls": .text("verify")]).merging(limits)
         // The null sender names no domain of the organisation. Only a connector with a certificate can relay it.
-        if relay != .microsoftConnector || arguments.text("client-certificate-file") ?? "" == "" {
+        if relay != .microsoftConnector || arguments.text("client-cert-file") ?? "" == "" {
             presets = presets.merging(["nullSender": false])
         }
         try add(presets, for: ClusterPlan.host(of: address), to: upstream)
@@ -20,12 +20,12 @@ extension SetupOptionApplier {
     }
 
     mutating func applyClientCertificate(to upstream: String) throws {
-        let (certificate, key) = (arguments.text("client-certificate-file"), arguments.text("client-key-file"))
+        let (certificate, key) = (arguments.text("client-cert-file"), arguments.text("client-key-file"))
         guard certificate != nil || key != nil else { return }
         let settings = ["certificateFile", "privateKeyFile"].map { "\(upstream).\($0)" }
         guard certificate != "" else { return try settings.forEach { try file.remove($0) } }
         guard let certificate, let key, !key.isEmpty else {
-            throw UsageError("give both --client-certificate-file and --client-key-file")
+            throw UsageError("give both --client-cert-file and --client-key-file")
         }
         // The node can read a copy, and other hosts receive it.
         for (setting, (given, suffix)) in zip(settings, [(certificate, "pem"), (key, "key")]) {

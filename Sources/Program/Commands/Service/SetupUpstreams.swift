@@ -15,7 +15,7 @@ extension SetupOptionApplier {
         let role = try arguments.text("role").map(UpstreamRole.init(text:))
         let details = [
             "role", "ca-file", "server-name", "user", "password-file", "feedback-topic", "feedback-file",
-            "client-certificate-file", "client-key-file",
+            "client-cert-file", "client-key-file",
         ]
         let detail = details.first(where: arguments.has)
         guard address != nil || detail != nil else { return }
@@ -166,7 +166,7 @@ extension SetupOptionApplier {
                 try removeFeedbackSettings(of: upstream)
             }
         }
-        let given = ["caFile": "ca-file", "serverName": "server-name", "certificateFile": "client-certificate-file"]
+        let given = ["caFile": "ca-file", "serverName": "server-name", "certificateFile": "client-cert-file"]
             .filter { arguments.has($0.value) }
         var bound = Self.hostSpecificSettingNames.filter { file.has("\(upstream).\($0)") && given[$0] == nil }
         if file.string("\(upstream).type") == "smtp" { bound.removeAll { $0 == "type" } }

@@ -17,7 +17,7 @@ func testUpstream(_ arguments: Arguments) async throws -> Int32 {
     var (all, failed) = (CanariesAnswer?.none, [String]())
     for node in try client.call(Endpoints.nodes).nodes.map(\.name) {
         if !arguments.has("json") {
-            Output.writeLine(printable("\(request.node == nil ? "" : "\n")node         \(node)"))
+            Output.writeLine("\(request.node == nil ? "" : "\n")node         \(printable(node))")
         }
         request.node = node
         do {

@@ -277,7 +277,7 @@ let service: [Target] = [
             "CEmbeddedFiles", "Primitives", "Crashes", "Platform", "EventLoop", "HTTP", "SMTP", "Cluster", "Routing",
             "Node", "MailHistory", "Configuration", "Submission", "SendingAPI", "Relay", "NodeServices", "QueueControl",
             "History", "Campaigns", "Events", "Accounts", "Backup", "ClusterStatus", "Alerts", "AdminTypes", "MailAPI",
-            "EventStore", "DNS", "SenderDomains", "Mailboxes", "Canaries",
+            "EventStore", "DNS", "SenderDomains", "Mailboxes", "Canaries", "Logging",
         ], path: "Sources/Service/Admin", exclude: ["Dashboard/Web"], swiftSettings: strict),
 ]
 

@@ -135,9 +135,10 @@ def sending_limit():
         service, second = start(stage, mailbox)
         send(service.node, "victim", "away", "limited")
         limit = "You have reached a limit for sending mail. Your message was not sent."
-        mailbox.deliver("", OWNER, *(
-            f"{origin}\nAuto-Submitted: auto-replied\nSubject: Re: {name}\nIn-Reply-To: <{name}@example.com>\n\n{text}\n"
-            for origin, name, text in [(FORGED, "victim", limit), (GOOGLE, "away", "Away."), (GOOGLE, "limited", limit)]))
+        notices = [(FORGED, "victim", limit), (GOOGLE, "away", "Away."), (GOOGLE, "limited", limit)]
+        for origin, name, text in notices:
+            header = f"Auto-Submitted: auto-replied\nSubject: Re: {name}\nIn-Reply-To: <{name}@example.com>"
+            mailbox.deliver("", OWNER, f"{origin}\n{header}\n\n{text}\n")
         second.find(b"limited")
         service.node.await_empty()
         equal([mail.recipients for mail in second.mail], [["limited@example.net"]], "resent mail")

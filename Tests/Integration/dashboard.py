@@ -368,26 +368,28 @@ def shown_secret(page, label):
 
 @browser_test
 def users(page):
-    """an administrator adds and removes users and keys, and sees each secret once"""
+    """an administrator manages keys and users in one list, and sees each secret once"""
+    user = {"name": "printer", "senders": ["example.com", "scan@example.org"], "messagesPerHour": 100}
+    password = json.loads(page.call("users", user).body)["password"]
     page.open("users", user="admin")
-    page.act("Add user", name="printer", senders="example.com, scan@example.org", messagesPerHour="100")
-    password = shown_secret(page, "Password")
     page.act("New password for printer")
     check(shown_secret(page, "Password") != password, "the password is unchanged")
     expected = ["printer", "example.com, scan@example.org", "100 messages"]
-    page.expect(lambda: page.texts("#users td")[:3], expected, "the user")
+    page.expect(lambda: page.texts("#keys td")[:3], expected, "the user")
     page.type("[name=match]", "nobody\n")
-    page.expect_text("#users", "No name matches.")
+    page.expect_text("#keys", "No name matches.")
     page.open("users", user="admin")
     page.act("Add key", name="crm", senders="not a sender!")
     page.expect_text("#dialog-error", "senders: expected")
     page.get_log("browser")
+    page.click("[name=smtp]")
     page.confirm(senders="*")
     check(shown_secret(page, "Key").startswith("baton_"), "the key is not shown")
+    page.expect_text("#keys", "HTTP, SMTP")
     page.act("Remove key crm")
-    page.expect(lambda: (page.api("keys")["keys"], page.texts("#keys, dialog")), ([], ["None."]), "keys")
+    page.expect(lambda: (page.api("keys")["keys"], page.texts("dialog")), ([], []), "keys")
     page.act("Remove user printer")
-    page.expect(lambda: (page.api("users")["users"], page.texts("#users")), ([], ["None."]), "users")
+    page.expect(lambda: (page.api("users")["users"], page.texts("#keys")), ([], ["None."]), "users")
 
 
 @browser_test
@@ -453,15 +455,17 @@ def domains(page):
     page.expect_text("[data-check=spf]", "has no SPF record")
     page.expect_text("[data-check=dmarc] .copyable", "v=DMARC1; p=none")
     page.act("Add domain", name="example.com")
-    record = until(lambda: page.values("dialog"), "the record is shown")
+    name, value = until(lambda: page.texts("dialog .copyable"), "the record is shown")
     page.inspect("domain-added")
+    page.execute_script("document.addEventListener('copy', () => window.copied = String(getSelection()))")
+    page.click("dialog [aria-label='Copy the record value']")
+    equal(page.execute_script("return window.copied").strip(), value, "the copied text")
     page.click("#dismiss")
     page.expect(lambda: page.texts(".key .badge"), ["pending", "DNS record missing"], "the key before publishing")
-    value = record["TXT value"]
     strings = " ".join(f'"{value[start:start + 200]}"' for start in range(0, len(value), 200))
     policies = '@ TXT "v=spf1 +all"\n_dmarc TXT "v=DMARC1; p=none"\n'
     policies += 'two TXT "v=spf1 -all"\ntwo TXT "v=spf1 ~all"\none TXT "v=spf1 ip4:192.0.2.1 -all"\n'
-    page.dns.zone("example.com", f"{record['Record name'].rstrip('.')}. TXT {strings}\n{policies}")
+    page.dns.zone("example.com", f"{name.rstrip('.')}. TXT {strings}\n{policies}")
     page.click("button", "Check DNS now")
     page.expect_text(".key .badge", "DNS record published")
     page.expect_text("[data-check=dmarc]", "p=none (monitoring only)")
@@ -912,7 +916,7 @@ def roles(page):
     operate = {"Retry", "Hold", "Release", "Redirect", "Cancel", "Restore", "Bounce", "Disable", "Reset", "Drain",
                "Add", "Remove", "Test", "Replay", "Pause", "Mark as fixed and use up2 again", "New broadcast",
                "Send a test message"}
-    administer = {"Add user", "Add key", "New password", "Add domain", "Sign now", "Rotate", "Add webhook", "Add URL",
+    administer = {"Add key", "New password", "Add domain", "Sign now", "Rotate", "Add webhook", "Add URL",
                   "Add mail"}
     fill_every_page(page)
     page.open(f"message/{page.ids[BUSY]}", "rita")
@@ -1006,5 +1010,6 @@ if __name__ == "__main__":
     with Stage() as shared_stage:
         main(sign_in, overview, time_zones, reports, search, message_actions, bulk_actions, router, cluster,
              suppressions, users, sender, domains, webhooks, alerts_and_unsubscribes, broadcasts, template_preview,
-             template_data, connect, content, awkward_content, export_audit, nested_content, large_content, drained_node,
+             template_data, connect, content, awkward_content, export_audit, nested_content, large_content,
+             drained_node,
              roles, layout, canaries, held_sender, silent_upstream, quarantined_message, outage)

@@ -123,7 +123,8 @@ def markers():
                         check(role != "read", f"the role read gets content from {path}")
                         entry = (role, "backup" if secrets_in(text) else "queue view")
                         count = service.audited().count(entry)
-                        check(count > entry_counts[entry] or entry == (role, "backup") and count, f"{path} is not audited")
+                        check(count > entry_counts[entry] or entry == (role, "backup") and count,
+                              f"{path} is not audited")
                         entry_counts[entry] = count
                         audited_reads.add(path)
         check({"backup/records", f"queue/{queued}/raw"} <= audited_reads, f"the markers are only in {audited_reads}")

@@ -38,7 +38,8 @@ def launch_with_rival(node):
     """Also starts a program that is busy during `starved_history`. The kernel compares priorities within a session."""
     script = """taskset -c "$1" sh -c 'while [ -d "${0%/*}" ]; do [ -e "$0" ] || sleep 0.05; done' "$2" &
                 exec "$0" serve --config "$3" """
-    node.process = node.stage.spawn(["sh", "-c", script, BATON, str(CORE), f"{node.path}.busy", node.path], node.log_path)
+    node.process = node.stage.spawn(
+        ["sh", "-c", script, BATON, str(CORE), f"{node.path}.busy", node.path], node.log_path)
 
 
 @contextmanager

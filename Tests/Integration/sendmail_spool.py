@@ -71,7 +71,8 @@ def origin():
         sendmail("-f", "root", "gone@example.net", status=69)
         equal([(mail.sender, mail.recipients) for mail in server.mail[1:]],
               [("root@example.com", ["ops@example.com"]), ("", ["ops@example.com"])], "a session and a bounce")
-        equal((server.mail[0].parsed()["To"], server.mail[0].recipients), ("root@example.com", ["ops@example.com"]), "-t")
+        cron = server.mail[0]
+        equal((cron.parsed()["To"], cron.recipients), ("root@example.com", ["ops@example.com"]), "with -t")
 
 
 def many_recipients():

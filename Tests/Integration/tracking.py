@@ -391,7 +391,8 @@ def untrackable():
 
         equal(send("From: visitor@example.org\r\nSubject: form")[0], 250, "the reply to a foreign From")
         check(links(service.upstream.find(b"Subject: form")), "mail with a foreign From is not tracked")
-        for subject, author, html in ("garbled", "<>", HTML), ("grown", SENDER, '<a href="http://a.example/">\r\n' * 900):
+        many_links = '<a href="http://a.example/">\r\n' * 900
+        for subject, author, html in ("garbled", "<>", HTML), ("grown", SENDER, many_links):
             header = f"From: {author}\r\nSubject: {subject}\r\nX-Baton-Track: clicks\r\nX-Baton-Tag: receipts"
             code, queued = send(header, html)
             equal(code, 250, subject)

@@ -22,13 +22,18 @@ package struct TextTable {
         headers = kept.map { headers[$0] }
     }
 
+    private var columnWidths: [Int] {
+        headers.indices.map { column in max(headers[column].text.count, rows.map { $0[column].count }.max() ?? 0) }
+    }
+
+    /// The columns that it needs without wrapping.
+    package var width: Int { columnWidths.reduce(-2) { $0 + $1 + 2 } }
+
     package var text: String { lines.joined(separator: "\n") + "\n" }
 
     /// Nothing is cut. In a pipe each row is one line; on a terminal the last cell wraps.
     package var lines: [String] {
-        let widths = headers.indices.map { column in
-            max(headers[column].text.count, rows.map { $0[column].count }.max() ?? 0)
-        }
+        let widths = columnWidths
         return ([headers.map(\.text)] + rows).flatMap { cells in
             let padded = cells.enumerated().map { column, cell in
                 let padding = String(repeating: " ", count: widths[column] - cell.count)

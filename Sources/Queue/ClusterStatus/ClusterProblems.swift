@@ -119,9 +119,12 @@ package struct ClusterProblems {
         }
         let heirs = Set(status.takeovers.filter { $0.from == name }.map(\.to)).sorted()
         let moved = heirs.isEmpty ? "" : "moved \(name)'s leases to \(joinedWithConjunction(heirs, "and")); "
+        let isDrained = status.drainedNodes.contains(name)
         let repair: Problem.Step =
-            node.provedDead
-            ? .step("restart it on \(name)", run: "systemctl start baton")
+            node.provedDead || isDrained
+            ? .step(
+                isDrained ? "it was drained; when its maintenance is finished, on \(name)" : "restart it on \(name)",
+                run: "systemctl start baton")
             : .step("check its machine and the network", run: "baton doctor")
         let isSuperfluous = NodeRemovalGuard(status).isSuperfluous(name)
         return problem(

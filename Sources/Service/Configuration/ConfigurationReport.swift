@@ -38,7 +38,8 @@ final class ConfigurationReport {
 package func closestMatch(_ word: String, of known: [String], edits: Int = 2) -> String? {
     // Skip long words: edit distance costs the product of both lengths, and no known name is this long.
     guard word.utf8.count <= 255 else { return nil }
-    let limit = max(edits, word.count / 3)
+    // In a short word, two edits make another word.
+    let limit = max(word.count > 4 ? edits : 1, word.count / 3)
     let scored = known.map { (name: $0, distance: editDistance(word.lowercased(), $0.lowercased())) }
     guard let best = scored.min(by: { $0.distance < $1.distance }), best.distance <= limit else { return nil }
     return best.name

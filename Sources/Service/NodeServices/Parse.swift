@@ -41,6 +41,9 @@ package enum Parse {
     /// Parses a time in the past: a date, or a duration such as `2d`, which means two days ago.
     package static func pastTime(_ text: String, _ name: String, _ now: WallTime) throws(ServiceError) -> WallTime {
         guard let time = TimeText.pastTime(text, before: now) else {
+            guard TimeText.futureTime(text, from: now) == nil else {
+                throw ServiceError("\(name): \(text) is in the future; times are in UTC, and it is now \(now.rfc3339)")
+            }
             throw ServiceError("\(name): expected \(TimeText.expectedFormats), got \(text)")
         }
         return time
@@ -55,7 +58,10 @@ package enum Parse {
 
     package static func idRange(_ prefix: String) throws(ServiceError) -> ClosedRange<ULID> {
         guard let range = ULID.range(prefix: prefix) else {
-            throw ServiceError("\(prefix) is not a message id or the start of one")
+            let remedy =
+                prefix.contains(bytes: "@")
+                ? "; find its ids with baton find \(prefix.shellQuoted), or give a queue command --to or --from" : ""
+            throw ServiceError("\(prefix) is not a message id or the start of one\(remedy)")
         }
         return range
     }

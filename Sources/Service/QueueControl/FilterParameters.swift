@@ -68,12 +68,7 @@ extension QueueActionRequest.Filter {
             }
             result.olderThan = duration
         }
-        for id in ids {
-            guard let range = ULID.range(prefix: id) else {
-                throw ServiceError("\(id) is not a message id or the start of one")
-            }
-            result.ids.append(range)
-        }
+        for id in ids { result.ids.append(try Parse.idRange(id)) }
         return result
     }
 }

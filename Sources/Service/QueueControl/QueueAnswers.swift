@@ -191,8 +191,14 @@ package struct TraceAnswer: Codable, Hashable, Sendable {
         package var mark: String?
         /// For feedback after the 250: the recipient that it is about.
         package var recipient: String?
+        /// True if the mark `failed` is for a suppressed recipient.
+        package var suppressed: Bool?
 
-        package init(time: String, node: String, text: String, mark: String?, recipient: String? = nil) {
+        package init(
+            time: String, node: String, text: String, mark: String?, recipient: String? = nil,
+            isSuppressed: Bool = false
+        ) {
+            suppressed = isSuppressed ? true : nil
             (self.time, self.node, self.text, self.mark, self.recipient) = (time, node, text, mark, recipient)
         }
     }

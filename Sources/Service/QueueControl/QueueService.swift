@@ -120,9 +120,7 @@ package struct QueueService: Sendable {
 
     /// The one unfinished message whose id has this prefix.
     package func message(_ prefix: String) async throws(ServiceError) -> MessageAnswer {
-        guard ULID.range(prefix: prefix) != nil else {
-            throw ServiceError("\(prefix) is not the beginning of a message id")
-        }
+        _ = try Parse.idRange(prefix)
         let answer = try await list(.init(), ids: [prefix], limit: 2)
         guard let message = answer.messages.first else {
             throw await absence("no queued message has the id \(prefix)", silent: answer.silent)

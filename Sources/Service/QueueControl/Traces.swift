@@ -51,7 +51,9 @@ extension TraceAnswer {
             uncertain: trace.mayBeDuplicated, labels: trace.labels.isEmpty ? nil : trace.labels,
             labelsAreContent: trace.areLabelsTemplateData ? true : nil, message: nil,
             events: trace.events.map {
-                TraceAnswer.Event(time: $0.time.rfc3339, node: $0.node, text: $0.summary, mark: $0.mark?.rawValue)
+                TraceAnswer.Event(
+                    time: $0.time.rfc3339, node: $0.node, text: $0.summary, mark: $0.mark?.rawValue,
+                    isSuppressed: $0.isSuppressed)
             }, knownBy: [], silent: [])
     }
 

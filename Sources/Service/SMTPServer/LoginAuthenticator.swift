@@ -37,6 +37,8 @@ final class LoginAuthenticator {
     private var storedUserLogins: [String: [Login]] = [:]
     private var keyLoginsByName: [String: [Login]] = [:]
     private var keyLoginsByHash: [String: Login] = [:]
+    /// By the hash of their secret.
+    private var namesOfKeysWithoutSMTP: [String: String] = [:]
     private(set) var hasHourlyLimits = false
     private let decoySecret: [UInt8]
     private var decoyGenerator: DecoyPasswordGenerator
@@ -52,7 +54,8 @@ final class LoginAuthenticator {
         decoyGenerator = DecoyPasswordGenerator(secret: decoySecret)
     }
 
-    func reload(_ fileUsers: [String: User], users: [Login], keys: [Login]) {
+    func reload(_ fileUsers: [String: User], users: [Login], keys: [Login], keysWithoutSMTP: [SendingKey] = []) {
+        namesOfKeysWithoutSMTP = Dictionary(keysWithoutSMTP.map { ($0.hash, $0.name) }) { first, _ in first }
         (self.fileUsers, fileLogins, reloadCount) = (fileUsers, [:], reloadCount + 1)
         (storedUserLogins, self.keyLoginsByName) = (
             Dictionary(grouping: users, by: \.name), Dictionary(grouping: keys, by: \.name)
@@ -81,6 +84,10 @@ final class LoginAuthenticator {
 
     func keyLogin(secret: String) -> Login? {
         keyLoginsByHash.isEmpty ? nil : keyLoginsByHash[SendingKey.hash(Array(secret.utf8))]
+    }
+
+    func nameOfKeyWithoutSMTP(secret: String) -> String? {
+        namesOfKeysWithoutSMTP.isEmpty ? nil : namesOfKeysWithoutSMTP[SendingKey.hash(Array(secret.utf8))]
     }
 
     /// The most common iteration count among the users. Decoy passwords use it, so that unknown users look like real ones.

@@ -101,7 +101,12 @@ extension SMTPSession {
         let name = isSecret ? "(a key)" : name
         let reply: Reply = password == nil && logins.isLocked(name, at: bannableAddress) ? .nameLocked : .wrongPassword
         let delay = logins.recordFailure(name, password: password, from: bannableAddress)
-        server.log.log("login-failed", .info, [.init("client", client.host), .init("user", name)])
+        let reason = password.flatMap(logins.nameOfKeyWithoutSMTP).map {
+            "the key is not for SMTP; to allow that, run: baton key add \($0.shellQuoted) --replace --smtp on"
+        }
+        server.log.log(
+            "login-failed", .info,
+            [.init("client", client.host), .init("user", name)] + (reason.map { [.init("reason", $0)] } ?? []))
         if server.pipeline.senderActivity.knowsClient(client.host, user: name) { recordRefusedLogin(of: name, reply) }
         try await connection.loop.sleep(until: Clock.instant() + delay)
         try await perform(session.authenticationFailed(reply))

@@ -79,8 +79,10 @@ package final class SMTPServer: @unchecked Sendable {
     }
 
     /// Replaces all users and keys. The change also applies to sessions that have already logged in.
-    package func replaceUsers(with fileUsers: [String: User], stored: [Login], keys: [Login]) {
-        logins.reload(fileUsers, users: stored, keys: keys)
+    package func replaceUsers(
+        with fileUsers: [String: User], stored: [Login], keys: [Login], keysWithoutSMTP: [SendingKey]
+    ) {
+        logins.reload(fileUsers, users: stored, keys: keys, keysWithoutSMTP: keysWithoutSMTP)
     }
 
     /// Binds the addresses that a new configuration adds, for `reload`. If one fails, none stays bound.

@@ -145,6 +145,16 @@ struct RuleAPITests {
         ])
     func ends(text: String, end: String) { #expect(TimeText.futureTime(text, from: FixedSource.time)?.rfc3339 == end) }
 
+    @Test("a past time may be a day's name, or written as Baton prints it")
+    func pastTimes() throws {
+        let now = try #require(WallTime(rfc3339: "2027-01-04T06:00:00.000Z"))
+        let times = ["yesterday", "Today", "2027-01-04 05:00", "2027-01-04 05:00:07 UTC", "2027-01-04 07:00", "a b"]
+        #expect(
+            times.map { TimeText.pastTime($0, before: now)?.rfc3339.prefix(19) } == [
+                "2027-01-03T00:00:00", "2027-01-04T00:00:00", "2027-01-04T05:00:00", "2027-01-04T05:00:07", nil, nil,
+            ])
+    }
+
     @Test("ends that are over, or no time, are none", arguments: ["0s", "2026-11-24", "tomorrow", "2026-13-01", ""])
     func noEnds(text: String) { #expect(TimeText.futureTime(text, from: FixedSource.time) == nil) }
 }

@@ -162,14 +162,14 @@ struct ReplyRuleTests {
     @Test(
         "the replies of Microsoft's connector and Google's relay blame no recipient",
         arguments: [
-            (451, "4.4.62 Mail sent to the wrong Office 365 region. ATTR35.", ReplyAttribution.access),
+            (451, "4.4.62 Mail sent to the wrong Office 365 region. ATTR35.", FailureAttribution.access),
             (550, "5.7.68 TenantInboundAttribution; Direct Send not allowed for this organization", .access),
             (550, "5.7.0 Mail relay denied [192.0.2.7].", .access),
             (550, "5.7.1 Daily SMTP relay limit exceeded for customer.", .account),
             (450, "4.2.1 Peak SMTP relay limit exceeded for customer.", .pace),
             (421, "4.7.0 Try again later, closing connection. (EHLO)", .connection),
         ])
-    func hostedRelays(_ code: Int, _ text: String, _ attribution: ReplyAttribution) {
+    func hostedRelays(_ code: Int, _ text: String, _ attribution: FailureAttribution) {
         #expect(ReplyClassifier.standard.classify(code, text).attribution == attribution)
     }
 

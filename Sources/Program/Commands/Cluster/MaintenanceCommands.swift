@@ -46,8 +46,13 @@ let maintenanceCommands = [
 /// The node given as an argument, or else the responding node.
 private func targetNode(_ arguments: Arguments, _ client: AdminClient) throws -> String {
     let names = try arguments.positionals(0...1, "the name of one node")
-    if let name = names.first { return name }
-    return (try client.call(Endpoints.status.withLocalScope)).from
+    if let name = names.first, !name.contains(where: ".:".contains) { return name }
+    let status = try client.call(Endpoints.status.withLocalScope)
+    guard let host = names.first else { return status.from }
+    let atHost = status.nodes.filter {
+        $0.name == ClusterPlan.nodeName(host) || $0.address == host || ClusterPlan.host(of: $0.address) == host
+    }
+    return atHost.count == 1 && !status.nodes.contains { $0.name == host } ? atHost[0].name : host
 }
 
 private func drain(_ arguments: Arguments) async throws -> Int32 {

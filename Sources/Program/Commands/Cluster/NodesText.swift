@@ -6,6 +6,15 @@ internal import Primitives
 enum NodesText {
     /// The node table of `baton status`. With a single node it omits the columns about peers and journals.
     static func statusTable(_ nodes: [StatusAnswer.NodeAnswer]) -> [String] {
+        let full = statusTable(nodes, seenBy: joinedNames)
+        guard let limit = Output.widthLimit.map({ max($0, 100) }), full.width > limit else { return full.lines }
+        // `baton nodes` and `baton journals` have what a terminal has no room for.
+        var table = statusTable(nodes) { $0.isEmpty ? "-" : "\($0.count) of \(nodes.count - 1)" }
+        for column in ["OWNS", "SYNC p99", "VERSION", "UP"] where table.width > limit { table.removeColumns([column]) }
+        return table.lines
+    }
+
+    private static func statusTable(_ nodes: [StatusAnswer.NodeAnswer], seenBy: ([String]) -> String) -> TextTable {
         var table = TextTable([
             ("NODE", .left), ("STATE", .left), ("VERSION", .left), ("UP", .left), ("IN/s", .right), ("OUT/s", .right),
             ("OWNS", .left), ("COPY LAG", .left), ("SYNC p99", .left), ("DISK FREE", .left), ("CLIENTS", .right),
@@ -19,11 +28,11 @@ enum NodesText {
                 node.acceptedPerSecond.map(formatRate) ?? "-", node.sentPerSecond.map(formatRate) ?? "-",
                 countWithNoun(node.journals, "journal"), lag, formatSeconds(node.syncP99Seconds),
                 percentage(freeDiskFraction(node)), clients,
-                joinedNames(node.seenBy),
+                seenBy(node.seenBy),
             ])
         }
         table.removeColumns(nodes.count == 1 ? ["OWNS", "COPY LAG", "SYNC p99", "SEEN BY"] : ["CLIENTS"])
-        return table.lines
+        return table
     }
 
     /// `baton nodes`: which nodes are alive, which others see them, and their addresses and versions.

@@ -113,8 +113,11 @@ package enum Baton {
                 let known =
                     group.compactMap { $0.nameWords.count > 1 ? $0.nameWords[1] : nil }
                     + CommandAliases.aliasVerbs(of: words[0]).map(\.verb)
+                let meant =
+                    ["delete", "remove", "purge"].contains(words[1])
+                    ? ["remove", "cancel"].first(where: known.contains) : nil
                 let hint =
-                    closestMatch(words[1], of: known).map { "; did you mean \($0)?" }
+                    (meant ?? closestMatch(words[1], of: known)).map { "; did you mean \($0)?" }
                     ?? "; the commands are \(formatList(known))"
                 Output.writeError("baton \(words[0]): unknown command \(words[1])\(hint)")
                 return 2

@@ -3,7 +3,7 @@ enum Help {
     /// What the operator of a relay needs. The help begins with these commands.
     private static let commonCommandNames = [
         "setup", "doctor", "status", "explain", "find", "trace", "queue list", "queue retry", "upstreams list",
-        "report", "user add", "config apply",
+        "report", "key add", "config apply",
     ]
 
     private static var commonCommands: [CommandSpec] {

@@ -1,4 +1,5 @@
 internal import Accounts
+internal import EventLoop
 internal import Glibc
 internal import History
 internal import NodeServices
@@ -23,7 +24,7 @@ let findCommands = [
             OptionSpec("complained", nil, "reported as spam by the recipient"),
             OptionSpec("uncertain", nil, "may have arrived twice"),
             OptionSpec("late", "1h", "delivery or final failure took longer than this"),
-            OptionSpec("since", "2d", "accepted since then: a duration, a date, or 2026-12-01T12:00Z"),
+            OptionSpec("since", "2d", "accepted since then: a duration, yesterday, a date or a time"),
             OptionSpec("until", "1d", "accepted before then, in the same formats as --since"),
             OptionSpec("limit", "100", "the maximum number of lines to print (up to 10000)"),
             OptionSpec("csv", nil, "prints CSV, with the JSON keys as columns"),
@@ -51,7 +52,7 @@ private func find(_ arguments: Arguments) async throws -> Int32 {
         let (answer, refusals) = (found.accepted, found.refusals)
         defer {
             if answer.mail.isEmpty, refusals.refused == nil, answer.completeUpTo == nil, !arguments.has("csv") {
-                Output.write(FindText.furtherSearchHints, to: STDERR_FILENO)
+                Output.write(emptyPeriodHint(arguments) ?? FindText.furtherSearchHints, to: STDERR_FILENO)
             }
         }
         if arguments.text("state") == "refused" {
@@ -64,6 +65,13 @@ private func find(_ arguments: Arguments) async throws -> Int32 {
             ? "" : "there may be more than these \(limit): raise --limit, or narrow the search\n"
         Output.write(cutOff + FindText.warnings(answer) + refusals.csvWarnings, to: STDERR_FILENO)
     }
+}
+
+private func emptyPeriodHint(_ arguments: Arguments) -> String? {
+    let now = Clock.wall()
+    let ends = ["since", "until"].compactMap { arguments.text($0).flatMap { TimeText.pastTime($0, before: now) } }
+    guard ends.count == 2, ends[0] >= ends[1] else { return nil }
+    return "the period is empty: --until must be later than --since, and a date means the start of that day\n"
 }
 
 enum FindText {
@@ -82,7 +90,8 @@ enum FindText {
             return "no message matches\(since)\n" + warnings(answer)
         }
         var table = TextTable([
-            ("ACCEPTED (UTC)", .left), ("ID", .left), ("STATE", .left), ("AFTER", .right), ("TO", .left),
+            ("ACCEPTED (UTC)", .left), ("ID", .left), ("STATE", .left), ("AFTER", .right), ("FROM", .left),
+            ("TO", .left),
         ])
         for mail in answer.mail {
             var text = mail.recipient
@@ -101,9 +110,11 @@ enum FindText {
                 ([MailStateNames.displayName(forHistory: mail.state)] + marks.filter(\.0).map(\.1)).joined(
                     separator: ", "),
                 mail.state == "waiting" ? "-" : formatSeconds(mail.delaySeconds),
-                text,
+                mail.sender.isEmpty ? "<>" : mail.sender, text,
             ])
         }
+        // Scripts read these columns from a pipe.
+        if table.width > Output.widthLimit ?? 0 { table.removeColumns(["FROM"]) }
         return table.text + warnings(answer)
     }
 

@@ -39,7 +39,8 @@ enum TraceText {
                 lines.append(String(day))
             }
             let node = padded(event.node)
-            let mark = event.mark.map { "[\(MailStateNames.displayName(forQueue: $0))]" } ?? ""
+            let state = event.suppressed == true ? "suppressed" : event.mark
+            let mark = state.map { "[\(MailStateNames.displayName(forQueue: $0))]" } ?? ""
             let left = "\(event.time.dropFirst(11).dropLast())  \(node)  "
             let room = TextTable.textWrapWidth - left.count - (mark.isEmpty ? 0 : mark.count + 2)
             let what = wordWrapped(event.text, isPiped ? .max : room)

@@ -8,7 +8,7 @@ private let sesOptions = [
 
 let keyCommands = [
     CommandSpec(
-        ["key", "add"], "creates or changes an API key for sending mail over HTTP", arguments: "NAME",
+        ["key", "add"], "creates or changes a key for sending over HTTP or SMTP", arguments: "NAME",
         options: CredentialCommands.settingOptions + sesOptions + [
             OptionSpec("smtp", "on|off", "whether the key also works as an SMTP password"),
             OptionSpec("bounce-mail", "WHEN", "bounce messages for its HTTP mail: on, off or default"),

@@ -47,7 +47,7 @@ private func listUsers(_ arguments: Arguments) async throws -> Int32 {
     _ = try arguments.positionals(0...0, "no arguments")
     return try AdminClient(arguments).show(Endpoints.users, arguments) { answer in
         guard !answer.users.isEmpty else {
-            return Output.writeLine("there are no users; to create one, run: baton user add NAME")
+            return Output.writeLine("there are no users; keys with --smtp on can also log in, see: baton key list")
         }
         var table = TextTable([
             ("NAME", .left), ("SOURCE", .left), ("AN HOUR", .right), ("CHANGED", .left), ("SENDERS", .left),

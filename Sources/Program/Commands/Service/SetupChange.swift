@@ -158,7 +158,7 @@ struct SetupChange {
 
     private func startFailure(action: String) -> CommandFailure {
         CommandFailure(
-            "systemctl \(action) baton failed; see: journalctl -u baton -n 5. "
+            "systemctl \(action) baton failed; see: journalctl -u baton -p err -n 5. "
                 + "Once the node runs, continue with: baton setup --print ports (or urls, invitation)")
     }
 

@@ -10,6 +10,8 @@ package struct Trace: Sendable {
         package var node: String
         package var summary: String
         package var mark: Mark?
+        /// The failure is that of a suppressed recipient, whom no upstream was offered.
+        package var isSuppressed = false
     }
 
     package var id: MessageID
@@ -146,6 +148,7 @@ struct TraceBuilder {
             case .failed:
                 finish([result.recipientIndex])
                 addEvent(record.time, "\(recipientAddress(result.recipientIndex)): \(said)\(took)", .failed)
+                events[events.count - 1].isSuppressed = result.isSuppressed
             case .expired:
                 finish([result.recipientIndex])
                 addEvent(record.time, "\(recipientAddress(result.recipientIndex)): expired: \(said)", .failed)

@@ -80,7 +80,8 @@ final class ClusterCredentials {
         if !kinds.isDisjoint(with: [StoredUser.kind, SendingKey.kind]) {
             let (users, keys) = (decodedCredentials.users.values, decodedCredentials.keys.values)
             host.smtpServer?.replaceUsers(
-                with: configuration.smtp.users, stored: users.flatMap(\.logins), keys: keys.flatMap(\.logins))
+                with: configuration.smtp.users, stored: users.flatMap(\.logins), keys: keys.flatMap(\.logins),
+                keysWithoutSMTP: keys.map(\.key).filter { $0.terms?.smtp != true })
             pipeline.applyTrackingOverrides(
                 of: users.map { $0.user as any Credential } + keys.map { $0.key as any Credential })
         }

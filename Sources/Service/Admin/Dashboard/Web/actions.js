@@ -68,6 +68,23 @@ export function copyable(text) {
   return element("code", { class: "copyable" }, text);
 }
 
+/**
+ * Without HTTPS a browser has no clipboard API, so this copies a selection.
+ * @param {string} text
+ * @param {string} name What the text is, for screen readers.
+ */
+export function withCopyButton(text, name) {
+  const code = copyable(text);
+  /** @param {Event} [event] A live region keeps its first elements, but takes over new handlers. */
+  function copy(event) {
+    const shown = event?.target instanceof Element ? event.target.previousElementSibling : null;
+    getSelection()?.selectAllChildren(shown ?? code);
+    const isCopied = document.execCommand("copy");
+    notify(isCopied ? `Copied the ${name}.` : `The ${name} is selected. Copy it with the keyboard.`, "good");
+  }
+  return element("div", { class: "with-copy" }, code, button("Copy", copy, { "aria-label": `Copy the ${name}` }));
+}
+
 /** The details of an outcome that includes a secret. */
 export function shownOnce() {
   return note("Copy this now. It is not shown again.");

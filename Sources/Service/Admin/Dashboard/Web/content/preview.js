@@ -36,7 +36,8 @@ function copyChildren(source, target, attachedImage, depth = 0) {
     const original = /** @type {Element} */ (node);
     if (node.nodeType === Node.TEXT_NODE) {
       target.append(node.nodeValue ?? "");
-    } else if (ELEMENTS.has(original.localName) && (depth < MAXIMUM_SHOWN_DEPTH || /^(br|img|style)$/.test(original.localName))) {
+    } else if (ELEMENTS.has(original.localName)
+      && (depth < MAXIMUM_SHOWN_DEPTH || /^(br|img|style)$/.test(original.localName))) {
       copyChildren(node, appendCopy(original, target, attachedImage), attachedImage, depth + 1);
     } else if (!DROPPED.has(original.localName)) {
       copyChildren(node, target, attachedImage, depth);

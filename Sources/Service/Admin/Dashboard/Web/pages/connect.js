@@ -73,7 +73,7 @@ function smtpSection(nodes) {
   const preferred = all.find(({ authentication }) => authentication !== "off") ?? all[0];
   const networks = [...new Set(nodes.flatMap(node => node.relayFrom))];
   return section(
-    heading("SMTP", link("SMTP users", "#users")),
+    heading("SMTP", link("Keys", "#users")),
     table("smtp", all, [
       { title: "Host", value: row => row.host },
       { title: "Port", value: row => String(row.port) },

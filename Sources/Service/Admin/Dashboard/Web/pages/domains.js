@@ -1,6 +1,6 @@
 // Sending domains: SPF, DKIM and DMARC as the DNS has them, the records to publish, and the DKIM keys.
 
-import { actionButton, copyable, posting } from "../actions.js";
+import { actionButton, posting, withCopyButton } from "../actions.js";
 import { errorText, get, post } from "../api.js";
 import {
   badge, button, buttons, element, heading, incompleteWarning, link, note, pageURL, properties, section, warning,
@@ -40,7 +40,10 @@ const KEY_STATES = {
 
 /** @param {{record: Key["record"]}} owner */
 function recordProperties({ record }) {
-  return { "Record name": copyable(record.name), [`${record.type} value`]: copyable(record.value) };
+  return {
+    "Record name": withCopyButton(record.name, "record name"),
+    [`${record.type} value`]: withCopyButton(record.value, "record value"),
+  };
 }
 
 /** @param {Key} key */

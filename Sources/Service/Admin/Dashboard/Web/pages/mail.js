@@ -16,7 +16,8 @@ import { refusalSection } from "./sender.js";
  *   unsubscribed?: boolean, delaySeconds: number, sender: string, recipient: string, subject?: string, user?: string,
  *   confirmed?: string, resentFrom?: string[], uncertain?: string,
  *   upstream?: string, queueId?: string, messageId: string, code?: number, reply?: string}} MailRecord
- * @typedef {{mail: MailRecord[], since?: string, endedAt?: string, silent: string[], damaged?: string[], completeUpTo?: string,
+ * @typedef {{mail: MailRecord[], since?: string, endedAt?: string, silent: string[], damaged?: string[],
+ *   completeUpTo?: string,
  *   refused?: import("./sender.js").Refusal[], notes?: string[]}} Results
  */
 
@@ -93,7 +94,8 @@ async function results(filter) {
         ...(mail.some(row => row.subject) ? [subject] : []),
         { title: "From", layout: "line", value: row => formatSender(row.sender) },
         { title: "Result", layout: "line", value: outcomeText },
-      ], found.completeUpTo ? "No matches so far." : since ? `No matches. The history begins on ${formatDate(since)}.` : "The history is empty."),
+      ], found.completeUpTo ? "No matches so far."
+        : since ? `No matches. The history begins on ${formatDate(since)}.` : "The history is empty."),
       mail.length > 0 && !mail.some(row => row.subject)
         ? note("Subjects appear here if the setting history.subjects is on.") : null,
       mail.length === SHOWN ? note(`These are the newest ${SHOWN}. The export has more.`) : null),

@@ -3,7 +3,9 @@
 import { actionButton } from "../actions.js";
 import { get, hasRole } from "../api.js";
 import { contentSection } from "../content/viewer.js";
-import { badge, buttons, element, heading, incompleteWarning, note, properties, section } from "../elements.js";
+import {
+  badge, buttons, element, heading, incompleteWarning, link, note, pageURL, properties, section,
+} from "../elements.js";
 import {
   capitalized, formatCount, formatRecipients, formatSender, formatSize, formatTime, localizeTimes,
 } from "../format.js";
@@ -62,6 +64,15 @@ function contentNote({ message }) {
   return hasRole("operate") ? null : note("Viewing the content needs the role operate.");
 }
 
+/** @param {import("./mail.js").MailRecord[]} mail */
+function suppressionLinks(mail) {
+  const links = mail.filter(row => row.state === "suppressed").slice(0, 20).flatMap(({ recipient, reply }) => [
+    link(recipient, pageURL(reply?.includes("unsubscribed") ? "unsubscribes" : "suppressions", { match: recipient })),
+    " ",
+  ]);
+  return links.length > 0 ? element("span", {}, ...links) : null;
+}
+
 /** @param {Trace} trace */
 async function summary(trace) {
   // The history may be turned off or lag behind.
@@ -78,6 +89,7 @@ async function summary(trace) {
         "From": formatSender(trace.sender),
         "To": formatRecipients(trace.recipients),
         "State": element("span", {}, ...states.flatMap(one => [badge(one), " "])),
+        "Suppressed": suppressionLinks(mail),
         "Last reply": trace.message?.recipients.find(one => one.state !== "delivered" && one.lastReply)?.lastReply,
         "Delivered": `${trace.delivered} of ${trace.recipients.length}`,
         "Possible duplicate": trace.uncertain ? badge("yes") : null,

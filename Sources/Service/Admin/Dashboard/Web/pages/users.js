@@ -1,4 +1,4 @@
-// Who may send: SMTP users, API keys, and the addresses that are banned from logging in.
+// Who may send: keys, SMTP users, and the addresses that are banned from logging in.
 
 import { actionButton, copyable, posting, shownOnce } from "../actions.js";
 import { get, post } from "../api.js";
@@ -12,8 +12,7 @@ import { PERMISSION_FIELDS, hourlyLimit, senderLink } from "./sender.js";
 /**
  * @typedef {import("../actions.js").Prompt} Prompt
  * @typedef {import("./sender.js").Account} Account
- * @typedef {Account & {source: string}} User
- * @typedef {Account & {accessKeyId?: string}} Key
+ * @typedef {Account & {accessKeyId?: string, isUser?: boolean}} Row
  * @typedef {{address: string, reason: string, until: string}} Ban
  */
 
@@ -50,19 +49,7 @@ function passwordOutcome(text, response) {
   return { text, details: [credentials, shownOnce(), response.warning ? warning(response.warning) : null] };
 }
 
-/** @returns {Prompt} */
-function addUserPrompt() {
-  return {
-    title: "Add an SMTP user",
-    details: [note("Baton generates the password.")],
-    fields: ACCOUNT_FIELDS,
-    confirm: "Add",
-    submit: async values =>
-      passwordOutcome(`Added the user ${values.name}`, await post("users", accountRequest(values))),
-  };
-}
-
-/** @param {User} user */
+/** @param {Row} user */
 function userActions({ name, source }) {
   if (source === "file") return null;
   const renew = actionButton("administer", "New password", () => ({
@@ -79,13 +66,17 @@ function userActions({ name, source }) {
 /** @returns {Prompt} */
 function addKeyPrompt() {
   return {
-    title: "Add an API key",
-    fields: [...ACCOUNT_FIELDS, { name: "ses", label: "For a client of Amazon SES", type: "checkbox" }],
+    title: "Add a key",
+    fields: [
+      ...ACCOUNT_FIELDS,
+      { name: "smtp", label: "Also as an SMTP password", type: "checkbox", hint: "The user name is the key's name." },
+      { name: "ses", label: "For a client of Amazon SES", type: "checkbox" },
+    ],
     confirm: "Add",
     async submit(values) {
       /** @type {{key: string, accessKeyId?: string, warning?: string}} */
-      const { key, accessKeyId, warning: text } =
-        await post("keys", { ...accountRequest(values), ses: Boolean(values.ses) });
+      const { key, accessKeyId, warning: text } = await post(
+        "keys", { ...accountRequest(values), ses: Boolean(values.ses), smtp: values.smtp ? true : undefined });
       const credentials = properties({ "Access key ID": accessKeyId && copyable(accessKeyId), "Key": copyable(key) });
       return { text: `Added the key ${values.name}`, details: [credentials, shownOnce(), text ? warning(text) : null] };
     },
@@ -107,37 +98,31 @@ function removeButton(kind, name) {
   }), `${kind} ${name}`);
 }
 
-/**
- * @template {Account} Row
- * @param {string} id
- * @param {Row[]} accounts
- * @param {string} match A part of the name.
- * @param {import("../table.js").Column<Row>[]} otherColumns
- */
-function accountTable(id, accounts, match, otherColumns) {
-  const rows = accounts.filter(({ name }) => name.toLowerCase().includes(match.toLowerCase()));
+/** @param {Row} row */
+function protocols({ isUser, smtp }) {
+  if (isUser) return "SMTP (a user)";
+  return smtp ? "HTTP, SMTP" : "HTTP";
+}
+
+/** @param {string} match A part of the name. */
+async function accounts(match) {
+  /** @type {[{keys: Row[]}, {users: Row[]}]} */
+  const [{ keys }, { users }] = await Promise.all([get("keys"), get("users")]);
+  const rows = [...keys, ...users.map(user => ({ ...user, isUser: true }))]
+    .filter(({ name }) => name.toLowerCase().includes(match.toLowerCase()));
   return [
-    table(id, rows.slice(0, SHOWN), [...ACCOUNT_COLUMNS, ...otherColumns], match ? "No name matches." : "None."),
+    table("keys", rows.slice(0, SHOWN), [
+      ...ACCOUNT_COLUMNS,
+      { title: "Works over", value: protocols },
+      ...(keys.some(key => key.accessKeyId)
+        ? [{ title: "SES access key ID", value: (/** @type {Row} */ row) => row.accessKeyId }] : []),
+      {
+        title: "Actions", layout: "controls",
+        value: (/** @type {Row} */ row) => row.isUser ? userActions(row) : removeButton("key", row.name),
+      },
+    ], match ? "No name matches." : "None."),
     rows.length > SHOWN ? note(`These are the first ${SHOWN} of ${formatCount(rows.length)}. Search by name.`) : null,
   ];
-}
-
-/** @param {string} match */
-async function users(match) {
-  /** @type {{users: User[]}} */
-  const found = await get("users");
-  return accountTable("users", found.users, match, [{ title: "Actions", layout: "controls", value: userActions }]);
-}
-
-/** @param {string} match */
-async function keys(match) {
-  /** @type {{keys: Key[]}} */
-  const found = await get("keys");
-  return accountTable("keys", found.keys, match, [
-    ...(found.keys.some(key => key.accessKeyId)
-      ? [{ title: "SES access key ID", value: (/** @type {Key} */ row) => row.accessKeyId }] : []),
-    { title: "Actions", layout: "controls", value: row => removeButton("key", row.name) },
-  ]);
 }
 
 async function bans() {
@@ -163,8 +148,7 @@ export function usersPage(parameters) {
   const match = parameters.get("match") ?? "";
   return [
     section(filterForm("users", [{ name: "match", label: "Name contains" }], { match }, "Search")),
-    section(heading("SMTP users", actionButton("administer", "Add user", addUserPrompt)), live(() => users(match), 30)),
-    section(heading("API keys", actionButton("administer", "Add key", addKeyPrompt)), live(() => keys(match), 30)),
+    section(heading("Keys", actionButton("administer", "Add key", addKeyPrompt)), live(() => accounts(match), 30)),
     section(heading("Banned addresses"), live(bans, 10)),
   ];
 }

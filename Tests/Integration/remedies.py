@@ -1,0 +1,74 @@
+#!/usr/bin/env python3
+"""Ordinary mistakes get a remedy that works, and tables fit a terminal."""
+
+import json
+import os
+import smtplib
+import time
+from contextlib import suppress
+
+from event_support import ANN, BOB, Service
+from pages import converse
+from support import BATON, Stage, check, command, connect, equal, main, submit, until
+
+
+def mistakes():
+    """each wrong command says what to do instead, and the log names a key that lacks SMTP"""
+    with Stage() as stage:
+        service = Service(stage, tracking=False)
+        node, today = service.node, time.strftime("%Y-%m-%d", time.gmtime())
+        node.configuration["smtp"]["listeners"][0].update(authentication="optional", authenticationWithoutTls=True)
+        node.write()
+        service.start()
+        for words, remedy in (
+            (f"find --since {today} --until {today}", "the period is empty"),
+            ("find --since 2999-01-01", "is in the future"), (f"trace {ANN}", f"baton find {ANN}"),
+            (f"queue hold {ANN}", "--to"), ("queue delete", "did you mean cancel?"),
+            ("find --sinse 1d", "did you mean --since?"), ("upstreams disable up1 --rate 3", "--rate\n"),
+        ):
+            said = command(node, *words.split()).stderr
+            check(remedy in said, f"{words}: {said}")
+        key = service.json("key", "add", "site", "--sender", "example.com")["key"]
+        for password in "wrong", key:
+            with connect(node) as client, suppress(smtplib.SMTPException):
+                client.ehlo()
+                client.auth("PLAIN", lambda secret=password: f"\0site\0{secret}")
+        until(lambda: node.log().count("login-failed") == 2, "both logins are logged")
+        equal((node.log().count("baton key add site --replace --smtp on"), key in node.log()), (1, False), "the log")
+
+        service.run("suppressions", "add", BOB)
+        queued = service.send("Receipt", [ANN, BOB])["id"]
+        until(lambda: "[suppressed]" in service.run("trace", queued), "the trace says suppressed")
+
+
+def on_terminal(node, columns, *words):
+    line = " ".join([BATON, *words, "--config", node.path])
+    environment = os.environ | {"COLUMNS": str(columns), "NO_COLOR": "1"}
+    return converse(["script", "--quiet", "--command", line, "/dev/null"], environment)[1].splitlines()
+
+
+def terminals():
+    """status fits 100 columns with long names, find shows the sender where it fits, and drain takes an address"""
+    with Stage() as stage:
+        service = Service(stage, 3, tracking=False)
+        for number, node in enumerate(service.nodes):
+            node.configuration["node"]["name"] = f"node-192-168-100-10{number}"
+            node.write()
+        node = service.start().node
+        equal([line for line in on_terminal(node, 100, "status") if len(line) > 100 or line.startswith("    node")],
+              [], "overlong or wrapped lines")
+        submit(node, "Subject: Hello\r\n\r\n", "shop@example.com", [ANN])
+        until(lambda: "shop@example.com" in "".join(on_terminal(node, 160, "find", ANN)), "find shows the sender")
+        check("shop@" not in "".join(on_terminal(node, 80, "find", ANN)) + service.run("find", ANN), "without room")
+
+        check("node-192-168-100-102 is drained" in service.run("drain", "192.168.100.102"), "drain by address")
+        service.nodes[2].stop()
+
+        def remedies():
+            problems = json.loads(command(node, "status", "--json").stdout)["problems"]
+            return str([problem for problem in problems if problem["name"] == "node-down"] or "")
+
+        check("when its maintenance is finished" in until(remedies, "the node is down"), remedies())
+
+
+main(mistakes, terminals)

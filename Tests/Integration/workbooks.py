@@ -31,6 +31,7 @@ for path, sheets in json.load(sys.stdin).items():
 A, B, C, D = EVERYBODY = [f"{name}@example.net" for name in "abcd"]
 NAMED = [["Email", "Name"], *([address, address[0]] for address in EVERYBODY)]
 OPTED_OUT = [["Email", "Opted out"], [A, "yes"], [B], [C, "no"], [D]]
+LOOKUP = [["Email", "Unsub_check"], [A, A], [B, "#N/A"], [C, C], [D, "#N/A"]]
 LEFT = {"Contacts": {"rows": NAMED}, "Unsubscribed": {"rows": [["Email"], [B.upper()], ["other@example.net"]]}}
 # The sheets, the options, who gets mail, and what the import must say. Without that, it must not warn.
 CASES = {
@@ -45,10 +46,16 @@ CASES = {
     "other-list": ({"Contacts": {"rows": NAMED}, "Board": {"rows": NAMED[:2]}}, "--sheet Contacts", EVERYBODY, ""),
     "error": ({"rows": NAMED, "cells": {"B3": "#N/A"}}, "", EVERYBODY, "an error is read as empty, first B3"),
     "consent-error": ({"rows": OPTED_OUT, "cells": {"B3": "#N/A"}}, "", [C, D], "line 3"),
-    "only-errors": ({"rows": [["Email", "Newsletter"], [A, "#REF!"], [B, "#REF!"]]}, "", [], "is an error"),
-    "remarks": ({"rows": NAMED, "cells": {"D2": "met at the fair", "D3": "met at the fair"}}, "", EVERYBODY, ""),
+    "only-errors": ({"rows": [["Email", "Newsletter"], [A, "#REF!"], [B, "#REF!"]]}, "", [], "is the error #REF!"),
+    "remarks": ({"rows": NAMED, "cells": {"D2": "met at the fair", "D3": "STOP"}}, "", EVERYBODY, '"STOP" 1'),
     "refusal": ({"rows": NAMED, "cells": {"D2": "no emails please"}}, "", [], "questions are open"),
-    "stray": ({"rows": NAMED, "cells": {"XFD3": "q", "XFC1": "q"}}, "", EVERYBODY, ""),
+    "stray": ({"rows": NAMED, "cells": {"XFD3": "q", "XFC1": "q"}}, "", EVERYBODY, "column_16384"),
+    "lookup": ({"rows": LOOKUP}, "", [], "questions are open"),
+    "lookup-named": ({"rows": LOOKUP}, "--consent Unsub_check=#N/A", [B, D], ""),
+    "two-rows": ({"rows": [["Email", "Opt-out"], [None, "Date", "Reason"], [A, "2026-01-02", "moved"], [B]],
+                  "merged": ["A1:A2", "B1:C1"]}, "", [B], ""),
+    "hidden-opt-out": ({"rows": [["Email", "Opted out"], [A, "no"], [A, "yes"], [B, "no"]], "hidden": [3]},
+                       "--hidden-rows skip", [B], ""),
     "numbers": ({"rows": [["Email", "Rate"], [A, 1.125], [B, 2.125]]}, "", [A, B], ""),
     "column-b": ({"rows": [[None, address] for address in EVERYBODY]}, "", EVERYBODY, ""),
     "no-header": ({"rows": [row[::-1] for row in NAMED[1:]]}, "", EVERYBODY, ""),
@@ -92,6 +99,9 @@ def openpyxl():
         service = Service(stage, tracking=False).start()
         write(stage.directory, CASES | UNCALCULATED)
         check_imports(service, stage.directory, CASES | UNCALCULATED)
+        remark, = write(stage.directory, {"left": [{"rows": NAMED, "cells": {"C3": "unsubscribed"}}]})
+        done = service.json("unsubscribes", "import", remark, "--user", "shop", "--list", "old", "--dry-run")
+        equal(done["leftOut"], 0, "unsubscribes that a remark cancels")
         terminal = Running(stage, "list", "import", "asked", f"{stage.directory}/hidden.xlsx", "--key", "shop",
                            "--config", service.node.path)
         terminal.answer("Which?", "1")

@@ -174,7 +174,10 @@ struct ColumnLayout {
         }
         for (index, column) in columns.enumerated() where column.isUnassigned {
             let survey = column.profile
-            if isOwnExport, survey.heading.normalizedName != "unsubscribed",
+            if survey.isBesideTable, content != .contacts {
+                // A remark such as "unsubscribed" on one row does not mean that the others still want mail.
+                columns[index].declaredUse = .text
+            } else if isOwnExport, survey.heading.normalizedName != "unsubscribed",
                 survey.consentRule != nil || survey.mayExpressConsent(beside: [.status])
             {
                 // Other consent columns are left over from earlier imports.
@@ -218,6 +221,10 @@ struct ColumnLayout {
                 }
                 guard column.profile.heading.suggestsOptOut else { continue }
                 columns[index].warnings.append("\(column.heading) is not read as consent; \(advice)")
+            } else if column.profile.isBesideTable, column.profile.filledCount > 0 {
+                columns[index].warnings.append(
+                    "\(column.heading) has no heading, and is not read as consent: \(column.profile.valueCountsSummary); \(advice)"
+                )
             } else if content == .contacts, known.isEmpty, column.profile.looksLikeFormAnswers {
                 shaped.append(index)
             } else if content == .contacts, column.profile.mayHoldOptOutDates {

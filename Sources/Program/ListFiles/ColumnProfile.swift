@@ -10,6 +10,8 @@ struct ColumnProfile {
     let number: Int
     /// Whether it lies beyond a sheet's last heading, where people put remarks.
     let isBesideTable: Bool
+    /// Under a heading such as "On unsubscribe list", the `#N/A` of a lookup is an answer, which the operator can name.
+    private let keepsErrors: Bool
     private(set) var errors = CellTally(), uncalculatedFormulas = CellTally()
     private(set) var filledCount = 0, blankCount = 0, addressCount = 0
     /// The column's first distinct values, up to `maximumSampleSize` of them.
@@ -22,12 +24,13 @@ struct ColumnProfile {
     init(_ heading: String, number: Int, isBesideTable: Bool) {
         self.heading = ColumnHeading(heading.isEmpty ? "column_\(number)" : heading)
         (self.number, self.isBesideTable) = (number, isBesideTable)
+        keepsErrors = self.heading.mayBeAboutConsent && ConsentRule(self.heading) == nil
     }
 
     mutating func add(_ value: String, _ type: SheetCells.CellType = .text, line: Int) {
-        if type == .error { return errors.add(line: line) }
-        if type == .uncalculated { return uncalculatedFormulas.add(line: line) }
-        guard !value.isEmpty else { return blankCount += 1 }
+        if type == .error { errors.add(line: line) }
+        if type == .uncalculated { uncalculatedFormulas.add(line: line) }
+        guard !value.isEmpty, type != .error || keepsErrors else { return blankCount += 1 }
         filledCount += 1
         if let index = countsByValue.index(forKey: value) {
             countsByValue.values[index] += 1
@@ -121,14 +124,14 @@ struct ColumnProfile {
         guard !isBesideTable, !isUnrelatedToConsent, !isMostlyAddresses, dateOrderDetector.dateCount == 0,
             filledCount > sample.count, sample.allSatisfy({ $0.contains(where: \.isLetter) })
         else { return false }
+        let isDescriptive = heading.isUnrelatedToConsent || WordSet.descriptiveHeadingWords.hasAny(of: heading.words)
         if sample.count == 1, blankCount > 0 {
             let label = ColumnHeading(String(sample[0].prefix(200)))
             if WordSet.consentStems.anyWordOccurs(in: label.normalizedName) { return true }
-            return label.words.count > 1 && !heading.isUnrelatedToConsent
-                && !WordSet.descriptiveHeadingWords.hasAny(of: heading.words)
+            return label.words.count > 1 && !isDescriptive
         }
         // A question about the past, such as "How did you find us?", asks for no permission.
-        return (2...6).contains(sample.count) && heading.isQuestion && !heading.isUnrelatedToConsent
+        return (2...6).contains(sample.count) && heading.isQuestion && !isDescriptive
             && !heading.words.contains("did")
     }
 
@@ -146,6 +149,7 @@ struct ColumnProfile {
     /// - Parameter known: The kinds of the file's consent columns. If there are any, this column may hold just a time or reason.
     func mayExpressConsent(beside known: [ConsentRule.Kind]) -> Bool {
         let (name, words, isConsentKnown) = (heading.normalizedName, Array(normalizedValues), !known.isEmpty)
+        if errors.count > 0, heading.suggestsOptOut { return true }
         guard !words.isEmpty, !isUnrelatedToConsent, !isMostlyAddresses, !hasRegionCodes else { return false }
         if YesNoAnswerDetector(countsByValue, hasBlanks: blankCount > 0, under: heading).looksLikeYesNoAnswers,
             name != "state"

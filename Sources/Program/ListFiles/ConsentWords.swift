@@ -88,12 +88,13 @@ extension WordSet {
         """
     /// Stems of headings under which a no in every row may forbid mail.
     static let permissionStems: WordSet = """
-        mail contact kontakt market news promo offer send receiv agree accept allow reach touch update
+        mail contact kontakt market news promo offer send receiv agree accept allow reach touch update hear digest bulletin
+        announce notif
         """
     /// Heading words of columns in which some rows share a phrase that describes them.
     static let descriptiveHeadingWords: WordSet = """
         tag tags group groups segment category label labels source campaign title role team department organization
-        organisation address street state province county remark
+        organisation address street state province county remark ticket discount coupon attending
         """
     static let interrogatives: WordSet = "how what which where when who why wie was welche wo woher comment quel quelle"
     static let statusStems: WordSet =

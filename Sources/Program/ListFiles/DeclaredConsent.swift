@@ -29,6 +29,8 @@ struct DeclaredConsent {
         return WordSet.unsubscribed.has(ConsentRule.normalizedValue(value)) ? .unsubscribed : consentIfRefused
     }
 
+    func names(_ value: String) -> Bool { patterns.contains(value.lowercased()) }
+
     /// The given values that no cell has, and whether that is all of them.
     func unmatchedPatterns(among values: [String]) -> (values: [String], isAll: Bool) {
         let unused = patterns.filter { pattern in !values.contains { Self.matches(pattern, $0) } }

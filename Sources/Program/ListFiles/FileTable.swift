@@ -103,6 +103,7 @@ package struct FileTable {
         if let header = Self.findHeader(in: cells, hasAddresses: true, isHeader: isHeader) {
             try readHeader(at: header.index)
             headedColumnCount = headings.count
+            joinUpperHeadings()
         } else if width == 1 {
             headings = ["address"]
         }
@@ -181,6 +182,22 @@ package struct FileTable {
             var row = row
             while row.fields.count > width, row.fields.last == "" { row.fields.removeLast() }
             return row
+        }
+    }
+
+    /// A heading that is merged over two rows shows that the upper one belongs to the header. A group such as "Opt-out" then gives
+    /// the headings below it their meaning.
+    private mutating func joinUpperHeadings() {
+        guard let above = preambleRows.last, above.line + 1 == normalizedHeader?.line,
+            zip(above.fields, headings).contains(where: { $0 == $1 && !$0.isEmpty })
+        else { return }
+        preambleRows.removeLast()
+        var group = ColumnHeading("")
+        for (index, upper) in above.fields.prefix(headings.count).enumerated() {
+            if !upper.isEmpty { group = ColumnHeading(upper == headings[index] ? "" : upper) }
+            if group.suggestsOptOut || WordSet.consentStems.anyWordOccurs(in: group.normalizedName) {
+                headings[index] = Self.trimmed("\(group.text) \(headings[index])")
+            }
         }
     }
 

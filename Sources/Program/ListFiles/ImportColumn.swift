@@ -13,8 +13,8 @@ struct ImportColumn {
     /// The name under which the column's values are stored with the contacts; nil if they are not.
     var attributeName: String?
     var warnings: [String] = []
-    /// Whether a row is skipped if its cell in this column is an error.
-    private(set) var isEssential = false
+    /// Whether a row cannot be imported without its cell in this column.
+    private var isEssential = false
     private var isDate = false
     private var dateOrder: FreeFormDate.Order?
     /// Caches the consent of each sampled value, so that not every cell has to be parsed.
@@ -71,7 +71,7 @@ struct ImportColumn {
         isEssential =
             consentRule != nil
             || isUnassigned && !isConsentDeclared && profile.filledCount == 0 && profile.heading.mayBeAboutConsent
-        guard !isEssential, !isIgnored else { return }
+        guard !isEssential, !isIgnored, field != .address else { return }
         for (tally, defect) in [
             (profile.errors, "an error"), (profile.uncalculatedFormulas, "a formula without a result"),
         ] {
@@ -82,12 +82,14 @@ struct ImportColumn {
         }
     }
 
+    func skipsRow(withError text: String) -> Bool { isEssential && consentRule?.declaredConsent?.names(text) != true }
+
     /// The first formula without a result, if the import would go wrong without it: the column decides who gets mail, or is computed
     /// throughout.
     var missingFormulaResult: String? {
         let formulas = profile.uncalculatedFormulas
         guard let line = formulas.firstLine, !isIgnored,
-            isEssential || field == .address || formulas.count > max(1, profile.filledCount + profile.blankCount)
+            isEssential || field == .address || formulas.count * 2 > max(2, profile.filledCount + profile.blankCount)
         else { return nil }
         return SheetCells.place(column: profile.number, row: line)
     }

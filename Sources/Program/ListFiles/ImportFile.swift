@@ -64,6 +64,8 @@ package struct ImportFile {
     private var suspicions: [ImportQuestion] = []
     /// The contacts whose opt-out is on another sheet, by their ids.
     private var idsOptedOutElsewhere: Set<String> = []
+    /// The hidden rows to skip. In a file of contacts, their opt-outs still count.
+    private var skippedLines: (all: Set<Int32>, keepsOptOuts: Bool) = ([], false)
     package private(set) var rowCount = 0
     /// Of the rows with a dated opt-out and a sign of a subscription: those who came back, and the lines of the others.
     private var resubscribedCount = 0
@@ -156,10 +158,7 @@ package struct ImportFile {
         switch sheet.content {
         case .text(let bytes): text = bytes
         case .cells(let cells):
-            return (
-                try FileTable(options.skipsHiddenRows == true ? cells.withoutHiddenRows : cells, isHeader: isHeader),
-                nil
-            )
+            return (try FileTable(cells, isHeader: isHeader), nil)
         }
         if let json = try FileTable(json: text) { return (json, nil) }
         func read(_ encoding: String?) throws(Malformed) -> FileTable {
@@ -230,7 +229,10 @@ package struct ImportFile {
                     .choice(["skip", "import"].map { ImportOption("hidden-rows", $0) })))
         }
         let address = columns.filter { $0.field == .address }.map(\.profile)
-        rowCount = address.first?.filledCount ?? 0
+        if case .cells(let cells) = sheet.content, options.skipsHiddenRows == true {
+            skippedLines = (cells.hiddenRows, content == .contacts)
+        }
+        rowCount = max(0, (address.first?.filledCount ?? 0) - skippedLines.all.count)
         // A name such as "cleaned.csv" more often means a tidy file than one of opt-outs.
         let name = WordSet.optOutStems.anyWordOccurs(in: ColumnHeading(sheet.name).normalizedName) ? sheet.name : ""
         let titles =
@@ -294,7 +296,12 @@ package struct ImportFile {
     }
 
     package func forEachRow(_ visit: (Row) throws -> Void) throws {
-        try table.forEachRow { if $0.fields.contains(where: { !$0.isEmpty }) { try visit(interpretRow($0)) } }
+        try table.forEachRow { source in
+            guard source.fields.contains(where: { !$0.isEmpty }) else { return }
+            let row = interpretRow(source)
+            let isKept = skippedLines.keepsOptOuts && row.consent == .unsubscribed
+            if isKept || !skippedLines.all.contains(Int32(clamping: row.line)) { try visit(row) }
+        }
     }
 
     /// Whether some cell states this consent.
@@ -377,13 +384,16 @@ package struct ImportFile {
             if let converted = date ?? (source.type(at: index) == .text ? columns[index].number(cell) : nil) {
                 row.cells[index] = converted
             }
-            if let field = columns[index].field, !cell.isEmpty {
+            if let field = columns[index].field, !cell.isEmpty, field == .address || source.type(at: index) != .error {
                 row.fields[field] =
                     field == .address ? columns[index].address(cell) : field == .at ? time : time ?? cell
             }
-            if source.type(at: index) == .error, columns[index].isEssential {
-                row.skipReason = "the cell under \(columns[index].quotedHeading) is an error"
-                continue
+            if source.type(at: index) == .error {
+                row.cells[index] = ""
+                if columns[index].skipsRow(withError: cell) {
+                    row.skipReason = "the cell under \(columns[index].quotedHeading) is the error \(cell.prefix(20))"
+                    continue
+                }
             }
             guard columns[index].consentRule != nil, let consent = columns[index].consent(cell) else { continue }
             if consent == .unsubscribed, resubscriptionEvidenceCount(after: index, in: source.fields) == 2 { continue }

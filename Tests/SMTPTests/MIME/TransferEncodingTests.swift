@@ -75,7 +75,7 @@ struct TransferEncodingTests {
         // A uuencoded body must keep its label, so only the file's name changes.
         (
             "Content-Transfer-Encoding: x-uuencode\n\nbegin 644 ü.txt\n#86)C\n`\nend\n",
-            "Content-Transfer-Encoding: x-uuencode\n\nbegin 644 ??.txt\n#86)C\n`\nend\n"
+            "Content-Transfer-Encoding: x-uuencode\n\nbegin 644 __.txt\n#86)C\n`\nend\n"
         ),
         // It says nothing of what it is.
         (

@@ -35,9 +35,10 @@ package struct TransferEncoder: Sendable {
         case base64, quotedPrintable
         /// A body that is already base64. Stray 8-bit bytes are removed from it.
         case alreadyBase64
-        /// A multipart's preamble or epilogue, which readers ignore (RFC 2046 §5.1.1), or a uuencoded body, in which only the
-        /// file's name can have 8-bit bytes.
-        case unencodable
+        /// A multipart's preamble or epilogue, which readers ignore (RFC 2046 §5.1.1).
+        case preambleOrEpilogue
+        /// It must keep its label to be decoded. Only the file's name can have 8-bit bytes, which are replaced.
+        case uuencoded
     }
 
     private struct Multipart: Hashable {
@@ -130,7 +131,7 @@ package struct TransferEncoder: Sendable {
             endPart(&output)
             output += line
             multiparts.removeSubrange((isLast ? level : level + 1)...)
-            section = isLast ? .unencodable : .header
+            section = isLast ? .preambleOrEpilogue : .header
             header = header.makeNextHeader(isPart: true)
         } else if section == .header {
             consumeHeaderLine(line, &output)
@@ -173,9 +174,10 @@ package struct TransferEncoder: Sendable {
         case .alreadyBase64 where isEightBit(bytes):
             // Decoders ignore 8-bit bytes in base64 (RFC 2045 §6.8).
             output.append(contentsOf: bytes.lazy.filter { $0 < 0x80 })
-        case .unencodable where targetFormat == .sevenBit && isEightBit(bytes):
+        case .preambleOrEpilogue where targetFormat == .sevenBit && isEightBit(bytes):
             output.append(contentsOf: bytes.lazy.map { $0 < 0x80 ? $0 : 0x3f })
-        case .alreadyBase64, .unencodable: output.append(contentsOf: bytes)
+        case .uuencoded: output.append(contentsOf: bytes.lazy.map { $0 < 0x80 ? $0 : UInt8(ascii: "_") })
+        case .alreadyBase64, .preambleOrEpilogue: output.append(contentsOf: bytes)
         }
     }
 
@@ -187,7 +189,7 @@ package struct TransferEncoder: Sendable {
         case .undecided: writePartUnencoded(&output)
         case .base64: base64.finish(&output)
         case .quotedPrintable: quotedPrintable.finish(&output)
-        case .verbatim, .alreadyBase64, .unencodable: break
+        case .verbatim, .alreadyBase64, .preambleOrEpilogue, .uuencoded: break
         }
     }
 
@@ -236,7 +238,7 @@ package struct TransferEncoder: Sendable {
                 Multipart(
                     delimiter: Array("--\(type.parameter("boundary") ?? "")".utf8),
                     isDigest: type.type == "multipart/digest"))
-            section = .unencodable
+            section = .preambleOrEpilogue
         } else if type.type == "message/rfc822" || (type.type == "message/global" && targetFormat == .text),
             !header.isEncoded
         {
@@ -258,7 +260,7 @@ package struct TransferEncoder: Sendable {
         } else if header.encoding == "base64" {
             writeHeaderAndEnter(.alreadyBase64, &output)
         } else if header.encoding.contains(bytes: "uu") {
-            writeHeaderAndEnter(.unencodable, &output)
+            writeHeaderAndEnter(.uuencoded, &output)
         } else {
             section = .undecided
         }

@@ -4,7 +4,7 @@ internal import Primitives
 struct SheetCells: RowSource {
     enum CellType {
         case text, number
-        /// Such as `#N/A`. It has no text.
+        /// Such as `#N/A`.
         case error
         /// A formula whose result was not saved. It has no text.
         case uncalculated
@@ -20,20 +20,13 @@ struct SheetCells: RowSource {
     /// The position of each column in the sheet, from 1.
     let columnNumbers: [Int]
     /// The rows with an `@` that a filter or a person has hidden.
-    fileprivate(set) var hiddenRows: Set<Int32>
+    let hiddenRows: Set<Int32>
     /// By row, with indices into `columnNumbers`. Of two cells in one place, the later one counts.
-    fileprivate var cells: [Cell]
+    fileprivate let cells: [Cell]
     fileprivate let text: [UInt8]
 
     var endIndex: Int { cells.count }
     var containsAtSign: Bool { text.contains(0x40) }
-
-    var withoutHiddenRows: SheetCells {
-        var visible = self
-        visible.cells.removeAll { hiddenRows.contains($0.row) }
-        visible.hiddenRows = []
-        return visible
-    }
 
     func rows(from cursor: inout RowCursor, limit: Int) -> (rows: [FileTable.Row], unfinished: Int?) {
         var rows: [FileTable.Row] = []
@@ -98,7 +91,7 @@ struct SheetCellCollector {
         }
         last.column = column
         let value = FileTable.trimmed(value).utf8
-        guard !value.isEmpty || type == .error || type == .uncalculated else { return }
+        guard !value.isEmpty || type == .uncalculated else { return }
         // The budget also keeps the offsets within 32 bits.
         try budget.spend(value.count)
         let range = Int32(text.count)..<Int32(text.count + value.count)

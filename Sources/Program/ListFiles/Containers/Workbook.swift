@@ -74,7 +74,7 @@ struct Workbook {
                 if cell.value.isEmpty {
                     try cells.add("", cell.hasFormula && type != "str" ? .uncalculated : .text, at: place)
                 } else if type == "e" {
-                    try cells.add("", .error, at: place)
+                    try cells.add(cell.value, .error, at: place)
                 } else {
                     try cells.add(cellText(cell.value, cell.attributes), type == "n" ? .number : .text, at: place)
                 }

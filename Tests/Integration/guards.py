@@ -193,6 +193,8 @@ def urls():
             service.run(kind, "add", "escaped", "--url", f"http://app:Hd7n%2FfJ6g@{host}/in", "--allow-private")
             service.run(kind, "test", "escaped")
             check(f"http://***@{host}/***" in service.run(kind, "list"), f"the URL of the {kind}")
+        for number, url in enumerate([f"http://{host}/in/a@b?to=ann@example.net", "http://localhost:1/in/a@b"]):
+            service.run("alert", "add", f"plain{number}", "--url", url, "--allow-private")
         service.run("webhook", "add", "teams", "--url", "https://hooks.example.invalid/webhookb2/a1@b2/Incoming")
 
 
@@ -219,10 +221,13 @@ def released_urls():
 
 
 ACCEPTED = ["app@example.com", "app@example.com <app@example.com>", '"ceo@bank.example" <app@example.com>',
+            "'app@example.com' <app@example.com>", "[app@example.com] <app@example.com>",
+            "Release app@1.2.3 <app@example.com>", "@ann@social.example <app@example.com>",
             "Ann @ Shop <app@example.com>", "Doe, John <app@example.com>", "app@example.com (ceo@bank.example)",
             "=?utf-8?q?ceo@bank.example?= <app@example.com>",
             "app@example.com\r\njunk\r\nFrom: app@example.com", "app@example.com\r\n\r\nFrom: ceo@bank.example"]
-REJECTED = ["ceo@bank.example <app@example.com>", "The boss ceo@bank.example <app@example.com>",
+REJECTED = ["'ceo@bank.example' <app@example.com>",
+            "ceo@bank.example <app@example.com>", "The boss ceo@bank.example <app@example.com>",
             '"ceo"@bank.example <app@example.com>', '"The Bank" <>', "Bank:;"]
 # A repair gives these the sender's address, or makes the later field body text.
 REPAIRABLE = ["The Bank", "app@example.com\r\njunk\r\nFrom: ceo@bank.example",

@@ -14,7 +14,7 @@ package struct WebURL: Sendable, CustomStringConvertible {
     private let hasPath: Bool
 
     package init?(_ text: String) {
-        guard let rest = text.removing(prefix: "https://") ?? text.removing(prefix: "http://"),
+        guard text.hasPrefix(bytes: "https://") || text.hasPrefix(bytes: "http://"),
             text.utf8.allSatisfy({ $0 > 0x20 && $0 < 0x7f }), let url = curl_url()
         else { return nil }
         defer { curl_url_cleanup(url) }
@@ -31,11 +31,13 @@ package struct WebURL: Sendable, CustomStringConvertible {
         hasCredentials = part(CURLUPART_USER) != nil || part(CURLUPART_PASSWORD) != nil
         let tail = [CURLUPART_PATH, CURLUPART_QUERY, CURLUPART_FRAGMENT].compactMap(part).joined()
         hasPath = tail != "/"
-        // A plain host before an `@` in the path is ordinary, as in the URLs of Microsoft Teams.
-        let hasColon = rest.utf8.prefix { $0 != UInt8(ascii: "@") }.prefix { !"/?#".utf8.contains($0) }.contains(0x3a)
+        // An `@` in a query is ordinary, and so is one in the path after a real host, as in the URLs of Microsoft Teams.
+        let mayBeUserName = port != nil && !host.contains(where: ".[".contains) && self.host != "localhost"
         isAmbiguous =
-            tail.contains(bytes: "@")
-            && (hasCredentials || hasColon && !host.hasPrefix(bytes: "[") || part(CURLUPART_FRAGMENT) != nil)
+            part(CURLUPART_FRAGMENT)?.contains(bytes: "@") == true
+            || part(CURLUPART_PATH)?.contains(bytes: "@") == true && (hasCredentials || mayBeUserName)
+            || part(CURLUPART_QUERY)?.contains(bytes: "@") == true && part(CURLUPART_PATH) == "/"
+                && (hasCredentials || mayBeUserName)
     }
 
     /// Nil if the host is a name.

@@ -1,3 +1,5 @@
+internal import Primitives
+
 /// What mail programs may show as the author of a malformed message, besides the addresses that `Originators` finds.
 package struct ApparentAuthors: Sendable {
     /// The addresses in all From fields before the empty line, and those that stand unquoted in place of a display name.
@@ -35,6 +37,17 @@ package struct ApparentAuthors: Sendable {
         return plain.split(separator: 0x20).filter {
             !$0.starts(with: "=?".utf8) || !$0.reversed().starts(with: "=?".utf8)
         }
-        .map { Address(parsed: Array($0)) }.filter { $0.hasDomain && $0.domain.dropLast().contains(0x2e) }
+        .compactMap(address(inWord:))
+    }
+
+    /// Ignores the punctuation around an address. `app@1.2.3` and `@ann@social.example` are none.
+    private static func address(inWord word: ArraySlice<UInt8>) -> Address? {
+        let punctuation = "'[](){}<>:;,.!?*“”„‘’«»".unicodeScalars
+        let text = String(decoding: word, as: UTF8.self).trimmingScalars { punctuation.contains($0) }
+        let address = Address(parsed: Array((text.removing(prefix: "mailto:") ?? text).utf8))
+        guard address.hasDomain, !text.hasPrefix("@"), let (_, top) = address.domainKey.split(atLast: ".") else {
+            return nil
+        }
+        return top.contains(where: \.isLetter) ? address : nil
     }
 }

@@ -10,7 +10,7 @@ extension Webhook {
     ///
     /// - Parameter stored: The URL until now, which stays valid even if it is ambiguous.
     package func urlProblem(replacing stored: Sensitive<String>?) -> String? {
-        let escapes = "in a password, write / as %2F, ? as %3F and # as %23"
+        let escapes = "in a password, write / as %2F, ? as %3F, # as %23 and @ as %40"
         guard url.revealed.utf8.count <= 1000, let parsed = WebURL(url.revealed) else {
             return "expected a URL such as https://app.example.com/events, of up to 1000 ASCII characters"
                 + (url.revealed.contains(bytes: "@") ? "; \(escapes)" : "")

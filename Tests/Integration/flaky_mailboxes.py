@@ -93,6 +93,9 @@ def quirks():
             fetched.add(command)
             return "TAG OK" if is_first else usual
 
+        def empty(command, usual):
+            return usual if late(command, usual) == usual else re.sub(r"(?s)\{\d+\}.*? UID", '"" UID', usual)
+
         def hiccup(command, usual):
             return "TAG BAD Not connected" if "EXAMINE" in command and mailbox.logins % 3 == 0 else usual
 
@@ -108,7 +111,7 @@ def quirks():
 
         until(lambda: mailbox.logins, "the mailbox has been read")
         mailbox.folders["INBOX"].append("X-Damaged: yes\r\n\r\n")
-        for mailbox.quirk in damaged, late, courier, busy, hiccup:
+        for mailbox.quirk in damaged, late, empty, courier, busy, hiccup:
             equal(mailbox.result(), "inbox", f"the result with {mailbox.quirk.__name__}")
         mailbox.target = None
         equal(mailbox.result(), "missing", "a lost canary despite failed sessions")

@@ -199,6 +199,11 @@ def connector():
             return [name for one in problems if one["name"] == "upstream-unreachable-here" for name in one["nodes"]]
 
         equal(until(named_nodes, "status names a node"), ["node-10-0-0-3"], "the named nodes")
+        tenant.command("postconf", "-e", f"mynetworks = {' '.join(HOSTS)}")
+        tenant.postfix("reload")
+        test = "baton upstreams test first --every-node --from scans@example.com --to ann@example.org"
+        until(lambda: first.execute(test)[0] == 0, "the tenant relays for all nodes")
+        until(lambda: not named_nodes(), "status no longer names the node")
 
 
 def fallback():

@@ -88,8 +88,20 @@ struct EgressTests {
         }
         for _ in 0..<5 { simulation.send(to: ["r@outside.example"]) }
         #expect(try EgressTests.longestDelay(simulation, to: ["r@up1.example"], seconds: 120) < .seconds(5))
-        #expect(!EgressTests.namesNode(simulation, 0))
+        #expect((0..<3).allSatisfy { !EgressTests.namesNode(simulation, $0) })
         #expect(simulation.totals.strandedJournalTransfers <= 2)
+    }
+
+    @Test("mail that is denied on every node keeps no other mail on a node that is missing from the connector")
+    func deniedMailOnPeers() throws {
+        let simulation = EgressTests.cluster()
+        simulation.relayDenial = { node, recipient in
+            node == 0 || recipient.hasPrefix("printer") ? Self.unmatchedConnector[0] : nil
+        }
+        for node in 0..<3 { for _ in 0..<11 { simulation.send(to: ["printer@outside.example"], at: node) } }
+        simulation.run(for: .seconds(30))
+        #expect((0..<3).allSatisfy { !EgressTests.namesNode(simulation, $0) })
+        #expect(try EgressTests.longestDelay(simulation, to: ["r@outside.example"], seconds: 1) < .seconds(30))
     }
 
     @Test("direct delivery fails over too", arguments: [1, 8])

@@ -19,7 +19,9 @@ package enum HostedRelay: Sendable {
         case "smtp-relay.gmail.com": self = .googleRelay
         case "smtp.resend.com": self = .resend
         case _ where host.hasSuffix(".mail-manager-smtp.amazonaws.com"): self = .sesMailManager
-        case _ where [".mail.protection.outlook.com", ".mx.microsoft"].contains(where: host.hasSuffix):
+        case _
+        where [".mail.protection.outlook.com", ".mail.protection.office365.us", ".mx.microsoft"].contains(
+            where: host.hasSuffix):
             self = .microsoftConnector
         default: return nil
         }

@@ -7,6 +7,12 @@ internal import Routing
 
 /// A connection to an IMAP server with a verified certificate. It runs one command at a time. Confined to its loop.
 final class IMAPConnection {
+    /// What Gmail and Exchange say, without a response code, when the password is not at fault.
+    private static let temporaryRefusals = [
+        "too many simultaneous connections", "exceeded command or bandwidth limits", "system error",
+        "server unavailable",
+    ]
+
     private static let connectTimeout = Duration.seconds(10)
     /// For a whole command, so that a server cannot prolong it by sending slowly.
     private static let commandTimeout = Duration.seconds(60)
@@ -59,11 +65,11 @@ final class IMAPConnection {
                     SASLClientExchange(.xoauth2, user: login.user, secret: secret)?.respond(nil) ?? "")
             }
         guard let refusal = try await exchange(command).refusal else { return }
-        // These codes do not blame the credentials (RFC 5530 §3). Gmail sends none for its limit on connections.
+        // These codes do not blame the credentials (RFC 5530 §3).
         let isTemporary =
             ["[UNAVAILABLE]", "[INUSE]", "[LIMIT]", "[SERVERBUG]"].contains {
                 refusal.hasPrefix(bytes: $0)
-            } || refusal.lowercased().contains(bytes: "too many simultaneous connections")
+            } || Self.temporaryRefusals.contains(where: refusal.lowercased().contains(bytes:))
         throw IMAPError(
             "the login was \(isTemporary ? "deferred" : "refused"): \(refusal.replacing(bytes: secret, with: "…"))",
             isLoginRefusal: !isTemporary)

@@ -124,7 +124,7 @@ struct MailboxScan {
         let messages = responses.messages
         var outcomes: [(uid: UInt32, Outcome)] = []
         for uid in uids {
-            if let message = messages.first(where: { $0.uid == uid }) {
+            if let message = messages.first(where: { $0.uid == uid && !$0.content.isEmpty }) {
                 outcomes.append((uid, try await offer(message, isSpam: isSpam)))
             } else {
                 outcomes +=
@@ -139,7 +139,9 @@ struct MailboxScan {
         var content = message.content
         if watch.isForBounces {
             guard header.mayBeReport else { return .done }
-            guard let whole = try await connection.exchange(.fetchMessage(message.uid)).responses.messages.first else {
+            guard let whole = try await connection.exchange(.fetchMessage(message.uid)).responses.messages.first,
+                !whole.content.isEmpty
+            else {
                 return .unfetched
             }
             content = whole.content

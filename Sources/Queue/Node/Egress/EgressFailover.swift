@@ -90,6 +90,15 @@ struct EgressFailover: Sendable {
         relayDenials[lane]?.recordDelivery(to: recipient)
     }
 
+    mutating func recordAcceptedCanary(to seed: Address, by lane: UpstreamID) {
+        relayDenials[lane]?.recordAcceptedCanary(to: seed)
+    }
+
+    mutating func forgetRelayDenials(at lane: UpstreamID) {
+        relayDenials[lane] = nil
+        accessByUpstream[lane]?.hasRecentRelayDenial = false
+    }
+
     /// Reports an upstream that keeps denying this node's transactions although a peer can use it.
     func denialProblem(_ lane: UpstreamID, peers: [ReplicaID], _ router: Router, at now: Now) -> Problem? {
         let name = router.upstreams[lane].name
@@ -105,7 +114,8 @@ struct EgressFailover: Sendable {
                         run: "baton upstreams test \(name) --every-node --from ADDRESS --to OUTSIDE-ADDRESS")
                 ])
         }
-        guard let since = deniedSince(lane, router), !router.monitor.results[lane].hasDelivered(since: since),
+        // A denial of relaying may concern the mail, such as its sender, so only a peer's delivery names this node for it.
+        guard let since = deniedSince(lane, router), relayDenials[lane]?.hasDenial(since: since) != true,
             router.upstreams[lane].kind != .mx, let path = accessByUpstream[lane],
             path.denials >= 3, let denial = path.lastDenial, now.instant - denial.at < .minutes(5),
             peers.contains(where: { peerCanUseUpstream($0, lane, router, now) })
@@ -205,9 +215,11 @@ struct EgressFailover: Sendable {
         guard let since = faultySince(lane, router),
             let contact = router.monitor.health[lane].lastContact(of: peer.node)
         else { return false }
-        // If this node cannot connect at all, accept even a peer that was denied access: the denial may affect only some mail.
+        // If this node cannot connect or relay, accept even a peer that was denied access: the denial may affect only some mail.
+        let acceptsAnyPeer =
+            router.monitor.health[lane].condition != .up || accessByUpstream[lane]?.hasRecentRelayDenial == true
         return contact > since + Self.minimumContactDelayAfterFault
-            && (router.monitor.health[lane].condition != .up || !reportsStrandedMail(peer, lane, router))
+            && (acceptsAnyPeer || !reportsStrandedMail(peer, lane, router))
     }
 
     /// Whether the peer has itself reported stranded mail for the upstream.

@@ -12,6 +12,8 @@ struct RelayDenials: Sendable {
 
     private var last: (reply: Reply, at: Instant)?
     private var recent: [(expected: EgressReport.Rescue, domain: UInt64)] = []
+    /// The domains that the upstream has accepted meanwhile, and that are presumably its own.
+    private var acceptedDomains: Set<UInt64> = []
     /// The peer that has delivered mail which this node was denied.
     private var rescuer: String?
 
@@ -28,8 +30,19 @@ struct RelayDenials: Sendable {
 
     /// Mail for a domain that was denied shows that the upstream relays for this node again.
     mutating func recordDelivery(to recipient: Address) {
-        if recent.contains(where: { $0.domain == recipient.domainHash }) { self = RelayDenials() }
+        if recent.contains(where: { $0.domain == recipient.domainHash }) {
+            self = RelayDenials()
+        } else if last != nil, acceptedDomains.count < Self.maximumRemembered {
+            acceptedDomains.insert(recipient.domainHash)
+        }
     }
+
+    /// So does a test, unless its recipient is internal.
+    mutating func recordAcceptedCanary(to seed: Address) {
+        if !acceptedDomains.contains(seed.domainHash) { self = RelayDenials() }
+    }
+
+    func hasDenial(since time: Instant) -> Bool { last.map { $0.at >= time } ?? false }
 
     mutating func record(_ rescue: EgressReport.Rescue, by peer: String) {
         if recent.contains(where: { $0.expected == rescue }) { rescuer = peer }

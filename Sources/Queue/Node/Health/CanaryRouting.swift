@@ -50,6 +50,7 @@ extension Node {
 
     package mutating func finishCanary(to seed: Address, by upstream: String, isAccepted: Bool, at now: Now) {
         router.finishCanary(to: seed, by: upstream, isAccepted: isAccepted, at: now)
+        if isAccepted, let lane = router.upstream(named: upstream) { egress.recordAcceptedCanary(to: seed, by: lane) }
     }
 
     /// Replaces all earlier verdicts, and returns those that can move mail.

@@ -96,6 +96,7 @@ extension Node {
             outbound[index].failingAddresses.removeAll()
             resetConfirmations(of: index)
             checks.reset(index)
+            egress.forgetRelayDenials(at: index)
             flow.forgetLosses(by: router.upstreams[index].name, at: now.instant)
             router.monitor.probeNow(index, at: now.instant)
             probeIfDue(index)

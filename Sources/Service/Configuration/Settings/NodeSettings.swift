@@ -114,7 +114,7 @@ extension Setting {
                 "maximumSize", \.history.size, .size(from: .mebibytes(64)),
                 """
                 per node; beyond it, or [on a full disk](../../runbook.md#history-trimmed), the oldest days lose their \
-                finished messages but keep their totals
+                finished messages but keep their totals. This limit spares the current day
                 """),
             Setting(
                 "subjects", \.history.hasSubjects, .boolean,

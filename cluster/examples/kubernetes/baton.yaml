@@ -105,7 +105,8 @@ spec:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
             capabilities: { drop: [ALL] }
-          resources: { requests: { cpu: 250m, memory: 256Mi } }
+          # For about 100,000 messages a day; see ops/docs/operate/sizing.md.
+          resources: { requests: { cpu: 250m, memory: 512Mi } }
           # Opening a long queue takes time.
           startupProbe:
             httpGet: { path: /healthz, port: health }

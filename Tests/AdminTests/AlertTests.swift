@@ -84,6 +84,6 @@ import Testing
             key: .init(name: "n", subject: "", severity: "warning"), summary: "```\n<!channel>", started: 0)
         let body = String(
             decoding: AlertNotice(alerts: [alert], cluster: "c", node: "a").slackPayload.bytes, as: UTF8.self)
-        #expect(body.contains("warning n: ''' &lt;!channel&gt;"))
+        #expect(body.contains("warning n: ˋˋˋ &lt;!channel&gt;"))
     }
 }

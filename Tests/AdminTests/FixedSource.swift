@@ -51,6 +51,7 @@ final class FixedSource: NodeState, NodeQueue, NodeOperations, RecordService, Pe
 
     var runtime: any NodeRuntime { preconditionFailure("this needs a running node, as in LiveNodeTests") }
     var history: HistoryFollower? { nil }
+    var historyEvenIfDisabled: HistoryFollower? { nil }
     let quarantine = QuarantinedItems()
     var loopDelay: Duration { state.withLock { $0.loopDelay } }
 

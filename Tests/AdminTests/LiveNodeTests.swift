@@ -93,6 +93,21 @@ private func converseBlocking(_ script: [String], port: UInt16) throws -> String
 
 @Suite("The admin API of a running node", .timeLimited)
 struct LiveNodeTests {
+    @Test("TCP wants the token for data, not for the page")
+    func token() async throws {
+        try await withNode { runner, _, _ in
+            let users = AdminUsers(token: Array("sesame".utf8))
+            let remote = AdminAPI(NodeSubsystems(runner.handle), requestOrigin: .tcp(users: users))
+            #expect(await remote.answer(HTTPRequest(method: "GET", path: "/")).status == 200)
+            var request = HTTPRequest(method: "GET", path: "/api/v1/status")
+            #expect(await remote.answer(request).status == 401)
+            for (given, status) in [("sesame", 200), ("sesamE", 401), ("sesamesesame", 401), ("", 401), ("ses", 401)] {
+                request.bearerToken = Array(given.utf8)
+                #expect(await remote.answer(request).status == status)
+            }
+        }
+    }
+
     @Test("a message that waits is listed, shown raw, traced, held, released and cancelled")
     func life() async throws {
         try await withNode { runner, admin, _ in

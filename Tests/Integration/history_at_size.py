@@ -45,7 +45,9 @@ def launch_with_rival(node):
 @contextmanager
 def starved_history(node):
     """Only the history's thread shares a core with the busy program."""
-    os.sched_setaffinity(int(thread(node, "history").name), {CORE})
+    task = int(thread(node, "history").name)
+    os.sched_setaffinity(task, {CORE})
+    os.sched_setscheduler(task, os.SCHED_IDLE, os.sched_param(0))
     flag = Path(f"{node.path}.busy")
     flag.touch()
     try:
@@ -79,7 +81,7 @@ def behind():
 
         until(lambda: status(unused_id(0)).status == 404, "a current history knows that an id is unused")
         with starved_history(node):
-            newsletter(node, 200)
+            newsletter(node, 600)
             order = service.send("order")
             node.await_empty()
             answer = status(order["id"])
@@ -95,8 +97,8 @@ def behind():
             check(not file.execute("SELECT 1 FROM mail WHERE local = 'ann'").fetchall(), "the stop waited")
         node.start()
         settle(node)
-        equal(totals(node), {"accepted": 10_001, "delivered": 10_001, "complained": 1}, "the totals")
-        equal(query(node, "report", "--by", "domain")["total"]["delivered"], 10_001, "the rows")
+        equal(totals(node), {"accepted": 30_001, "delivered": 30_001, "complained": 1}, "the totals")
+        equal(query(node, "report", "--by", "domain")["total"]["delivered"], 30_001, "the rows")
         equal(status(order["id"]).status, 200, "the message after the start")
         until(lambda: "completeUpTo" not in query(node, "find", "--to", ANN), "a current history adds no warning")
 

@@ -89,6 +89,8 @@ def connections():
         configure(cluster, maximumConnections=9)
         command(cluster.nodes[0], "reload").check_returncode()
         deliver(100)
+        # A slow transaction from before the reload keeps its connection until it ends.
+        until(lambda: len(upstream.open.intersection(upstream.sessions)) <= 9, "the surplus connections close", 5)
         first = len(upstream.samples)
         deliver(40)
         check(upstream.most_open(first) <= 9, f"{upstream.most_open(first)} connections were open after the reload")

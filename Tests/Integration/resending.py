@@ -54,7 +54,10 @@ def formats():
     for form in FORMS:
         with Stage() as stage:
             (node,), first, second = start(stage, form=form)
-            send(node, "ann@hotmail.com", "bob@hotmail.com")
+            both = ["ann@hotmail.com", "bob@hotmail.com"]
+            # Resend's events apply only to a transaction's sole recipient.
+            for recipients in [both[:1], both[1:]] if form == "resend" else [both]:
+                send(node, *recipients)
             for _ in range(2):
                 first.report(node, "ann@hotmail.com", "bounced", BLOCK)
             await_kept(node, 1)

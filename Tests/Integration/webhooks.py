@@ -200,14 +200,14 @@ def address_rule():
     with Stage() as stage:
         service, endpoint = Service(stage, tracking=False).start(), Endpoint(stage)
         port = urlsplit(endpoint.url).port
-        for url in (endpoint.url, f"https://127.0.0.1:{port}/", f"https://[::1]:{port}/", f"https://localhost:{port}/"):
+        for url in (endpoint.url, f"https://127.0.0.1:{port}/", f"https://[::1]:{port}/", f"https://localhost:{port}/",
+                    f"https://2130706433:{port}/"):
             done = command(service.node, "webhook", "add", "app", "--url", url)
             check(done.returncode == 2 and "--allow-private" in done.stderr, f"{url}: {done.stderr}")
-        # libcurl resolves these to the loopback address by itself.
-        for host in ("app.localhost", "2130706433"):
-            service.run("webhook", "add", "app", "--url", f"https://{host}:{port}/", "--replace")
-            done = command(service.node, "webhook", "test", "app")
-            check(done.returncode == 1 and "not a public address" in done.stdout, f"{host}: {done.stdout}")
+        # libcurl resolves this to the loopback address by itself.
+        service.run("webhook", "add", "app", "--url", f"https://app.localhost:{port}/")
+        done = command(service.node, "webhook", "test", "app")
+        check(done.returncode == 1 and "not a public address" in done.stdout, done.stdout)
 
 
 def await_whole(node):

@@ -35,6 +35,7 @@ struct RelayNodeState: NodeState {
 
     var runtime: any NodeRuntime { relay }
     var history: HistoryFollower? { relay.historyFollower?.isEnabled == true ? relay.historyFollower : nil }
+    var historyEvenIfDisabled: HistoryFollower? { relay.historyFollower }
     var quarantine: QuarantinedItems { relay.pipeline.quarantine }
     var loopDelay: Duration { relay.health.loopDelay }
 

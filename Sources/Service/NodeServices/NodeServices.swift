@@ -40,6 +40,8 @@ package protocol NodeState: Sendable {
     var runtime: any NodeRuntime { get }
     /// Nil while `history.retention` is "off".
     var history: HistoryFollower? { get }
+    /// It also keeps the erasures.
+    var historyEvenIfDisabled: HistoryFollower? { get }
     var quarantine: QuarantinedItems { get }
     /// How late the event loop is. Never blocks.
     var loopDelay: Duration { get }

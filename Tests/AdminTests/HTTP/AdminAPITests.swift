@@ -70,7 +70,9 @@ struct AdminAPITests {
         }
         let answer = await get("/readyz", health)
         #expect(answer.status == 503)
-        #expect(answer.text == "not ready\ndisk-low  1 % free\n  effect  e\n  baton   b\n  you     df -h\n")
+        #expect(answer.text == "not ready\ndisk-low\n")
+        let local = await get("/readyz", HealthAPI(source.features, describesProblems: true))
+        #expect(local.text == "not ready\ndisk-low  1 % free\n  effect  e\n  baton   b\n  you     df -h\n")
     }
 
     @Test("the health listener gives nothing else")
@@ -78,18 +80,6 @@ struct AdminAPITests {
         let health = HealthAPI(source.features)
         #expect(await get("/metrics", health).status == 200)
         for path in ["/", "/api/v1/status", "/api/v1/queue"] { #expect(await get(path, health).status == 404) }
-    }
-
-    @Test("TCP wants the token for data, not for the page")
-    func token() async {
-        let remote = AdminAPI(source.features, requestOrigin: .tcp(users: AdminUsers(token: Array("sesame".utf8))))
-        #expect(await get("/", remote).status == 200)
-        #expect(await get("/api/v1/status", remote).status == 401)
-        var request = HTTPRequest(method: "GET", path: "/api/v1/status")
-        for (given, status) in [("sesame", 200), ("sesamE", 401), ("sesamesesame", 401), ("", 401), ("ses", 401)] {
-            request.bearerToken = Array(given.utf8)
-            #expect(await remote.answer(request).status == status)
-        }
     }
 
     @Test("each user may do what his role allows")

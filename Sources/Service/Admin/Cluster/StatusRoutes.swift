@@ -52,7 +52,7 @@ extension AdminAPI {
         all.cursor = last.sorted { $0.key < $1.key }.map { "\($0.key)=\($0.value)" }.joined(separator: ",")
         let limit = try request.limit(otherwise: RequestLimits.maximumPageSize)
         all.events = Array(all.events.suffix(limit))
-        guard let erasures = services.storage.historyEvenIfDisabled?.erasures else { return all }
+        guard let erasures = services.state.historyEvenIfDisabled?.erasures else { return all }
         for (index, event) in all.events.enumerated()
         where erasures.hasErasedAddress(in: event.text, at: WallTime(rfc3339: event.time) ?? .epoch) {
             all.events[index].text = "about an erased address"

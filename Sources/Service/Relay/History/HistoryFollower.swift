@@ -47,7 +47,7 @@ package final class HistoryFollower: Sendable {
     let queryThreads = HistoryQueryThreads()
     /// The complaints that wait for the end of the current pass, which may bring their rows.
     private let pendingComplaints = Mutex<[MailNote.RecipientKey]>([])
-    private let isStopping = Atomic(false)
+    let isStopping = Atomic(false)
     let isCopyingNotes = Atomic(false)
     let hasImportedFeedback = Atomic(false)
     private let feedbackMigrationTask = Mutex<Task<Void, Never>?>(nil)

@@ -38,6 +38,8 @@ extension HistoryFollower {
                 hasMore = try await copyNotesFromEventLog()
                 lastFailure = ""
             } catch {
+                // The notes stay in the event log for the next start.
+                if isStopping.load(ordering: .relaxed) { return }
                 if error.description != lastFailure { log.logHistoryFailure(error) }
                 lastFailure = error.description
             }

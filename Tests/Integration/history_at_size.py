@@ -116,9 +116,8 @@ def lasting_lag():
             node.await_ready()
         settle(*cluster.nodes)
         check("history-behind" not in first.problems(), "an idle history is behind")
-        os.sched_setscheduler(int(thread(leaving, "history").name), os.SCHED_IDLE, os.sched_param(0))
         with starved_history(leaving):
-            newsletter(leaving, 400)
+            newsletter(leaving, 2000)
             removal = subprocess.Popen([BATON, "node", "remove", leaving.name, "--yes", "--data", first.data])
             stage.cleanups.append(removal.kill)
             until(lambda: "history-behind" in first.problems(), "the lag is a problem", 90)
@@ -126,7 +125,7 @@ def lasting_lag():
         equal(removal.wait(120), 0, "the exit status of the removal")
         leaving.kill()
         check("history-behind" not in first.problems(), "the problem has stayed")
-        equal(query(first, "report", "--by", "domain")["total"]["delivered"], 20_000, "the rows after the removal")
+        equal(query(first, "report", "--by", "domain")["total"]["delivered"], 100_000, "the rows after the removal")
 
 
 def add_large_days(node, days, rows, domains):

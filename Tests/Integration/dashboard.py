@@ -9,6 +9,7 @@ import base64
 import functools
 import json
 import os
+import smtplib
 import subprocess
 import tempfile
 from datetime import UTC, datetime, timedelta
@@ -355,6 +356,35 @@ def suppressions(page):
     equal([row["address"] for row in page.downloaded_csv("baton-suppressions.csv")], addresses[:59], "the export")
     page.type("[name=match]", "user07\n")
     page.expect(lambda: page.column("suppressions", "Address"), [addresses[7]], "the search")
+
+
+@browser_test
+def suppressed_message(page):
+    """suppressed or refused mail links to the entry that stopped it, also to that of a whole domain"""
+    recipient = "bea@closed.example"
+    with mock.patch.dict(REPLIES, {recipient: REPLIES[GONE]}):
+        page.send(recipient)
+        until(lambda: page.api(f"suppressions?match={recipient}")["suppressions"], "the bounce suppresses the address")
+    page.send(recipient)
+    message = until(lambda: page.api(f"mail?to={recipient}&state=suppressed")["mail"], "it is suppressed")[0]["id"]
+    page.open(f"message/{message}")
+    page.click(".properties a", recipient)
+    page.expect(lambda: page.column("suppressions", "Address"), [recipient], "the entry")
+    page.act(f"Remove {recipient}")
+    page.expect_text("#suppressions", "Not suppressed now.")
+    page.inspect("suppression-removed", failed_requests=["404"])
+
+    page.run("suppressions", "add", "@closed.example")
+    with smtplib.SMTP("127.0.0.1", page.node.port) as client:
+        client.ehlo()
+        client.mail("shop@example.com")
+        equal(client.rcpt(recipient)[0], 550, "new mail is refused")
+    until(lambda: page.api("mail?state=refused").get("refused"), "the refusal is recorded")
+    page.open("mail?state=refused")
+    page.click("#refused a", recipient)
+    page.expect(lambda: page.column("suppressions", "Address"), ["@closed.example"], "the entry of refused mail")
+    page.open("overview")
+    page.run("suppressions", "remove", "@closed.example")
 
 
 def shown_secret(page, label):
@@ -1011,5 +1041,5 @@ if __name__ == "__main__":
         main(sign_in, overview, time_zones, reports, search, message_actions, bulk_actions, router, cluster,
              suppressions, users, sender, domains, webhooks, alerts_and_unsubscribes, broadcasts, template_preview,
              template_data, connect, content, awkward_content, export_audit, nested_content, large_content,
-             drained_node,
+             suppressed_message, drained_node,
              roles, layout, canaries, held_sender, silent_upstream, quarantined_message, outage)

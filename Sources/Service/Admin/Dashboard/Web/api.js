@@ -31,6 +31,7 @@ export const session = {
 export class UnauthorizedError extends Error {}
 /** The request got no response from the node. */
 export class NetworkError extends Error {}
+export class NotFoundError extends Error {}
 
 /**
  * Only decides what to offer. The node enforces the role.
@@ -112,7 +113,7 @@ async function request(path, body, timeoutSeconds, controller = new AbortControl
   }
   if (response.status === 401) throw unauthorized(token);
   if (response.ok && result) return result;
-  if (result?.error) throw new Error(result.error);
+  if (result?.error) throw response.status === 404 ? new NotFoundError(result.error) : new Error(result.error);
   // Baton responds with JSON, so this comes from a proxy.
   throw new NetworkError(`The node is not responding (HTTP status ${response.status}).`);
 }

@@ -64,12 +64,17 @@ function contentNote({ message }) {
   return hasRole("operate") ? null : note("Viewing the content needs the role operate.");
 }
 
+/** @param {import("./mail.js").MailRecord} row */
+function entryURL({ recipient, reply }) {
+  // The text of `Unsubscription.refusal`.
+  const isUnsubscribed = reply?.endsWith("The recipient has unsubscribed from this list");
+  return isUnsubscribed ? pageURL("unsubscribes", { match: recipient }) : pageURL("suppressions", { for: recipient });
+}
+
 /** @param {import("./mail.js").MailRecord[]} mail */
 function suppressionLinks(mail) {
-  const links = mail.filter(row => row.state === "suppressed").slice(0, 20).flatMap(({ recipient, reply }) => [
-    link(recipient, pageURL(reply?.includes("unsubscribed") ? "unsubscribes" : "suppressions", { match: recipient })),
-    " ",
-  ]);
+  const links = mail.filter(row => row.state === "suppressed").slice(0, 20)
+    .flatMap(row => [link(row.recipient, entryURL(row)), " "]);
   return links.length > 0 ? element("span", {}, ...links) : null;
 }
 

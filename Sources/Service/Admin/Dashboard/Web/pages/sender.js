@@ -31,6 +31,13 @@ export function hourlyLimit({ messagesPerHour, recipientsPerHour }) {
   ].filter(Boolean).join(", ") || "none";
 }
 
+/** @param {Refusal} refusal */
+function refusedRecipient({ recipient, reply }) {
+  // The text of `Suppression.refusal`.
+  const isSuppressed = recipient && reply.includes("has been on the suppression list");
+  return isSuppressed ? link(recipient, pageURL("suppressions", { for: recipient })) : recipient;
+}
+
 /** @param {Refusal[]} [refused] */
 export function refusalSection(refused = []) {
   return section(heading("Refused mail, newest first"), table("refused", refused, [
@@ -38,7 +45,7 @@ export function refusalSection(refused = []) {
     { title: "Times", layout: "number", value: row => formatCount(row.count) },
     { title: "Sender", value: row => row.user ? withDetail(senderLink(row.user), row.client) : row.client },
     { title: "From", value: row => row.sender === undefined ? null : formatSender(row.sender) },
-    { title: "To", value: row => row.recipient },
+    { title: "To", value: refusedRecipient },
     { title: "Reply", layout: "text", value: row => row.reply },
   ], "No refused mail."));
 }

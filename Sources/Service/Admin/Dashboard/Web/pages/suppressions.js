@@ -1,7 +1,7 @@
 // The suppression list: search, paging, export, adding and removing.
 
 import { actionButton } from "../actions.js";
-import { get, post } from "../api.js";
+import { NotFoundError, get, post } from "../api.js";
 import { exportButton } from "../csv.js";
 import { element, heading, link, note, pageURL, section, tabs } from "../elements.js";
 import { capitalized, countOf, formatDate, formatTime } from "../format.js";
@@ -89,6 +89,29 @@ function removeButton({ address }) {
   }), address);
 }
 
+/** @type {import("../table.js").Column<Suppression>[]} */
+const COLUMNS = [
+  { title: "Address", value: row => row.address },
+  { title: "Cause", value: row => row.cause },
+  { title: "Reason", layout: "text", value: row => row.reason },
+  { title: "Added", layout: "nowrap", value: row => formatTime(row.at) },
+  { title: "By", value: row => row.upstream ?? row.by },
+  { title: "Expires", layout: "nowrap", value: row => row.until ? formatDate(row.until) : "never" },
+  { title: "Actions", layout: "controls", value: removeButton },
+];
+
+/**
+ * The entry that stops a recipient's mail, which may be that of the whole domain.
+ * @param {string} recipient
+ */
+async function loadEntry(recipient) {
+  const rows = await get(`suppressions/${encodeURIComponent(recipient)}`).then(entry => [entry], error => {
+    if (error instanceof NotFoundError) return [];
+    throw error;
+  });
+  return [section(heading(`The entry for ${recipient}`), table("suppressions", rows, COLUMNS, "Not suppressed now."))];
+}
+
 /**
  * @param {Values} filter
  * @param {string[]} cursors The `after` of each page up to this one, except the first.
@@ -105,15 +128,7 @@ async function load(filter, cursors) {
   return [section(
     heading(`${countOf(total, "entry", "entries")} in all`,
       exportButton("suppressions", exportRows), actionButton("operate", "Add", addPrompt, "suppressions")),
-    table("suppressions", rows, [
-      { title: "Address", value: row => row.address },
-      { title: "Cause", value: row => row.cause },
-      { title: "Reason", layout: "text", value: row => row.reason },
-      { title: "Added", layout: "nowrap", value: row => formatTime(row.at) },
-      { title: "By", value: row => row.upstream ?? row.by },
-      { title: "Expires", layout: "nowrap", value: row => row.until ? formatDate(row.until) : "never" },
-      { title: "Actions", layout: "controls", value: removeButton },
-    ], total > 0 ? "No entry matches." : "No address is suppressed."),
+    table("suppressions", rows, COLUMNS, total > 0 ? "No entry matches." : "No address is suppressed."),
     cursors.length === 0 && next === undefined ? null : element("nav", { class: "paging", "aria-label": "Paging" },
       cursors.length > 0 ? pageLink("Previous", cursors.slice(0, -1)) : null,
       note(`Page ${cursors.length + 1}`),
@@ -128,10 +143,10 @@ export function blockListTabs(current) {
 
 /** @type {import("../elements.js").Page} */
 export function suppressionsPage(parameters) {
-  const filter = valuesIn(parameters, FIELDS);
+  const filter = valuesIn(parameters, FIELDS), recipient = parameters.get("for");
   return [
     blockListTabs("suppressions"),
     section(filterForm("suppressions", FIELDS, filter, "Search")),
-    live(() => load(filter, parameters.getAll("after"))),
+    live(() => recipient ? loadEntry(recipient) : load(filter, parameters.getAll("after"))),
   ];
 }

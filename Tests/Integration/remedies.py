@@ -39,6 +39,19 @@ def mistakes():
         service.run("suppressions", "add", BOB)
         queued = service.send("Receipt", [ANN, BOB])["id"]
         until(lambda: "[suppressed]" in service.run("trace", queued), "the trace says suppressed")
+        until(lambda: queued in service.run("find", "--since", today, "00:00:00", "UTC", ANN), "a time without quotes")
+        check(queued in service.run("find", "--since", today, ANN), "a date, and then an address")
+
+        service.run("suppressions", "add", "@closed.example")
+        service.run("user", "add", "printer", "--sender", "example.com")
+        for words, remedy in (
+            ("suppressions remove bea@closed.example", "remove the entry @closed.example"),
+            ("suppressions remove bea@open.example", "not on the suppression list"),
+            ("key show printer", "use baton user"), ("key remove printer", "use baton user"),
+            ("key show nobody", "see baton key list"),
+        ):
+            said = command(node, *words.split()).stderr
+            check(remedy in said, f"{words}: {said}")
 
 
 def on_terminal(node, columns, *words):
@@ -48,7 +61,7 @@ def on_terminal(node, columns, *words):
 
 
 def terminals():
-    """status fits 100 columns with long names, find shows the sender where it fits, and drain takes an address"""
+    """status fits 100 columns with long names, find and key list show more, and drain takes an address"""
     with Stage() as stage:
         service = Service(stage, 3, tracking=False)
         for number, node in enumerate(service.nodes):
@@ -61,7 +74,17 @@ def terminals():
         until(lambda: "shop@example.com" in "".join(on_terminal(node, 160, "find", ANN)), "find shows the sender")
         check("shop@" not in "".join(on_terminal(node, 80, "find", ANN)) + service.run("find", ANN), "without room")
 
+        service.run("key", "add", "site", "--sender", "example.com", "--smtp", "on")
+        service.run("user", "add", "printer", "--sender", "example.com")
+        rows = {line.split()[0]: line.split("  ")[-1].strip() for line in on_terminal(node, 100, "key", "list")}
+        equal((rows["site"], rows["printer"]), ("HTTP, SMTP", "SMTP (a user)"), "one list of keys and users")
+        check("printer" not in (piped := service.run("key", "list")) and "SMTP" not in piped, piped)
+
         check("node-192-168-100-102 is drained" in service.run("drain", "192.168.100.102"), "drain by address")
+        check("baton resume node-192-168-100-102" in service.run("resume"), "resume names the drained node")
+        said = command(node, "drain", "192.168.100.101", "--no-wait").stderr
+        check("not safe" in said and "draining anyway" in said, said)
+        service.run("resume", "192.168.100.101")
         service.nodes[2].stop()
 
         def remedies():

@@ -19,6 +19,8 @@ package enum TimeText {
         return start.flatMap { $0 <= now ? $0 : nil }
     }
 
+    package static func isTime(_ text: String) -> Bool { time(text) != nil }
+
     private static func time(_ given: String) -> WallTime? {
         var text = given
         if let (day, clock) = (given.removing(suffix: " UTC") ?? given).split(atFirst: " ") {

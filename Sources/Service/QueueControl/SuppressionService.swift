@@ -54,7 +54,7 @@ package struct SuppressionService: Service {
 
     /// The entry that suppresses mail to this address or to its domain. Throws if there is none.
     package func find(_ address: String) async throws(ServiceError) -> SuppressionAnswer {
-        let domain = address.split(atLast: "@").map { "@" + $0.after } ?? address
+        let domain = Self.domainEntry(for: address)
         let found = try await SuppressionSource(services)
             .find(Set([address, domain].flatMap(Suppression.keys)), at: services.state.time())
         let entries = found.compactMap { Suppression($0) }
@@ -105,7 +105,8 @@ package struct SuppressionService: Service {
         try await services.requireStoreCaughtUp()
         let source = await SuppressionSource(services)
         let wanted = Set(asked.suppressions.flatMap { Suppression.keys($0.address) })
-        let known = Set(try await source.find(wanted, at: services.state.time()).map(\.key))
+        let domains = Set(asked.suppressions.map { Self.domainEntry(for: $0.address) }).flatMap(Suppression.keys)
+        let known = Set(try await source.find(wanted.union(domains), at: services.state.time()).map(\.key))
         var change = SuppressionsChangeAnswer(
             dryRun: asked.dryRun ?? false, added: 0, changed: 0, removed: 0, refused: [])
         var keys: Set<String> = []
@@ -114,7 +115,11 @@ package struct SuppressionService: Service {
             if !found.isEmpty {
                 keys.formUnion(found)
             } else if !EnsureMode.isRequested {
-                change.refused.append(.init(index: index, address: entry.address, text: "not on the suppression list"))
+                let domain = Self.domainEntry(for: entry.address)
+                let text =
+                    Suppression.keys(domain).contains(where: known.contains)
+                    ? "its whole domain is suppressed; remove the entry \(domain)" : "not on the suppression list"
+                change.refused.append(.init(index: index, address: entry.address, text: text))
             }
         }
         change.removed = keys.count
@@ -124,6 +129,10 @@ package struct SuppressionService: Service {
             source.write(writes, by: caller.name),
             as: .init(listing: Self.addresses(of: writes)))
         return change
+    }
+
+    private static func domainEntry(for address: String) -> String {
+        address.split(atLast: "@").map { "@" + $0.after } ?? address
     }
 
     private static func addresses(of writes: [RecordWrite]) -> [String] {

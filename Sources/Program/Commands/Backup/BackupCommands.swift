@@ -133,5 +133,5 @@ private func print(_ result: RestoreResult) {
     }
     Output.writeLine("repeat the erasures, key removals and suppression changes that were made after the backup")
     Output.writeLine("unsubscribes since the backup are lost, and scheduled or unfinished broadcasts do not continue")
-    Output.writeLine("before you stop a node: baton wait --for can-lose-one")
+    Output.writeLine("in a cluster, before you stop a node: baton wait --for can-lose-one")
 }

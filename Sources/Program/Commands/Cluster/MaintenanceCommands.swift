@@ -71,6 +71,8 @@ private func drain(_ arguments: Arguments) async throws -> Int32 {
         guard isatty(STDIN_FILENO) == 1, Output.confirm("drain \(node) anyway?") else {
             throw CommandFailure("nothing was done; to drain \(node) anyway, add --yes")
         }
+    } else if !check.safe, !check.drained, !arguments.has("yes") {
+        Output.writeError("draining anyway; to undo that, run: baton resume \(node.shellQuoted)")
     }
     let request = DrainRequest(timeout: arguments.text("timeout"), by: operatorName, reason: arguments.text("reason"))
     _ = try client.postAndPrintOutcome(Endpoints.drainNode[node], request, arguments)

@@ -50,9 +50,11 @@ struct Arguments: Sendable {
                 guard parts.count == 1 else { throw UsageError("--\(name) takes no value") }
                 values[name, default: []].append("")
             } else {
-                guard let value = parts.count == 2 ? parts[1] : rest.popFirst() else {
+                guard var value = parts.count == 2 ? parts[1] : rest.popFirst() else {
                     throw UsageError("--\(name) needs a value: \(option.valuePlaceholder ?? "")")
                 }
+                // A time that is pasted without quotes arrives as several words.
+                while let next = rest.first, TimeText.isTime("\(value) \(next)") { value += " \(rest.removeFirst())" }
                 values[name, default: []].append(value)
             }
         }

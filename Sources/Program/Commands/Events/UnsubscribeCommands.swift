@@ -44,7 +44,7 @@ let unsubscribeCommands = [
 // MARK: Reading
 
 private func forEachPage(_ arguments: Arguments, first: Int, _ visit: (UnsubscribesAnswer) -> Int) throws {
-    _ = try arguments.positionals(0...0, "options such as --user shop")
+    _ = try arguments.positionals(0...0, "options such as --match ADDRESS")
     let filters: Query<UnsubscribesParameter> = arguments.query(.user, .list, .match)
     try forEachUnsubscribePage(AdminClient(arguments), filters: filters, first: first, visit)
 }

@@ -53,7 +53,9 @@ enum CredentialCommands: String {
         let client = try AdminClient(arguments)
         let all = try self == .key ? client.call(Endpoints.keys).keys : client.call(Endpoints.users).users
         guard let found = all.first(where: { $0.name == name }) else {
-            throw CommandFailure("no \(self) is named \(name); see baton \(self) list")
+            let isUser = try self == .key && client.call(Endpoints.users).users.contains { $0.name == name }
+            let remedy = isUser ? "it is an SMTP user, so use baton user" : "see baton \(self) list"
+            throw CommandFailure("no \(self) is named \(name); \(remedy)")
         }
         try arguments.printResult(found) {
             var lines = [

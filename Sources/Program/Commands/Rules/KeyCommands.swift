@@ -38,23 +38,31 @@ let keyCommands = [
 
 private func listKeys(_ arguments: Arguments) async throws -> Int32 {
     _ = try arguments.positionals(0...0, "no arguments")
-    return try AdminClient(arguments).show(Endpoints.keys, arguments, text: printKeys)
+    let client = try AdminClient(arguments)
+    return try client.show(Endpoints.keys, arguments) { answer in
+        // Scripts take each row for a key, so only a terminal gets the users too.
+        printKeys(answer.keys, users: Output.isTerminal ? try client.call(Endpoints.users).users : [])
+    }
 }
 
-private func printKeys(_ answer: KeysAnswer) {
-    guard !answer.keys.isEmpty else {
+private func printKeys(_ keys: [CredentialAnswer], users: [CredentialAnswer]) {
+    guard !keys.isEmpty || !users.isEmpty else {
         return Output.writeLine("there are no API keys; to create one, run: baton key add NAME")
     }
     var table = TextTable([
         ("NAME", .left), ("SENDERS", .left), ("SES", .left), ("AN HOUR", .right), ("SINCE", .left), ("PRIORITY", .left),
+        ("WORKS OVER", .left),
     ])
-    for key in answer.keys {
+    func add(_ sender: CredentialAnswer, protocols: String) {
         table.add([
-            printable(key.name), printable(key.senders.joined(separator: ", ")), key.accessKeyId ?? "-",
-            formatHourlyLimits(key.messagesPerHour, key.recipientsPerHour), String(key.at?.prefix(10) ?? "-"),
-            printable(key.priority ?? "-"),
+            sender.name, sender.senders.joined(separator: ", "), sender.accessKeyId ?? "-",
+            formatHourlyLimits(sender.messagesPerHour, sender.recipientsPerHour), String(sender.at?.prefix(10) ?? "-"),
+            sender.priority ?? "-", protocols,
         ])
     }
+    for key in keys { add(key, protocols: key.smtp == true ? "HTTP, SMTP" : "HTTP") }
+    for user in users { add(user, protocols: "SMTP (a user)") }
+    if !Output.isTerminal { table.removeColumns(["WORKS OVER"]) }
     Output.write(table.text)
 }
 

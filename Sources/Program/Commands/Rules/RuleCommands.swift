@@ -154,7 +154,7 @@ func changeDestinationRule(_ verb: String, _ arguments: Arguments) throws -> Int
     }
 }
 
-/// Removes a rule and releases what it held.
+/// Removes a rule and releases all held mail that it matches. The queue does not record why a recipient is held.
 private func removeRuleAndReleaseMail(_ rule: RuleRequest, _ client: AdminClient, _ arguments: Arguments) throws
     -> Int32
 {
@@ -163,7 +163,8 @@ private func removeRuleAndReleaseMail(_ rule: RuleRequest, _ client: AdminClient
     action.filter?.state = "held"
     action.by = operatorName
     action.reason = rule.reason
-    guard try confirmChange("release", action, client, arguments, consequence: "will be released") else {
+    let consequence = "will be released, whatever they were held for"
+    guard try confirmChange("release", action, client, arguments, consequence: consequence) else {
         return arguments.has("dry-run") ? 0 : 1
     }
     // Do a dry run first, so that a node that cannot release the mail fails before the rule is removed.

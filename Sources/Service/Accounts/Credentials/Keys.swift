@@ -57,7 +57,9 @@ extension CredentialService {
 
     private func key(named name: String) async throws(ServiceError) -> SendingKey {
         guard let key = await services.recordValues(SendingKey.self).first(where: { $0.name == name }) else {
-            throw ServiceError("no key is named \(name)", .notFound)
+            let isUser = await users().users.contains { $0.name == name }
+            throw ServiceError(
+                "no key is named \(name)" + (isUser ? "; it is an SMTP user, so use baton user" : ""), .notFound)
         }
         return key
     }

@@ -43,7 +43,9 @@ extension AdminAPI {
             guard status.nodes.contains(where: { $0.name == node }) else {
                 throw AdminAPI.unknownNodeError(node, status)
             }
-            return DoneAnswer(text: "\(node) is not drained")
+            let others = status.drainedNodes.sorted().map { "baton resume \($0.shellQuoted)" }
+            return DoneAnswer(
+                text: "\(node) is not drained" + (others.isEmpty ? "" : "; try \(others.joinedAsList("or"))"))
         }
         let outcome =
             NodeRemovalGuard(status).isLeaving(node)

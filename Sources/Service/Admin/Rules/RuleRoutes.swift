@@ -58,13 +58,17 @@ extension AdminAPI {
         let isRedirect = body.action == "redirect"
         let key = isRedirect ? MailRule.key(redirecting: subject) : MailRule.key(suspending: subject)
         let what = "mail \(subject.descriptionPhrase)"
-        guard await services.state.status().rules.contains(where: { $0.key == key }) else {
+        guard let rule = await services.state.status().rules.first(where: { $0.key == key }) else {
             throw ServiceError("\(what) is not \(isRedirect ? "redirected" : "suspended or held")", .notFound)
         }
         try await auditAndRequireMajority(
             services.records.write([RecordWrite(key: key, value: nil)], by: request.callerName),
             as: .init(body.auditSubject), request)
-        return DoneAnswer(text: isRedirect ? "\(what) follows its route again" : "\(what) is accepted again")
+        switch rule.action {
+        case .reject: return DoneAnswer(text: "\(what) is accepted again")
+        case .hold: return DoneAnswer(text: "new \(what) is no longer held")
+        case .redirect: return DoneAnswer(text: "\(what) follows its route again")
+        }
     }
 
     private static func confirmationText(_ rule: MailRule) -> String {

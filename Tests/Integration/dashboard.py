@@ -379,7 +379,7 @@ def suppressed_message(page):
         client.ehlo()
         client.mail("shop@example.com")
         equal(client.rcpt(recipient)[0], 550, "new mail is refused")
-    until(lambda: page.api("mail?state=refused").get("refused"), "the refusal is recorded")
+    until(lambda: page.api(f"mail?state=refused&to={recipient}").get("refused"), "the refusal is recorded")
     page.open("mail?state=refused")
     page.click("#refused a", recipient)
     page.expect(lambda: page.column("suppressions", "Address"), ["@closed.example"], "the entry of refused mail")

@@ -165,7 +165,7 @@ def replacement():
 
 @declare("all")
 def bad_disks():
-    """A full disk refuses changes and keeps checking; a damaged file is set aside and fetched again"""
+    """A full disk leaves changes and mail to other nodes; a damaged file is set aside and fetched again"""
     with Stage() as stage:
         faults = runpy.run_path(f"{ROOT}/Tests/Integration/disks")["Faults"](stage)
         upstream = Upstream(stage, lambda _, step, to: "550 5.1.1 unknown" if to == "gone@example.net" else None)
@@ -181,12 +181,16 @@ def bad_disks():
         until(lambda: "database-failed" in a.problems(), "status reports the full disk")
         listed += ["elsewhere@example.net", "gone@example.net"]
         succeed(b, "suppressions", "add", listed[-2])
-        equal(rcpt(a, listed[0], "ann@example.net"), [550, 250], "replies on a full disk")
-        submit(a, b"Subject: first\r\n\r\nHello\r\n", to=[listed[-1]])
+        with connect(a) as client:
+            client.ehlo()
+            equal(client.mail("app@example.com")[0], 451, "reply of a node that lacks a confirmed change")
+        submit(b, b"Subject: first\r\n\r\nHello\r\n", to=[listed[-1]])
         upstream.find(b"Subject: first", bounce=True)
         faults.set()
         await_list(nodes, listed)
         until(lambda: "database-failed" not in a.problems(), "the problem ends")
+        a.await_ready()
+        equal(rcpt(a, listed[-2], "ann@example.net"), [550, 250], "replies once there is space")
 
         a.stop()
         with open(f"{a.data}/store/store.db", "r+b") as file:

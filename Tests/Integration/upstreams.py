@@ -108,6 +108,9 @@ def several_addresses():
         submit(node, MESSAGE)
         until(lambda: steps["broken"].count("AUTH") > 1, "a deferred message tries the address that answers")
         equal(steps["silent"], ["connect"], "attempts at the silent address")
+        # The next node uses the same data directory, and would try the deferred message too.
+        command(node, "queue", "cancel", "--all", "--now", "--yes")
+        node.await_empty()
         node.stop()
 
         node = start(*[host("wrong", AUTH=refusal) for _ in range(6)])

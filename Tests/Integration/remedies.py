@@ -53,6 +53,14 @@ def mistakes():
             said = command(node, *words.split()).stderr
             check(remedy in said, f"{words}: {said}")
 
+        service.run("queue", "hold", "--to-domain", "paused.example", "--yes")
+        held = service.send("Paused", "cy@paused.example")["id"]
+        until(lambda: held in service.run("queue", "list", "--state", "held"), "the message is held")
+        check("no longer held" in service.run("queue", "resume", "--to-domain", "paused.example"), "the pause ends")
+        service.send("Later", "cy@paused.example")
+        service.copies("Later")
+        check(held in service.run("queue", "list", "--state", "held"), "resume leaves held mail alone")
+
 
 def on_terminal(node, columns, *words):
     line = " ".join([BATON, *words, "--config", node.path])

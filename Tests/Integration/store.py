@@ -203,6 +203,21 @@ def bad_disks():
         until(lambda: "store-damaged" not in a.problems(), "the problem ends with the file")
 
 
+@declare("all")
+def full_disk_alone():
+    """A single node with a full disk refuses changes, and keeps checking recipients"""
+    with Stage() as stage:
+        faults = runpy.run_path(f"{ROOT}/Tests/Integration/disks")["Faults"](stage)
+        with faults.under():
+            node = stage.node([Upstream(stage).port]).start()
+        settle(node)
+        succeed(node, "suppressions", "add", "gone@example.net")
+        faults.set(f"write {node.data}/store/ 0 {1 << 40} {errno.ENOSPC}")
+        refused = run(node, "suppressions", "add", "refused@example.net")
+        check(refused.returncode != 0 and "disk is full" in refused.stderr, f"on a full disk: {refused.stderr}")
+        equal(rcpt(node, "gone@example.net", "ann@example.net"), [550, 250], "replies on a full disk")
+
+
 def at_delivery():
     """With `check: routing`, queued mail bounces once its recipient is in the store, also after a restart"""
     with Stage() as stage:
@@ -221,4 +236,4 @@ def at_delivery():
 
 
 if __name__ == "__main__":
-    main(long_list, migration, replacement, bad_disks, at_delivery)
+    main(long_list, migration, replacement, bad_disks, full_disk_alone, at_delivery)

@@ -192,6 +192,18 @@ struct RouterTests {
         #expect(router.upstreamMask(route: 4, isNullSender: false) == 0b11)
     }
 
+    @Test("mail leaves a hanging upstream for an ejected one, even if both are ejected", arguments: [false, true])
+    func stalledWhileEjected(areBothEjected: Bool) {
+        var (router, random) = (router([1, 1]), SeededRandom(seed: 1))
+        _ = router.monitor.outliers[1].eject(.all, label: "all mail", at: now)
+        if areBothEjected { _ = router.monitor.outliers[0].eject(.all, label: "all mail", at: now) }
+        let mail = SenderDestinationKey(senderHash: 1, domainHash: 1, provider: .other)
+        var request = RoutingRequest(route: 0, mail: mail, isNullSender: false)
+        request.stalledUpstreams = .only(0)
+        #expect(router.hasAlternative(for: request, random: &random, at: now))
+        for _ in 0..<4 { #expect(router.select(request, idle: 0, random: &random, at: now).choice == .upstream(1)) }
+    }
+
     @Test("the wanted share is the weight's part of its route")
     func wantedShare() {
         let router = router([70, 30])

@@ -146,8 +146,7 @@ extension Router {
         let hanging =
             request.stalledUpstreams
             | UpstreamMask(readyJobCounts.upstreamIDs) { monitor.congestion[$0].stalledFor != nil }
-        let needsEjected =
-            avoided & hanging & ~ejected != 0 && alternatives(for: request, to: avoided | ejected, at: now) == 0
+        let needsEjected = avoided & hanging != 0 && alternatives(for: request, to: avoided | ejected, at: now) == 0
         return needsEjected ? avoided : avoided | ejected
     }
 

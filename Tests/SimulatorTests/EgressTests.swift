@@ -92,6 +92,21 @@ struct EgressTests {
         #expect(simulation.totals.strandedJournalTransfers <= 2)
     }
 
+    @Test("a trickle of deliveries lets a journal return to a former owner only after ten minutes")
+    func trickle() {
+        let simulation = EgressTests.cluster { $0.retry = [.minutes(4)] }
+        var lastNode = 0
+        // Each new owner gets one recipient through.
+        simulation.relayDenial = { node, _ in exchange(&lastNode, with: node) == node ? Self.unmatchedConnector[0] : nil
+        }
+        for number in 0..<20 { simulation.send(to: ["r@outside\(number).example"]) }
+        simulation.run(for: .minutes(9))
+        #expect(simulation.totals.strandedJournalTransfers == 2)
+        simulation.run(for: .minutes(6))
+        #expect(simulation.totals.strandedJournalTransfers == 4, "a second round")
+        #expect(simulation.violation == nil)
+    }
+
     @Test("mail that is denied on every node keeps no other mail on a node that is missing from the connector")
     func deniedMailOnPeers() throws {
         let simulation = EgressTests.cluster()

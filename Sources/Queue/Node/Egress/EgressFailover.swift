@@ -50,8 +50,9 @@ struct EgressFailover: Sendable {
     /// A probe cannot show whether an upstream would relay for a peer, so each peer gets the journal at most once in this interval.
     /// The interval exceeds the hour after which an owner concludes that the upstream refuses the message itself.
     private static let deniedHandoverInterval = Duration.hours(2)
-    /// Like `deniedHandoverInterval`, for direct delivery, where the peer's contact may have been with another domain.
-    private static let directHandoverInterval = Duration.minutes(10)
+    /// Replaces `deniedHandoverInterval` once the journal has delivered again, and for direct delivery, where the peer's contact may
+    /// have been with another domain. Each handover retries the deferred mail, so a trickle of deliveries must not keep it moving.
+    private static let shortHandoverInterval = Duration.minutes(10)
 
     /// Returns false if no review is due.
     mutating func beginReview(every interval: Duration, at now: Instant) -> Bool {
@@ -245,32 +246,32 @@ struct EgressFailover: Sendable {
 
     /// Among the capable peers, prefers one that has not already owned the journal without delivering, then one without stranded
     /// mail, then one that can pass the journal on, then a replica. Rendezvous hashing spreads journals over equal candidates.
-    ///
-    /// - Parameter turns: When each former owner lost the journal.
     func handoverTarget(
         for id: JournalID, replicas: [ReplicaID], strandedAt lanes: [UpstreamID], among peers: [ReplicaID],
-        turns: [String: Instant], _ router: Router, _ now: Now
+        formerOwners: [String: JournalTransfers.FormerOwner], _ router: Router, _ now: Now
     ) -> ReplicaID? {
         // A journal with a single replica never gains more.
         guard replicas.count > 1 else { return nil }
         let capable = peers.filter { peer in
             lanes.contains { lane in
                 isProvenCapable(peer, lane, router, now)
-                    && mayHandOverAgain(at: lane, after: turns[peer.node], router, now)
+                    && mayHandBack(to: formerOwners[peer.node], at: lane, router, now)
             }
         }
         func rank(_ peer: ReplicaID) -> (Int64, Int, Int, Int) {
-            let lastTurn = turns[peer.node]?.nanoseconds ?? .min
+            let lastTurn = formerOwners[peer.node].flatMap { $0.hasDeliverySince ? nil : $0.lostAt.nanoseconds } ?? .min
             let faults = lanes.count { reportsStrandedMail(peer, $0, router) }
             return (lastTurn, faults, reports[peer] == nil ? 1 : 0, replicas.contains(peer) ? 0 : 1)
         }
         return ClaimOrder.order(capable, for: id).min { rank($0) < rank($1) }
     }
 
-    private func mayHandOverAgain(at lane: UpstreamID, after last: Instant?, _ router: Router, _ now: Now) -> Bool {
-        guard let last, router.monitor.health[lane].condition == .up else { return true }
-        let isDirect = router.upstreams[lane].kind == .mx
-        return now.instant - last >= (isDirect ? Self.directHandoverInterval : Self.deniedHandoverInterval)
+    private func mayHandBack(
+        to owner: JournalTransfers.FormerOwner?, at lane: UpstreamID, _ router: Router, _ now: Now
+    ) -> Bool {
+        guard let owner, router.monitor.health[lane].condition == .up else { return true }
+        let isShort = owner.hasDeliverySince || router.upstreams[lane].kind == .mx
+        return now.instant - owner.lostAt >= (isShort ? Self.shortHandoverInterval : Self.deniedHandoverInterval)
     }
 
     // MARK: Probing for peers

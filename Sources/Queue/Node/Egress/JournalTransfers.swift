@@ -12,11 +12,18 @@ struct JournalTransfers: Sendable {
         var pausedSince: Instant?
     }
 
-    /// The takeovers of a journal since its last delivery. Every replica derives this from the frames.
+    struct FormerOwner: Sendable {
+        let lostAt: Instant
+        /// Whether a later owner has delivered some of the journal's mail.
+        var hasDeliverySince = false
+    }
+
+    /// Every replica derives this from the frames.
     private struct TakeoverHistory: Sendable {
+        /// The takeovers since the journal's last delivery.
         var takeovers = 0
-        /// When each former owner lost the journal, by node name.
-        var formerOwners: [String: Instant] = [:]
+        /// By node name.
+        var formerOwners: [String: FormerOwner] = [:]
     }
 
     /// Limits the size of the gossip record.
@@ -54,7 +61,7 @@ struct JournalTransfers: Sendable {
 
     mutating func recordTakeover(of id: JournalID, from owner: String, at now: Instant) {
         takeoverHistories[id, default: TakeoverHistory()].takeovers += 1
-        takeoverHistories[id]?.formerOwners[owner] = now
+        takeoverHistories[id]?.formerOwners[owner] = FormerOwner(lostAt: now)
     }
 
     mutating func forget(_ id: JournalID) {
@@ -69,13 +76,19 @@ struct JournalTransfers: Sendable {
 
     mutating func resetTakeoverHistory(of id: JournalID) { takeoverHistories[id] = nil }
 
-    func formerOwners(of id: JournalID) -> [String: Instant] { takeoverHistories[id]?.formerOwners ?? [:] }
+    mutating func recordDelivery(from id: JournalID) {
+        guard let history = takeoverHistories[id], history.takeovers > 0 else { return }
+        takeoverHistories[id] = TakeoverHistory(
+            formerOwners: history.formerOwners.mapValues { FormerOwner(lostAt: $0.lostAt, hasDeliverySince: true) })
+    }
+
+    func formerOwners(of id: JournalID) -> [String: FormerOwner] { takeoverHistories[id]?.formerOwners ?? [:] }
 
     /// - Parameter heldJournals: For the journal that takes new mail, how many this node holds; otherwise 0.
     func hasOwnedLongEnough(
         _ id: JournalID, ownedFor time: Duration, heldJournals: Int, hasUncertainMail: @autoclosure () -> Bool
     ) -> Bool {
-        guard let takeovers = takeoverHistories[id]?.takeovers else {
+        guard let takeovers = takeoverHistories[id]?.takeovers, takeovers > 0 else {
             return time >= max(Self.minimumOwnershipTime, Self.extraTenurePerHeldJournal * heldJournals)
         }
         // A rolling restart during an outage causes a few takeovers, which should not delay the handover further.

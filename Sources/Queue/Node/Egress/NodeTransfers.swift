@@ -67,7 +67,7 @@ extension Node {
         egress.handoverTarget(
             for: id, replicas: cluster.journals[id]?.replicas ?? [], strandedAt: lanes(in: upstreams),
             among: placement(at: now).candidates.filter { cluster.isConnected($0) },
-            turns: transfers.formerOwners(of: id), router, now)
+            formerOwners: transfers.formerOwners(of: id), router, now)
     }
 
     // MARK: Handing over

@@ -38,7 +38,7 @@ extension Node {
             }
             if let notice = outcome.notice { fold(notice, in: id) }
             if transfers.hasTakeoverHistory, outcome.results.contains(where: { $0.status == .delivered }) {
-                transfers.resetTakeoverHistory(of: id)
+                transfers.recordDelivery(from: id)
             }
         case .hold(let command):
             if !isMutationEnabled(.holdsForgotten) { fold(command, .hold, in: id) }

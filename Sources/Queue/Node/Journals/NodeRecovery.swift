@@ -143,7 +143,7 @@ extension Node {
     mutating func logFirstDelivery(_ id: JournalID) {
         guard let held = journals[id] else { return }
         journals[id]?.recordFirstDelivery()
-        transfers.resetTakeoverHistory(of: id)
+        transfers.recordDelivery(from: id)
         let after = now.instant - held.ownedSince
         turn.log(.firstDeliveryAfterTakeover(id, after: after))
         statistics.recordFirstDelivery(id, epoch: held.epoch, after: after)

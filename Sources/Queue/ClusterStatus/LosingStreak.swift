@@ -19,10 +19,8 @@ struct LosingStreak {
         // While mail flows, its share in time tells more.
         let isFlowing = lastDelivery.map { $0.secondsAgo < Self.flowingSeconds } ?? false
         let streak = isFlowing ? [] : outcomes.prefix { $0.fate != .delivered }
-        let failed = Set(streak.filter { $0.fate == .failed }.map(\.message))
-        losses = streak.filter {
-            ($0.fate == .failed || !failed.contains($0.message)) && messages.insert($0.message).inserted
-        }
+        let gravest = Dictionary(streak.map { ($0.message, $0.gravity) }, uniquingKeysWith: max)
+        losses = streak.filter { $0.gravity == gravest[$0.message] && messages.insert($0.message).inserted }
     }
 
     var count: Int { losses.count }
@@ -47,6 +45,14 @@ struct LosingStreak {
 
     private func hasImplausiblyManyPlaces(_ fate: MessageOutcome.Fate) -> Bool {
         Set(losses.filter { $0.fate == fate }.compactMap(\.place)).count >= OutcomeReport.implausiblePlaceCount
+    }
+}
+
+extension MessageOutcome {
+    /// A recipient that is still overdue ranks above a rejected one, because a single such message degrades the cluster.
+    fileprivate var gravity: Int {
+        guard fate == .failed else { return 0 }
+        return isOverdue == true ? 2 : 1
     }
 }
 

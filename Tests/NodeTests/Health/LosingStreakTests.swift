@@ -108,6 +108,19 @@ struct LosingStreakTests: TwoTiers {
         #expect(probe.merged.outcome?.delivery == .normal)
     }
 
+    @Test("a rejected recipient does not hide that another one is overdue", arguments: [false, true])
+    func rejectedAndOverdue(isOtherDeferred: Bool) throws {
+        let probe = single()
+        probe.submit(to: "ann@b.example", "bob@b.example")
+        try probe.connect("main")
+        let rejected = upstreamResult(550, "5.0.0", "Not today", at: .rcpt)
+        let deferred = upstreamResult(451, "4.3.0", "Temporary service failure", at: .rcpt)
+        probe.advance(.seconds(1))
+        probe.end(try probe.transaction(), rejected, isOtherDeferred ? deferred : rejected)
+        probe.advance(.minutes(10))
+        #expect(probe.merged.problems.map(\.name) == (isOtherDeferred ? ["delivery-late"] : []))
+    }
+
     @Test("dead addresses are a warning from the fifth in a row", arguments: [4, 5])
     func deadAddresses(count: Int) throws {
         let probe = single()

@@ -73,8 +73,9 @@ extension Simulation {
         case .compact(let journal, let checkpoint, _): checkCompaction(of: journal, checkpoint: checkpoint, machine)
         case .setAsideForRequeue(let journal):
             // A node may set a needed copy aside only if its disk's revert was detected late. Skip this journal's checks then.
-            if didRestartBeforeRevertDetection {
+            if didRestartBeforeRevertDetection || hasLateWitnessCostMajority(of: journal, at: machine) {
                 journalOracles[journal]?.isDamaged = true
+                journalOracles[journal]?.isRescued = true
                 return
             }
             guard let chronicle = journalOracles[journal], !chronicle.isRetired, !chronicle.committedFrames.isEmpty
@@ -111,6 +112,7 @@ extension Simulation {
         case .journalRetired: totals.retiredCopies += 1
         case .diskStalled: checkDiskStallReport(machine)
         case .diskReverted where machine.disk.revertCount == 0: fail("\(machine.name) takes its disk for reverted")
+        case .diskReverted: machine.disk.revertDetectionCount += 1
         default: break
         }
     }

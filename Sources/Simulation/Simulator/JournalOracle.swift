@@ -56,6 +56,8 @@ final class JournalOracle {
     var isDamaged = false
     /// Whether the journal's messages were salvaged into another journal.
     var isSalvaged = false
+    /// Whether a late detection of a revert has set a needed copy aside. Its node may then bury the journal.
+    var isRescued = false
 
     init(id: JournalID, replicas: [ReplicaID]) {
         self.id = id
@@ -190,9 +192,9 @@ extension Simulation {
     /// Checks that a journal has a committed `retire` frame when it is buried (replaced by a tombstone). The owner buries the
     /// journal in the same step that commits the frame, so `checkOwnershipAndCommits` has not seen that commit yet.
     func checkRetirementCommitted(_ id: JournalID, _ machine: Machine) {
-        guard let chronicle = journalOracles[id], !chronicle.isRetired, !chronicle.committedFrames.isEmpty else {
-            return
-        }
+        guard let chronicle = journalOracles[id], !chronicle.isRetired, !chronicle.isRescued,
+            !chronicle.committedFrames.isEmpty
+        else { return }
         guard let epoch = chronicle.newestEpoch, chronicle.ownersByEpoch[epoch] == machine.ownerIdentity else {
             return fail("I4: \(machine.name) buries \(id.abbreviation), which is not retired")
         }

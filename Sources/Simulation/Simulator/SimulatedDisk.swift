@@ -64,6 +64,8 @@ final class SimulatedDisk {
     /// `revertCount` counts reverts to a snapshot; `revertedJournals` holds the journals that have not caught up since.
     var revertCount = 0
     var revertedJournals: Set<JournalID> = []
+    /// How often its node has learned of the last revert. A witness that was away can report a later lost mark.
+    var revertDetectionCount = 0
     /// The journals that are marked as damaged before they have a file.
     var damagedJournalsWithoutFile: Set<JournalID> = []
     /// The cluster version that the disk is marked with. Builds that cannot read it do not start.

@@ -24,6 +24,13 @@ extension Simulation {
         isAwaitingRevertDetection && lastRevert.map { $0.machine.processNumber > $0.process } == true
     }
 
+    /// A second witness makes the node distrust the copies that it has made since the revert. Faults that counted on such a copy
+    /// may have damaged another one meanwhile.
+    func hasLateWitnessCostMajority(of journal: JournalID, at machine: Machine) -> Bool {
+        machine.disk.revertDetectionCount > 1
+            && journalOracles[journal]?.retainsMajority { disks[$0]?.isIntact(journal) != true } == false
+    }
+
     private func revertIfDetectable(_ machine: Machine, to snapshot: SimulatedDisk) {
         let witnesses = liveMachines.filter { $0 !== machine && !$0.isDraining && !$0.isWaitingForClients }
         guard !areFaultsHealed, !isAwaitingRevertDetection, mayDamageReplica(machine.replica),

@@ -106,10 +106,10 @@ final class ReadLeaseCluster {
             case .send(let message, let name):
                 guard let peer = Int(name), !brokenLinks.contains([node, peer]) else { continue }
                 cluster.send(to: peer) { self.step(peer) { $0.receive(message, from: "\(node)", at: $1) } }
-            case .fetch(let name, let session):
+            case .fetch(let name, let id):
                 fetchCount += 1
                 fetch(Int(name) ?? node, at: node) { succeeded in
-                    self.step(node) { $0.endFetch(from: name, session: session, succeeded: succeeded, at: $1) }
+                    self.step(node) { $0.endFetch(from: name, id: id, succeeded: succeeded, at: $1) }
                 }
             }
         }

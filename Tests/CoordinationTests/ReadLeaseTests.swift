@@ -24,6 +24,19 @@ struct ReadLeaseTests {
         return accepting
     }
 
+    /// Passes on a grant of the peer b for session 1, and returns the id of the fetch that follows.
+    private func grant(
+        _ lease: inout ReadLease, peerSession: UInt64 = 2, members: [ReadLeaseMessage.Member] = [], at now: Instant
+    ) throws -> UInt64 {
+        let message = ReadLeaseMessage(
+            session: peerSession, revision: 1, change: 1, isCurrent: true, isServing: true, hasFailed: false,
+            members: members, reply: .init(session: 1), grant: now)
+        let ids = lease.receive(message, from: "b", at: now).compactMap { action in
+            if case .fetch(_, let id) = action { id } else { nil }
+        }
+        return try #require(ids.first)
+    }
+
     private func runWithFaults(seed: UInt64, usesLeases: Bool) -> ReadLeaseCluster {
         let simulation = ReadLeaseCluster(seed: seed)
         let cluster = simulation.cluster
@@ -110,17 +123,35 @@ struct ReadLeaseTests {
     }
 
     @Test("a forgotten node does not count because a peer's last message names it", arguments: [true, false])
-    func forgottenNode(isForgotten: Bool) {
+    func forgottenNode(isForgotten: Bool) throws {
         let now = Instant(nanoseconds: 0)
         var lease = ReadLease(me: "a", session: 1, at: now)
         (lease.surroundings.members, lease.surroundings.live) = (["b", "c"], ["b"])
         (lease.surroundings.isInMajority, lease.surroundings.forgotten) = (true, isForgotten ? ["d"] : [])
-        let message = ReadLeaseMessage(
-            session: 2, revision: 1, change: 1, isCurrent: true, isServing: true, hasFailed: false,
-            members: [.init(name: "d", isLive: false, session: 0, change: 0)], reply: .init(session: 1), grant: now)
-        _ = lease.receive(message, from: "b", at: now)
-        _ = lease.endFetch(from: "b", session: 2, succeeded: true, at: now)
+        let fetch = try grant(&lease, members: [.init(name: "d", isLive: false, session: 0, change: 0)], at: now)
+        _ = lease.endFetch(from: "b", id: fetch, succeeded: true, at: now)
         #expect(lease.isCurrent(at: now) == isForgotten)
+    }
+
+    @Test("a fetch that began earlier does not pass the barrier of a later grant", arguments: [true, false])
+    func earlierFetch(wasStoreLost: Bool) throws {
+        let now = Instant(nanoseconds: 0)
+        var lease = ReadLease(me: "a", session: wasStoreLost ? 99 : 1, at: now)
+        (lease.surroundings.members, lease.surroundings.live) = (["b", "c"], ["b"])
+        lease.surroundings.isInMajority = true
+        let (earlier, surroundings) = (try grant(&lease, at: now), lease.surroundings)
+        if wasStoreLost {
+            lease = ReadLease(me: "a", session: 1, at: now)
+            lease.surroundings = surroundings
+        } else {
+            // A late message of the peer's former process.
+            _ = try grant(&lease, peerSession: 4, at: now)
+        }
+        let later = try grant(&lease, at: now)
+        _ = lease.endFetch(from: "b", id: earlier, succeeded: true, at: now)
+        #expect(!lease.isCurrent(at: now))
+        _ = lease.endFetch(from: "b", id: later, succeeded: true, at: now)
+        #expect(lease.isCurrent(at: now))
     }
 
     @Test("a slow node stops accepting instead of delaying every change, and returns when it has caught up")

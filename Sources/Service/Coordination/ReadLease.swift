@@ -26,7 +26,7 @@ package struct ReadLease: Sendable {
     package enum Action: Sendable {
         case send(ReadLeaseMessage, to: String)
         /// Apply everything that the peer has now, and then call `endFetch`.
-        case fetch(from: String, session: UInt64)
+        case fetch(from: String, id: UInt64)
     }
 
     /// How long a grant binds, and so the longest that a dead node delays a change.
@@ -51,6 +51,8 @@ package struct ReadLease: Sendable {
     private var lastSent: [String: (revision: UInt64, reply: ReadLeaseMessage.Reply)] = [:]
     /// The other members that recent messages name. A peer may know more than this node so far.
     private var announcedMembers: Set<String> = []
+    /// Counts up from `session`, so that a fetch for an earlier lease or an earlier source is never taken for the current one.
+    private var nextFetchID: UInt64
     private var validUntil = Instant(nanoseconds: .min)
     private var lastTickAt: Instant
     /// Since when neither this node nor any that it reaches has been current.
@@ -58,7 +60,7 @@ package struct ReadLease: Sendable {
 
     /// - Parameter session: Random and not 0. A node that has lost its data needs a new `ReadLease`.
     package init(me: String, session: UInt64, at now: Instant) {
-        (self.me, self.session, startedAt, lastTickAt) = (me, session, now, now)
+        (self.me, self.session, nextFetchID, startedAt, lastTickAt) = (me, session, session, now, now)
     }
 
     // MARK: Reading
@@ -124,8 +126,8 @@ package struct ReadLease: Sendable {
     }
 
     /// A fetch that has failed is repeated with the next message or tick.
-    package mutating func endFetch(from name: String, session: UInt64, succeeded: Bool, at now: Instant) -> [Action] {
-        guard sources[name]?.latest.session == session else { return [] }
+    package mutating func endFetch(from name: String, id: UInt64, succeeded: Bool, at now: Instant) -> [Action] {
+        guard sources[name]?.fetchID == id else { return [] }
         if sources[name]?.endFetch(succeeded: succeeded) == true, let fetched = sources[name]?.fetchedChange {
             revision += 1
             unsettled[name, default: []].append((fetched, revision))
@@ -142,9 +144,11 @@ package struct ReadLease: Sendable {
             if source.fetchedRevision < source.latest.revision, hasAllChanges(of: source) { sources[name]?.skipFetch() }
             // A node that is not current passes a read barrier: it fetches after the grant, whatever the revision.
             if isRenewing { sources[name]?.renew() }
-            guard !surroundings.hasFailed, surroundings.live.contains(name), sources[name]?.beginFetch() == true
+            guard !surroundings.hasFailed, surroundings.live.contains(name),
+                sources[name]?.beginFetch(id: nextFetchID) == true
             else { continue }
-            actions.append(.fetch(from: name, session: source.latest.session))
+            actions.append(.fetch(from: name, id: nextFetchID))
+            nextFetchID &+= 1
         }
         extendLease(at: now)
         settleChanges(at: now)

@@ -18,9 +18,11 @@ struct ReadLeaseSource: Sendable {
     /// A later one that waits for a fetch.
     private var offer: Grant?
     /// What the fetch in progress will have achieved.
-    private var fetching: (revision: UInt64, change: UInt64, offer: Grant?)?
+    private var fetching: (id: UInt64, revision: UInt64, change: UInt64, offer: Grant?)?
 
     init(_ message: ReadLeaseMessage, at now: Instant) { (latest, heardAt) = (message, now) }
+
+    var fetchID: UInt64? { fetching?.id }
 
     /// - Parameter granted: The time of this node's request that the message grants.
     mutating func receive(_ message: ReadLeaseMessage, granted: Instant?, at now: Instant) {
@@ -39,9 +41,9 @@ struct ReadLeaseSource: Sendable {
     }
 
     /// Returns false if there is nothing to fetch, or a fetch is in progress.
-    mutating func beginFetch() -> Bool {
+    mutating func beginFetch(id: UInt64) -> Bool {
         guard fetching == nil, latest.revision > fetchedRevision || offer != nil else { return false }
-        fetching = (latest.revision, latest.change, offer)
+        fetching = (id, latest.revision, latest.change, offer)
         return true
     }
 

@@ -128,11 +128,11 @@ final class ReadLeaseHost {
         for action in actions {
             switch action {
             case .send(let message, let name): host.send([subject.rawValue] + message.encoded, toStoreOf: name)
-            case .fetch(let name, let session):
+            case .fetch(let name, let id):
                 host.loop.spawnLocal {
                     let succeeded = await self.fetch(subject, from: name)
                     guard !host.isStopped else { return }
-                    self.step(subject) { $0.endFetch(from: name, session: session, succeeded: succeeded, at: $1) }
+                    self.step(subject) { $0.endFetch(from: name, id: id, succeeded: succeeded, at: $1) }
                 }
             }
         }

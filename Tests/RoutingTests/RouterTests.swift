@@ -204,6 +204,20 @@ struct RouterTests {
         for _ in 0..<4 { #expect(router.select(request, idle: 0, random: &random, at: now).choice == .upstream(1)) }
     }
 
+    @Test(
+        "after an ejection, mail that has stalled does not test the upstream", arguments: [false, true], [false, true])
+    func afterEjection(hasStalled: Bool, hasRecovered: Bool) {
+        var (router, random) = (router([1, 1, 1]), SeededRandom(seed: 1))
+        let mail = SenderDestinationKey(senderHash: 1, domainHash: 1, provider: .other)
+        let later = now + .minutes(2)
+        _ = router.monitor.outliers[1].eject(.all, label: "all mail", at: now)
+        if hasRecovered { router.monitor.outliers[1].recordSuccess(mail.outlierScope, at: later) }
+        var request = RoutingRequest(route: 0, mail: mail, isNullSender: false)
+        request.stalledUpstreams = hasStalled ? .only(0) : 0
+        let choices = (0..<6).map { _ in router.select(request, idle: 0, random: &random, at: later).choice }
+        #expect(choices.contains(.upstream(1)) == (hasRecovered || !hasStalled))
+    }
+
     @Test("the wanted share is the weight's part of its route")
     func wantedShare() {
         let router = router([70, 30])

@@ -141,6 +141,12 @@ extension Router {
                 ejected |= UpstreamMask.only(upstream)
             }
         }
+        if request.stalledUpstreams != 0 {
+            // This mail has no time left to find out whether another upstream still hangs.
+            ejected |= UpstreamMask(readyJobCounts.upstreamIDs) {
+                monitor.outliers[$0].isUnproven(for: request.mail.outlierScope)
+            }
+        }
         guard ejected != 0, avoided != 0 else { return avoided | ejected }
         // An ejected upstream may have recovered, so it is a better choice than one that hangs now.
         let hanging =

@@ -176,6 +176,9 @@ package struct OutlierDetector: Sendable {
     /// Whether the upstream is ejected for this mail, or was recently.
     package func wasRecentlyEjected(for mail: Scope) -> Bool { mail.enclosingScopes.contains { ejections[$0] != nil } }
 
+    /// Whether the upstream was ejected for this mail, and has accepted none since that ended.
+    func isUnproven(for mail: Scope) -> Bool { mail.enclosingScopes.contains { ejections[$0]?.hasSucceeded == false } }
+
     /// The ejections in force, and those after which the upstream's share is still being restored. The widest is first.
     package func activeEjections(at now: Instant) -> [Ejection] {
         ejections.sorted { $0.key < $1.key }.map(\.value).filter { now < $0.fullShareAt }

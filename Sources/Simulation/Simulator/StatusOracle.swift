@@ -71,7 +71,11 @@ extension Simulation {
     /// Whether a client's message should have left long ago, and not because of its recipients, its sender or an operator.
     private func isOverdue(_ message: TrackedMessage) -> Bool {
         var age = clock - message.submittedAt
-        if case .interval(let seconds) = message.options.hold { age -= .seconds(Int64(seconds)) }
+        if case .interval(let seconds) = message.options.hold {
+            // Only the wall time of the release is stored, so a clock that has stepped back postpones it.
+            for machine in machines { age = min(age, message.acceptedAt.map { machine.now(clock).wall - $0 } ?? age) }
+            age -= .seconds(Int64(seconds))
+        }
         guard message.answer == .queued, message.isPending, message.isNewestFrameCommitted, !message.isDamaged,
             !message.wasReleased, age >= Simulation.maximumStatusLag
         else { return false }

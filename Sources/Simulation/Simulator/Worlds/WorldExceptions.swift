@@ -94,7 +94,7 @@ extension WorldComparison {
         if trouble.throttlesOrBlocks || trouble.mayLookLikeBlock || isNoiseOfSite(trouble) {
             return (max(timeToReturn, isOwn ? retry : .zero), .backOff)
         }
-        if trouble.isSilent, isHeldBack { return (timeout, .backOff) }
+        let hasTestHung = trouble.isSilent && isHeldBack
         let isLuck =
             switch trouble.pattern {
             case .once: true
@@ -105,8 +105,8 @@ extension WorldComparison {
             case .sessionLimit: false
             }
         guard isLuck, isOwn || mail.at <= hit.step.at && (trouble.stage.isBeforeMail || trouble.pattern == .always)
-        else { return nil }
-        return (timeout + retry, .timing)
+        else { return hasTestHung ? (timeout, .backOff) : nil }
+        return (timeout + retry, hasTestHung ? .backOff : .timing)
     }
 
     private func isNoiseOfSite(_ trouble: Trouble) -> Bool {

@@ -146,6 +146,9 @@ struct ConsentRule {
 
 /// A column's heading, split into words.
 struct ColumnHeading {
+    /// Enough for a form's legal text. Every stem of the vocabulary is searched for in this part.
+    private static let maximumJudgedLength = 4000
+
     let text: String
     /// The heading in lower case, with only its letters and digits.
     let normalizedName: String
@@ -154,7 +157,8 @@ struct ColumnHeading {
     let nameWithoutFiller: String
 
     init(_ text: String) {
-        let spaced = zip(" " + text, text).map { $0.isLowercase && $1.isUppercase ? " \($1)" : "\($1)" }.joined()
+        let start = String(text.unicodeScalars.prefix(Self.maximumJudgedLength))
+        let spaced = zip(" " + start, start).map { $0.isLowercase && $1.isUppercase ? " \($1)" : "\($1)" }.joined()
         words = spaced.lowercased().replacing(bytes: "whats app", with: "whatsapp")
             .split { !$0.isLetter && !$0.isNumber }.map(String.init)
         (self.text, normalizedName) = (text, words.joined())

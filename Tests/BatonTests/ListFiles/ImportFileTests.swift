@@ -166,4 +166,10 @@ struct ImportFileTests {
             #expect(try ImportFile(bytes, of: .contacts, options).rowCount == 2, "\(options.commandLineText)")
         }
     }
+
+    @Test("only the start of a huge heading is judged, and a long legal text is judged whole")
+    func hugeHeading() {
+        #expect(ColumnHeading(String(repeating: "d", count: 1 << 20)).normalizedName.count == 4000)
+        #expect(ColumnHeading(String(repeating: "I have read the terms. ", count: 150) + "Unsubscribe").suggestsOptOut)
+    }
 }

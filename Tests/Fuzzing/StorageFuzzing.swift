@@ -13,7 +13,11 @@ func fuzzFrames(_ bytes: [UInt8]) throws(Broken) {
         guard let item = try? reader.next() else { return }
         guard case .message(let message) = item else { continue }
         // A decoded message must encode and decode to the same value.
-        guard let said = try? Wire.encode(message) else { throw Broken("a message that was read cannot be encoded") }
+        guard let said = try? Wire.encode(message) else {
+            // Each byte of invalid UTF-8 is read as a replacement character of three bytes.
+            try expect(3 * body.count > Wire.maximumBody, "a message that was read cannot be encoded")
+            continue
+        }
         var again = WireReader()
         said.withUnsafeBytes { again.push($0) }
         guard case .message(let heard)? = try? again.next(), (try? Wire.encode(heard)) == said else {

@@ -4,6 +4,7 @@
 import json
 import os
 import smtplib
+import subprocess
 import time
 from contextlib import suppress
 
@@ -60,6 +61,14 @@ def mistakes():
         service.send("Later", "cy@paused.example")
         service.copies("Later")
         check(held in service.run("queue", "list", "--state", "held"), "resume leaves held mail alone")
+
+        service.run("drain", "--yes")
+        equal(node.problems()["node-drained"]["effect"], "no other node is serving, so its mail waits", "a lone drain")
+        with open(node.path, "a") as file:
+            file.write("}")
+        said = command(node, "resume").stderr
+        check("replace --config with --data DIR" in said, said)
+        subprocess.run([BATON, "resume", "--data", node.data], check=True, capture_output=True)
 
 
 def on_terminal(node, columns, *words):

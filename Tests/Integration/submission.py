@@ -199,6 +199,10 @@ def foreign_authors():
         mail = relay.delivered(relay.post({"from": name, "to": "ann@example.net", "text": "x"}), 202)
         equal([one.addr_spec for one in mail.parsed()["From"].addresses], ["app@shop.example"], "authors")
         equal(relay.signer(mail), "shop.example", "a display name with a combining mark")
+        relay.node.configuration["smtp"]["foreignFrom"] = "reject"
+        relay.node.write()
+        equal(command(relay.node, "reload").returncode, 0, "the status of reload")
+        check("foreign-from" not in relay.node.problems(), "the warning outlasts its remedy")
 
 
 @declare(needs="dkimpy")

@@ -307,9 +307,12 @@ package struct ClusterProblems {
     // MARK: Operator actions
 
     private func drainedNodeProblem(_ name: String) -> ProblemAnswer {
-        problem(
+        let isAnotherServing = liveNodes.contains { $0.name != name && $0.state == "serving" }
+        return problem(
             .nodeDrained, .warning, "\(name) was drained by an operator and is out of service",
-            effect: "the other nodes handle its mail; it still stores its copies",
+            effect: isAnotherServing
+                ? "the other nodes handle its mail; it still stores its copies"
+                : "no other node is serving, so its mail waits",
             automaticAction: "keeps it drained, even after a restart",
             remedy: NodeRemovalGuard(status).isLeaving(name)
                 ? [

@@ -118,7 +118,8 @@ package struct SuppressionService: Service {
                 let domain = Self.domainEntry(for: entry.address)
                 let text =
                     Suppression.keys(domain).contains(where: known.contains)
-                    ? "its whole domain is suppressed; remove the entry \(domain)" : "not on the suppression list"
+                    ? "its whole domain is suppressed, without exceptions; remove the entry \(domain)"
+                    : "not on the suppression list"
                 change.refused.append(.init(index: index, address: entry.address, text: text))
             }
         }

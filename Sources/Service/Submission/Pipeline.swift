@@ -110,7 +110,8 @@ package final class Pipeline: @unchecked Sendable {
     }
 
     package var problems: [Problem] {
-        foreignFromTracker.problems(at: Clock.instant()) + senderActivity.problems(at: Clock.now())
+        let foreignAuthors = settings.foreignFrom == .reject ? [] : foreignFromTracker.problems(at: Clock.instant())
+        return foreignAuthors + senderActivity.problems(at: Clock.now())
     }
 
     package func isTracked(user: String) -> Bool {

@@ -35,7 +35,7 @@ let configurationCommands = [
 
 private func reload(_ arguments: Arguments) async throws -> Int32 {
     _ = try arguments.positionals(0...0, "no arguments")
-    let client = try AdminClient(arguments, invalidConfiguration: 1).withLongTimeout
+    let client = try AdminClient(arguments, invalidConfiguration: 1, needsFile: true).withLongTimeout
     if arguments.has("all") {
         return try reportConfigurationChange(
             client.call(Endpoints.reloadAll, ConfigurationRequest(by: operatorName)), arguments)
@@ -67,7 +67,7 @@ private func submitChange(_ verb: String, _ request: ConfigurationRequest, _ arg
     guard arguments.text("node") == nil else {
         throw UsageError("config \(verb) works only over the local admin socket; run it on a node, without --node")
     }
-    let client = try AdminClient(arguments, invalidConfiguration: 1).withLongTimeout
+    let client = try AdminClient(arguments, invalidConfiguration: 1, needsFile: verb == "apply").withLongTimeout
     let endpoint = verb == "apply" ? Endpoints.applyConfiguration : Endpoints.rollBackConfiguration
     let asks = !arguments.has("yes") && !arguments.has("dry-run")
     if asks { try requireTerminal() }

@@ -7,8 +7,10 @@ internal import Relay
 extension AdminClient {
     /// Selects the node by `--node`, `--socket`, `--data`, `--config`, in this order; otherwise the default data directory.
     ///
-    /// - Parameter invalidConfiguration: The exit status if the file of `--config` has errors.
-    init(_ arguments: Arguments, invalidConfiguration: Int32 = 2) throws {
+    /// - Parameters:
+    ///   - invalidConfiguration: The exit status if the file of `--config` has errors.
+    ///   - needsFile: Whether the command would fail on such errors anyway.
+    init(_ arguments: Arguments, invalidConfiguration: Int32 = 2, needsFile: Bool = false) throws {
         ensureTracker = arguments.ensureTracker
         if let url = arguments.text("node") {
             target = try AdminClient.remote(
@@ -20,8 +22,10 @@ extension AdminClient {
         } else if let path = arguments.text("config") {
             let reading = Configuration.load(path: path, readsNamedFiles: false)
             guard let configuration = reading.configuration else {
-                throw CommandFailure(
-                    reading.errors.map { "\(path): \($0)" }.joined(separator: "\n"), exitStatus: invalidConfiguration)
+                let remedy =
+                    needsFile ? [] : ["to reach a running node without this file, replace --config with --data DIR"]
+                let lines = reading.errors.map { "\(path): \($0)" } + remedy
+                throw CommandFailure(lines.joined(separator: "\n"), exitStatus: invalidConfiguration)
             }
             target = .unix(configuration.adminSocketPath)
         } else {

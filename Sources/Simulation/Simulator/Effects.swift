@@ -78,10 +78,8 @@ extension Simulation {
                 journalOracles[journal]?.isRescued = true
                 return
             }
-            guard let chronicle = journalOracles[journal], !chronicle.isRetired, !chronicle.committedFrames.isEmpty
-            else {
-                return
-            }
+            guard let chronicle = journalOracles[journal], !chronicle.committedFrames.isEmpty else { return }
+            guard !chronicle.isRetired else { return chronicle.isRescued = true }
             fail("\(machine.name) sets its copy of \(journal.abbreviation) aside")
         case .writeWithGaps, .forgetTombstone, .markDamaged, .clearDamagedMark, .read, .scan, .storeRecords,
             .storeProgress, .storeDiskVersion:

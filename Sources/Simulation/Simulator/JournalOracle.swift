@@ -56,7 +56,7 @@ final class JournalOracle {
     var isDamaged = false
     /// Whether the journal's messages were salvaged into another journal.
     var isSalvaged = false
-    /// Whether a late detection of a revert has set a needed copy aside. Its node may then bury the journal.
+    /// Whether a late detection of a revert has set a copy aside. Its node may then empty the copy, or bury the journal.
     var isRescued = false
 
     init(id: JournalID, replicas: [ReplicaID]) {
@@ -304,6 +304,7 @@ extension Simulation {
         {
             return
         }
+        if end == 0, journalOracles[id]?.isRescued == true { return }
         let held = file.frames[file.matchingFrameCount - 1].end
         if end < held { fail("I3: \(machine.name) cuts \(id.abbreviation) to \(end), \(held) bytes are committed") }
     }

@@ -64,8 +64,11 @@ package struct StatusCheckRun {
         simulation.run(for: Simulation.maximumStatusLag)
         // Rejections count until mail is delivered again, or the operator says that the fault is repaired.
         if simulation.clusterStatus()?.outcome?.delivery != .normal {
-            for machine in simulation.liveMachines {
-                simulation.enqueueEvent(machine, .resetTrust(upstream: nil, provider: nil))
+            // An event is handled only in a turn, and an idle node may have none.
+            simulation.scheduler.after(.zero) { [unowned simulation] in
+                for machine in simulation.liveMachines {
+                    simulation.enqueueEvent(machine, .resetTrust(upstream: nil, provider: nil))
+                }
             }
             simulation.run(for: .seconds(1))
         }

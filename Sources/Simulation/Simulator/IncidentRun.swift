@@ -111,14 +111,16 @@ package struct IncidentRun {
                 + "\(late[0].id.abbreviation). Incident: \(incident?.description ?? "none")")
     }
 
-    /// Whether the incident's mail must not all fail over: it is called forbidden, or spam while other mail is accepted.
-    /// `FailoverSafetyRun` checks those.
+    /// Whether the incident's mail must not all fail over: it is called forbidden, or spam while other mail is accepted or
+    /// most senders are new (`ops/docs/reference/failover.md`, 'Spam'). `FailoverSafetyRun` checks those.
     private func isContentRejection(_ incident: UpstreamIncident) -> Bool {
         guard case .reply(let reply) = incident.symptom, reply.isPermanent else { return false }
         let stage: Stage? = [.mail: .mail, .rcpt: .rcpt, .data: .data, .eod: .finalDot][incident.stage]
         let meaning = ReplyClassifier.standard.classify(reply, at: stage, provider: nil)
+        let areMostSendersNew = senders.count > submitted.count
         return meaning.attribution == .forbidden
-            || meaning.mentionsSpam && (incident.affectedFraction < 1 || incident.flapInterval != nil)
+            || meaning.mentionsSpam
+                && (incident.affectedFraction < 1 || incident.flapInterval != nil || areMostSendersNew)
     }
 
     /// Checks that `status` reports an incident that fails or stalls at least half of a steady flow of mail.

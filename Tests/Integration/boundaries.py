@@ -309,7 +309,9 @@ ROWS = [
            lambda n: tracked(links=[f"https://example.com/{link}" for link in range(n)])),
     buffer("attributes", TRACKED, (100, 100_000), lambda n: tracked("<p" + " a=b\n" * n + ">")),
     # Not as a composed message: 10,000 copies of its To field would exceed the request's limit of 2 GiB.
-    limit("tracked-copies", "baton-raw data", 10_000, lambda n: tracked(recipients=n), slow=True, alone=True),
+    limit("tracked-copies", "baton-raw", 10_000, lambda n: tracked(recipients=n), slow=True, alone=True),
+    # Over SMTP, a message for more recipients is relayed untracked.
+    buffer("tracked-recipients", "data", (10_000,), lambda n: tracked(recipients=n), slow=True, alone=True),
     limit("list-name", "baton resend data", 100, lambda n: {"list_name": word(n)}),
     probe("tracking-path", "http", (2000, 32 * KiB),
           lambda n: http(f"/{RANDOM.choice('ocu')}/{word(n)}", listener="tracking")),
@@ -434,6 +436,7 @@ REGRESSIONS = [
     "binary:depth=33",
     "data:signed=1000,depth=33",
     "sendmail:long-line=2000,depth=33",
+    "bdat:seven-bit=1000,depth=33",
 ]
 
 

@@ -457,9 +457,12 @@ def check_whole(rig, draft, mail):
     }
     text = re.sub(r"{{(\w+)}}", lambda name: draft.variables[name[1]], draft.text) if draft.variables else draft.text
     same(bodies.get("plain", "").rstrip("\n"), text.rstrip("\n"), "the text")
-    html = untracked(rig, draft, bodies["html"]) if draft.is_tracked else bodies.get("html", "")
+    is_tracked = draft.is_tracked and len(draft.to) <= 10_000
+    html = untracked(rig, draft, bodies["html"]) if is_tracked else bodies.get("html", "")
     same(html.rstrip("\n"), draft.html.rstrip("\n"), "the HTML")
-    check(draft.upstream != "seven" or mail.content.isascii(), "an upstream without 8BITMIME got 8-bit content")
+    # A part within more than 32 multiparts is not converted (smtp.md). The files add a level to `depth`.
+    must_be_ascii = draft.upstream == "seven" and draft.depth < 32
+    check(not must_be_ascii or mail.content.isascii(), "an upstream without 8BITMIME got 8-bit content")
     check(not draft.list_name or message["List-Unsubscribe"], "List-Unsubscribe is missing")
     if draft.is_signed:
         check(dkim.verify(mail.content, dnsfunc=lambda *_, **__: rig.dkim_record), "the DKIM signature is not valid")

@@ -101,9 +101,8 @@ extension SetupOptionApplier {
         }
         let mailbox = sender.hasPrefix("@") ? "the same name \(sender)" : sender
         operatorNotes.append("replies and bounces for \(mail) now go to \(mailbox); use a mailbox that somebody reads")
-        let own = file.itemPaths("rewrite").filter {
-            $0 != forcedSenderRulePath(for: clients) && !senderRulePathsWithContinue.contains($0)
-        }
+        let (forced, continuing) = (forcedSenderRulePath(for: clients), Set(senderRulePathsWithContinue))
+        let own = file.itemPaths("rewrite").filter { $0 != forced && !continuing.contains($0) }
         if own.flatMap(file.keys).contains(where: ["envelopeSender", "fromAddress", "from"].contains) {
             operatorNotes.append("your own rules in rewrite still set the sender of the mail that they match")
         }

@@ -97,6 +97,7 @@ def behind():
             check(not file.execute("SELECT 1 FROM mail WHERE local = 'ann'").fetchall(), "the stop waited")
         node.start()
         settle(node)
+        until(lambda: "completeUpTo" not in query(node, "report"), "the report says that it is complete", 120)
         equal(totals(node), {"accepted": 30_001, "delivered": 30_001, "complained": 1}, "the totals")
         equal(query(node, "report", "--by", "domain")["total"]["delivered"], 30_001, "the rows")
         equal(status(order["id"]).status, 200, "the message after the start")

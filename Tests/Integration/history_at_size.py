@@ -15,7 +15,7 @@ from event_support import ANN, Service
 from history_storage import SETTINGS, add_day, complain, date, query, totals
 from releases import released_program, start_released
 from stage import send
-from support import BATON, Stage, Upstream, check, command, equal, main, settle, until
+from support import BATON, Stage, Upstream, check, command, equal, main, preloading, settle, until, write_file
 from tiers import declare
 
 CORE = min(os.sched_getaffinity(0))
@@ -28,6 +28,25 @@ def thread(node, name):
                 if path.read_text().strip().endswith(name)]
 
     return until(find, f"the thread {name}")[0]
+
+
+def begin_stop(node):
+    """Returns when the node's other threads have ended. A starved thread needs many seconds to close its files."""
+    last = thread(node, "traces")
+    node.process.terminate()
+    until(lambda: not last.exists(), "the stop has reached the history")
+
+
+def restart_with_slow_takeover(node):
+    """Until the takeover the journal's commit offset is unknown, so the history cannot be complete."""
+    write_file(node.stage, "faults", f"delay {node.data}/ledger 0 1 600000\n")
+    with preloading(node.stage, "faults"):
+        node.launch()
+    until(lambda: node.get("/api/v1/mail?limit=1")[0] == 200, "the node answers")
+    check("completeUpTo" in query(node, "report"), "before the takeover the report claims to be complete")
+    write_file(node.stage, "faults", "")
+    node.await_ready()
+    settle(node)
 
 
 def ticks(task):
@@ -92,16 +111,66 @@ def behind():
                 done = command(node, *words)
                 check("complete only up to" in done.stdout + done.stderr, f"{words}: {done.stdout}{done.stderr}")
             check(complain(service.feedback[0], order["messageId"], ANN), "the complaint is not matched")
-            node.stop()
+            begin_stop(node)
+        equal(node.process.wait(35), 0, "the exit status")
         with closing(sqlite3.connect(f"{node.data}/history/mail-{date(0)}.db")) as file:
             check(not file.execute("SELECT 1 FROM mail WHERE local = 'ann'").fetchall(), "the stop waited")
-        node.start()
-        settle(node)
-        until(lambda: "completeUpTo" not in query(node, "report"), "the report says that it is complete", 120)
+        restart_with_slow_takeover(node)
         equal(totals(node), {"accepted": 30_001, "delivered": 30_001, "complained": 1}, "the totals")
         equal(query(node, "report", "--by", "domain")["total"]["delivered"], 30_001, "the rows")
         equal(status(order["id"]).status, 200, "the message after the start")
         until(lambda: "completeUpTo" not in query(node, "find", "--to", ANN), "a current history adds no warning")
+
+
+def complaint_before_crash():
+    """a complaint that was acknowledged while the history was behind is counted once after a crash"""
+    with Stage() as stage:
+        service = Service(stage, feedback=True, tracking=False, upstream=stage.sink(), **SETTINGS)
+        node = service.node
+        with preloading(stage, "faults"):
+            service.start()
+        service.send("first")
+        node.await_empty()
+        settle(node)
+        write_file(stage, "faults", f"delay-write {node.data}/history/mail- 0 1 600000\n")
+        order = service.send("order")
+        node.await_empty()
+        check(complain(service.feedback[0], order["messageId"], ANN), "the complaint is not matched")
+        check("completeUpTo" in query(node, "find", "--to", ANN), "the history is not behind")
+        node.kill()
+        restart_with_slow_takeover(node)
+        equal(totals(node), {"accepted": 2, "delivered": 2, "complained": 1}, "the totals")
+        node.stop()
+        settle(node.start())
+        equal(totals(node)["complained"], 1, "the complaints after another start")
+
+
+@declare("all")
+def ownerless_after_start():
+    """a journal without an owner after a start puts the history in doubt briefly, and only with unread frames"""
+    with Stage() as stage:
+        cluster = stage.cluster([stage.sink().port], **SETTINGS)
+        with preloading(stage, "faults"):
+            current, late, _ = cluster.start().nodes
+        newsletter(current, 1)
+        settle(*cluster.nodes)
+        write_file(stage, "faults", f"delay-write {late.data}/history/ 0 1 600000\n")
+        newsletter(current, 1)
+        settle(current)
+        for node in cluster.nodes:
+            node.kill()
+
+        def start_alone(node):
+            node.launch()
+            until(lambda: node.get("/api/v1/mail?limit=1")[0] == 200, "the node answers")
+
+        start_alone(current)
+        until(lambda: "completeUpTo" not in query(current, "report"), "a history without unread frames is complete", 15)
+        current.kill()
+        start_alone(late)
+        check("completeUpTo" in query(late, "report"), "a history with unread frames claims to be complete")
+        until(lambda: "completeUpTo" not in query(late, "report"), "the doubt has ended", 60)
+        check("history-behind" not in late.problems(), "a lack of owners is reported as a slow history")
 
 
 @declare("all")
@@ -251,4 +320,5 @@ def history_limit():
         check("history.maximumSize" in problem["summary"] and date(3) in problem["summary"], problem["summary"])
 
 
-main(behind, lasting_lag, long_report, many_groups, events_shrink, released_events_shrink, history_limit)
+main(behind, complaint_before_crash, ownerless_after_start, lasting_lag, long_report, many_groups, events_shrink,
+     released_events_shrink, history_limit)

@@ -78,10 +78,10 @@ def has_copied(node, ends):
 
 
 def is_history_current(node):
-    """A search waits up to 0.5 s for the history's writer, so an earlier response shows that the writer is done."""
+    """`completeUpTo` covers the journals. For notes a search waits up to 0.5 s, so an earlier response has them all."""
     began = time.monotonic()
-    code, _ = node.get("/api/v1/mail?scope=local&limit=1")
-    return code and time.monotonic() - began < 0.5
+    code, body = node.get("/api/v1/mail?scope=local&limit=1")
+    return code and time.monotonic() - began < 0.5 and "completeUpTo" not in json.loads(body)
 
 
 def preloading(stage, name, **variables):

@@ -12,6 +12,11 @@ extension Node {
         cluster.journals.keys.map { ($0, cluster.journals[$0]?.committedOffset ?? 0) }
     }
 
+    /// Where this node's copy of each journal ends, committed or not.
+    package var journalEnds: [JournalID: UInt64] {
+        Dictionary(uniqueKeysWithValues: cluster.journals.keys.map { ($0, cluster.journals[$0]?.copy.end ?? 0) })
+    }
+
     package func owns(_ journal: JournalID) -> Bool { cluster.isActiveOwner(journal) }
 
     /// Whether this node's own disk has the whole content. A commit proves only that some majority of the replicas has it.

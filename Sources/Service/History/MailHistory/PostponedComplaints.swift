@@ -5,10 +5,9 @@ internal import Primitives
 extension MailHistory {
     package func postpone(complaints: [MailNote.RecipientKey]) throws(DatabaseError) {
         guard !complaints.isEmpty, let database = try HistoryWriter.openPositions(in: directory, .write) else { return }
-        try database.execute(
-            "PRAGMA synchronous = FULL; CREATE TABLE IF NOT EXISTS complaints (message BLOB NOT NULL, hash BLOB NOT NULL);"
-        )
+        try database.execute("PRAGMA synchronous = FULL")
         try database.transaction { () throws(DatabaseError) in
+            try database.execute("CREATE TABLE IF NOT EXISTS complaints (message BLOB NOT NULL, hash BLOB NOT NULL)")
             for complaint in complaints {
                 try database.run(
                     "INSERT INTO complaints VALUES (?, ?)",
@@ -17,20 +16,25 @@ extension MailHistory {
         }
     }
 
-    /// Passes the postponed complaints to `record`, and then deletes them.
-    package func takePostponedComplaints(_ record: ([MailNote.RecipientKey]) throws(DatabaseError) -> Void)
-        throws(DatabaseError)
-    {
-        guard let database = try HistoryWriter.openPositions(in: directory, .write),
-            try database.has(table: "complaints")
-        else { return }
+    /// Those whose rows the history has by now.
+    package func postponedComplaints() throws(DatabaseError) -> [MailNote.RecipientKey] {
+        guard let database = try openPostponedComplaints() else { return [] }
         var (messages, digests) = (Set<ULID>(), Set<[UInt8]>())
         try database.run("SELECT message, hash FROM complaints") { row in
             messages.insert(ULID(bytes: row.blob(0)))
             digests.insert(row.blob(1))
         }
-        try record(try find(Array(messages)).map(\.recipientKey).filter { digests.contains($0.digest) })
-        try database.execute("PRAGMA secure_delete = ON; DROP TABLE complaints; PRAGMA wal_checkpoint(TRUNCATE);")
+        return try find(Array(messages)).map(\.recipientKey).filter { digests.contains($0.digest) }
+    }
+
+    package func deletePostponedComplaints() throws(DatabaseError) {
+        try openPostponedComplaints()?
+            .execute("PRAGMA secure_delete = ON; DROP TABLE complaints; PRAGMA wal_checkpoint(TRUNCATE);")
+    }
+
+    private func openPostponedComplaints() throws(DatabaseError) -> Database? {
+        let database = try HistoryWriter.openPositions(in: directory, .write)
+        return try database?.has(table: "complaints") == true ? database : nil
     }
 }
 

@@ -17,6 +17,9 @@ internal import Synchronization
 package final class HistoryFollower: Sendable {
     /// The polling interval for new journal frames, in seconds.
     private static let pollSeconds = 1.0
+    /// How long after a start the history counts as behind while a journal's commit offset is unknown. After that the journal
+    /// has no owner, which `baton status` reports, and it must not put the history of all other journals in doubt.
+    private static let commitOffsetPatience = Duration.seconds(30)
 
     /// A search that waits until the history is up to date.
     private final class CatchUpWaiter: Sendable {
@@ -45,8 +48,7 @@ package final class HistoryFollower: Sendable {
     let eventCollector = Mutex<EventCollector?>(nil)
     let completeness = HistoryCompleteness()
     let queryThreads = HistoryQueryThreads()
-    /// The complaints that wait for the end of the current pass, which may bring their rows.
-    private let pendingComplaints = Mutex<[MailNote.RecipientKey]>([])
+    private let pendingComplaints: PendingComplaints
     let isStopping = Atomic(false)
     let isCopyingNotes = Atomic(false)
     let hasImportedFeedback = Atomic(false)
@@ -66,6 +68,7 @@ package final class HistoryFollower: Sendable {
         limits = Mutex(configuration.history)
         history = MailHistory(
             directory: directory.historyPath, node: directory.replica.node, cluster: configuration.cluster.name)
+        pendingComplaints = PendingComplaints(history)
         upkeep = HistoryUpkeep(
             history, path: directory.path, nodeConfiguration: configuration.nodeConfiguration(in: directory),
             isReplicated: configuration.cluster.replicas > 1, log: log)
@@ -80,15 +83,7 @@ package final class HistoryFollower: Sendable {
 
     /// - Parameter traces: The trace files. The history thread prunes them too, since an idle node has no writes to trigger that.
     func start(with host: NodeHost, traces: TraceFiles) {
-        let loop = host.loop
-        let journals: @Sendable () -> HistoryReader.JournalCommitOffsets? = {
-            let answer = Mailbox<HistoryReader.JournalCommitOffsets>()
-            loop.post { _ in answer.put(host.withNode { $0.committedJournals.map { (id: $0, committed: $1) } }) }
-            var batch: [HistoryReader.JournalCommitOffsets] = []
-            // Wait with a timeout, because the loop may have stopped.
-            _ = answer.receive(into: &batch, within: 2)
-            return batch.first
-        }
+        let journals = HistoryFollower.journalLister(for: host)
         feedbackMigrationTask.withLock {
             $0 = Task(executorPreference: TaskPool.shared) { await self.migrateFeedbackFiles(on: host) }
         }
@@ -96,6 +91,24 @@ package final class HistoryFollower: Sendable {
             $0 = SystemThread("history") { [self] in
                 log.catchingHistoryFailure { try history.loadRecentDeliveries(for: host) }
                 run(journals, traces)
+            }
+        }
+    }
+
+    /// Call this on the loop, at start-up. Commit offsets are not stored, so each is 0 until the journal has an owner again.
+    private static func journalLister(for host: NodeHost) -> @Sendable () -> [HistoryReader.LiveJournal]? {
+        let (loop, endsAtStart) = (host.loop, host.withNode { $0.journalEnds })
+        let deadline = Clock.instant() + commitOffsetPatience
+        return {
+            let answer = Mailbox<[(journal: JournalID, committed: UInt64)]>()
+            loop.post { _ in answer.put(host.withNode { $0.committedJournals }) }
+            var batch: [[(journal: JournalID, committed: UInt64)]] = []
+            // Wait with a timeout, because the loop may have stopped.
+            _ = answer.receive(into: &batch, within: 2)
+            let ends = Clock.instant() < deadline ? endsAtStart : [:]
+            return batch.first?.map { id, committed in
+                HistoryReader.LiveJournal(
+                    id: id, committed: committed, possiblyCommitted: committed == 0 ? ends[id] ?? 0 : committed)
             }
         }
     }
@@ -111,7 +124,7 @@ package final class HistoryFollower: Sendable {
         eventCollector.withLock { $0 = nil }
         inbox.close()
         thread.withLock { $0.take() }?.join()
-        log.catchingHistoryFailure { try history.postpone(complaints: pendingComplaints.withLock { $0 }) }
+        log.catchingHistoryFailure { try pendingComplaints.saveAll() }
         queryThreads.stop()
         exportThread.stop()
     }
@@ -168,22 +181,13 @@ package final class HistoryFollower: Sendable {
 
     /// Counts complaints, each once. It waits only briefly, because a busy history must not make an upstream give up.
     func recordComplaints(_ subjects: [MailNote.RecipientKey]) async {
-        guard !subjects.isEmpty else { return }
-        pendingComplaints.withLock { $0 += subjects }
-        await TaskPool.wait(atMost: .seconds(2)) { [self] in
-            let result = await runOnWriterThread { [self] writer throws(DatabaseError) in
-                guard !isStopping.load(ordering: .relaxed) else { return }
-                try write(pendingComplaints.withLock { exchange(&$0, with: []) }, writer)
-            }
-            if case .failure(let error) = result { log.logHistoryFailure(error) }
-        }
-    }
-
-    private func write(_ complaints: [MailNote.RecipientKey], _ writer: HistoryWriter?) throws(DatabaseError) {
-        for complaint in complaints { try writer?.recordComplaint(complaint.message, by: complaint.address) }
-        for day in Set(complaints.map { MailHistory.day(of: $0.message.ulid.time) }) {
-            try history.updateComplaintsSegment(of: day)
-        }
+        guard !subjects.isEmpty, isEnabled else { return }
+        pendingComplaints.add(subjects)
+        let mark = pendingComplaints.mark
+        // Work for the history's thread starts a pass, and runs after it.
+        await TaskPool.wait(atMost: .seconds(2)) { [self] in _ = await runOnWriterThread { _ in } }
+        guard !pendingComplaints.areCounted(upTo: mark) else { return }
+        await queryThreads.lookups.run { [self] in log.catchingHistoryFailure { try pendingComplaints.save(subjects) } }
     }
 
     /// Waits until all committed frames and new notes are read. Returns false if some may be missing.
@@ -212,15 +216,13 @@ package final class HistoryFollower: Sendable {
 
     // MARK: The thread
 
-    private func run(_ journals: () -> HistoryReader.JournalCommitOffsets?, _ traces: TraceFiles) {
+    private func run(_ journals: () -> [HistoryReader.LiveJournal]?, _ traces: TraceFiles) {
         // Lowers the priority of this thread only.
         _ = baton_yield_to_others(19)
         var reader: HistoryReader?
         var retryAt = Instant(nanoseconds: 0)
         var limitsDueAt = Clock.instant() + .minutes(1)
         var quarantines = 0
-        var mayHavePostponedComplaints = true
-        let start = Clock.instant()
         var batch: [Work] = []
         while inbox.receive(into: &batch, within: upkeep.hasMaintenanceDue ? 0 : HistoryFollower.pollSeconds) {
             let now = Clock.instant()
@@ -240,17 +242,13 @@ package final class HistoryFollower: Sendable {
                             reader = try HistoryReader(
                                 history, classifier: classifier, directory: directory, drafts: traceDrafts,
                                 quarantine: quarantinedItems, log: log, completeness: completeness,
+                                complaints: pendingComplaints,
                                 isStopping: { [self] in isStopping.load(ordering: .relaxed) })
                         }
                         reader?.writer.firstRetainedDay = firstRetainedDay
                         reader?.keepsSubjects = keepsSubjects
                         reader?.limit = readLimit.withLock { $0 }
                         try reader?.readNewFrames(upTo: journals)
-                        guard mayHavePostponedComplaints, completeness.time(ifBefore: start) == nil else { return }
-                        try history.takePostponedComplaints { found throws(DatabaseError) in
-                            try write(found, reader?.writer)
-                        }
-                        mayHavePostponedComplaints = false
                     }.get()
                 }
             } catch {

@@ -10,9 +10,15 @@ internal import Routing
 /// Reads committed frames from journals, compacted parts and trace files, and passes each frame to the history once. After a
 /// `DatabaseError` the reader's positions are ahead of the database, so replace the reader. Confined to the history's thread.
 final class HistoryReader {
-    /// The commit offset of each live journal.
-    typealias JournalCommitOffsets = [(id: JournalID, committed: UInt64)]
     private typealias Position = HistoryWriter.ReadPosition
+
+    struct LiveJournal {
+        let id: JournalID
+        /// The offset up to which the journal is known to be committed.
+        let committed: UInt64
+        /// Higher than `committed` after a start, until the node has learned the commit offset again.
+        let possiblyCommitted: UInt64
+    }
 
     /// The last frame of a journal that may be read for now.
     struct Limit {
@@ -36,6 +42,7 @@ final class HistoryReader {
     private let quarantine: QuarantinedItems
     private let log: LogWriter
     private let completeness: HistoryCompleteness
+    private let complaints: PendingComplaints
     private let isStopping: () -> Bool
     /// Whether the current pass has left out no frame so far.
     private var isPassComplete = true
@@ -47,7 +54,7 @@ final class HistoryReader {
 
     init(
         _ history: MailHistory, classifier: ReplyClassifier, directory: DataDirectory, drafts: TraceDrafts,
-        quarantine: QuarantinedItems, log: LogWriter, completeness: HistoryCompleteness,
+        quarantine: QuarantinedItems, log: LogWriter, completeness: HistoryCompleteness, complaints: PendingComplaints,
         isStopping: @escaping () -> Bool
     ) throws(DatabaseError) {
         self.history = history
@@ -56,6 +63,7 @@ final class HistoryReader {
         self.quarantine = quarantine
         self.log = log
         self.completeness = completeness
+        self.complaints = complaints
         self.isStopping = isStopping
         writer = try HistoryWriter(history, classifier: classifier)
         try writer.recordHistoryStart(at: Clock.wall())
@@ -65,8 +73,8 @@ final class HistoryReader {
     /// Makes one pass over all files. It ends at once if the node stops; the next start repeats what is not committed by then.
     ///
     /// - Parameter offsets: Returns nil if the event loop does not answer.
-    func readNewFrames(upTo offsets: () -> JournalCommitOffsets?) throws(DatabaseError) {
-        let began = Clock.now()
+    func readNewFrames(upTo offsets: () -> [LiveJournal]?) throws(DatabaseError) {
+        let (began, earlierComplaints) = (Clock.now(), complaints.mark)
         guard let journals = offsets() else { return }
         isPassComplete = true
         let live = Set(journals.map(\.id))
@@ -76,10 +84,16 @@ final class HistoryReader {
         let traces = names.filter { $0.hasSuffix(".journal") }
             .compactMap { ULID(text: $0.dropLast(8)).map(JournalID.init) }.filter { !live.contains($0) }
         for part in parts { try readTracePart(part) }
-        for (id, committed) in journals { try readJournal(id, upTo: committed) }
+        for journal in journals {
+            try readJournal(journal.id, upTo: journal.committed)
+            if try journal.possiblyCommitted > max(journal.committed, position(of: journal.id).offset) {
+                isPassComplete = false
+            }
+        }
         for id in traces { try readTrace(of: id) }
         guard !isStopping() else { return }
         try commit(completeUpTo: isPassComplete ? began.wall : nil)
+        try complaints.count(upTo: earlierComplaints, with: writer, isPassComplete: isPassComplete)
         if isPassComplete { completeness.recordPass(began: began) }
         // A node that has just started may not list its journals yet.
         if !journals.isEmpty { try forgetJournals(but: live.union(traces).union(parts.map(\.journal))) }

@@ -159,6 +159,27 @@ struct ReputationTests {
         #expect(!takeProbe(&reputation, at: at + .hours(1)), "nothing to probe")
     }
 
+    @Test("a probe that only finds a bad recipient is soon followed by another, and does not count as good")
+    func inconclusiveProbe() {
+        var reputation = Reputation(upstreams: ["u0"])
+        record(&reputation, .refused, 50, at: start)
+        reputation.recordRecipientFailure(upstream: 0, provider: google)
+        #expect(!takeProbe(&reputation, at: start + .seconds(30)), "that was no probe")
+        var at = start + .seconds(56)
+        for _ in 0..<4 {
+            at = at + .seconds(5)
+            #expect(takeProbe(&reputation, at: at))
+            reputation.recordRecipientFailure(upstream: 0, provider: google)
+            #expect(!takeProbe(&reputation, at: at + .seconds(4)))
+        }
+        #expect(factor(reputation, at: at) == 0)
+        at = at + .seconds(5)
+        #expect(takeProbe(&reputation, at: at))
+        #expect(!takeProbe(&reputation, at: at + .seconds(59)), "this probe has no result yet")
+        record(&reputation, .refused, at: at)
+        #expect(!takeProbe(&reputation, at: at + .seconds(59)), "it was refused")
+    }
+
     @Test("refusals while it returns block it again")
     func relapse() {
         var reputation = Reputation(upstreams: ["u0"])

@@ -128,9 +128,11 @@ struct RouterTests {
                     route: 0, provider: .other, excluding: 0, isNullSender: false, random: &random, at: at)
                 {
                 case .upstream(0): byFirst += 1
-                case .allBlocked(let next):
-                    #expect(next > at && next <= at + .milliseconds(500))
+                case .allReturning(let period):
+                    #expect(period.lowerBound > at && period.lowerBound <= at + .milliseconds(500))
                     waiting += 1
+                    // The retries are spread over no more time than the waiting mail needs.
+                    #expect(period.upperBound - period.lowerBound <= .milliseconds(500) * waiting)
                 default: break
                 }
                 at = at + .milliseconds(100)

@@ -6,9 +6,10 @@ extension Router {
         case upstream(UpstreamID)
         /// The provider blocks this upstream, and this message tests whether the block has ended. Send it like any other message.
         case probe(UpstreamID)
-        /// The provider blocks every usable upstream, or has only just unblocked it. The next message may go at
-        /// `nextProbe`.
+        /// The provider blocks every usable upstream. The next message may go at `nextProbe`.
         case allBlocked(nextProbe: Instant)
+        /// The provider has only just unblocked them, and they take mail slowly. Retry at a random time in this period.
+        case allReturning(Range<Instant>)
         /// The remaining upstreams have used up a daily limit or a budget, and cannot take mail for more than
         /// `maximumWaitForLimit`. Retry at `until`.
         case allAtLimit(until: Instant)
@@ -20,7 +21,7 @@ extension Router {
         var upstream: UpstreamID? {
             switch self {
             case .upstream(let index), .probe(let index): index
-            case .allBlocked, .allAtLimit, .noneUsable, .exhausted: nil
+            case .allBlocked, .allReturning, .allAtLimit, .noneUsable, .exhausted: nil
             }
         }
     }
@@ -67,7 +68,7 @@ extension Router {
         if allowed == 0 { return .exhausted }
         var isAnyUsable = false
         var freeAt: Instant?
-        var trustedAt: Instant?
+        var returning: Range<Instant>?
         for tier in table.tiers(of: route) {
             candidates.removeAll(keepingCapacity: true)
             var weights = 0.0
@@ -118,13 +119,13 @@ extension Router {
                 guard areReturning,
                     let next = monitor.reputation.reserveLastResortSend(upstream: chosen, provider: provider, at: now)
                 else { return .upstream(chosen) }
-                trustedAt = min(trustedAt ?? .distantFuture, next)
+                if next.lowerBound < returning?.lowerBound ?? .distantFuture { returning = next }
                 continue
             }
             if let shortest { return .upstream(shortest.upstream) }
         }
         if !isAnyUsable { return .noneUsable }
-        if let trustedAt { return .allBlocked(nextProbe: trustedAt) }
+        if let returning { return .allReturning(returning) }
         if let freeAt { return .allAtLimit(until: freeAt) }
         return .allBlocked(nextProbe: nextProbe(of: allowed, provider, at: now))
     }

@@ -98,7 +98,7 @@ extension Router {
     /// Whether the mail would wait only for a block or a throttle that its own sender has not met.
     private func isCausedByOthers(_ choice: Choice, _ mail: SenderDestinationKey, at now: Instant) -> Bool {
         switch choice {
-        case .allBlocked: !monitor.refusedSenders.contains(mail.senderHash, at: mail.refusalSource, now)
+        case .allBlocked, .allReturning: !monitor.refusedSenders.contains(mail.senderHash, at: mail.refusalSource, now)
         case .allAtLimit:
             limits.hasThrottles
                 && !upstreams.upstreamIDs.contains {

@@ -15,6 +15,7 @@ extension Node {
             turn.log(.upstreamRefusing(name, reply: reply.description))
         }
         if changes.contains(.stoppedRefusing) { turn.log(.upstreamUp(name)) }
+        guard !changes.contains(.isWithinRateLimit) || found.hasAccessAgain else { return }
         if changes.contains(.stoppedDeferring), waits.upstreams.retryRefusedMail(by: lane, now) {
             waits.destinations.probeAll(onlyRelayed: true)
         } else if changes.contains(.stoppedRefusing) || found.hasAccessAgain && !outbound[lane].isDirect {

@@ -25,7 +25,7 @@ extension Node {
         let choice = chooseUpstream(for: key)
         switch choice {
         case .upstream(let lane), .probe(let lane): enqueueAndDispatch(key, at: lane)
-        case .allBlocked, .allAtLimit, .noneUsable, .exhausted: endUnroutableTry(of: key, choice)
+        case .allBlocked, .allReturning, .allAtLimit, .noneUsable, .exhausted: endUnroutableTry(of: key, choice)
         }
     }
 
@@ -98,15 +98,16 @@ extension Node {
             let reply = Reply(451, 4, 4, 4, "No upstream on its route can accept this message")
             postpone(key, until: now.instant + Node.unroutableRetryInterval, reply)
         case .allBlocked(let probe) where job.tried == 0:
-            let text =
-                "\(router.providers.name(job.provider)) refuses, or recently "
-                + "refused, every upstream on this message's route"
-            postpone(key, until: probe, Reply(451, 4, 7, 1, text))
+            postpone(key, until: probe, blockReply(of: job.provider))
+        case .allReturning(let period) where job.tried == 0:
+            postpone(
+                key, until: period.lowerBound, spread: period.upperBound - period.lowerBound,
+                blockReply(of: job.provider))
         case .allAtLimit(let free) where job.tried == 0:
             postpone(
                 key, until: free, Reply(451, 4, 4, 5, "Every upstream on this message's route has reached its limits"),
                 as: limitDelayCause(of: key))
-        case .allBlocked, .allAtLimit, .noneUsable, .exhausted:
+        case .allBlocked, .allReturning, .allAtLimit, .noneUsable, .exhausted:
             let reply =
                 job.failures?.last?.reply ?? Reply(451, 4, 4, 4, "No upstream on its route can accept this message")
             waits.awaitUnusableUpstreams(for: job, &queue, &router, now)
@@ -114,12 +115,18 @@ extension Node {
         }
     }
 
+    private func blockReply(of provider: ProviderID) -> Reply {
+        let name = router.providers.name(provider)
+        return Reply(451, 4, 7, 1, "\(name) refuses, or recently refused, every upstream on this message's route")
+    }
+
     /// Ends a job without counting its try, and makes it due after `time`, with jitter so that postponed mail does not
     /// return all at once. A message that is past its lifetime expires instead.
     ///
-    /// - Parameter spread: The jitter for a job that waits for its MX site. Without it, the job waits for its upstreams.
+    /// - Parameter awaitsUpstreams: False for a job that waits for its MX site.
     mutating func postpone(
-        _ key: JobKey, until time: Instant, spread: Duration? = nil, _ reply: Reply,
+        _ key: JobKey, until time: Instant, spread: Duration = .minutes(1), awaitsUpstreams: Bool = true,
+        _ reply: Reply,
         as delay: Recipient.DelayCause = .unexpected
     ) {
         let job = jobs.job(key)
@@ -134,9 +141,9 @@ extension Node {
         let isNullSender = queue[message].reversePath == nil
         let upstreams = router.upstreamMask(route: job.route, isNullSender: isNullSender)
         // If the route has no upstream, wait for any.
-        if spread == nil { waits.upstreams.add(message, of: &queue, awaiting: upstreams == 0 ? .max : upstreams) }
+        if awaitsUpstreams { waits.upstreams.add(message, of: &queue, awaiting: upstreams == 0 ? .max : upstreams) }
         if egress.faulty != 0 { egress.recordWaiting(message, onRoute: job.route, queue, router) }
-        let again = max(time, now.instant) + .seconds(1) + (spread ?? .minutes(1)) * random.fraction()
+        let again = max(time, now.instant) + .seconds(1) + spread * random.fraction()
         queue[message].postpone(job.recipients, until: again, reply, as: delay)
         endJob(key)
     }

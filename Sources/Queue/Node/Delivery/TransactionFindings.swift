@@ -53,6 +53,7 @@ struct TransactionFindings {
     mutating func add(_ meaning: Classification, _ reply: Reply) {
         let cause = meaning.delayCause(reply)
         if cause == .greylisting { isGreylisted = true }
+        if meaning.attribution == .pace { evidence.isRateLimited = true }
         blamesRecipients = blamesRecipients != false && cause != .unexpected
     }
 

@@ -52,7 +52,7 @@ extension Node {
             return endWithoutSession(key, lane, pause.reply, remote: pause.remote, mayFailOver: mayFailOver)
         }
         jobs.withdraw(key, &router.limits, now)
-        postpone(key, until: pause.until, spread: pause.length, pause.reply)
+        postpone(key, until: pause.until, spread: pause.length, awaitsUpstreams: false, pause.reply)
     }
 
     /// Ends a job's try at this upstream. After an earlier session in the same try, that session's replies count.

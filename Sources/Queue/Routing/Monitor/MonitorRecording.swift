@@ -70,6 +70,7 @@ extension UpstreamMonitor {
             if evidence.deliveredOwnMail {
                 results[upstream].recordDeliveryOfOwnMail(at: now.instant)
             } else {
+                if results[upstream].isRateLimiting(at: now.instant) { changes.insert(.isWithinRateLimit) }
                 if results[upstream].recordDelivery(at: now.instant) { changes.insert(.stoppedDeferring) }
                 rejections[upstream][provider].recordAccepted(from: mail.senderHash, began: evidence.began)
             }
@@ -93,6 +94,10 @@ extension UpstreamMonitor {
         } else if evidence.deliveredRecipientCount > 0 {
             reputation.record(
                 .good, upstream: upstream, provider: mail.provider, reply: "", fromFeedback: false, at: now.instant)
+        } else if evidence.hasReplyAfterMailFrom, evidence.providerBlockReply == nil,
+            evidence.refusal?.isTransient != true
+        {
+            reputation.recordRecipientFailure(upstream: upstream, provider: mail.provider)
         }
         if evidence.hasReplyAfterMailFrom || evidence.deliveredRecipientCount > 0,
             health[upstream].recordTransactionReply(at: now.instant)
@@ -158,6 +163,7 @@ extension UpstreamMonitor {
         }
         guard let reply = evidence.refusal else { return [] }
         results[upstream].failureStreak.lastReply = reply
+        results[upstream].failureStreak.isRateLimited = evidence.isRateLimited
         guard evidence.failedRecipientCount > 0 else { return [] }
         // Retries prove nothing: the mail for dead domains becomes due together.
         if reply.isTransient, evidence.isFirstTry { results[upstream].recordDeferral(at: mail.domainHash) }

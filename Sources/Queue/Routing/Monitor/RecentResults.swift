@@ -11,6 +11,8 @@ package struct RecentResults: Sendable {
         package private(set) var isGradual = false
         private var reportableSince: Instant?
         package var lastReply: Reply?
+        /// Whether that reply says that mail comes too fast.
+        var isRateLimited = false
         /// The number of permanent rejections that no other upstream could confirm, and up to `minimumDistinctDomains`
         /// of their domains.
         fileprivate var uncheckedRejectionCount = 0
@@ -147,6 +149,11 @@ package struct RecentResults: Sendable {
     mutating func recordLateFailure(_ reply: Reply, at now: Instant) {
         failureRate.convertSuccessToFailure(at: now)
         lastFailure = (String(reply.description.prefix(256)), now, true)
+    }
+
+    /// Whether the upstream takes some mail, and refuses the rest as too fast.
+    func isRateLimiting(at now: Instant) -> Bool {
+        failureStreak.isRateLimited && hasDelivered(since: now + (.zero - RecentResults.recentPeriod))
     }
 
     package func hasDelivered(since then: Instant) -> Bool { lastDelivery.map { $0 > then } ?? false }

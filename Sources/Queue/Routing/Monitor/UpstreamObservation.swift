@@ -68,6 +68,8 @@ package struct TransactionEvidence {
     package var providerBlockReply: Reply?
     /// Whether that mail has been refused so before, by another upstream or in an earlier try.
     package var isBlockRepeated = false
+    /// Whether a refusal says that mail comes too fast, whichever mail it means.
+    package var isRateLimited = false
     /// The mail whose rate must fall.
     package var throttledMail: FailoverPolicy.ThrottledMail?
     /// Whether the message was rejected as spam, or for no clear reason.
@@ -87,6 +89,8 @@ package struct ConditionChanges: OptionSet, Sendable {
     package static let stoppedRefusing = ConditionChanges(rawValue: 4)
     /// The upstream has accepted mail after deferring all of it for a while.
     package static let stoppedDeferring = ConditionChanges(rawValue: 8)
+    /// The delivery is only what a rate limit lets through, so it does not show that the refused mail would pass now.
+    package static let isWithinRateLimit = ConditionChanges(rawValue: 16)
 
     package let rawValue: UInt8
 

@@ -51,11 +51,17 @@ struct ProviderBlockState: Hashable, Sendable {
     var stepCounts = StepCounts()
     /// The time of the last known probe by any node.
     var lastProbe: Instant?
+    /// Equal to `lastProbe` if that probe failed for its recipient's sake, and so showed nothing about the block.
+    var inconclusiveProbe: Instant?
     /// In the `returning` phase, when this node may next send a message that no other upstream can take (`reserveLastResortSend`).
     var nextLastResortSendAt: Instant?
+    /// When the messages that were turned away meanwhile could all have been sent.
+    var lastResortBacklogEnd: Instant?
     /// The number of probes in the current term.
     var probeCount: UInt32 = 0
     var summary = Summary()
+
+    var wasProbeInconclusive: Bool { probeCount > 0 && inconclusiveProbe == lastProbe }
 
     /// The factor, 0 to 1, that the block applies to the upstream's weight.
     var weightFactor: Double {

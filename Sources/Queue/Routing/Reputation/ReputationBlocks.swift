@@ -11,14 +11,15 @@ extension Reputation {
     /// A success this soon after a block began does not count as a good probe, because its mail was sent before the block.
     private static let inFlightGrace = Duration.seconds(10)
     private static let goodProbesToUnblock = 2.0
-    /// The interval until the next probe after a good one.
-    private static let probeIntervalAfterSuccess = Duration.seconds(5)
+    /// The interval until the next probe after one that was good or inconclusive.
+    private static let shortProbeInterval = Duration.seconds(5)
     /// The time between two nodes' turns to probe: long enough for gossip to report that the first node has probed.
     private static let probeTurnInterval = Duration.seconds(3)
     private static let maximumProbeTurns = 15
     /// With little mail, an upstream regains a tenth of its share after this time, given two good results and few refusals.
     private static let lowVolumeStepDuration = Duration.seconds(30)
     private static let lowVolumeStepResultCount = 2
+    private static let longestLastResortSpread = Duration.minutes(1)
 
     // MARK: Probes
 
@@ -32,7 +33,8 @@ extension Reputation {
             earliestProbe(slot) <= now, nextProbe(slot, at: now) + (yields ? settings.probeInterval : .zero) <= now
         else { return false }
         // If the upstream's feedback reports only failures, count the last probe as a success, since no failure was reported.
-        if pairs[slot].block.probeCount > 0, unconfirmedAcceptWeights[upstream] < 1,
+        if pairs[slot].block.probeCount > 0, !pairs[slot].block.wasProbeInconclusive,
+            unconfirmedAcceptWeights[upstream] < 1,
             !confirmsDeliveries(upstream, at: now)
         {
             pairs[slot].block.stepCounts.weightedSuccesses += 1
@@ -46,11 +48,17 @@ extension Reputation {
         return true
     }
 
+    /// Lets the next probe follow soon. Otherwise each unknown user among the waiting mail would prolong the block by a minute.
+    mutating func recordRecipientFailure(upstream: UpstreamID, provider: ProviderID) {
+        guard let slot = slot(upstream, provider), pairs[slot].block.probeCount > 0 else { return }
+        pairs[slot].block.inconclusiveProbe = pairs[slot].block.lastProbe
+    }
+
     private func earliestProbe(_ slot: Int) -> Instant {
         let block = pairs[slot].block
         let isPromising = pairs[slot].clusterStepTally().weightedSuccesses > 0
         return (block.lastProbe ?? block.phaseBeganAt)
-            + (isPromising ? Reputation.probeIntervalAfterSuccess : settings.probeInterval)
+            + (isPromising || block.wasProbeInconclusive ? Reputation.shortProbeInterval : settings.probeInterval)
     }
 
     /// When this node may probe. For each probe, all nodes derive the same pseudo-random order of turns. If a node has no mail for
@@ -83,12 +91,20 @@ extension Reputation {
     /// Rate-limits mail to a returning upstream while no other upstream is available. A reduced weight has no effect then, so the
     /// upstream would get the whole backlog. This node sends 2 messages a second at first, and doubles the rate with each step.
     ///
-    /// - Returns: Nil if a message may be sent now, in which case it is counted. Otherwise the time at which to ask again.
-    mutating func reserveLastResortSend(upstream: UpstreamID, provider: ProviderID, at now: Instant) -> Instant? {
+    /// - Returns: Nil if a message may be sent now, in which case it is counted. Otherwise the period in which to ask again,
+    ///   which grows with the number of messages that wait.
+    mutating func reserveLastResortSend(upstream: UpstreamID, provider: ProviderID, at now: Instant) -> Range<Instant>?
+    {
         guard let slot = slot(upstream, provider), pairs[slot].block.phase == .returning else { return nil }
-        if let next = pairs[slot].block.nextLastResortSendAt, next > now { return next }
-        pairs[slot].block.nextLastResortSendAt = now + .seconds(1) / (1 << Int(pairs[slot].block.recoveryLevel))
-        return nil
+        let interval = Duration.seconds(1) / (1 << Int(pairs[slot].block.recoveryLevel))
+        guard let next = pairs[slot].block.nextLastResortSendAt, next > now else {
+            pairs[slot].block.nextLastResortSendAt = now + interval
+            return nil
+        }
+        let backlogEnd = max(pairs[slot].block.lastResortBacklogEnd ?? next, next)
+        let end = min(backlogEnd + interval, next + Reputation.longestLastResortSpread)
+        pairs[slot].block.lastResortBacklogEnd = end
+        return next..<end
     }
 
     // MARK: Results

@@ -32,7 +32,8 @@ struct Wording: Hashable, Sendable {
 
     var mayConcernOneNode: Bool { hasLabel("policy-block") || reply.description.contains("192.0.2.") }
 
-    var namesSessionLimit: Bool { reply.description.contains("per connection") }
+    var namesSessionLimit: Bool { ["per connection", "this connection"].contains { reply.description.contains($0) } }
+    var namesAccountLimit: Bool { reply.description.contains("relay limit exceeded for customer") }
 
     var namesConnectionLimit: Bool {
         let text = reply.description.lowercased()

@@ -44,12 +44,13 @@ extension WorldComparison {
         return time <= deadline ? reason : nil
     }
 
-    /// All mail shares the connections. An MX host's throttle or block is taken to be about its whole site, even if it gives
+    /// All mail shares the connections and the account. An MX host's throttle or block is taken to be about its whole site, even if it gives
     /// it for one mailbox.
     private func concerns(_ hit: WorldServers.Hit, _ addressee: PlainRelay.Addressee) -> Bool {
         let (trouble, mail) = (trouble(of: hit), world.mail[addressee.mailNumber])
         if trouble.covers(sender: mail.sender, recipients: [addressee.recipient], isSpam: mail.isSpam) { return true }
         if trouble.wording?.namesConnectionLimit == true || trouble.hangsTransactions { return true }
+        if claimsAccountLimit(trouble) { return true }
         let domain = World.domain(of: addressee.recipient)
         guard trouble.throttlesOrBlocks || trouble.isNoise && trouble.wording?.throttlesOrBlocks == true else {
             return false
@@ -91,9 +92,12 @@ extension WorldComparison {
         {
             return nil
         }
-        if trouble.throttlesOrBlocks || trouble.mayLookLikeBlock || isNoiseOfSite(trouble) {
+        if trouble.throttlesOrBlocks || trouble.mayLookLikeBlock || isNoiseOfSite(trouble)
+            || claimsAccountLimit(trouble)
+        {
             return (max(timeToReturn, isOwn ? retry : .zero), .backOff)
         }
+        if isHeldBack, trouble.stage == .finalDot, case .drop = trouble.symptom { return (timeToReturn, .backOff) }
         let hasTestHung = trouble.isSilent && isHeldBack
         let isLuck =
             switch trouble.pattern {
@@ -107,6 +111,11 @@ extension WorldComparison {
         guard isLuck, isOwn || mail.at <= hit.step.at && (trouble.stage.isBeforeMail || trouble.pattern == .always)
         else { return hasTestHung ? (timeout, .backOff) : nil }
         return (timeout + retry, hasTestHung ? .backOff : .timing)
+    }
+
+    /// Whether a relay host says, for mail that it keeps deferring, that the account sends too much.
+    private func claimsAccountLimit(_ trouble: Trouble) -> Bool {
+        world.setup != .direct && trouble.isNoise && trouble.wording?.namesAccountLimit == true
     }
 
     private func isNoiseOfSite(_ trouble: Trouble) -> Bool {

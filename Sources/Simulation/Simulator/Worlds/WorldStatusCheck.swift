@@ -45,7 +45,9 @@ struct WorldStatusCheck {
         let isAlerted = wasAlerted || problems.dueAlerts.contains { $0.isDegraded || !found.isUnmistakable }
         outage = (since, isAlerted)
         if !isAlerted { nextPoll = now + Self.shortestInterval }
-        if status.outcome?.delivery == .normal || found.isUnmistakable && status.verdict == .healthy {
+        // Held mail is not late. The rule that holds it is the problem to report.
+        let isExplained = found.isHeldByRule && status.allProblems.contains { $0.name == "suspended" }
+        if !isExplained, status.outcome?.delivery == .normal || found.isUnmistakable && status.verdict == .healthy {
             fail(found.description)
         } else if !isAlerted, now - since > Self.longestAlertDelay {
             fail("\(found.description), and no alert is sent")

@@ -15,6 +15,8 @@ struct WorldTruth {
         let description: String
         /// Whether no reply could be taken for the recipient's or the content's fault.
         let isUnmistakable: Bool
+        /// Whether a rule has held them all before any attempt.
+        let isHeldByRule: Bool
     }
 
     private static let severalMessages = 5
@@ -61,7 +63,9 @@ struct WorldTruth {
         let everHit = hits.filter { !trouble(of: $0).isNoise }.compactMap { trouble(of: $0).wording }
         return Outage(
             description: "the last \(numbers.count) messages of \(whose) have failed",
-            isUnmistakable: world.setup != .direct && everHit.allSatisfy { !$0.mayBeNoise })
+            isUnmistakable: world.setup != .direct && everHit.allSatisfy { !$0.mayBeNoise },
+            isHeldByRule: failed.allSatisfy { $0.recipients.allSatisfy(\.isHeld) }
+                && !hits.contains { $0.step.mailNumber.map(numbers.contains) == true })
     }
 
     /// Whether a working setup delivers it at once to all its recipients.

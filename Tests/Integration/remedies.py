@@ -42,6 +42,9 @@ def mistakes():
         until(lambda: "[suppressed]" in service.run("trace", queued), "the trace says suppressed")
         until(lambda: queued in service.run("find", "--since", today, "00:00:00", "UTC", ANN), "a time without quotes")
         check(queued in service.run("find", "--since", today, ANN), "a date, and then an address")
+        tomorrow = time.strftime("%Y-%m-%d", time.gmtime(time.time() + 86_400))
+        check(queued in service.run("find", "--since", today, "--until", tomorrow, ANN), "a period that includes today")
+        equal(service.json("report", "--since", today, "--until", tomorrow)["total"]["suppressed"], 1, "its report")
 
         service.run("suppressions", "add", "@closed.example")
         service.run("user", "add", "printer", "--sender", "example.com")

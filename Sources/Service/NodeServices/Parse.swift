@@ -49,6 +49,11 @@ package enum Parse {
         return time
     }
 
+    /// Like `pastTime`, but a future time means now: a period that includes today ends with tomorrow's date.
+    package static func periodEnd(_ text: String, _ now: WallTime) throws(ServiceError) -> WallTime {
+        TimeText.isTime(text) ? TimeText.pastTime(text, before: now) ?? now : try pastTime(text, "until", now)
+    }
+
     package static func id(_ text: String, _ name: String) throws(ServiceError) -> ULID {
         guard let id = ULID(text: text) else {
             throw ServiceError("\(name): expected a message id, got \(text.truncated(toBytes: 100))")

@@ -138,10 +138,10 @@ extension AdminAPI {
         return query
     }
 
-    /// Parses `since` or `until`. A user must give a past time. A peer may give a future one, because clocks differ.
+    /// Parses `since` or `until`. A period ends now at the latest, but a peer may give any time, because clocks differ.
     func parsePeriodBoundary(_ text: String, _ name: String, _ now: WallTime) throws(ServiceError) -> WallTime {
         if isPeer, let time = WallTime(rfc3339: text) { return time }
-        return try Parse.pastTime(text, name, now)
+        return try name == "until" ? Parse.periodEnd(text, now) : Parse.pastTime(text, name, now)
     }
 
     /// The provider under which the history counts mail to this provider or domain.

@@ -120,7 +120,7 @@ package struct WebhookService: Service {
         let webhook = try await webhook(named: name)
         let now = await services.state.time()
         let since = try Parse.pastTime(asked.since ?? "nothing", "since", now)
-        let until = try asked.until.map { text throws(ServiceError) in try Parse.pastTime(text, "until", now) } ?? now
+        let until = try asked.until.map { text throws(ServiceError) in try Parse.periodEnd(text, now) } ?? now
         guard since < until else { throw ServiceError("since: must be earlier than until") }
         let count = try await services.withEventServices { events throws(DatabaseError) in
             try await events.log.replay(to: webhook, since: since, until: until)

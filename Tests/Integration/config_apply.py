@@ -90,6 +90,9 @@ def in_place():
         for state in "changed", "unchanged":
             run(b, 0, "config", "rollback", "--yes", says=[f"{name}: {state}" for name in "abc"])
             check(applied.items() <= files(*nodes).items(), f"after the rollback: {files(*nodes)}")
+        Path(b.path).write_text("{ broken")
+        run(a, 0, "config", "rollback", "--yes", says=["a: unchanged", "b: changed"])
+        check(applied.items() <= files(*nodes).items(), "the rollback has not repaired the file")
         run(c, 0, "audit", says=["config apply", "config rollback"])
         until(lambda: not skew(a), "no skew")
 

@@ -188,13 +188,16 @@ package actor ConfigurationFiles {
                 answer.restart = try await activate(configuration, true).keysNeedingRestart
             }
             if step.isCheck { return answer }
+            let savedText = ConfigurationText.content(of: path)
             try staged.commit()
             answer.state = .changed
             // Setup restarts the node next. Until then the old settings stay whole.
             if step.isLocal, !answer.restart.isEmpty { return answer }
             let outcome = try await load().get()
             (answer.changed, answer.restart) = (outcome.changedKeys, outcome.keysNeedingRestart)
-            if outcome.changedKeys.isEmpty, answer.difference.isEmpty { answer.state = .unchanged }
+            // A rollback also replaces an edit that was never loaded, such as one that broke the file.
+            let hasUndoneEdit = new == nil && ConfigurationText.content(of: path) != savedText
+            if outcome.changedKeys.isEmpty, answer.difference.isEmpty, !hasUndoneEdit { answer.state = .unchanged }
             if let number = revision.number(after: step) { await advanceRevision(to: number) }
         } catch {
             let remedy = (error as? FileError).map {

@@ -31,11 +31,13 @@ enum QueueText {
     }
 
     static func message(_ message: MessageAnswer) -> String {
+        // A try that gets no connection is no attempt, so "0 attempts" would seem to contradict the table.
+        let attempts = message.attempts == 0 ? "" : " · \(countWithNoun(message.attempts, "attempt"))"
         var lines = [
             "\(message.id)  \(sender(message)) to \(countWithNoun(message.recipients.count, "recipient")) · "
                 + "\(ByteCount(bytes: message.bytes))\(message.messageId.isEmpty ? "" : " · \(printable(message.messageId))")",
             "accepted \(message.accepted) (\(formatSeconds(message.ageSeconds)) ago) · journal \(message.journal.suffix(4)) "
-                + "owned by \(message.owner ?? "no node") · \(countWithNoun(message.attempts, "attempt"))",
+                + "owned by \(message.owner ?? "no node")\(attempts)",
         ]
         if message.uncertain {
             lines.append(

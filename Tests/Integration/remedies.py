@@ -45,6 +45,7 @@ def mistakes():
         tomorrow = time.strftime("%Y-%m-%d", time.gmtime(time.time() + 86_400))
         check(queued in service.run("find", "--since", today, "--until", tomorrow, ANN), "a period that includes today")
         equal(service.json("report", "--since", today, "--until", tomorrow)["total"]["suppressed"], 1, "its report")
+        equal(service.json("report", "--until", "60d")["total"]["accepted"], 0, "an end before the default start")
 
         service.run("suppressions", "add", "@closed.example")
         service.run("user", "add", "printer", "--sender", "example.com")

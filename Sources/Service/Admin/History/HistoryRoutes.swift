@@ -115,6 +115,7 @@ extension AdminAPI {
             case .links, .day, .key: throw ServiceError("unknown parameter \(name)")
             }
         }
+        if parameters[.since] == nil, query.since >= query.until { query.since = query.until + .days(-30) }
         if parameters[.since] == nil, query.by == .minute { query.since = query.until + .hours(-1) }
         if parameters[.since] == nil, query.by == .month {
             let month = (query.until + .days(-365)).rfc3339.prefix(7)

@@ -90,6 +90,8 @@ def in_place():
         for state in "changed", "unchanged":
             run(b, 0, "config", "rollback", "--yes", says=[f"{name}: {state}" for name in "abc"])
             check(applied.items() <= files(*nodes).items(), f"after the rollback: {files(*nodes)}")
+        Path(b.path).write_text(Path(b.path).read_text().replace('"smtp": {', '"smtp": { maximumRecipients: 333,'))
+        run(a, 0, "config", "rollback", "--dry-run", says=["- smtp.maximumRecipients: 333"])
         Path(b.path).write_text("{ broken")
         run(a, 0, "config", "rollback", "--yes", says=["a: unchanged", "b: changed"])
         check(applied.items() <= files(*nodes).items(), "the rollback has not repaired the file")

@@ -32,7 +32,9 @@ struct ConfigurationWritePlan {
             result = try adoptSharedSettings(of: result, into: saved, nodeName: nodeName)
         }
         let text = Data(result.bytes)
-        difference = try ConfigurationText(Array(loaded.text)).difference(to: result)
+        // A rollback also discards edits that were never loaded, so show those, unless they have broken the file.
+        let edited = new == nil ? try? ConfigurationText(Array(saved)) : nil
+        difference = try (edited ?? ConfigurationText(Array(loaded.text))).difference(to: result)
 
         // Setup also replaces certificates, and writes files that `config apply` never copies.
         let isLocal = new == nil ? undo?.isLocal == true : step.isLocal

@@ -37,13 +37,18 @@ def begin_stop(node):
     until(lambda: not last.exists(), "the stop has reached the history")
 
 
-def restart_with_slow_takeover(node):
-    """Until the takeover the journal's commit offset is unknown, so the history cannot be complete."""
+def restart_with_slow_takeover(node, accepted):
+    """Until the takeover the journal's commit offset is unknown. Then it is retired, and its trace comes late."""
+    journal = min(path.stem for path in Path(node.data, "journals").glob("*.journal"))
     write_file(node.stage, "faults", f"delay {node.data}/ledger 0 1 600000\n")
     with preloading(node.stage, "faults"):
         node.launch()
     until(lambda: node.get("/api/v1/mail?limit=1")[0] == 200, "the node answers")
     check("completeUpTo" in query(node, "report"), "before the takeover the report claims to be complete")
+    write_file(node.stage, "faults", f"delay history/{journal} 0 1 600000\n")
+    until(lambda: journal not in str(node.status()["journals"]), "the journal is retired")
+    report = query(node, "report")
+    check("completeUpTo" in report or report["total"]["accepted"] == accepted, "a report lacks the retired journal")
     write_file(node.stage, "faults", "")
     node.await_ready()
     settle(node)
@@ -115,7 +120,7 @@ def behind():
         equal(node.process.wait(35), 0, "the exit status")
         with closing(sqlite3.connect(f"{node.data}/history/mail-{date(0)}.db")) as file:
             check(not file.execute("SELECT 1 FROM mail WHERE local = 'ann'").fetchall(), "the stop waited")
-        restart_with_slow_takeover(node)
+        restart_with_slow_takeover(node, 30_001)
         equal(totals(node), {"accepted": 30_001, "delivered": 30_001, "complained": 1}, "the totals")
         equal(query(node, "report", "--by", "domain")["total"]["delivered"], 30_001, "the rows")
         equal(status(order["id"]).status, 200, "the message after the start")
@@ -138,7 +143,7 @@ def complaint_before_crash():
         check(complain(service.feedback[0], order["messageId"], ANN), "the complaint is not matched")
         check("completeUpTo" in query(node, "find", "--to", ANN), "the history is not behind")
         node.kill()
-        restart_with_slow_takeover(node)
+        restart_with_slow_takeover(node, 2)
         equal(totals(node), {"accepted": 2, "delivered": 2, "complained": 1}, "the totals")
         node.stop()
         settle(node.start())

@@ -46,6 +46,7 @@ final class HistoryReader {
     private let isStopping: () -> Bool
     /// Whether the current pass has left out no frame so far.
     private var isPassComplete = true
+    private var retiring: RetiringJournals
     private var positions: [JournalID: Position] = [:]
     /// The positions that the next transaction stores.
     private var uncommittedPositions: [JournalID: Position] = [:]
@@ -64,6 +65,7 @@ final class HistoryReader {
         self.log = log
         self.completeness = completeness
         self.complaints = complaints
+        retiring = RetiringJournals(in: directory)
         self.isStopping = isStopping
         writer = try HistoryWriter(history, classifier: classifier)
         try writer.recordHistoryStart(at: Clock.wall())
@@ -75,28 +77,38 @@ final class HistoryReader {
     /// - Parameter offsets: Returns nil if the event loop does not answer.
     func readNewFrames(upTo offsets: () -> [LiveJournal]?) throws(DatabaseError) {
         let (began, earlierComplaints) = (Clock.now(), complaints.mark)
+        // List the files first, so that a journal that opens meanwhile is not taken for a retired one.
+        let stored = try DatabaseError.wrapping { Set(try directory.journals()) }
         guard let journals = offsets() else { return }
         isPassComplete = true
         let live = Set(journals.map(\.id))
         drafts.discardAll(but: live)
-        let names = try history.fileNames()
-        let parts = TracePart.all(among: names, in: directory)
-        let traces = names.filter { $0.hasSuffix(".journal") }
-            .compactMap { ULID(text: $0.dropLast(8)).map(JournalID.init) }.filter { !live.contains($0) }
-        for part in parts { try readTracePart(part) }
+        for part in TracePart.all(among: try history.fileNames(), in: directory) { try readTracePart(part) }
         for journal in journals {
             try readJournal(journal.id, upTo: journal.committed)
             if try journal.possiblyCommitted > max(journal.committed, position(of: journal.id).offset) {
                 isPassComplete = false
             }
         }
-        for id in traces { try readTrace(of: id) }
+        if !retiring.awaitTraces(of: stored.subtracting(live)) { isPassComplete = false }
+        let retired = try readRetiredJournals(but: live)
         guard !isStopping() else { return }
         try commit(completeUpTo: isPassComplete ? began.wall : nil)
         try complaints.count(upTo: earlierComplaints, with: writer, isPassComplete: isPassComplete)
         if isPassComplete { completeness.recordPass(began: began) }
         // A node that has just started may not list its journals yet.
-        if !journals.isEmpty { try forgetJournals(but: live.union(traces).union(parts.map(\.journal))) }
+        if !journals.isEmpty { try forgetJournals(but: live.union(stored).union(retired)) }
+    }
+
+    /// Reads the traces of the journals that are not live, and returns these journals.
+    private func readRetiredJournals(but live: Set<JournalID>) throws(DatabaseError) -> [JournalID] {
+        let names = try history.fileNames()
+        let parts = TracePart.all(among: names, in: directory).filter { !live.contains($0.journal) }
+        let traces = names.filter { $0.hasSuffix(".journal") }
+            .compactMap { ULID(text: $0.dropLast(8)).map(JournalID.init) }.filter { !live.contains($0) }
+        for part in parts { try readTracePart(part) }
+        for id in traces { try readTrace(of: id) }
+        return traces + parts.map(\.journal)
     }
 
     private func readJournal(_ journal: JournalID, upTo committed: UInt64) throws(DatabaseError) {

@@ -51,7 +51,7 @@ struct ProviderBlockState: Hashable, Sendable {
     var stepCounts = StepCounts()
     /// The time of the last known probe by any node.
     var lastProbe: Instant?
-    /// Equal to `lastProbe` if that probe failed for its recipient's sake, and so showed nothing about the block.
+    /// Equal to `lastProbe` if that probe failed because of its recipient or content, and so showed nothing about the block.
     var inconclusiveProbe: Instant?
     /// In the `returning` phase, when this node may next send a message that no other upstream can take (`reserveLastResortSend`).
     var nextLastResortSendAt: Instant?

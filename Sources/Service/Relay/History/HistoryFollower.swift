@@ -17,8 +17,8 @@ internal import Synchronization
 package final class HistoryFollower: Sendable {
     /// The polling interval for new journal frames, in seconds.
     private static let pollSeconds = 1.0
-    /// How long after a start the history counts as behind while a journal's commit offset is unknown. After that the journal
-    /// has no owner, which `baton status` reports, and it must not put the history of all other journals in doubt.
+    /// How long after a start the history counts as behind while a journal's commit offset is unknown. A journal that finds
+    /// no owner must not put the history of all other journals in doubt for good.
     private static let commitOffsetPatience = Duration.seconds(30)
 
     /// A search that waits until the history is up to date.

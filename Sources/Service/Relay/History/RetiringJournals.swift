@@ -7,7 +7,7 @@ internal import Primitives
 struct RetiringJournals {
     /// Saving a trace mostly takes milliseconds. Waiting this long spares most queries a warning, within their own wait.
     private static let longestWait = Duration.milliseconds(300)
-    /// A file that stays longer cannot be deleted, and must not put the history of all other journals in doubt.
+    /// A file that cannot be deleted must not put the history of all other journals in doubt for good.
     private static let patience = Duration.seconds(30)
     private static let pollMicroseconds: UInt32 = 5000
 

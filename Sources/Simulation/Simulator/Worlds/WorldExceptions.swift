@@ -44,8 +44,8 @@ extension WorldComparison {
         return time <= deadline ? reason : nil
     }
 
-    /// All mail shares the connections and the account. An MX host's throttle or block is taken to be about its whole site, even if it gives
-    /// it for one mailbox.
+    /// All mail shares the connections and the account. An MX host's throttle or block is taken to be about its whole site,
+    /// even if it gives it for one mailbox.
     private func concerns(_ hit: WorldServers.Hit, _ addressee: PlainRelay.Addressee) -> Bool {
         let (trouble, mail) = (trouble(of: hit), world.mail[addressee.mailNumber])
         if trouble.covers(sender: mail.sender, recipients: [addressee.recipient], isSpam: mail.isSpam) { return true }

@@ -60,14 +60,19 @@ struct ClusterVersionNegotiator: Sendable {
         }
     }
 
-    /// Records on disk that this node has met an existing cluster, so that replacing every machine does not make it look new.
-    mutating func noticeExistingCluster(_ cluster: inout ClusterNode, _ turn: inout Turn) {
+    /// Records on disk that the cluster is no longer new, so that neither an upgrade nor replacing every machine finalizes it. That
+    /// is so once this node has met an existing cluster, or the new one has chosen the version that it started with.
+    mutating func noticeExistingCluster(
+        _ cluster: inout ClusterNode, _ records: ClusterRecords, _ configuration: NodeConfiguration, _ turn: inout Turn
+    ) {
         guard gate.isNewCluster else { return }
         // Every release gossips `state`, and `newClusterKey` arrives first. So `state` without that key means an existing cluster.
         let isExisting = cluster.gossip.knownNodes.contains {
             cluster.gossip.value("state", of: $0) != nil && cluster.gossip.value(Self.newClusterKey, of: $0) != [1]
         }
-        guard isExisting else { return }
+        guard isExisting || versionOfNewCluster(cluster, records, configuration, turn.now) == gate.activeVersion else {
+            return
+        }
         gate.isNewCluster = false
         announce(&cluster)
         turn.emit(.cluster(.disk(.storeDiskVersion(version: max(gate.diskVersion, pendingDiskVersion)))))

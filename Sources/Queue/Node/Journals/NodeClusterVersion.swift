@@ -27,8 +27,8 @@ extension Node {
     /// Takes the next step towards a finalized version: marks the disk, or activates the version. Called on each heartbeat, and
     /// when the cluster records, the disk's mark or a peer's version change.
     mutating func advanceClusterVersion() {
+        versions.noticeExistingCluster(&cluster, records, configuration, &turn)
         guard versions.gate.activeVersion < versions.gate.readableVersions.upperBound else { return }
-        versions.noticeExistingCluster(&cluster, &turn)
         if recovery.isOver, versions.isAutomaticVersionDue(cluster, records, configuration, now) {
             writeInternalRecords([
                 RecordWrite(

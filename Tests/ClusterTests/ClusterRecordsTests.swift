@@ -270,7 +270,7 @@ struct ClusterRecordsTests {
     @Test("a list of many is one version and one write, and what single changes write stays in proportion")
     func manyWrites() throws {
         var a = Self.node(0)
-        let writes = (0..<10_000).map { RecordWrite(key: "suppression/user\($0)@example.com", value: [1, 2, 3, 4]) }
+        let writes = (0..<10_000).map { RecordWrite(key: "ban/user\($0)@example.com", value: [1, 2, 3, 4]) }
         let version = try a.set(writes, at: Self.at(5000))
         #expect(version.wall == Self.at(5000))
         var bytes: [UInt8] = []
@@ -287,8 +287,8 @@ struct ClusterRecordsTests {
         #expect(written < whole / 10)
         var b = Self.node(1)
         #expect(Self.exchange(&a, &b) > 5)
-        #expect(b.count == a.count && b.value("suppression/user9999@example.com", at: Self.at(1)) == [1, 2, 3, 4])
-        #expect(b.count(ofKind: "suppression", at: Self.at(1)) == 10_000)
+        #expect(b.count == a.count && b.value("ban/user9999@example.com", at: Self.at(1)) == [1, 2, 3, 4])
+        #expect(b.count(ofKind: "ban", at: Self.at(1)) == 10_000)
         #expect(b.records(prefix: "count/1", at: Self.at(1)).count == 11)
     }
 
@@ -306,21 +306,6 @@ struct ClusterRecordsTests {
         _ = try a.set([RecordWrite(key: "k1", value: [2]), RecordWrite(key: "k1", value: [3])], at: Self.at(3))
         #expect(a.value("k1", at: Self.at(3)) == [3])
         #expect(a.fullness(of: .control) > 0.99)
-    }
-
-    @Test("a full suppression list leaves room for control records, also after a restart", .fullOnly)
-    func budgets() throws {
-        var a = Self.node(0)
-        let list = (0..<ClusterRecords.maximumRecords).map { RecordWrite(key: "suppression/\($0)@b", value: [1]) }
-        _ = try a.set(list, at: Self.at(1))
-        var file: [UInt8] = []
-        store(&a, onto: &file)
-        a = try ClusterRecords(me: a.me, file: file)
-        #expect(throws: RecordsError.full(.suppressions)) {
-            try a.set("suppression/more@b", to: [1], expiry: nil, at: Self.at(2))
-        }
-        _ = try a.set("drain/a", to: [1], expiry: nil, at: Self.at(2))
-        #expect(a.fullness(of: .suppressions) == 1 && a.fullness(of: .control) < 0.01)
     }
 }
 

@@ -98,7 +98,7 @@ struct WireTests {
 
     static let hello = Hello(
         cluster: "c", from: a, toNode: "b", toDisk: b.disk, incarnation: 5, previousIncarnation: 4,
-        address: "127.0.0.1:2526", protocols: 1...3, formats: 1...1, systemTime: WallTime(milliseconds: 1))
+        address: "127.0.0.1:2526", protocols: 4...6, formats: 1...1, systemTime: WallTime(milliseconds: 1))
 
     @Test("every message comes back as it was sent, one byte at a time")
     func roundTrip() throws {
@@ -218,7 +218,7 @@ struct AcquaintancesTests {
 
     static func refusal(_ hello: Hello, live: [ReplicaID] = [], after earlier: [Hello] = []) -> HelloValidator.Refusal?
     {
-        var acquaintances = HelloValidator(me: WireTests.b, cluster: "c", protocols: 1...4)
+        var acquaintances = HelloValidator(me: WireTests.b, cluster: "c", protocols: 4...7)
         do {
             for earlier in earlier { try acquaintances.accept(earlier, live: []) }
             try acquaintances.accept(hello, live: live)
@@ -236,8 +236,8 @@ struct AcquaintancesTests {
         #expect(Self.refusal(Self.hello { $0.toNode = "c" }) == .notHere)
         #expect(Self.refusal(Self.hello { $0.toDisk = WireTests.a.disk }) == .notHere)
         #expect(Self.refusal(Self.hello { $0.from = WireTests.b }) == .ourselves)
-        #expect(Self.refusal(Self.hello { $0.protocols = 5...6 }) == .noSharedProtocol(5...6))
-        #expect(Self.refusal(Self.hello { $0.protocols = 2...3 }) == .otherVersion(2...3))
+        #expect(Self.refusal(Self.hello { $0.protocols = 8...9 }) == .noSharedProtocol(8...9))
+        #expect(Self.refusal(Self.hello { $0.protocols = 5...6 }) == .otherVersion(5...6))
         for old in [1...1, 1...2, 2...2] as [ClosedRange<UInt32>] {
             #expect(Self.refusal(Self.hello { $0.protocols = old }) == .tooOld)
         }
@@ -258,8 +258,8 @@ struct AcquaintancesTests {
 
     @Test("the newest protocol that both know is spoken")
     func versions() {
-        #expect(Self.hello().sharedProtocol(with: 2...4) == 3)
-        #expect(Self.hello().sharedProtocol(with: 1...2) == 2)
-        #expect(Self.hello().sharedProtocol(with: 4...9) == nil)
+        #expect(Self.hello().sharedProtocol(with: 5...7) == 6)
+        #expect(Self.hello().sharedProtocol(with: 4...5) == 5)
+        #expect(Self.hello().sharedProtocol(with: 7...9) == nil)
     }
 }

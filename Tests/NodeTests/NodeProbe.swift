@@ -26,6 +26,8 @@ final class NodeProbe {
     private var diskEvents: [NodeEvent] = []
     private(set) var setAside: [JournalID] = []
     private(set) var deleted: [JournalID] = []
+    /// The store's suppressions by key, including removed ones. The store answers when the disk does.
+    private var suppressions: [String: ClusterRecord] = [:]
     /// New journals wait for room.
     var isFull = false
 
@@ -46,7 +48,7 @@ final class NodeProbe {
     private(set) var closed: Set<ConnectionID> = []
     private(set) var isDrained = false
     private(set) var refusedRecords: [String] = []
-    var storeRequests: [SuppressionRequest] = []
+    private(set) var storeRequests: [SuppressionRequest] = []
     /// Every frame that was appended, in order.
     private(set) var frames: [(journal: JournalID, epoch: UInt64, record: Record)] = []
 
@@ -62,6 +64,7 @@ final class NodeProbe {
         var configuration = NodeConfiguration(
             cluster: "test", replica: ReplicaID(node: "a", disk: DiskID(ULID(high: 1, low: 2))),
             hostname: "relay.example", upstreams: upstreams, routes: [Route(upstreams: names)], seed: 7)
+        configuration.useSetupDefaults()
         // Alone it needs no pulses: they would be most of what happens in hours.
         configuration.lease = .hours(1)
         change(&configuration)
@@ -70,10 +73,13 @@ final class NodeProbe {
         node = Node(configuration: configuration, at: now)
     }
 
-    /// Opens the first journal.
+    /// Opens the store and the first journal.
     @discardableResult
     func started() -> NodeProbe {
         perform { node.start(at: now, into: &$0) }
+        feed(.suppressions(.storeOpened))
+        feed(.suppressions(.keysStored(suppressions.keys.map(KeyFilter.Hash.init))))
+        feed(.suppressions(.keysLoaded))
         reportDiskSpace()
         return self
     }
@@ -149,6 +155,9 @@ final class NodeProbe {
         feed(.tick)
     }
 
+    /// Waits until the journal shows that the clients were answered. Before that, a crash lists their mail as possible duplicates.
+    func recordAnswers() { for _ in 0..<2 { advance(.seconds(1)) } }
+
     func stepWallClock(_ duration: Duration) { now = Now(instant: now.instant, wall: now.wall + duration) }
 
     // MARK: Clients
@@ -169,7 +178,8 @@ final class NodeProbe {
             content: .inline(Array(content.utf8)), size: UInt64(content.utf8.count), hasEightBit: false)
         change(&draft)
         let ticket = Ticket(nextTicket)
-        feed(.submitted(ticket, draft.submission))
+        let stored = lookUp(node.keysToCheck(atAcceptanceOf: draft.submission))
+        feed(.submitted(ticket, draft.submission.replacing(suppressions: stored)))
         return (id, ticket)
     }
 
@@ -197,7 +207,9 @@ final class NodeProbe {
     }
 
     func refusal(to recipient: String) -> Reply? {
-        node.blockedRecipientReply(for: Address(parsed: Array(recipient.utf8)), at: now)
+        let address = Address(parsed: Array(recipient.utf8))
+        let stored = lookUp(node.keysToCheck(atRCPT: address))
+        return node.blockedRecipientReply(for: address, stored: stored, at: now)
     }
 
     /// For what the node's own parts ask of each other.
@@ -236,6 +248,45 @@ final class NodeProbe {
     func list(_ filter: QueueFilter) -> [MessageID] { node.list(filter, limit: 100, at: now).messages.map(\.id) }
     var status: NodeStatus { node.status(at: now) }
     var admission: Reply? { node.admissionRefusal(at: now) }
+
+    // MARK: The suppression store
+
+    /// Writes to the store, as the operator or another node does.
+    func store(_ writes: RecordWrite...) { feed(write(toStore: writes)) }
+
+    func suppression(of address: Address) -> Suppression? {
+        Suppression.keys(address.description).compactMap(suppression(key:)).first
+    }
+
+    var suppressionCount: Int { suppressions.keys.count { suppression(key: $0) != nil } }
+
+    private func suppression(key: String) -> Suppression? {
+        suppressions[key].flatMap { $0.isVisible(at: now.wall) ? Suppression($0) : nil }
+    }
+
+    private func lookUp(_ keys: [String]) -> SuppressionLookupResult {
+        SuppressionLookupResult(keys.compactMap { suppressions[$0] })
+    }
+
+    private func write(toStore writes: [RecordWrite]) -> NodeEvent {
+        let version = RecordVersion(wall: now.wall, node: configuration.replica)
+        for write in writes {
+            suppressions[write.key] = ClusterRecord(
+                key: write.key, value: write.value, version: version, expiry: write.expiry)
+        }
+        return .suppressions(.keysStored(writes.map { KeyFilter.Hash($0.key) }))
+    }
+
+    private func carryOut(_ request: SuppressionRequest) {
+        storeRequests.append(request)
+        switch request {
+        case .find(let ticket, let keys): diskEvents.append(.suppressions(.lookupCompleted(ticket, lookUp(keys))))
+        case .change(let change):
+            guard let (writes, logEvent) = change.effect(on: suppression(key:)) else { return }
+            diskEvents.append(write(toStore: writes))
+            logEvents.append(logEvent)
+        }
+    }
 
     // MARK: Upstreams
 
@@ -366,6 +417,7 @@ final class NodeProbe {
         next.files = files
         next.promises = promises
         next.records = records
+        next.suppressions = suppressions
         try next.node.recover(records: records)
         if losingUnsynced {
             for (journal, end) in synced { next.files[journal] = Array((files[journal] ?? []).prefix(Int(end))) }
@@ -441,7 +493,7 @@ final class NodeProbe {
             if domains[id] != nil { unanswered.removeAll { $0.id == id } }
         case .commandAnswer(_, let answer): commandAnswers.append(answer)
         case .writeAnswer(_, let refused): if let refused { refusedRecords.append(refused) }
-        case .suppressions(let request): storeRequests.append(request)
+        case .suppressions(let request): carryOut(request)
         case .diskForgotten, .asked, .answered, .responseNoted: break
         case .log(let logEvent): logEvents.append(logEvent)
         // No session is in the middle of anything.
@@ -566,6 +618,14 @@ extension UpstreamResult {
     }
     static func notSent(_ reason: NotSentReason, _ stage: Stage = .mail) -> UpstreamResult {
         UpstreamResult(.notSent(reason, nil), at: stage)
+    }
+}
+
+extension NodeConfiguration {
+    /// Sets what a node has after `baton setup`, where that differs from the defaults.
+    mutating func useSetupDefaults() {
+        versions = VersionGate(diskVersion: VersionGate.readableVersions.upperBound)
+        senderReputation.policy = .hold
     }
 }
 

@@ -1,3 +1,4 @@
+import Journal
 import Node
 import Primitives
 import TestSupport
@@ -11,6 +12,8 @@ struct HeldSubmissionTests {
         first.diskAnswers = .onDemand
         let (id, ticket) = first.submit(to: "a@b.example", "c@d.example") {
             $0.hold = Submission.Hold(reason: "restored", isUncertain: isUncertain)
+            // A client's message would be a possible duplicate after such a crash in any case.
+            $0.clientAddress = AcceptRecord.restoreClientAddress
         }
         #expect(first.answer(ticket) == nil)
         first.answerDisk()

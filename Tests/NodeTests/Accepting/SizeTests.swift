@@ -7,10 +7,8 @@ import Testing
 
 @Suite("whatever is accepted has later frames that fit", .timeLimited)
 struct SizeTests {
-    private func probe(version: UInt32 = 1, _ change: (inout NodeConfiguration) -> Void = { _ in }) -> NodeProbe {
-        let probe = NodeProbe("up", change: change).started()
-        probe.feed(.finalizeVersion(Ticket(1000), version: version, reason: [1]))
-        return probe
+    private func probe(_ change: (inout NodeConfiguration) -> Void = { _ in }) -> NodeProbe {
+        NodeProbe("up", change: change).started()
     }
 
     private func addresses(_ count: Int, length: Int = 20) -> [Address] {
@@ -22,10 +20,10 @@ struct SizeTests {
 
     /// Each address takes 203 bytes of the frame.
     @Test(
-        "an envelope is accepted up to the limit of the cluster version", .fullOnly,
-        arguments: [(2, 5100, 250), (2, 5200, 550), (3, 5200, 250), (3, 19_600, 250), (3, 19_800, 550)], [false, true])
-    func envelope(_ example: (version: Int, count: Int, code: Int), isStreamed: Bool) throws {
-        let probe = probe(version: UInt32(example.version))
+        "an envelope is accepted up to the limit of a frame", .fullOnly,
+        arguments: [(5200, 250), (19_600, 250), (19_800, 550)], [false, true])
+    func envelope(_ example: (count: Int, code: Int), isStreamed: Bool) throws {
+        let probe = probe()
         let content = "Subject: x\r\n\r\n" + String(repeating: "0123456789\r\n", count: 20_000)
         let stream = isStreamed ? probe.beginStream() : nil
         if let stream { probe.feed(.streamed(stream, Array(content.utf8))) }
@@ -47,7 +45,7 @@ struct SizeTests {
 
     @Test("more than 50,000 recipients are rejected before anything is written")
     func recipientCount() {
-        let probe = probe(version: 3)
+        let probe = probe()
         let before = probe.frames.count
         #expect(probe.answer(probe.submit { $0.envelope.recipients = addresses(50_001) }.ticket) == 550)
         #expect(probe.frames.count == before)

@@ -24,9 +24,11 @@ extension ComponentTests {
     func address(_ text: String) -> Address { Address(parsed: Array(text.utf8)) }
 
     var configuration: NodeConfiguration {
-        NodeConfiguration(
+        var configuration = NodeConfiguration(
             cluster: "test", replica: disk("a"), hostname: "relay.example",
             upstreams: [Upstream(name: "up", addresses: ["up.example:25"])], routes: [], seed: 1)
+        configuration.useSetupDefaults()
+        return configuration
     }
 
     func makeCluster() -> ClusterNode { ClusterNode(settings: ClusterSettings(configuration), at: start) }

@@ -10,8 +10,7 @@ struct JournalUpkeepTests: ComponentTests {
     @Test("a silent member is replaced only after healAfter", arguments: [(899, false), (900, true)])
     func healing(uptime: Int, isLost: Bool) {
         let me = disk("a")
-        var configuration = NodeConfiguration(
-            cluster: "test", replica: me, hostname: "a", upstreams: [], routes: [], seed: 1)
+        var configuration = configuration
         configuration.replicas = 3
         let others = [disk("b"), disk("c")]
         let placement = Placement(

@@ -11,18 +11,18 @@ import Testing
 struct SharedRecordsTests: ComponentTests {
     @Test("a version is written only after the disk is marked, which is asked for once")
     func adoption() {
-        var versions = ClusterVersionNegotiator(VersionGate(diskVersion: 3))
+        var versions = ClusterVersionNegotiator(VersionGate(readableVersions: 4...5, diskVersion: 4))
         var turn = Turn(at: time(0))
         func advance() { versions.advance(makeCluster(), ClusterRecords(me: disk("a")), configuration, &turn) }
         advance()
         #expect(turn.effects.isEmpty)
-        versions.recordActive(atPeer: 4)
+        versions.recordActive(atPeer: 5)
         advance()
         advance()
-        #expect(turn.effects.count == 1 && !versions.mayWrite(4))
-        versions.recordDiskVersion(4)
+        #expect(turn.effects.count == 1 && !versions.mayWrite(5))
+        versions.recordDiskVersion(5)
         advance()
-        #expect(versions.mayWrite(4))
+        #expect(versions.mayWrite(5))
     }
 
     @Test("a write is not confirmed before it is stored")

@@ -28,7 +28,7 @@ struct AccountProblemTests {
         probe.end(try probe.transaction(), UpstreamResult(.failed(reply), at: stage))
         #expect(probe.wanted == ["two"])
         try probe.deliver(id)
-        #expect(probe.results(id) == ["deferred", "sent"] && probe.status.suppressions == 0)
+        #expect(probe.results(id) == ["deferred", "sent"] && probe.suppressionCount == 0)
     }
 
     @Test(

@@ -35,7 +35,7 @@ struct FeedbackTests {
         }
         #expect(trust(probe, "gmail.com") < 20)
         #expect(trust(probe, "example.org") > 80)
-        #expect(probe.status.suppressions == 0)
+        #expect(probe.suppressionCount == 0)
     }
 
     @Test(
@@ -50,7 +50,7 @@ struct FeedbackTests {
         var confirmed = event(.bounced, to: "confirmed@example.net", code, nil, text)
         confirmed.cause = .address
         probe.feed(.feedback(confirmed))
-        #expect(probe.status.suppressions == (isSuppressed ? 1 : 0))
+        #expect(probe.suppressionCount == (isSuppressed ? 1 : 0))
     }
 
     @Test(
@@ -101,6 +101,6 @@ struct FeedbackTests {
     func unknown() {
         let probe = NodeProbe("own").started()
         probe.feed(.feedback(event(.complained, to: "ann@example.org")))
-        #expect(probe.status.suppressions == 0)
+        #expect(probe.suppressionCount == 0)
     }
 }

@@ -23,7 +23,7 @@ struct IncidentTests: TwoTiers {
     func failsOver(reply: UpstreamResult) throws {
         let probe = tiers()
         #expect(try send(probe, to: "ann@firm.example", main: reply) == ["main", "spare"])
-        #expect(probe.status.queue.messages == 0 && probe.status.suppressions == 0)
+        #expect(probe.status.queue.messages == 0 && probe.suppressionCount == 0)
     }
 
     @Test(
@@ -86,13 +86,13 @@ struct IncidentTests: TwoTiers {
         let probe = NodeProbe("main") { $0.bounces.send = false }.started()
         for number in [0, 0, 1, 1] { try send(probe, to: "ann@firm\(number).example", main: disabled) }
         probe.advance(.seconds(2))
-        #expect(probe.status.suppressions == 2)
+        #expect(probe.suppressionCount == 2)
         for number in 2..<12 { try send(probe, to: "ann@firm\(number).example", main: disabled) }
         #expect(probe.status.upstreams[0].bounceStorm == "554 5.7.1 Disabled by user from the control panel")
         #expect(probe.status.upstreams[0].state == .partial)
         try send(probe, to: "bob@firm0.example", main: .delivered)
         probe.advance(.seconds(2))
-        #expect(probe.status.suppressions == 0 && probe.status.queue.held == 10)
+        #expect(probe.suppressionCount == 0 && probe.status.queue.held == 10)
         #expect(probe.problems == ["bounce-storm"], "the held mail still needs the operator")
     }
 

@@ -44,7 +44,7 @@ struct ProviderOutageTests {
     }
 
     private func suppressed(_ numbers: Range<Int>, _ probe: NodeProbe) -> Int {
-        numbers.count { probe.node.suppression(of: address($0), at: probe.now) != nil }
+        numbers.count { probe.suppression(of: address($0)) != nil }
     }
 
     @Test(

@@ -11,7 +11,6 @@ struct ResendTests: TwoTiers {
         arguments: [(10, "bounced"), (10_000, "sent")] as [(UInt64, String)])
     func sizeLimit(_ limit: UInt64, result: String) throws {
         let probe = tiers { $0.upstreams[0].hasBounceMailbox = true }
-        probe.feed(.finalizeVersion(Ticket(1000), version: 3, reason: [1]))
         let id = probe.submit(to: "r@b.example").id
         try probe.deliver(id)
 

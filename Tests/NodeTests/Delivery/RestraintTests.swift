@@ -54,7 +54,7 @@ struct RestraintTests: TwoTiers {
             550, "", "permanent failure for one or more recipients (ann@firm.example:blocked)", at: .finalDot)
         for _ in 0..<3 { try send(probe, to: "ann@firm.example", main: blocked) }
         probe.advance(.seconds(2))
-        #expect(probe.status.upstreams[0].failed == 3 && probe.status.suppressions == 0)
+        #expect(probe.status.upstreams[0].failed == 3 && probe.suppressionCount == 0)
     }
 
     @Test(

@@ -9,10 +9,7 @@ import Testing
 
 extension NodeProbe {
     var merged: StatusAnswer {
-        var status = status
-        // A probe is never finalized, which would add a warning.
-        status.versions = VersionGate(readableVersions: 1...1)
-        return StatusMerge(StatusAnswer(status, of: configuration.replica, cluster: "test", replicas: 1, upFor: .zero))
+        StatusMerge(StatusAnswer(status, of: configuration.replica, cluster: "test", replicas: 1, upFor: .zero))
             .mergedStatus
     }
 

@@ -8,7 +8,6 @@ struct CompactionRetryTests {
     @Test("after a failure, the next checkpoint omits what has finished since")
     func newerCheckpoint() throws {
         let probe = NodeProbe("up").started()
-        probe.feed(.finalizeVersion(Ticket(1000), version: 2, reason: [1]))
         let ids = (0..<3).map { _ in probe.submit { $0.hold = Submission.Hold(reason: "test", isUncertain: false) }.id }
         probe.isFull = true
         probe.reportDiskSpace()

@@ -14,6 +14,7 @@ struct HandoverTests {
         let probe = NodeProbe("up").started()
         let (id, _) = probe.submit()
         try probe.refuse("up")
+        probe.recordAnswers()
         probe.diskAnswers = .onDemand
         probe.feed(.drain)
         probe.feed(.sessionsEnded)

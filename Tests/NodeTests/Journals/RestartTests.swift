@@ -20,6 +20,7 @@ struct RestartTests {
     func acceptedSurvives() throws {
         let before = NodeProbe("up").started()
         let (id, _) = before.submit(content: "Subject: kept\r\n\r\nbody\r\n")
+        before.recordAnswers()
         let probe = try before.restarted(losingUnsynced: true)
         guard case .takeover? = probe.frames.first?.record else {
             Issue.record("no takeover frame")
@@ -33,6 +34,16 @@ struct RestartTests {
         #expect(transaction.request.recipients.map(\.description) == ["r@b.example"])
         probe.end(transaction, .delivered)
         #expect(probe.message(id) == nil)
+    }
+
+    @Test("a crash right after the 250 lists the message as a possible duplicate, and it is delivered")
+    func answerUnrecorded() throws {
+        let before = NodeProbe("up").started()
+        let (id, _) = before.submit()
+        let probe = try before.restarted(losingUnsynced: true)
+        #expect(probe.message(id)?.isUncertain == true)
+        try probe.deliver(id)
+        #expect(probe.results(id) == ["sent"])
     }
 
     @Test("nothing is delivered from a journal before its takeover is committed")
@@ -99,6 +110,7 @@ struct RestartTests {
     func attemptLost() throws {
         let before = NodeProbe("up").started()
         let (id, _) = before.submit()
+        before.recordAnswers()
         before.diskAnswers = .onDemand
         try before.connect("up")
         let probe = try before.restarted(losingUnsynced: true)

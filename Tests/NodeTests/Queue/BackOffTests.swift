@@ -1,3 +1,4 @@
+import Cluster
 import Node
 import Primitives
 import SMTP
@@ -108,14 +109,11 @@ struct BackOffTests {
     @Test("parked mail is looked up in the store when it is released, and goes on if it is not suppressed")
     func lookedUpOnRelease() throws {
         let (probe, _, parked) = try closed(messages: 6) { $0.suppressions.check = .routing }
-        probe.feed(.suppressions(.storeOpened))
-        probe.feed(.suppressions(.keysStored([KeyFilter.Hash(Suppression.key("r5@dead.example"))])))
-        probe.feed(.suppressions(.keysLoaded))
-        #expect(try !run(probe, for: .minutes(1), dead).contains(parked[0]))
-        try #require(probe.storeRequests.count == 1)
-        guard case .find(let ticket, _) = probe.storeRequests[0] else { throw CancellationError() }
-        probe.feed(.suppressions(.lookupCompleted(ticket, SuppressionLookupResult())))
-        #expect(try run(probe, for: .zero, dead) == parked)
+        // A removed entry stays in the filter.
+        probe.store(RecordWrite(key: Suppression.key("r5@dead.example"), value: nil))
+        #expect(probe.storeRequests.isEmpty)
+        #expect(try run(probe, for: .minutes(1), dead).contains(parked[0]))
+        #expect(probe.storeRequests.count == 1)
     }
 
     @Test("one goes as the probe, the oldest, and each that is deferred makes the next one wait longer")

@@ -13,7 +13,7 @@ struct BriefSuppressionTests {
     private let probe = NodeProbe("up") { $0.bounces.send = false }.started()
 
     private var timeLeft: Duration? {
-        probe.node.suppression(of: Self.address, at: probe.now)?.until.map { $0 - probe.now.wall }
+        probe.suppression(of: Self.address)?.until.map { $0 - probe.now.wall }
     }
 
     private func send(_ count: Int = 1, isRejected: Bool) throws {

@@ -133,14 +133,11 @@ struct RuleTests {
         let other = ReplicaID(node: "b", disk: DiskID(ULID(high: 3, low: 4)))
         var records = ClusterRecords(me: other)
         let rule = MailRule(.user("shop"), .reject, by: "me", reason: "", at: probe.now.wall)
-        let entry = Suppression(
-            address: "ann@b.example", cause: .manual, reason: "", by: "me", at: probe.now.wall, until: nil)
-        _ = try records.set([rule.write, entry.write], at: probe.now.wall)
+        _ = try records.set([rule.write], at: probe.now.wall)
         while let writing = records.takeNextFileWrite() { records.markStored(through: writing.mark) }
         let delta = try #require(records.delta(forPeer: probe.configuration.replica))
         probe.feed(.cluster(.received(.recordsDelta(delta), from: other, incarnation: 1)))
         #expect(refusal(of: "a@b", user: "shop", at: probe) == 550)
-        #expect(probe.refusal(to: "ann@b.example")?.code == 550)
         #expect(!probe.logEvents.contains { if case .ruled = $0 { true } else { false } })
     }
 

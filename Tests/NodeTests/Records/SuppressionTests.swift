@@ -15,7 +15,7 @@ struct SuppressionTests {
         let entry = Suppression(
             address: address, cause: .manual, reason: reason, by: "me", at: probe.now.wall,
             until: until.map { probe.now.wall + $0 })
-        probe.write([entry.write])
+        probe.store(entry.write)
     }
 
     private func address(_ text: String) -> Address { Address(parsed: Array(text.utf8)) }
@@ -49,7 +49,7 @@ struct SuppressionTests {
         probe.advance(.hours(2))
         #expect(probe.refusal(to: "ann@b") == nil)
         #expect(probe.refusal(to: "bob@b") != nil)
-        probe.write([RecordWrite(key: Suppression.key("BOB@b"), value: nil)])
+        probe.store(RecordWrite(key: Suppression.key("BOB@b"), value: nil))
         #expect(probe.refusal(to: "bob@b") == nil)
     }
 
@@ -122,7 +122,7 @@ struct SuppressionTests {
         let entry = Suppression(
             address: "ann@b", cause: .bounce, reason: "", by: "me", upstream: "up", at: probe.now.wall,
             until: probe.now.wall + .days(1))
-        probe.write([entry.write])
+        probe.store(entry.write)
         #expect(probe.refusal(to: "ann@b")?.code == 550)
     }
 
@@ -176,24 +176,5 @@ struct SuppressionTests {
         let reply = Reply(550, 5, 1, 1, "No such user")
         probe.call { $0.recordHardBounce(address("ann@b"), reply, upstream: "up") }
         #expect(probe.refusal(to: "ann@b") == nil)
-    }
-
-    @Test("when the records are full a list is refused as a whole, and status says so", .fullOnly)
-    func full() {
-        let probe = NodeProbe("up").started()
-        func entries(_ range: Range<Int>) -> [RecordWrite] {
-            range.map {
-                Suppression(address: "u\($0)@b", cause: .manual, reason: "", by: "", at: probe.now.wall, until: nil)
-                    .write
-            }
-        }
-        probe.write(entries(0..<99_000))
-        probe.advance(.hours(2))
-        #expect(probe.status.suppressions == 99_000)
-        #expect(probe.problems.contains("records-full"))
-        probe.write(entries(99_000..<101_000))
-        #expect(probe.refusedRecords.count == 1)
-        #expect(probe.refusal(to: "u98999@b") != nil)
-        #expect(probe.refusal(to: "u99000@b") == nil)
     }
 }

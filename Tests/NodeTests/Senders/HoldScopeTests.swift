@@ -97,11 +97,4 @@ import Testing
         #expect(delivered <= 100 * recipients * loops && resets == 1)
         #expect(watches.held.count == min(loops, 11))
     }
-
-    @Test func beforeVersion4AHoldIsOneThatOlderNodesUnderstand() {
-        var watches = Watches(1, isFinalized: false)
-        for _ in 0..<100 { watches.copy("invoice") }
-        _ = sendBadList(&watches) { mail, _ in mail.list = "news" }
-        #expect(watches.held == ["--user shop", "--user shop --to ann@example.com"])
-    }
 }

@@ -45,10 +45,10 @@ struct Watches {
     private(set) var holds = SenderHolds()
     private var nextGossip = Instant(nanoseconds: 0)
 
-    init(_ seed: Int, nodes count: Int = 3, isFinalized: Bool = true) {
+    init(_ seed: Int, nodes count: Int = 3) {
         random = SeededRandom(seed: UInt64(seed))
         var watch = SenderWatch(at: Instant(nanoseconds: 0))
-        if isFinalized { watch.allowNarrowScopes() }
+        watch.allowNarrowScopes()
         nodes = Array(repeating: watch, count: count)
     }
 

@@ -14,7 +14,6 @@ struct CompactionTests {
         configuration.retry = [.minutes(1)]
         change(&configuration)
         let simulation = Simulation(scenario: configuration, nodes: nodes)
-        #expect(simulation.finalize(at: 0) == nil)
         simulation.run(for: .seconds(5))
         simulation.setFaults("up2", [.refuseConnect: 1])
         return simulation

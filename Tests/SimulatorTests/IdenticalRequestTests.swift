@@ -37,12 +37,10 @@ struct IdenticalRequestTests {
     private func simulation(nodes: Int) -> Simulation {
         var configuration = Plan.configuration(upstreams: 1, seed: 21)
         configuration.replicas = nodes
-        configuration.listedNodes = nodes
         configuration.lease = .seconds(2)
         configuration.retry = [.seconds(2)]
         var plan = Plan(seed: 21, duration: .zero, messages: 0, configuration: configuration)
         plan.nodes = nodes
-        plan.marksDisksAsNewCluster = true
         let simulation = Simulation(plan)
         simulation.start()
         simulation.run(for: .seconds(5))

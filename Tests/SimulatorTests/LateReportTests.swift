@@ -9,8 +9,6 @@ struct LateReportTests {
         arguments: [
             ("the other upstream cannot carry the resent message", 4, 3),
             ("the only reachable upstream has blocked the recipient", 24, 3),
-            ("a replica gets a report before it has activated cluster version 3", 27, 5),
-            ("a replica is cut off while cluster version 3 is finalized", 76, 3),
         ] as [(String, UInt64, Int)])
     func regressions(_: String, seed: UInt64, nodes: Int) {
         var plan = Plan(seed: seed, nodes: nodes)

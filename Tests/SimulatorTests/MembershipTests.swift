@@ -11,7 +11,7 @@ import Testing
 struct MembershipTests {
     private func cluster(nodes: Int, holds: Bool = false) -> Simulation {
         Simulation.makeThreeNodeCluster { plan in
-            (plan.nodes, plan.marksDisksAsNewCluster) = (nodes, true)
+            plan.nodes = nodes
             if holds { plan.configuration.uncertain = .hold }
         }
     }
@@ -78,7 +78,6 @@ struct MembershipTests {
         var plan = Plan(seed: 1, duration: .zero, messages: 0, configuration: configuration)
         plan.nodes = 6
         let simulation = Simulation(plan)
-        for machine in simulation.machines { machine.disk.clusterVersion = 4 }
         for node in 0..<5 { simulation.start(node) }
         simulation.run(for: .seconds(2))
         for node in 2..<5 { simulation.kill(node) }
@@ -108,20 +107,6 @@ struct MembershipTests {
         simulation.write(record: "drain/\(advice.suffix(1))", nil, at: simulation.machines[0])
         simulation.run(for: .seconds(2))
         #expect(advice.contains("baton resume") && simulation.owner(of: id) != nil)
-    }
-
-    @Test("version 4 is refused only while it would stop mail")
-    func finalizing() {
-        let simulation = Simulation.makeThreeNodeCluster { $0.nodes = 5 }
-        for node in 2..<5 { simulation.kill(node) }
-        simulation.run(for: .seconds(3))
-        #expect(simulation.finalize(4, at: 0)?.contains("would stop mail") == true)
-        simulation.start(2)
-        simulation.run(for: .seconds(3))
-        #expect(simulation.status()?.needsMajority == false)
-        #expect(simulation.finalize(4, at: 0) == nil)
-        simulation.run(for: .seconds(3))
-        #expect(simulation.status()?.needsMajority == true)
     }
 
     @Test(

@@ -13,10 +13,7 @@ struct SizeTests {
         configuration.replicas = 3
         configuration.lease = .seconds(2)
         configuration.retry = [.seconds(5)]
-        let simulation = Simulation(scenario: configuration, nodes: 3)
-        #expect(simulation.finalize(at: 0) == nil)
-        simulation.run(for: .seconds(5))
-        return simulation
+        return Simulation(scenario: configuration, nodes: 3)
     }
 
     private func letter(to count: Int, length: Int, _ simulation: Simulation) -> ClientMessage {

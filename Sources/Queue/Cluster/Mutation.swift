@@ -114,8 +114,6 @@ package enum Mutation: String, Hashable, Sendable, CaseIterable {
     case checkpointIgnored = "checkpoint-ignored"
     /// A checkpoint is appended between the `body` frames of a message and its accept.
     case checkpointInStream = "checkpoint-in-stream"
-    /// Checkpoints are written before version 2 is active.
-    case checkpointUnfinalized = "checkpoint-unfinalized"
     /// Frames are dropped before their events are collected.
     case eventsUncollected = "events-uncollected"
     /// A checkpoint omits the notes that are not collected yet.

@@ -162,7 +162,6 @@ extension Simulation {
                 id: id, reversePath: letter.sender, recipients: letter.recipients, content: prefix + content,
                 isEightBit: letter.isEightBit, isInternationalized: envelope.smtputf8, options: letter.options,
                 submittedAt: scheduler.now))
-        oracle.messages[id]?.canBeMarkedUncertain = machine.advertisedVersions.lowerBound >= 4
         if content.count > Node.maximumInlineContentBytes || random.chance(0.2) && letter.mayStream {
             stream(StreamingMessage(submission: submission, content: content, clientMessage: letter, machine: machine))
         } else {
@@ -188,6 +187,14 @@ extension Simulation {
     private func completeSubmission(_ submission: Submission, _ letter: ClientMessage, _ machine: Machine) {
         let ticket = makeTicket()
         machine.pendingSubmissions[ticket] = Client.PendingSubmission(id: submission.id, clientMessage: letter)
+        let keys = machine.withNode { $0.keysToCheck(atAcceptanceOf: submission) } ?? []
+        guard !keys.isEmpty else { return pass(submission, ticket, letter, to: machine) }
+        lookUpSuppressions(keys, machine) { [unowned self] in
+            pass(submission.replacing(suppressions: $0), ticket, letter, to: machine)
+        }
+    }
+
+    private func pass(_ submission: Submission, _ ticket: Ticket, _ letter: ClientMessage, to machine: Machine) {
         enqueueEvent(machine, .submitted(ticket, submission))
         guard rollFault(.vanish, 0.1) else { return }
         scheduleAfter(random.duration(.zero...(.milliseconds(20))), machine) { [unowned self] in
@@ -282,7 +289,7 @@ extension Simulation {
             // Nothing identifies the retry of a message without a fingerprint, after its reply was lost.
             guard
                 copies.allSatisfy({
-                    $0.canBeMarkedUncertain && !$0.isDamaged && (letter.hasMessageIDAndDate || $0.answer != .unknown)
+                    !$0.isDamaged && (letter.hasMessageIDAndDate || $0.answer != .unknown)
                 })
             else { continue }
             for index in letter.recipients.indices {

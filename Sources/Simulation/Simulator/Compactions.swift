@@ -93,9 +93,6 @@ extension Simulation {
     func checkCompaction(of journal: JournalID, checkpoint: Range<UInt64>, _ machine: Machine) {
         totals.compactions += 1
         logTrace("      \(machine.name) compacts \(journal.abbreviation) up to \(checkpoint.upperBound)")
-        if machine.disk.clusterVersion < 2 {
-            fail("I12: \(machine.name) compacts \(journal.abbreviation) on a disk that older builds may still use")
-        }
         guard let chronicle = journalOracles[journal], !chronicle.isDamaged,
             chronicle.committedEndOffset < checkpoint.upperBound
         else { return }
@@ -160,17 +157,9 @@ extension Simulation {
         }
     }
 
-    /// Three nodes that write the newest version.
-    static func threeFinalizedNodes(_ mutations: Set<Mutation>, seed: UInt64 = 5) -> Simulation {
-        let simulation = makeThreeNodeCluster(mutations, seed: seed)
-        _ = simulation.finalize(at: 0)
-        simulation.run(for: .seconds(5))
-        return simulation
-    }
-
     /// Compaction is requested again and again while messages finish and others arrive in pieces.
     package static func streamCompactionScenario(_ mutations: Set<Mutation> = []) -> Simulation {
-        let simulation = threeFinalizedNodes(mutations)
+        let simulation = makeThreeNodeCluster(mutations)
         for _ in 0..<30 {
             simulation.send(to: ["r@example.net"], mayStream: false)
             simulation.run(for: .milliseconds(200))
@@ -183,7 +172,7 @@ extension Simulation {
 
     /// A replica has a message's accept frame, receives a gap in place of its outcome frame, and later owns the journal.
     package static func compactedOutcomeScenario(_ mutations: Set<Mutation> = []) -> Simulation {
-        let simulation = threeFinalizedNodes(mutations)
+        let simulation = makeThreeNodeCluster(mutations)
         simulation.setFaults("up1", [.refuseConnect: 1])
         let ids = (0..<2).compactMap { _ in simulation.send(to: ["r@example.net"]) }
         simulation.run(for: .seconds(1))

@@ -25,7 +25,8 @@ extension Simulation {
         case .commandAnswer(let ticket, let answer): commandAnswered(ticket, answer, machine)
         case .writeAnswer(let ticket, let refused): handleRecordResult(ticket, refused, machine)
         case .responseNoted(_, _, let note): machine.notedResponses.insert(note.id)
-        case .diskForgotten, .asked, .answered, .suppressions, .quarantineChanged: break
+        case .suppressions(let request): carryOut(request, machine)
+        case .diskForgotten, .asked, .answered, .quarantineChanged: break
         case .log(let logEvent): observe(logEvent, machine)
         case .drainRequested: drainRequested(machine)
         case .drainSessions: drainSessions(machine)
@@ -105,6 +106,7 @@ extension Simulation {
             let epoch = machine.node?.owner(of: journal)?.epoch ?? 0
             strandedJournals.insert(JournalEpoch(journal, epoch))
         case .handedOver(let journal, let epoch): checkHandover(journal, epoch, machine)
+        case .ruled(let rule): if case .sender = rule.subject { senderHolds.append(rule) }
         case .lateOutcome: totals.lateOutcomes += 1
         case .upstreamEjected(let name, _, _, _): ejectedUpstreams.insert(name)
         case .journalRetired: totals.retiredCopies += 1

@@ -46,11 +46,11 @@ final class Machine {
     /// The tickets of the upstream reports (`UpstreamFeedbackReport`) that the node is processing.
     var reportTickets: Set<Ticket> = []
     /// The cluster versions that the installed build can read. A change takes effect at the next start.
-    var installedBuildVersions = VersionGate.readableVersions
+    var installedBuildVersions = Simulation.currentBuildVersions
     /// The cluster versions that the running build can read.
     var readableVersions: ClosedRange<UInt32> { configuration.versions.readableVersions }
     /// The range of cluster versions in the process's `Hello`.
-    var advertisedVersions = VersionGate.readableVersions
+    var advertisedVersions = Simulation.currentBuildVersions
     var isDraining = false
     /// An operator has asked for a drain, which begins when the clients have left.
     var isWaitingForClients = false
@@ -77,6 +77,8 @@ final class Machine {
     var syncDelay = Duration.zero
     /// No sync ends before this time.
     var stalledUntil: Instant?
+    /// When the store finishes its last request.
+    var storeBusyUntil = Instant(nanoseconds: 0)
     var pendingSubmissions: [Ticket: Client.PendingSubmission] = [:]
     var pendingCommands: [Ticket: Command] = [:]
     var recordTickets: [Ticket: String] = [:]

@@ -83,8 +83,6 @@ struct TrackedMessage {
     /// Whether any try has ended, even one that failed because the domain was unreachable.
     var wasTried = false
     var wasListedAsUncertain = false
-    /// Whether it was submitted under a cluster version that has `uncertain` frames.
-    var canBeMarkedUncertain = false
     /// Whether bits in one of the message's frames were flipped, so that it may be lost or delivered twice.
     var isDamaged = false
     /// Whether the operator released the message, which permits resending it to uncertain recipients.

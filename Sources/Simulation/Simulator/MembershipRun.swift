@@ -39,15 +39,15 @@ package struct MembershipRun {
         plan.clientRetryDelay = .milliseconds(5)...(.seconds(2))
         simulation = Simulation(plan)
         let zones = random.pick([["", "", "", "", ""], ["x", "x", "y", "y", "z"], ["x", "y", "z", "x", "y"]])
-        for machine in simulation.machines {
-            machine.disk.clusterVersion = VersionGate.readableVersions.upperBound
-            machine.configuration.zone = zones[machine.index]
-        }
+        for machine in simulation.machines { machine.configuration.zone = zones[machine.index] }
     }
 
     /// Three hosts queue mail before the others join.
     private mutating func growCluster() {
-        for node in 0..<3 { simulation.start(node) }
+        for node in 0..<3 {
+            simulation.machines[node].configuration.listedNodes = 3
+            simulation.start(node)
+        }
         wait { simulation.liveMachines.allSatisfy(isAcceptingMail) }
         if random.chance(0.7) { simulation.write(record: "upstream/up1/off", [1], at: simulation.machines[0]) }
         submit()

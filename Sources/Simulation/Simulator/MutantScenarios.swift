@@ -60,7 +60,7 @@ extension Simulation {
 
     /// A `250` is lost on its way, which no node can notice, and the client sends its message again.
     package static func lostReplyScenario(retryAt node: Int, _ mutations: Set<Mutation> = []) -> Simulation {
-        let simulation = makeThreeNodeCluster(mutations) { ($0.nodes, $0.marksDisksAsNewCluster) = (5, true) }
+        let simulation = makeThreeNodeCluster(mutations) { $0.nodes = 5 }
         guard let id = simulation.send(to: ["r@example.net"]) else { return simulation }
         simulation.run(for: .seconds(1))
         simulation.sendAgain(id, at: node)

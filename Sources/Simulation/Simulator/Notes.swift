@@ -34,7 +34,6 @@ extension Simulation {
     /// Called for each newly committed frame.
     func recordNote(_ frame: JournalOracle.Frame, at place: SimulatedDisk.FrameExtent, of journal: JournalOracle) {
         guard case .note(let note) = frame.record else { return }
-        if frame.version < 4 { fail("a note is written at cluster version \(frame.version)") }
         committedNotes.insert(note.id)
         journal.uncollectedNotes.append((place, note))
     }

@@ -40,15 +40,8 @@ package struct Plan: Sendable {
     package var clientRetryDelay: ClosedRange<Duration> = .milliseconds(20)...(.seconds(5))
     /// The number of turns after which the run counts as endless; nil for a default by the number of nodes.
     package var turnLimitOverride: Int?
-    /// Whether nodes run older builds beside the current one. They are then upgraded and downgraded, and cluster versions are
-    /// finalized, at random times.
+    /// Whether nodes are upgraded to the next build and downgraded again, and its cluster version is finalized, at random times.
     package var hasMixedVersions = false
-    /// With `hasMixedVersions`, the builds that the nodes run before their upgrade, assigned round-robin.
-    package var olderBuilds = [Simulation.oldestBuildVersions]
-    /// With `hasMixedVersions`, whether operators finalize one version at a time, instead of going straight to the newest.
-    package var finalizesEachVersion = false
-    /// Empty disks are marked as belonging to a new cluster (`VersionGate.isNewCluster`), as in the product.
-    package var marksDisksAsNewCluster = false
     /// The mean time between two requests to compact all journals; nil for none.
     package var compactionRequestInterval: Duration?
     /// Every message has events, which a collector on each node stores.
@@ -86,12 +79,14 @@ package struct Plan: Sendable {
         if !hasWrongClocks { faults.subtract([.wallJump, .wipedDisk, .formerDisk]) }
     }
 
+    /// What `baton setup` writes, apart from the lease.
     package static func configuration(upstreams: Int, seed: UInt64) -> NodeConfiguration {
         let names = (0..<upstreams).map { "up\($0 + 1)" }
         var configuration = NodeConfiguration(
             cluster: "simulated", replica: ReplicaID(node: "a", disk: DiskID(ULID(high: 1, low: 1))),
             hostname: "relay.example.com", upstreams: names.map { Upstream(name: $0, addresses: ["\($0).example:25"]) },
             routes: [Route(upstreams: names)], seed: seed)
+        configuration.senderReputation.policy = .hold
         // A single node needs no heartbeats, which would otherwise dominate a run of several hours.
         configuration.lease = .hours(1)
         return configuration

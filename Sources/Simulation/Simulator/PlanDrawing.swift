@@ -42,12 +42,9 @@ extension Plan {
         usesEnvelopeOptions = other.chance(0.5)
         var mixed = SeededRandom(seed: seed ^ 0x0b50_1e7e)
         hasMixedVersions = mixed.chance(0.3)
-        olderBuilds = mixed.pick([
-            [Simulation.oldestBuildVersions], [Simulation.previousBuildVersions],
-            [Simulation.previousBuildVersions, Simulation.oldestBuildVersions],
-        ])
-        finalizesEachVersion = olderBuilds != [Simulation.oldestBuildVersions] || mixed.chance(0.5)
-        marksDisksAsNewCluster = !hasMixedVersions
+        var suppressions = SeededRandom(seed: seed ^ 0x5099_7e55)
+        reusesAddresses = suppressions.chance(0.2)
+        if reusesAddresses, suppressions.chance(0.5) { self.configuration.suppressions.check = .routing }
         var direct = SeededRandom(seed: seed ^ 0xd1ec7)
         if direct.chance(0.3) {
             let last = self.configuration.upstreams.count - 1

@@ -18,9 +18,7 @@ extension Simulation {
         machine.configuration.incarnation = machine.incarnation
         machine.configuration.versions = VersionGate(
             readableVersions: machine.installedBuildVersions, diskVersion: machine.disk.clusterVersion,
-            isNewCluster: machine.disk.isNewCluster,
-            mayFinalizeItself: machine.disk.mayFinalizeItself
-                && machine.installedBuildVersions == Simulation.currentBuildVersions)
+            isNewCluster: machine.disk.isNewCluster)
         machine.advertisedVersions = machine.configuration.versions.helloVersionRange
         let now = machine.now(scheduler.now)
         logTrace(
@@ -45,6 +43,7 @@ extension Simulation {
         recordDurableFrames(machine)
         var effects: [NodeEffect] = []
         machine.node?.start(at: now, into: &effects)
+        openSuppressionStore(machine)
         enqueueEvent(machine, .publishGossip("address", Array("\(machine.name).example:2526".utf8)))
         enqueueEvent(machine, .diskSpace(free: diskFree(machine), total: plan.diskCapacity))
         checkOwnershipAndCommits(machine)

@@ -69,9 +69,10 @@ final class SimulatedDisk {
     /// The journals that are marked as damaged before they have a file.
     var damagedJournalsWithoutFile: Set<JournalID> = []
     /// The cluster version that the disk is marked with. Builds that cannot read it do not start.
-    var clusterVersion = VersionGate.readableVersions.lowerBound
-    var isNewCluster = false
-    var mayFinalizeItself = false
+    var clusterVersion = Simulation.currentVersion
+    var isNewCluster = true
+    /// The store's suppressions by key, including removed ones.
+    var suppressions: [String: ClusterRecord] = [:]
     private(set) var setAsideJournals: Set<JournalID> = []
     private(set) var queue: [Operation] = []
     private(set) var operationsInProgress: [Operation]?

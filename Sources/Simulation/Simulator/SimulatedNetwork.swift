@@ -94,6 +94,7 @@ extension Simulation {
                 connectionNumber: connection, replica: far.replica, incarnation: far.incarnation,
                 version: far.advertisedVersions.lowerBound)
             enqueueEvent(near, .cluster(.peerConnected(far.replica, incarnation: far.incarnation)))
+            replicate(Array(far.disk.suppressions.values), to: near)
         }
     }
 

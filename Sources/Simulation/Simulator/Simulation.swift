@@ -65,6 +65,8 @@ package final class Simulation {
     /// dot got no reply because of an incident.
     var ejectedUpstreams: Set<String> = []
     var unansweredByIncident: Set<MessageID> = []
+    /// The rules by which nodes have held a sender's mail for its reputation.
+    var senderHolds: [MailRule] = []
     /// Why the last attempt to finalize a version was refused; nil if it succeeded.
     var finalizeRefusal: String?
     /// For scenarios: called for every delivery, with the message, the recipient and the upstream's name.
@@ -77,6 +79,8 @@ package final class Simulation {
     package var onTransaction: ((StartedTransaction) -> Void)?
 
     package init(_ plan: Plan) {
+        var plan = plan
+        plan.configuration.listedNodes = plan.nodes
         self.plan = plan
         random = SeededRandom(seed: plan.seed ^ 0xbad0_5eed)
         network = SimulatedNetwork(nodes: plan.nodes)
@@ -107,7 +111,6 @@ package final class Simulation {
         lastDiskNumber += 1
         let id = DiskID(ULID(high: UInt64(lastDiskNumber), low: random.next()))
         let disk = SimulatedDisk(id: id, number: lastDiskNumber)
-        disk.isNewCluster = plan.marksDisksAsNewCluster
         disks[ReplicaID(node: name, disk: id)] = disk
         return disk
     }

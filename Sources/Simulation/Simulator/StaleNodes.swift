@@ -158,7 +158,7 @@ extension SimulatedDisk {
         (copy.progress, copy.revertCount, copy.damagedJournalsWithoutFile) = (
             progress, revertCount, damagedJournalsWithoutFile
         )
-        copy.acknowledgedEpochs = acknowledgedEpochs
+        (copy.acknowledgedEpochs, copy.suppressions) = (acknowledgedEpochs, suppressions)
         return copy
     }
 }

@@ -2,33 +2,30 @@ import Cluster
 import Node
 import Primitives
 
-/// Simulates clusters that mix older releases with the current build. A build is represented by the cluster versions that it can
+/// Simulates clusters that mix the current build with a pretended next one. A build is represented by the cluster versions that it can
 /// read (`VersionGate`). Everything that a node writes or sends counts as data of its active version, and must never reach a build
 /// that cannot read that version.
 extension Simulation {
-    /// Real nodes refuse a peer this old. Here it connects, so that the gate of every version is tested.
-    package static let oldestBuildVersions: ClosedRange<UInt32> = 1...1
-    package static let previousBuildVersions: ClosedRange<UInt32> = 1...3
-    package static let currentBuildVersions = VersionGate.readableVersions
+    package static let currentVersion = VersionGate.readableVersions.upperBound
+    package static let nextVersion = currentVersion + 1
+    package static let currentBuildVersions = currentVersion...currentVersion
+    package static let nextBuildVersions = currentVersion...nextVersion
 
-    /// Upgrades the nodes at random times and downgrades some again, while operators try to finalize a version.
+    /// Upgrades the nodes at random times and downgrades some again, while operators try to finalize the next version.
     func scheduleUpgrades() {
         guard plan.hasMixedVersions else { return }
         for machine in machines {
-            let older = plan.olderBuilds[machine.index % plan.olderBuilds.count]
-            machine.installedBuildVersions = random.chance(0.7) ? older : Simulation.currentBuildVersions
+            if !random.chance(0.7) { machine.installedBuildVersions = Simulation.nextBuildVersions }
             let when = random.duration(.zero...plan.duration)
-            scheduler.after(when) { [unowned self] in switchBuild(machine, to: Simulation.currentBuildVersions) }
+            scheduler.after(when) { [unowned self] in switchBuild(machine, to: Simulation.nextBuildVersions) }
             guard random.chance(0.3) else { continue }
             scheduler.after(random.duration(.zero...plan.duration)) { [unowned self] in
-                if !areFaultsHealed { switchBuild(machine, to: older) }
+                if !areFaultsHealed { switchBuild(machine, to: Simulation.currentBuildVersions) }
             }
         }
         scheduleAtRandomIntervals(plan.duration / 4) { simulation in
-            if let machine = simulation.liveMachines.isEmpty ? nil : simulation.random.pick(simulation.liveMachines) {
-                let newest = Simulation.currentBuildVersions.upperBound
-                let next = min(machine.disk.clusterVersion + 1, newest)
-                simulation.finalize(simulation.plan.finalizesEachVersion ? next : newest, at: machine)
+            if !simulation.liveMachines.isEmpty {
+                simulation.finalize(at: simulation.random.pick(simulation.liveMachines))
             }
         }
     }
@@ -46,40 +43,38 @@ extension Simulation {
         }
     }
 
-    private func finalize(_ version: UInt32, at machine: Machine) {
+    private func finalize(at machine: Machine) {
         let ticket = makeTicket()
         machine.recordTickets[ticket] = Simulation.finalizeTicketLabel
-        enqueueEvent(machine, .finalizeVersion(ticket, version: version, reason: Array("somebody".utf8)))
+        enqueueEvent(machine, .finalizeVersion(ticket, version: Simulation.nextVersion, reason: Array("somebody".utf8)))
     }
 
     static let finalizeTicketLabel = "finalize"
 
-    /// Upgrades all machines, and retries finalizing until the newest version is active.
+    /// Upgrades all machines, and retries finalizing until the next version is active.
     func completeUpgrade() {
         guard plan.hasMixedVersions else { return }
-        for machine in machines { switchBuild(machine, to: Simulation.currentBuildVersions) }
+        for machine in machines { switchBuild(machine, to: Simulation.nextBuildVersions) }
         finishFinalizing()
     }
 
     private func finishFinalizing() {
         guard violation == nil, !isFinalized else { return }
-        if let machine = machines.first(where: \.isRunningUnpaused) {
-            finalize(Simulation.currentBuildVersions.upperBound, at: machine)
-        }
+        if let machine = machines.first(where: \.isRunningUnpaused) { finalize(at: machine) }
         scheduler.after(.seconds(2)) { [unowned self] in finishFinalizing() }
     }
 
-    /// Whether the newest version is active on every node. It is always true unless the plan mixes builds.
+    /// Whether the next version is active on every node. It is always true unless the plan mixes builds.
     var isFinalized: Bool {
         !plan.hasMixedVersions
-            || machines.allSatisfy { $0.withNode { $0.mayWrite(Simulation.currentBuildVersions.upperBound) } == true }
+            || machines.allSatisfy { $0.withNode { $0.mayWrite(Simulation.nextVersion) } == true }
     }
 
     /// Whether the installed build can start on this disk. If it is too old, the operator upgrades it and starts again.
     func mayBoot(_ machine: Machine) -> Bool {
         guard machine.installedBuildVersions.upperBound < machine.disk.clusterVersion else { return true }
         logTrace("\(machine.name) does not start: its disk is marked with version \(machine.disk.clusterVersion)")
-        machine.installedBuildVersions = Simulation.currentBuildVersions
+        machine.installedBuildVersions = Simulation.nextBuildVersions
         bootSoon(machine, within: plan.maximumDowntime)
         return false
     }
@@ -143,19 +138,16 @@ extension Simulation {
 /// Support for scripted scenarios.
 extension Simulation {
     /// Kills the node's process, and restarts it with this build.
-    package func install(_ build: ClosedRange<UInt32>, on node: Int, mayFinalizeItself: Bool = false) {
-        machines[node].disk.mayFinalizeItself = mayFinalizeItself
+    package func install(_ build: ClosedRange<UInt32>, on node: Int) {
         machines[node].installedBuildVersions = build
         totals.buildSwitches += 1
         killProcess(machines[node], losing: .nothing)
     }
 
-    /// Runs `baton cluster finalize VERSION` and waits for `pause`. Returns the reason if it is refused.
-    package func finalize(
-        _ version: UInt32 = Simulation.currentBuildVersions.upperBound, at node: Int, pause: Duration = .seconds(1)
-    ) -> String? {
+    /// Runs `baton cluster finalize` for the next version, and waits for `pause`. Returns the reason if it is refused.
+    package func finalize(at node: Int, pause: Duration = .seconds(1)) -> String? {
         finalizeRefusal = nil
-        finalize(version, at: machines[node])
+        finalize(at: machines[node])
         run(for: pause)
         return finalizeRefusal
     }
@@ -164,7 +156,6 @@ extension Simulation {
     package func replaceWithNewDisk(_ node: Int) {
         kill(node)
         machines[node].disk = newDisk(of: machines[node].name)
-        machines[node].disk.isNewCluster = true
         start(node)
     }
 
@@ -181,7 +172,7 @@ extension Simulation {
     /// All nodes are upgraded, and a version is finalized while one node's disk is slow.
     static func slowDiskFinalizeScenario(_ mutations: Set<Mutation>, seed: UInt64) -> Simulation {
         let simulation = makeThreeNodeCluster(mutations, seed: seed)
-        for node in 0..<3 { simulation.install(currentBuildVersions, on: node) }
+        for node in 0..<3 { simulation.install(nextBuildVersions, on: node) }
         simulation.run(for: .seconds(10))
         simulation.machines[2].maximumSyncTime = .seconds(2)
         _ = simulation.finalize(at: 0)

@@ -56,7 +56,7 @@ extension Node {
     // MARK: Checkpoints
 
     private func mayAppendCheckpoint(to id: JournalID) -> Bool {
-        guard mayWrite(2) || isMutationEnabled(.checkpointUnfinalized), state == .serving, cluster.isActiveOwner(id),
+        guard mayWrite(2), state == .serving, cluster.isActiveOwner(id),
             let held = journals[id]
         else { return false }
         // The index must be complete, and no message may be half written: the checkpoint could not list it.

@@ -93,6 +93,10 @@ package struct WorldRun {
 
     private func compare() {
         guard simulation.violation == nil, let servers = simulation.world?.servers else { return }
+        if let hold = simulation.senderHolds.first {
+            return simulation.fail(
+                "an ordinary sender is held: \(hold.reason). Troubles: \(world.troubles.filter { !$0.isNoise })")
+        }
         var outcomes: [PlainRelay.Addressee: WorldComparison.Outcome] = [:]
         for (number, mail) in world.mail.enumerated() {
             for recipient in mail.recipients {

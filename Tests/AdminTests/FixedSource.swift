@@ -13,7 +13,6 @@ import Synchronization
 @testable import NodeServices
 @testable import Relay
 @testable import Routing
-@testable import SendingAPI
 @testable import Submission
 
 /// A node that always says the same, and remembers what it was told.
@@ -41,24 +40,23 @@ final class FixedSource: NodeState, NodeQueue, NodeOperations, RecordService, Pe
 
     let name: String
     let state: Mutex<State>
-    private let audit: AuditStore
-    private let idempotencyLog = IdempotencyLog(path: ":memory:", log: FixedSource.log)
+    let disk: FixedStores
     private static let log = LogWriter(level: .error, format: .text, node: "test")
 
     var features: NodeSubsystems {
-        NodeSubsystems(NodeServices(self, self, audit: audit, idempotencyLog: idempotencyLog), node: self)
+        NodeSubsystems(NodeServices(self, self, log: FixedSource.log), node: self)
     }
 
     var runtime: any NodeRuntime { preconditionFailure("this needs a running node, as in LiveNodeTests") }
+    var stores: NodeStores { disk.stores }
     var history: HistoryFollower? { nil }
     var historyEvenIfDisabled: HistoryFollower? { nil }
     let quarantine = QuarantinedItems()
     var loopDelay: Duration { state.withLock { $0.loopDelay } }
 
-    /// - Parameter auditFile: By default, entries are discarded.
-    init(_ name: String = "a", messages: [MessageStatus] = [], auditFile: String = ":memory:") {
+    init(_ name: String = "a", messages: [MessageStatus] = []) {
         self.name = name
-        audit = AuditStore(path: auditFile, log: FixedSource.log)
+        disk = FixedStores(of: name)
         var facts = NodeProcessFacts(name: name, cluster: "mail", uptime: .hours(219))
         facts.diskSyncTimes.record(.milliseconds(2))
         facts.refusalCounts[.init(code: 550, reason: "relaying \"denied\"")] = 3
@@ -70,9 +68,7 @@ final class FixedSource: NodeState, NodeQueue, NodeOperations, RecordService, Pe
 
     func membership() async -> Membership { state.withLock { Membership($0.status, me: $0.facts.name) } }
 
-    func suppressionStore() async -> SuppressionStore? { nil }
-
-    func eventServices() async -> EventServices? { nil }
+    func eventServices() async -> EventServices { disk.events }
 
     func notes(on id: MessageID) async -> [MailNote.WithRecipientKey] { [] }
 
@@ -147,7 +143,7 @@ final class FixedSource: NodeState, NodeQueue, NodeOperations, RecordService, Pe
 
     // MARK: The cluster
 
-    func holders(ofKeyWithHash hash: UInt64) async -> KeyHolders? { nil }
+    func homes(ofKeyWithHash hash: UInt64) async -> [ReplicaID]? { nil }
 
     func sendRequest(_ peer: ReplicaID, _ what: [UInt8], timeout: Duration) async -> [UInt8]? {
         let other = state.withLock {
@@ -192,6 +188,7 @@ final class FixedSource: NodeState, NodeQueue, NodeOperations, RecordService, Pe
     }
 
     func catchUpRecords() async -> Bool { true }
+    func catchUpStore() async -> Bool { true }
     func hasConfirmedChanges() async -> Bool { true }
 
     func declareDisksLost(_ disks: [ReplicaID]) async -> RecordOutcome {
@@ -266,7 +263,7 @@ extension FixedSource {
         queue.retrying = 1019
         queue.held = 6
         queue.oldestDueSeconds = 0.4
-        var status = NodeStatus(
+        return NodeStatus(
             state: .serving, isReady: true, time: time, queue: queue, recent: RecentTotals(),
             upstreams: [upstream("ses", .up), upstream("own", .up)], reducedTrustScores: [],
             backedOffDestinations: [
@@ -277,8 +274,6 @@ extension FixedSource {
             drainedNodes: [], disabledUpstreams: [], newJournalReplicaCount: 1, diskFree: .gibibytes(70),
             diskTotal: .gibibytes(100),
             problems: [], counters: counters)
-        status.versions = VersionGate(readableVersions: 1...1)
-        return status
     }
 
     static func upstream(
@@ -366,6 +361,9 @@ final class FixedCluster: Sendable {
         }
         self.nodes = nodes
     }
+
+    /// The nodes refer to each other, which would keep their stores open.
+    deinit { for node in nodes.values { node.state.withLock { $0.peers = [:] } } }
 
     subscript(_ name: String) -> FixedSource { nodes[name] ?? FixedSource(name) }
 

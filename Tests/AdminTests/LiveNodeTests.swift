@@ -171,18 +171,4 @@ struct LiveNodeTests {
         }
     }
 
-    @Test("a suppression that is written as a cluster record just after the move to the store is listed at once")
-    func lateSuppression() async throws {
-        try await withNode { runner, _, _ in
-            let features = NodeSubsystems(runner.handle)
-            while await runner.handle.suppressionStore() == nil { try await Task.sleep(for: .milliseconds(5)) }
-            let entry = Suppression(
-                address: "ann@example.net", cause: .manual, reason: "", by: "test", upstream: "", at: Clock.wall(),
-                until: nil)
-            #expect(await features.services.records.write([entry.write], by: "test") == .done)
-            let answer = await AdminAPI(features, requestOrigin: .unixSocket).answer(
-                HTTPRequest(method: "GET", path: "/api/v1/suppressions"))
-            #expect(String(decoding: answer.body, as: UTF8.self).contains("\"matched\":1"))
-        }
-    }
 }

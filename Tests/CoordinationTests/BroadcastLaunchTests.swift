@@ -76,7 +76,7 @@ private final class Simulation {
     func request(at node: Int) -> JournalID {
         lastID += 1
         let id = JournalID(ULID(high: 0, low: lastID))
-        run(Launch(isDryRun: false, detectsAbandoned: true), id, at: node)
+        run(Launch(isDryRun: false), id, at: node)
         return id
     }
 
@@ -119,8 +119,8 @@ private final class Simulation {
             write(Entries(isCancelled: true), of: other, at: node, then: confirm)
         case .readStatus(let other, let delay, _):
             cluster.after(delay, on: node) { then(.status(self.stores[node][other.id]?.status)) }
-        case .checkForDuplicate(let includingUnstarted):
-            then(duplicates.contains { $0.isStarted || includingUnstarted } ? .failed(.duplicate) : .done)
+        case .checkForDuplicate:
+            then(duplicates.contains { $0.isStarted } ? .failed(.duplicate) : .done)
         case .storeBroadcast: write(Entries(), of: id, at: node, then: confirm)
         case .recheckForDuplicate: then(duplicates.isEmpty ? found(\.isCancelled) : .failed(.duplicate))
         case .openJournal:

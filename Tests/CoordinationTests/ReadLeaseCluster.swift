@@ -5,7 +5,7 @@ import Primitives
 /// Nodes that replicate a set of changes in the background, and use `ReadLease` to decide when to accept requests.
 final class ReadLeaseCluster {
     let cluster: FaultyCluster
-    /// False for the rule of 0.4.0: a majority confirms a change, and any node in the majority accepts requests.
+    /// If false, a majority confirms a change, and any node in the majority accepts requests.
     var usesLeases = true
     /// The pairs of nodes that cannot reach each other.
     var brokenLinks: Set<Set<Int>> = []

@@ -73,7 +73,7 @@ struct ReadLeaseTests {
         }
     }
 
-    @Test("a majority of the disks, as in 0.4.0, is not enough")
+    @Test("a majority of the disks is not enough")
     func withoutLeases() { #expect(runWithFaults(seed: 0, usesLeases: false).staleReads > 0) }
 
     @Test("a cluster that starts as a whole accepts within a few round trips", arguments: [0, 2] as [UInt64])

@@ -2,24 +2,12 @@ import Foundation
 import Primitives
 import Routing
 import Synchronization
+import TestSupport
 import Testing
 
 @testable import Configuration
 @testable import EventLoop
 @testable import Relay
-
-/// A directory of the test's own, removed when the last reference goes.
-final class TemporaryDirectory: Sendable {
-    let path: String
-
-    init() throws {
-        let url = FileManager.default.temporaryDirectory.appending(path: "baton-\(UUID().uuidString.prefix(13))")
-        try FileManager.default.createDirectory(at: url, withIntermediateDirectories: true)
-        path = url.path
-    }
-
-    deinit { try? FileManager.default.removeItem(atPath: path) }
-}
 
 let loopback = SocketAddress.ip(.v4(0x7f00_0001), port: 0)
 

@@ -239,7 +239,7 @@ struct ReplicationTests {
 
     @Test("a file restored from an older copy gets its lost writes back, and its new ones are not skipped")
     func restored() throws {
-        let folder = try TemporaryFolder()
+        let folder = try TemporaryDirectory()
         var simulation = try Simulation(seed: 1)
         func write(_ key: String) throws {
             try simulation.run("a") {

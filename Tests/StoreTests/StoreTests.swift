@@ -6,16 +6,6 @@ import Testing
 
 @testable import Store
 
-final class TemporaryFolder {
-    let path = FileManager.default.temporaryDirectory.appending(path: "baton-store-\(UUID())").path
-
-    init() throws { try FileManager.default.createDirectory(atPath: path, withIntermediateDirectories: true) }
-
-    deinit {
-        do { try FileManager.default.removeItem(atPath: path) } catch { Issue.record(error) }
-    }
-}
-
 /// A store whose clock stands still, and whose peers never respond.
 struct TestStore {
     static let now = Now(instant: Instant(nanoseconds: 0), wall: WallTime(milliseconds: 1_790_000_000_000))
@@ -42,7 +32,7 @@ struct TestStore {
 struct StoreTests {
     @Test("a write is all or none, and is not acknowledged without a majority")
     func writes() async throws {
-        let folder = try TemporaryFolder()
+        let folder = try TemporaryDirectory()
         let test = TestStore(folder.path, peers: ["b", "c"])
         defer { test.store.stop() }
         let long = StoreEntry(
@@ -72,7 +62,7 @@ struct StoreTests {
 
     @Test("a cursor is stored with the next change, or when it is saved")
     func cursors() throws {
-        let folder = try TemporaryFolder()
+        let folder = try TemporaryDirectory()
         let file = try StoreFile(folder.path + "/store.db")
         func stored() throws -> [String: Int64] {
             try StoreFile(file.path).logState.cursorsByPeer.mapValues(\.position)
@@ -95,7 +85,7 @@ struct StoreTests {
 
     @Test("a file of a later schema is left alone")
     func laterSchema() async throws {
-        let folder = try TemporaryFolder()
+        let folder = try TemporaryDirectory()
         try Database(folder.path + "/store.db", .create).execute("PRAGMA user_version = 99")
         let test = TestStore(folder.path)
         defer { test.store.stop() }
@@ -106,7 +96,7 @@ struct StoreTests {
 
     @Test("of a damaged file, the intact entries are kept", arguments: [(1, 2999...2999), (4096, 2700...2999)])
     func salvage(damagedBytes: Int, kept: ClosedRange<Int>) async throws {
-        let folder = try TemporaryFolder()
+        let folder = try TemporaryDirectory()
         let url = URL(filePath: folder.path + "/store.db")
         _ = try StoreFile(url.path).commit(TestStore.entries(0..<3000), .write, session: 1, at: TestStore.now.wall)
         var bytes = try Data(contentsOf: url)

@@ -48,7 +48,7 @@ package enum Frame {
     }
 
     /// Appends an `accept` frame with `prefix` and `content` in place of the record's own content. The body is limited
-    /// to `FrameHeader.maximumBody`, which every cluster version can read.
+    /// to `FrameHeader.maximumBody`.
     package static func append(
         _ accept: AcceptRecord, prefix: [UInt8], content: [UInt8], epoch: UInt64, journal: JournalID, offset: UInt64,
         to bytes: inout [UInt8]

@@ -9,7 +9,7 @@ package import Primitives
 package struct FrameHeader: Hashable, Sendable {
     package static let size = 32
     package static let maximumBody = 1 << 20
-    /// The larger body limit for `accept` frames, from cluster version 3 on. The frame still fits into one message to a peer.
+    /// The larger body limit for `accept` frames. The frame still fits into one message to a peer.
     package static let maximumAcceptBody = (4 << 20) - size
     package static let formatVersion: UInt8 = 1
     /// The first four bytes of every frame. The first of them, 0xfb, never occurs in UTF-8 text.

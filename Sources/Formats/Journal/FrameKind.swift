@@ -141,7 +141,7 @@ enum ResultTag {
 /// Tags of the optional fields of a command frame (`hold`, `release`, `cancel`).
 enum CommandTag {
     static let removal: UInt64 = 1
-    /// Used in place of `removal` when other recipients remain, because version 0.1.0 applies `removal` to the whole message.
+    /// Used in place of `removal` when other recipients remain.
     static let partialRemoval: UInt64 = 2
 }
 

@@ -59,7 +59,7 @@ package struct RequestError: Error, Codable, Hashable, Sendable {
     }
 
     static let noUnsubscribeLinksText =
-        "unsubscribe links need tracking.url in the configuration and a finalized cluster (baton cluster finalize)"
+        "unsubscribe links need tracking.url in the configuration "
 
     /// The error text, prefixed with the field.
     package var textWithField: String { field.map { "\($0): \(text)" } ?? text }

@@ -44,7 +44,7 @@ package struct EventBatch: Sendable {
         writer.write(facts.id.ulid)
         writer.write(facts.requestID.ulid)
         writer.write(facts.flags.rawValue)
-        // One letter for each value of the metadata, if any is JSON. Earlier releases ignore it, and show JSON as a string.
+        // One letter for each value of the metadata, if any is JSON.
         let types =
             facts.metadata.contains(where: \.isJSON) ? [String(facts.metadata.map { $0.isJSON ? "j" : "t" })] : []
         write([facts.user, facts.sender, facts.messageID, facts.unsubscribeList] + types)

@@ -78,7 +78,7 @@ package struct MailEvent: Hashable, Sendable {
     /// The event type. The raw values are stored and are part of the public interface, so they must not change.
     package enum Kind: String, Sendable, CaseIterable, Codable {
         case accepted, delivered, deferred, bounced, suppressed, complained, opened, clicked, unsubscribed, resubscribed
-        /// Stores an upstream's `report` without publishing an event. The kind is reused because earlier releases reject new kinds.
+        /// Stores an upstream's `report` without publishing an event.
         case relayed
         /// Only earlier releases write these kinds.
         case cancelled, restored

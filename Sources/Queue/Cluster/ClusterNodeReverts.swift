@@ -103,18 +103,16 @@ extension ClusterNode {
                 \.journal))
     }
 
-    /// Checks both nodes' disks for reverts. `report` is nil if the peer runs an older release.
+    /// Checks both nodes' disks for reverts.
     mutating func handle(
-        _ report: ProgressReport?, from peer: ReplicaID, incarnation: UInt64, _ turn: inout ClusterEventContext
+        _ report: ProgressReport, from peer: ReplicaID, incarnation: UInt64, _ turn: inout ClusterEventContext
     ) {
         guard revertWatch != nil else { return }
         revertWatch?.awaitedPeers.remove(peer.node)
-        if let report {
-            checkOwnDisk(against: report.lastSeenReceiverMark, of: peer, &turn)
-            checkDisk(of: peer, incarnation: incarnation, report, &turn)
-            deleteJournalsUnknownToPeers(report.unknownJournals, reportedBy: peer, &turn)
-        }
-        guard report.map({ $0.lastSeenReceiverMark.incarnation == settings.incarnation }) ?? true else { return }
+        checkOwnDisk(against: report.lastSeenReceiverMark, of: peer, &turn)
+        checkDisk(of: peer, incarnation: incarnation, report, &turn)
+        deleteJournalsUnknownToPeers(report.unknownJournals, reportedBy: peer, &turn)
+        guard report.lastSeenReceiverMark.incarnation == settings.incarnation else { return }
         revertWatch?.confirmingPeers.insert(peer.node)
         if isDiskConfirmedByAllPeers { revertWatch?.progress.uncheckedVotes = [] }
     }

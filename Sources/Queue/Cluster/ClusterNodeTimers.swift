@@ -101,7 +101,7 @@ extension ClusterNode {
     mutating func handleHeartbeatReply(
         _ reply: HeartbeatReply, from sender: ReplicaID, incarnation: UInt64, _ turn: inout ClusterEventContext
     ) {
-        handle(reply.progress, from: sender, incarnation: incarnation, &turn)
+        if let report = reply.progress { handle(report, from: sender, incarnation: incarnation, &turn) }
         gossip.merge(reply.deltas, at: turn.now)
         for item in reply.renewedLeases {
             journals[item.journal]?.recordRenewal(item.epoch, by: sender, sentAt: reply.sentAt, turn)

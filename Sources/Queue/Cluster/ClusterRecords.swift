@@ -1,6 +1,6 @@
 package import Primitives
 
-/// Replicated key-value state that belongs to no journal, such as drained nodes, disabled upstreams, suppressions and
+/// Replicated key-value state that belongs to no journal, such as drained nodes, disabled upstreams, rules and
 /// bans (`queue.md`, 'Cluster records').
 ///
 /// Every node stores every record and may write any; of two writes to one key, the higher version wins. A version is a wall time
@@ -14,19 +14,9 @@ package import Primitives
 /// A removed record is a marker without a value. An expired record is hidden at once and deleted after `expiredRecordRetention`,
 /// unless it is of one of the `permanentKinds`.
 package struct ClusterRecords: Sendable {
-    /// A class of records with its own size limits, so that a long suppression list leaves room for the operator's commands.
-    package enum SizeBudget: Hashable, Sendable, CaseIterable {
-        case control, suppressions
-
-        init(of key: String) { self = key.hasPrefix(bytes: "suppression/") ? .suppressions : .control }
-
-        package var name: String { self == .control ? "records" : "suppression records" }
-    }
-
-    /// The most records per budget, including removal markers. Earlier releases have a single budget for all records, but accept
-    /// twice this many from their peers.
+    /// The most records, including removal markers.
     package static let maximumRecords = 100_000
-    /// The limit per budget for keys and values together. It bounds the cost of rewriting the file.
+    /// The limit for keys and values together. It bounds the cost of rewriting the file.
     package static let maximumBytes = 32 << 20
     package static let maximumKeyBytes = 255
     package static let maximumValueBytes = 4096
@@ -109,7 +99,7 @@ package struct ClusterRecords: Sendable {
         currentTable.kinds[kind]?.keys.compactMap { currentTable.records[$0] } ?? []
     }
 
-    /// Counts the visible records of a kind, such as `suppression`. It visits each record of that kind.
+    /// Counts the visible records of a kind, such as `ban`. It visits each record of that kind.
     package func count(ofKind kind: String, at now: WallTime) -> Int {
         currentTable.kinds[kind]?.keys.count { currentTable.records[$0]?.isVisible(at: now) ?? false } ?? 0
     }
@@ -126,9 +116,9 @@ package struct ClusterRecords: Sendable {
     /// Whether any record of this kind exists, including removed and expired ones.
     package func has(kind: String) -> Bool { !(currentTable.kinds[kind]?.keys.isEmpty ?? true) }
 
-    /// How full a budget is, 0 to 1: by number or by bytes, whichever is nearer to its limit.
-    package func fullness(of budget: SizeBudget) -> Double {
-        let usage = currentTable.usage(of: budget)
+    /// How full the records are, 0 to 1: by number or by bytes, whichever is nearer to its limit.
+    package var fullness: Double {
+        let usage = currentTable.usage
         return max(
             Double(usage.count) / Double(ClusterRecords.maximumRecords),
             Double(usage.bytes) / Double(ClusterRecords.maximumBytes))
@@ -153,21 +143,22 @@ package struct ClusterRecords: Sendable {
     /// ahead of the clock. Of two writes to one key, the later wins.
     package mutating func set(_ writes: [RecordWrite], at now: WallTime) throws(RecordsError) -> RecordVersion {
         var above = max(currentTable.latestWriteTime(me), highestOwnVersionAtPeers)
-        var growth: [SizeBudget: RecordsTable.Usage] = [:]
+        var growth = RecordsTable.Usage()
         for write in writes {
             guard (1...ClusterRecords.maximumKeyBytes).contains(write.key.utf8.count) else {
                 throw .keyLength(write.key.utf8.count)
             }
             guard write.value.count <= ClusterRecords.maximumValueBytes else { throw .valueLength(write.value.count) }
             let old = currentTable.records[write.key]
-            growth[SizeBudget(of: write.key), default: .init()].add(
+            growth.add(
                 count: old == nil ? 1 : 0, bytes: max(0, ClusterRecord.size(write.key, write.value) - (old?.size ?? 0)))
             if let old { above = max(above, old.version.wall) }
         }
         let wall = max(now, above + .milliseconds(1))
         guard wall <= ClusterRecords.maximumWallTime else { throw .clock }
-        for (budget, more) in growth where !currentTable.usage(of: budget).hasRoom(for: more) { throw .full(budget) }
-        guard currentTable.advanceWriterVersion(me, through: wall) else { throw .full(.control) }
+        guard currentTable.usage.hasRoom(for: growth), currentTable.advanceWriterVersion(me, through: wall) else {
+            throw .full
+        }
         let version = RecordVersion(wall: wall, node: me)
         for write in writes {
             let end = write.value.isEmpty ? max(write.expiry ?? wall, wall) : write.expiry
@@ -190,15 +181,16 @@ package struct ClusterRecords: Sendable {
         if currentTable.forget(expiredBefore: before) { hasUnwrittenChanges = true }
     }
 
-    /// Deletes records that have moved to the suppression store, unless they have been replaced since.
-    package mutating func drop(_ records: [ClusterRecord]) {
-        for record in records {
-            currentTable.remove(record)
-            durableTable.remove(record)
-        }
-        // An append cannot delete records from the file, so force a full rewrite once no record of this kind is left.
-        guard let last = records.last, !has(kind: RecordsTable.kind(of: last.key)) else { return }
-        (fileEnd, hasUnwrittenChanges) = (0, true)
+    /// Takes the records of one kind out of a file, including removal markers and expired ones; nil if it has none. Peers do not
+    /// resend them, because the version vector still covers them.
+    package static func extract(kind: String, fromFile bytes: [UInt8]) throws(RecordsError) -> (
+        records: [ClusterRecord], remainingFile: [UInt8]
+    )? {
+        var table = try RecordsTable(file: bytes)
+        guard let keys = table.kinds[kind]?.keys else { return nil }
+        let records = keys.compactMap { table.records[$0] }
+        for record in records { table.remove(record) }
+        return (records, table.encoded())
     }
 
     // MARK: Persistence
@@ -314,9 +306,6 @@ package struct ClusterRecords: Sendable {
         highestOwnVersionAtPeers = max(highestOwnVersionAtPeers, digest.latestWriteTime(me))
     }
 
-    /// Whether this node has all the writes announced by at least one of its peers.
-    package var isCaughtUp: Bool { peerDigests.values.contains(where: covers) }
-
     /// Whether this node has every write of other nodes that the digest announces.
     package func covers(_ digest: RecordsDigest) -> Bool {
         digest.heads.allSatisfy { $0.node == me || currentTable.latestWriteTime($0.node) >= $0.through }
@@ -409,7 +398,7 @@ package struct ClusterRecord: Hashable, Sendable {
 package enum RecordsError: Error, Hashable, Sendable, CustomStringConvertible {
     case keyLength(Int)
     case valueLength(Int)
-    case full(ClusterRecords.SizeBudget)
+    case full
     case clock
     case unreadable(String)
 
@@ -419,8 +408,8 @@ package enum RecordsError: Error, Hashable, Sendable, CustomStringConvertible {
             "a record's name must have 1 to \(ClusterRecords.maximumKeyBytes) bytes, got \(count)"
         case .valueLength(let count):
             "a record can hold at most \(ClusterRecords.maximumValueBytes) bytes, got \(count)"
-        case .full(let budget):
-            "the cluster's \(budget.name) are full (the limit is \(ClusterRecords.maximumRecords) "
+        case .full:
+            "the cluster's records are full (the limit is \(ClusterRecords.maximumRecords) "
                 + "records or \(ClusterRecords.maximumBytes >> 20) MiB)"
         case .clock: "the system clock is beyond the year 9999"
         case .unreadable(let reason): "the cluster's records cannot be read: \(reason)"

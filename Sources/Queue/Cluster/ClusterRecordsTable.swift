@@ -5,10 +5,10 @@ internal import Primitives
 struct RecordsTable: Sendable {
     /// The most writers in the version vector. When it is full, the least recent writer that has no records is evicted.
     static let maximumWriters = 1024
-    /// Records from peers may exceed a budget by this factor, because each side of a partition can fill the whole budget.
+    /// Records from peers may exceed the budget by this factor, because each side of a partition can fill the whole budget.
     static let peerBudgetFactor = 2
 
-    /// The records of one kind. The kind is the part of a key before the first slash, such as `suppression` or `drain`.
+    /// The records of one kind. The kind is the part of a key before the first slash, such as `ban` or `drain`.
     struct KindIndex: Sendable {
         var keys: Set<String> = []
         /// How often a record of this kind was changed or deleted.
@@ -20,7 +20,7 @@ struct RecordsTable: Sendable {
         }
     }
 
-    /// The space that the records of one budget use, including removal markers.
+    /// The space that records use, including removal markers.
     struct Usage: Sendable {
         var count = 0
         var bytes = 0
@@ -40,7 +40,7 @@ struct RecordsTable: Sendable {
     private(set) var records: [String: ClusterRecord] = [:]
     private(set) var kinds: [String: KindIndex] = [:]
     private(set) var versionVector: [ReplicaID: WallTime] = [:]
-    private var usageByBudget: [ClusterRecords.SizeBudget: Usage] = [:]
+    private(set) var usage = Usage()
     /// The most recent changes, in order of arrival. A delta can nearly always be built from these, without scanning all records.
     private var recentChanges: [(version: RecordVersion, key: String)] = []
     private static let maximumRecentChanges = 1024
@@ -51,9 +51,7 @@ struct RecordsTable: Sendable {
 
     func latestWriteTime(_ node: ReplicaID) -> WallTime { versionVector[node] ?? WallTime(milliseconds: 0) }
 
-    func usage(of budget: ClusterRecords.SizeBudget) -> Usage { usageByBudget[budget] ?? Usage() }
-
-    var bytes: Int { usageByBudget.values.reduce(0) { $0 + $1.bytes } }
+    var bytes: Int { usage.bytes }
 
     // MARK: Changing
 
@@ -65,18 +63,17 @@ struct RecordsTable: Sendable {
         let old = records[record.key]
         if let old, old.version >= record.version { return .old }
         let growth = Usage(count: old == nil ? 1 : 0, bytes: record.size - (old?.size ?? 0))
-        guard usage(of: .init(of: record.key)).hasRoom(for: growth, slack: RecordsTable.peerBudgetFactor) else {
+        guard usage.hasRoom(for: growth, slack: RecordsTable.peerBudgetFactor) else {
             return .refused
         }
         put(record)
         return .new
     }
 
-    /// Stores a record unconditionally, ignoring versions and budgets.
+    /// Stores a record unconditionally, ignoring versions and the budget.
     mutating func put(_ record: ClusterRecord) {
         let old = records.updateValue(record, forKey: record.key)
-        usageByBudget[.init(of: record.key), default: Usage()]
-            .add(count: old == nil ? 1 : 0, bytes: record.size - (old?.size ?? 0))
+        usage.add(count: old == nil ? 1 : 0, bytes: record.size - (old?.size ?? 0))
         recentChanges.append((record.version, record.key))
         if recentChanges.count >= 2 * RecordsTable.maximumRecentChanges { forgetRecentChanges() }
         if let expiry = record.expiry, !record.isPermanent { firstExpiry = min(firstExpiry, expiry) }
@@ -127,7 +124,7 @@ struct RecordsTable: Sendable {
     mutating func remove(_ record: ClusterRecord) {
         guard records[record.key]?.version == record.version else { return }
         records[record.key] = nil
-        usageByBudget[.init(of: record.key)]?.add(count: -1, bytes: -record.size)
+        usage.add(count: -1, bytes: -record.size)
         let kind = RecordsTable.kind(of: record.key)
         kinds[kind]?.keys.remove(record.key)
         kinds[kind]?.changeCount += 1

@@ -61,7 +61,7 @@ package struct DiskProgress: Hashable, Sendable {
             writer.write(peer.key)
             writer.write(peer.value)
         }
-        // These come last, because 0.4.0 stops reading before them.
+        // These come last, because the files of 0.4.0 end before them.
         writer.writeList(durableEnds.sorted { $0.key < $1.key }) { writer, copy in
             writer.write(copy.key.ulid)
             writer.writeVarint(copy.value)

@@ -27,15 +27,17 @@ package struct Hello: Hashable, Sendable {
     /// Why the sender refuses the connection, worded for the receiver's log; empty if it accepts. It is truncated to
     /// `maximumTextBytes` bytes.
     package var refusal: String
-    /// The reason for the refusal as a code. Older versions do not send it.
+    /// The reason for the refusal as a code.
     package var refusalCause = RefusalCause.other
+    /// The sender's release. Nil from 0.5.0, which does not announce it.
+    package var release: Release?
 
     package enum RefusalCause: UInt8, Sendable { case other, nameTaken, otherDisk }
 
     package init(
         cluster: String, from: ReplicaID, toNode: String, toDisk: DiskID?, incarnation: UInt64,
         previousIncarnation: UInt64, address: String, protocols: ClosedRange<UInt32>, formats: ClosedRange<UInt32>,
-        systemTime: WallTime, refusal: String = "", refusalCause: RefusalCause = .other
+        systemTime: WallTime, refusal: String = "", refusalCause: RefusalCause = .other, release: Release? = nil
     ) {
         self.cluster = cluster
         self.from = from
@@ -49,9 +51,12 @@ package struct Hello: Hashable, Sendable {
         self.systemTime = systemTime
         self.refusal = refusal
         self.refusalCause = refusalCause
+        self.release = release
     }
 
-    package var isTooOld: Bool { VersionGate.isTooOld(protocols) }
+    package var isTooOld: Bool {
+        protocols.upperBound < VersionGate.readableVersions.lowerBound || release?.isTooOldAsPeer == true
+    }
 
     /// The newest protocol that both ends understand; nil when there is none.
     package func sharedProtocol(with other: ClosedRange<UInt32>) -> UInt32? {
@@ -73,6 +78,7 @@ package struct Hello: Hashable, Sendable {
         writer.write(systemTime.milliseconds)
         writer.writeString(refusal.utf8.characterSafePrefix(Hello.maximumTextBytes))
         writer.write(refusalCause.rawValue)
+        if let release { writer.writeString(release.description) }
     }
 
     init(from reader: inout ByteReader) throws(MalformedBytes) {
@@ -88,7 +94,9 @@ package struct Hello: Hashable, Sendable {
         formats = try reader.readRange()
         systemTime = WallTime(milliseconds: try reader.read())
         refusal = try reader.readShortText()
+        // A release that is refused as too old may end here.
         if !reader.isAtEnd { refusalCause = RefusalCause(rawValue: try reader.read()) ?? .other }
+        if !reader.isAtEnd { release = Release(try reader.readShortText()) }
     }
 }
 
@@ -124,7 +132,7 @@ package struct HelloValidator: Sendable {
         case forgotten
         /// A live node of the same name has another disk.
         case nameTaken(by: ReplicaID)
-        /// The peer runs a release before `VersionGate.oldestSupportedPeer`.
+        /// The peer runs a release before `Release.oldestPeer`.
         case tooOld
         case noSharedProtocol(ClosedRange<UInt32>)
         /// The two ends have different active versions. The one that is behind adopts the higher version and sends

@@ -27,10 +27,6 @@ package struct JournalCopyIndex: Sendable {
     package var isEmpty: Bool { end == 0 }
     /// The replica set `R(J)` according to this copy; nil while the copy is empty.
     package var replicas: [ReplicaID]? { replicaSetHistory.last?.replicas }
-    /// Whether the replica set is smaller than an earlier one: a member was removed and not yet replaced.
-    package var hasReplicaSetShrunk: Bool {
-        replicaSetHistory.contains { $0.replicas.count > replicaSetHistory.last?.replicas.count ?? 0 }
-    }
     /// The member that the last change removed, if it removed exactly one.
     var lastRemovedReplica: ReplicaID? {
         guard let current = replicas, let previous = replicaSetHistory.dropLast().last?.replicas,

@@ -33,7 +33,7 @@ package enum Message: Hashable, Sendable {
     case recordsDigest(RecordsDigest)
     /// Cluster records that the receiver lacks.
     case recordsDelta(RecordsDelta)
-    /// An encoded `StoreMessage`; from cluster version 2 on.
+    /// An encoded `StoreMessage`.
     case store([UInt8])
     /// The reply to a message that was addressed to another node or disk.
     case notHere
@@ -70,7 +70,7 @@ package struct HeartbeatReply: Hashable, Sendable {
     /// The journals whose copies the receiver should delete; the sender owns them. This answers renewals with epoch 0, which ask
     /// whether a copy is still needed.
     package var unwantedCopies: [JournalID] = []
-    /// Nil from nodes before 0.3.0.
+    /// Nil if the sender does not watch its disk's progress.
     package var progress: ProgressReport?
 }
 

@@ -22,7 +22,7 @@ extension Message {
                 writer.writeVarint(lost.epoch)
                 writer.writeVarint(lost.promisedEpoch)
             }
-            // Optional trailing fields, which older releases ignore.
+            // Optional trailing fields.
             guard !reply.unwantedCopies.isEmpty || reply.progress != nil else { break }
             writer.writeList(reply.unwantedCopies) { $0.write($1.ulid) }
             reply.progress?.write(to: &writer)

@@ -6,52 +6,37 @@
 ///
 /// 1. Each node *marks* its disk with the version. Older builds then refuse to start on it.
 /// 2. When all live nodes have done so, the version is *active*: nodes write it, and reject peers with a lower active
-/// version.
-///    `Hello` carries the active version, so a returning node marks its disk and connects again.
+///    version. `Hello` carries the active version, so a returning node marks its disk and connects again.
 package struct VersionGate: Hashable, Sendable {
     /// The cluster versions that this build supports.
-    package static let readableVersions: ClosedRange<UInt32> = 1...4
-    /// The oldest release that this build accepts as a peer, and the highest cluster version of that release.
-    package static let oldestSupportedPeer: (release: String, version: UInt32) = ("0.3.0", 3)
-    /// The version to which an existing cluster finalizes itself, so that few clusters stay at the lower ones.
-    package static let autoFinalizeVersion = oldestSupportedPeer.version
-    /// The command that error messages suggest when a feature needs a higher cluster version than the active one.
-    package static let finalizeCommand = "baton cluster finalize \(readableVersions.upperBound)"
-
+    package static let readableVersions: ClosedRange<UInt32> = 4...4
     package let readableVersions: ClosedRange<UInt32>
     package private(set) var diskVersion: UInt32
     package private(set) var activeVersion: UInt32
     /// True if this disk was created empty, and so were the disks of all peers that it has met. Such a new cluster chooses its
     /// first version without `baton cluster finalize`. The flag is cleared when that version becomes active.
     package var isNewCluster: Bool
-    /// Whether this disk may be finalized to `autoFinalizeVersion` without an operator, because that rules out no downgrade.
-    package let mayFinalizeItself: Bool
 
     /// - Parameter diskVersion: The version stored on the disk. It counts as active, as peers may have activated it meanwhile.
     package init(
         readableVersions: ClosedRange<UInt32> = VersionGate.readableVersions,
         diskVersion: UInt32 = VersionGate.readableVersions.lowerBound,
-        isNewCluster: Bool = false, mayFinalizeItself: Bool = false
+        isNewCluster: Bool = false
     ) {
         precondition(readableVersions.contains(diskVersion), "a disk that this build does not start on")
         self.readableVersions = readableVersions
         self.diskVersion = diskVersion
         activeVersion = diskVersion
         self.isNewCluster = isNewCluster
-        self.mayFinalizeItself = mayFinalizeItself
     }
 
     /// Whether the formats that `version` introduced may be written now.
     package func mayWrite(_ version: UInt32) -> Bool { version <= activeVersion }
 
-    package var shouldAutoFinalize: Bool {
-        mayFinalizeItself && !isNewCluster && activeVersion < VersionGate.autoFinalizeVersion
-    }
-
     /// The range for `Hello`: from the active version to the newest that this build can read.
     package var helloVersionRange: ClosedRange<UInt32> { activeVersion...readableVersions.upperBound }
 
-    /// The marked and the newest readable version as published by gossip, such as `1-2`.
+    /// The marked and the newest readable version as published by gossip, such as `4-5`.
     package var announcedRange: String { "\(diskVersion)-\(readableVersions.upperBound)" }
 
     /// Parses another node's `announcedRange` text; nil if it is malformed.
@@ -59,11 +44,6 @@ package struct VersionGate: Hashable, Sendable {
         let ends = text.split(separator: "-", omittingEmptySubsequences: false).map { UInt32($0) }
         guard ends.count == 2, let lowest = ends[0], let highest = ends[1], lowest <= highest else { return nil }
         return lowest...highest
-    }
-
-    /// Whether a node that supports these versions is refused as a peer, whichever of them is active.
-    package static func isTooOld(_ versions: ClosedRange<UInt32>) -> Bool {
-        versions.upperBound < oldestSupportedPeer.version
     }
 
     // MARK: Adopting a version

@@ -1,3 +1,4 @@
+internal import Cluster
 internal import Node
 internal import Primitives
 
@@ -26,8 +27,8 @@ package struct ClusterProblems {
         let people =
             status.drainedNodes.filter { name in status.nodes.contains { $0.name == name } }.map(drainedNodeProblem)
             + status.disabledUpstreams.map(disabledUpstreamProblem)
-        return availability + connectivity + copies + people + ActiveRuleReminders(status.rules ?? []).problems
-            + [versionMismatch, configurationMismatch].compactMap { $0 }
+        return availability + connectivity + copies + people + ActiveRuleReminders(status.rules).problems
+            + [unsupportedRelease ?? versionMismatch, configurationMismatch].compactMap { $0 }
     }
 
     private func problem(
@@ -252,9 +253,7 @@ package struct ClusterProblems {
             .singleCopy, .warning,
             "\(pluralized(journals.count, "journal")) with a single copy",
             effect: "\(pluralized(messages, "message")) would be lost with that disk",
-            automaticAction: status.version?.active ?? 1 >= 4
-                ? "copies them to the other nodes"
-                : "fully replicates new mail, and retires the old journals as their messages leave the queue",
+            automaticAction: "copies them to the other nodes",
             remedy: [.step("list them", run: "baton journals --lacking")],
             nodes: Set(journals.compactMap(\.owner)).sorted())
     }
@@ -331,6 +330,17 @@ package struct ClusterProblems {
             nodes: [], upstream: name)
     }
 
+    /// A node of 0.4.0 is not refused, because its `Hello` is like that of 0.5.0.
+    private var unsupportedRelease: ProblemAnswer? {
+        let names = liveNodes.filter { $0.version.flatMap(Release.init)?.isTooOldAsPeer == true }.map(\.name)
+        guard !names.isEmpty else { return nil }
+        return problem(
+            .versionSkew, .degraded,
+            "the release on \(joinedWithConjunction(names, "and")) is before \(Release.oldestPeer), and too old for this cluster",
+            effect: "a removed key or a new suppression may not apply there at once, and changes are slow",
+            automaticAction: "keeps replicating the queue", remedy: ["upgrade or stop those nodes now"], nodes: names)
+    }
+
     private var versionMismatch: ProblemAnswer? {
         let versions = Set(liveNodes.compactMap(\.version))
         guard versions.count > 1 else { return unfinalizedVersionProblem }
@@ -346,7 +356,8 @@ package struct ClusterProblems {
     }
 
     private var unfinalizedVersionProblem: ProblemAnswer? {
-        guard let version = status.version, version.newest > version.active else { return nil }
+        let version = status.version
+        guard version.newest > version.active else { return nil }
         // A new cluster finalizes itself within seconds, unless cluster.peers lists a node that never appears.
         if version.automatic == true, liveNodes.contains(where: { $0.upSeconds ?? .infinity < 60 }) { return nil }
         let kept = version.keptBackBy

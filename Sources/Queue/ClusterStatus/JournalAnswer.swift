@@ -12,7 +12,7 @@ extension StatusAnswer {
             package var alive: Bool
             /// Whether the copy is lost because its node's disk was replaced.
             package var lost: Bool
-            /// Whether it has lacked committed data for seconds. Absent without an owner, and from nodes of 0.3.0.
+            /// Whether it has lacked committed data for seconds. Absent without an owner.
             package var behind: Bool?
         }
 
@@ -30,7 +30,7 @@ extension StatusAnswer {
         package var copies: [Copy]
         /// A new copy that is still being transferred, and becomes a replica once it is complete.
         package var joining: Copy?
-        /// True if it holds the position of an unfinished broadcast. Nodes of 0.3.0 omit it.
+        /// True if it holds the position of an unfinished broadcast.
         package var broadcast: Bool?
     }
 }

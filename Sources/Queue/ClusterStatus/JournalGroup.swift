@@ -13,7 +13,7 @@ extension StatusAnswer {
         var figures: [UInt64] = []
     }
 
-    /// Moves `journals` to `journalGroups`. Nodes before cluster version 2 cannot read the result.
+    /// Moves `journals` to `journalGroups`.
     package mutating func groupJournals() {
         var groups: [JournalGroup] = []
         var indices: [JournalAnswer: Int] = [:]

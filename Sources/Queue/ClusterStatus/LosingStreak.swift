@@ -67,8 +67,6 @@ struct ClusterOutcomes {
     let bySender: [String: LosingStreak]
     /// Empty once deliveries have followed the last of its losses.
     let recent: RecentRecipients
-    /// False while nodes of 0.4.0 take part. They report no outcomes.
-    let isComplete: Bool
     /// The latest reply after a 250.
     let lateReason: FlowCounts.Reason?
 
@@ -77,7 +75,6 @@ struct ClusterOutcomes {
     ///   - nodes: All nodes.
     init(_ answers: [StatusAnswer], nodes: [StatusAnswer.NodeAnswer]) {
         let reports = answers.compactMap(\.outcomes)
-        isComplete = reports.count == answers.count
         // A node without a report may have delivered mail until it died.
         let observedSeconds = nodes.map { node in
             answers.first { $0.from == node.name }?.outcomes?.observedSeconds

@@ -51,11 +51,8 @@ struct MailFlowProblems {
         }
     }
 
-    /// Mail that has left and then bounced does not count. Nodes of 0.3.0 report no flow, but they do report their rate.
-    private var isIdle: Bool {
-        outcomes.isComplete && outcomes.all.count > 0
-            || flow.all.departedCount == 0 && status.nodes.allSatisfy { $0.sentPerSecond ?? 0 == 0 }
-    }
+    /// Mail that has left and then bounced does not count.
+    private var isIdle: Bool { outcomes.all.count > 0 || flow.all.departedCount == 0 }
 
     private var isStopped: Bool {
         let usable = status.upstreams.filter { !$0.isOutOfService }

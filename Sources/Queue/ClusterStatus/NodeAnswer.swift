@@ -16,7 +16,7 @@ extension StatusAnswer {
         package var journals: Int
         /// The total bytes by which the node's copies of other nodes' journals lag.
         package var copyLagBytes: UInt64?
-        /// Whether its store has caught up with the other live nodes; absent before cluster version 2.
+        /// Whether its store has caught up with the other live nodes.
         package var storeCurrent: Bool?
         package var syncP99Seconds: Double?
         package var diskFreeBytes: UInt64?
@@ -33,21 +33,21 @@ extension StatusAnswer {
         package var clockOffsetSeconds: Double?
         /// The offset that it adds to its system clock to match the majority's time; absent if there is none.
         package var clockCorrectionSeconds: Double?
-        /// Whether a majority of the nodes have agreed on the time since this node started; absent for older releases.
+        /// Whether a majority of the nodes have agreed on the time since this node started.
         package var timeAgreed: Bool?
         package var address: String
         package var zone: String
         package var disk: String
         package var protocols: String
         package var configuration: String
-        /// A checksum for each section that `configuration` covers; nil for older releases.
+        /// A checksum for each section that `configuration` covers.
         package var configurationSections: [String: String]?
         /// How many runs of `config apply` and `config rollback` its settings include; nil before the first.
         package var configurationRevision: UInt32?
         package var certificateExpiry: String?
-        /// `ok`, `warning` or `critical`, for its most urgent certificate; nil for older releases.
+        /// `ok`, `warning` or `critical`, for its most urgent certificate.
         package var certificateUrgency: String?
-        /// The node's progress in copying history; nil if it keeps no history, or runs a release that does not copy history.
+        /// The node's progress in copying history; nil if it keeps no history.
         package var history: HistoryProgress?
         /// For a node that did not respond, those with which it last shared a journal; nil if that is unknown.
         package var partners: [String]?

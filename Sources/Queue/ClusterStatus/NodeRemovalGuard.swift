@@ -19,9 +19,6 @@ package struct NodeRemovalGuard {
     /// Why `baton node remove` must not begin or continue; nil if it may.
     package func objection(toRemoving names: [String]) -> String? {
         let (copies, list) = (status.copies, names.joinedAsList())
-        guard status.version?.active ?? 1 >= 4 else {
-            return "this needs cluster version 4: \(VersionGate.finalizeCommand)"
-        }
         guard copies.wanted > 1 else {
             return "a single copy cannot move; first set cluster.replicas to 3 on every node"
         }

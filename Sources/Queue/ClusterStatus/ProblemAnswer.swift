@@ -38,8 +38,8 @@ package struct ProblemAnswer: Codable, Hashable, Sendable {
     package var includes: [ProblemAnswer]?
     /// Those of them that add to `effect`, in words.
     package var consequences: [String]?
-    /// `remedy` in parts. Nodes of 0.4.0 omit it, and the links.
-    package var steps: [Problem.Step]?
+    /// `remedy` in parts.
+    package var steps: [Problem.Step]
     package var links: [Link]?
     /// See `Problem.isPast`.
     var past: Bool?

@@ -22,7 +22,7 @@ package struct StatusAnswer: Codable, Hashable, Sendable {
         package var lackingJournals: Int
         /// Why fewer nodes may fail than the copies would allow; nil if that is not so.
         package var limitedBy: String?
-        /// Whether `needed` is also a majority of all nodes, as it is from cluster version 4 on.
+        /// Whether `needed` is also a majority of all nodes, as it is unless the node is standalone.
         package var needsMajorityOfNodes: Bool?
 
         /// The majority of a journal's copies.
@@ -71,19 +71,17 @@ package struct StatusAnswer: Codable, Hashable, Sendable {
     /// The nodes that `baton node remove` is emptying; nil if there are none.
     package var leavingNodes: [String]?
     package var disabledUpstreams: [String]
-    /// Administrative rules for future mail; nil from a node of an older version.
-    package var rules: [RuleAnswer]?
+    /// Administrative rules for future mail.
+    package var rules: [RuleAnswer]
     /// How many addresses are suppressed.
-    package var suppressions: Int?
-    /// Nil from a node of an older version.
-    package var version: VersionAnswer?
+    package var suppressions: Int
+    package var version: VersionAnswer
     /// The number of addresses that are banned from logging in.
-    package var bans: Int?
-    /// Nil from a node of 0.3.0.
-    package var flow: MailFlow?
-    /// Nil from a node of 0.3.0, and in a node's report to a peer.
+    package var bans: Int
+    package var flow: MailFlow
+    /// Nil in a node's report to a peer.
     package var outcome: MailFlowHealthAnswer?
-    /// Only in a node's report to a peer, and nil from a node of 0.4.0.
+    /// Only in a node's report to a peer.
     var outcomes: OutcomeReport?
     package var problems: [ProblemAnswer]
 

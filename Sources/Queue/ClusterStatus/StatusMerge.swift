@@ -17,7 +17,6 @@ package struct StatusMerge {
         reports = ([own] + others).map { report in
             var report = report
             report.ungroupJournals()
-            report.problems = report.problems.map(\.withCurrentFields)
             return report
         }
         self.unresponsiveNodeNames = unresponsiveNodeNames
@@ -53,9 +52,7 @@ package struct StatusMerge {
             lasting.zones = ZonesAnswer(lasting)
         }
         let detected = ClusterProblems(lasting).problems + nodeProblems(isOne: all.nodes.count == 1)
-        // Nodes of 0.3.0 report `delivery-stalled` themselves.
-        let observed = mailProblems.problems.filter { problem in !detected.contains { $0.kind == problem.kind } }
-            .map { ProblemAnswer($0, nodes: []) }
+        let observed = mailProblems.problems.map { ProblemAnswer($0, nodes: []) }
         // Until it has found its peers, a node knows only its own problems.
         all.problems = (all.isFindingPeers ? nodeProblems(isOne: true) : detected + observed).groupedByRootCause
         // The most severe first; the order is otherwise kept.
@@ -250,19 +247,12 @@ package struct StatusMerge {
     }
 
     private func mergedFlow(_ outcomes: ClusterOutcomes) -> MailFlow {
-        var flow = reports.compactMap(\.flow).reduce(into: MailFlow()) { $0.add($1) }
-
-        if outcomes.isComplete {
-            // One node's streak ends with a delivery at another.
-            if outcomes.all.rejectedCount < OutcomeReport.implausiblePlaceCount {
-                flow.rejectedInRow = outcomes.all.rejectedCount
-            }
-            if outcomes.all.failedCount < OutcomeReport.implausiblePlaceCount {
-                flow.all.stuck = outcomes.all.overdueCount
-            }
-        } else if flow.all.overdueOrRejectedCount == 0 {
-            flow.rejectedInRow = 0
+        var flow = reports.reduce(into: MailFlow()) { $0.add($1.flow) }
+        // One node's streak ends with a delivery at another.
+        if outcomes.all.rejectedCount < OutcomeReport.implausiblePlaceCount {
+            flow.rejectedInRow = outcomes.all.rejectedCount
         }
+        if outcomes.all.failedCount < OutcomeReport.implausiblePlaceCount { flow.all.stuck = outcomes.all.overdueCount }
         return flow
     }
 

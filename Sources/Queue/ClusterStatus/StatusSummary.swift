@@ -38,8 +38,6 @@ struct StatusSummary {
 extension StatusAnswer {
     /// The `summary` without the copies and the nodes that may fail.
     package var briefSummary: String {
-        if let outcome { return StatusSummary(status: self, outcome: outcome).briefText }
-        // Nodes before 0.4.0 send only the text.
-        return summary.split(bytes: " · ").first ?? summary
+        outcome.map { StatusSummary(status: self, outcome: $0).briefText } ?? summary
     }
 }

@@ -101,7 +101,7 @@ package struct Node: ~Copyable, Sendable {
         records = ClusterRecords(me: configuration.replica)
         recordsExchange = RecordsExchange(at: now.instant)
         sharing = RoutingExchange(at: now.instant)
-        suppressions = SuppressionList(countedAt: now.instant)
+        suppressions = SuppressionList()
         cluster = ClusterNode(settings: ClusterSettings(configuration), at: now.instant)
         router = Router(
             upstreams: configuration.upstreams, routes: configuration.routes,

@@ -24,6 +24,8 @@ package struct NodeConfiguration: Hashable, Sendable {
     package var zone = ""
     /// The cluster versions that this build supports, and the version that the disk is marked with.
     package var versions = VersionGate()
+    /// When this disk was migrated from a format that did not record whether a client got its reply; nil if it never was.
+    package var migratedAt: WallTime?
     package var hostname: String
     package var upstreams: [Upstream]
     package var routes: [Route]

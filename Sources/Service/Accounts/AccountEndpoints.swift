@@ -1,5 +1,4 @@
-package import HTTP
-package import MailHistory
+internal import HTTP
 package import NodeServices
 
 extension Endpoints {
@@ -38,10 +37,6 @@ extension Endpoints {
     package static let removeDomain = Endpoint<Attribution, DoneAnswer>
         .post("domains/{name}/remove", .administer, audit: "domain remove")
     package static let queuedMailOfKey = Endpoint<Query<KeyMailParameter>, [String]>.peerOnly("GET", "key-mail")
-    package static let storedResponses = Endpoint<Query<StoredResponsesParameter>, [StoredResponse]>.peerOnly(
-        "GET", "requests")
-    package static let storedResponse = QueryEndpoint<StoredResponse>.peerOnly("GET", "requests/{name}")
-    package static let storeResponses = Endpoint<[StoredResponse], HTTPResponse>.peerOnly("POST", "requests")
 }
 
 extension CredentialRequest: MultiEndpointRequest {
@@ -60,8 +55,4 @@ extension DomainRequest: MultiEndpointRequest {
     }
 }
 
-extension StoredResponse: PeerRequest {}
-
 package enum KeyMailParameter: String, QueryParameter { case user, senderDomain, batch, limit }
-
-package enum StoredResponsesParameter: String, QueryParameter { case since }

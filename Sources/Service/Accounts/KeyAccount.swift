@@ -115,7 +115,7 @@ struct KeyAccount: Account, CampaignAPI {
     func suppressions() async throws -> [SuppressedAddress] {
         await services.catchUpStore()
         let entries = try await mappingErrorsToTransient {
-            try await SuppressionSource(services).entries(causedBy: key.name, at: services.state.time())
+            try await services.suppressions.entries(causedBy: key.name, at: services.state.time())
         }
         return entries.map { SuppressedAddress($0) }.sorted { $0.address < $1.address }
     }
@@ -127,7 +127,7 @@ struct KeyAccount: Account, CampaignAPI {
         }
         await services.catchUpStore()
         let records = try await mappingErrorsToTransient {
-            try await SuppressionSource(services).find(
+            try await services.suppressions.find(
                 Set(addresses.flatMap(Suppression.keys)), at: services.state.time())
         }
         return records.compactMap { Suppression($0) }.filter { $0.isCaused(by: key.name) }.map { SuppressedAddress($0) }

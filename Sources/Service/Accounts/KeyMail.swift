@@ -7,8 +7,7 @@ internal import Primitives
 internal import QueueControl
 internal import SMTP
 
-/// Selects queued mail of one API key. Nodes exchange this query on a separate route, because an older node would
-/// ignore `batch` in the filter of a queue action and cancel too many messages.
+/// Selects queued mail of one API key.
 struct APIKeyMailQuery {
     var user: String?
     var senderDomain: String?

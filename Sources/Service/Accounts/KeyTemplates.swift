@@ -6,10 +6,9 @@ internal import Templates
 
 /// The templates that an API key can use and change.
 extension KeyAccount {
-    private var store: TemplateStore? { get async { await services.storage.store().map(TemplateStore.init) } }
+    private var store: TemplateStore { TemplateStore(store: services.stores.main) }
 
     func templates() async throws -> [(name: String, created: WallTime)] {
-        guard let store = await store else { return [] }
         let all = try await mappingErrorsToTransient {
             try await store.all(of: nil).newestVersions + store.all(of: key.name).newestVersions
         }
@@ -19,20 +18,19 @@ extension KeyAccount {
     }
 
     func watchTemplates() async -> TemplateCache.Validity {
-        guard let store = await store else { return { false } }
+        let store = store
         let revision = store.revision
         return { store.revision == revision }
     }
 
     func template(_ name: String, version: String?) async throws -> TemplateContent? {
-        guard let store = await store else { return nil }
         if let content = try await mappingErrorsToTransient({
             try await store.content(of: name, version: version, for: key.name)
         }) {
             return content
         }
-        if await services.storage.holdsReadLease() { return nil }
-        // Without one the store may lag, and clients do not retry after "unknown template".
+        if await services.records.hasConfirmedChanges() { return nil }
+        // Otherwise the store may lag, and clients do not retry after "unknown template".
         guard await services.catchUpStore() else {
             throw RequestError(.notNow, "this node is still fetching templates from the others; try again")
         }
@@ -41,9 +39,8 @@ extension KeyAccount {
 
     func saveTemplate(_ name: String, _ content: TemplateContent, isNew: Bool) async throws {
         try await mappingErrorsToTransient { try await services.requireStoreCaughtUp() }
-        let store = await store
         let exists = try await mappingErrorsToTransient {
-            try await store?.versions(of: name, owner: key.name, limit: 1).isEmpty == false
+            try await !store.versions(of: name, owner: key.name, limit: 1).isEmpty
         }
         if isNew, exists { throw RequestError(.alreadyExists, "Template \(name) already exists.") }
         if !isNew, !exists {

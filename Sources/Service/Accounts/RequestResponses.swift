@@ -1,6 +1,6 @@
 package import MailHistory
-internal import Node
 internal import NodeServices
+internal import Primitives
 internal import Relay
 internal import SendingAPI
 internal import Store
@@ -10,7 +10,7 @@ extension SendingBackend {
     package func withIdempotencyKeyClaim<Value>(on name: String, _ work: (StoredResponse?) async -> Value) async
         -> Value?
     {
-        guard let claim = await services.requestClaims.claimRequest(name, among: holders(of: name)?.homes) else {
+        guard let claim = await services.requestClaims.claimRequest(name, among: homes(of: name)) else {
             return nil
         }
         defer { services.requestClaims.release(claim) }
@@ -20,19 +20,17 @@ extension SendingBackend {
     package func note(_ entry: StoredResponse) async -> Bool { await services.storage.note(entry) }
 
     package func replicate(_ entry: StoredResponse) async {
-        guard let store = services.storage.requestStore else { return await sendToPeers(entry) }
         // Ignore a timeout: the mail is already accepted, and replication continues in the background.
-        _ = await store.waitForMajority(within: PeerTimeout.listing)
+        _ = await services.stores.requests.waitForMajority(within: PeerTimeout.listing)
     }
 
     package func findStoredResponse(_ name: String) async -> StoredResponse? {
         if let entry = services.storage.notedResponse(name) { return entry }
-        if let entry = await services.idempotencyLog.find(name) { return entry }
-        return services.storage.requestStore == nil ? await findAtHomeNodes(name) : nil
+        return await services.idempotencyLog.find(name)
     }
 
     /// - Parameter name: A hexadecimal hash.
-    func holders(of name: String) async -> KeyHolders? {
-        await services.peers.holders(ofKeyWithHash: UInt64(name.prefix(8), radix: 16) ?? 0)
+    private func homes(of name: String) async -> [ReplicaID]? {
+        await services.peers.homes(ofKeyWithHash: UInt64(name.prefix(8), radix: 16) ?? 0)
     }
 }

@@ -21,7 +21,7 @@ package struct SendingBackend: SendingCluster {
     }
 
     package func record(_ events: [MailEvent]) async {
-        guard let log = await services.state.eventServices()?.log else { return }
+        let log = await services.state.eventServices().log
         // The result can be ignored, because the store logs any failure and `status` shows it.
         _ = await log.append(events, within: .zero)
     }

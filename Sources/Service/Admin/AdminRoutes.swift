@@ -193,16 +193,14 @@ extension AdminAPI {
         .bind(Endpoints.configurationRevision) { api, _ in try await api.configurationFiles().state },
         .bind(Endpoints.configurationOffer) { api, _ in try await api.configurationFiles().offeredSnapshotsByDigest },
         .bind(Endpoints.configurationStep) { try await $0.performConfigurationStep($2) },
-        .bind(Endpoints.storeAudit) { try await $0.storeAudit($2, []) },
-        .bindRaw(Endpoints.auditedMessages) { api, _, query in try await api.auditedMessages(query) },
-        .bind(Endpoints.storeAuditedMessages) { try await $0.storeAudit([], [$2]) },
+        .bind(Endpoints.storeAudit) { try await $0.services.storeAudit($2, []) },
+        .bind(Endpoints.storeAuditedMessages) { try await $0.services.storeAudit([], [$2]) },
         .bind(Endpoints.historyOverview) { api, _ in
             try await api.services.requireHistory().overview().unwrapHistoryRead()
         },
         .bind(Endpoints.committedOffsets) { api, _ in
             await api.services.journalMaintenance.committedOffsets(ownedOnly: false)
         },
-        .bind(Endpoints.historyErasures) { api, _, query in try await api.services.exportErasures(query) },
         .bind(Endpoints.historySegments) { api, _, query in try await api.services.exportSegments(query) },
         .bind(Endpoints.historyTotals) { api, _, query in try await api.services.exportTotals(query) },
         .bind(Endpoints.historyRows) { api, _, query in try await api.services.exportRows(query) },
@@ -210,15 +208,7 @@ extension AdminAPI {
             await api.services.journalMaintenance.compactOwnedJournals()
             return .text("")
         },
-        .bind(Endpoints.storedResponses) { api, _, query in try await api.subsystems.sending.listStoredResponses(query)
-        },
-        .bind(Endpoints.storedResponse) { try await $0.subsystems.sending.findLocalResponse($1.pathParameter) },
-        .bindRaw(Endpoints.storeResponses) { api, _, entries in
-            await api.subsystems.sending.storeResponses(entries)
-            return .text("")
-        },
         .bind(Endpoints.feedSlice) { api, _, query in try await api.services.feedSlice(query) },
         .bind(Endpoints.queuedMailOfKey) { api, _, query in await api.services.localQueuedMail(query) },
-        .bindRaw(Endpoints.feedback) { try await $0.services.answerFeedback($2) },
     ]
 }

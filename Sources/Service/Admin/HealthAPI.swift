@@ -73,7 +73,7 @@ package struct HealthAPI: HTTPService {
         let clocks = await services.clockOffsets(status, facts)
         let text = Metrics.render(
             status, facts, AdminAPI.locallyKnownClusterStatus(status, facts, clocks: clocks), clocks: clocks,
-            requests: subsystems.sending.requestCounts.all, events: await services.state.eventServices()?.log.counts,
+            requests: subsystems.sending.requestCounts.all, events: await services.state.eventServices().log.counts,
             wrongTokens: subsystems.wrongTokens.count)
         return HTTPResponse(contentType: "text/plain; version=0.0.4; charset=utf-8", body: Array(text.utf8))
     }

@@ -53,34 +53,13 @@ package struct NodeSubsystems: Sendable {
         [
             historyReplicator.run, complaints.run, domains.run, erasureSweeper.run, broadcasts.run,
             broadcasts.runUpkeep, rescue.run,
-            migrateLegacyDatabases, SenderActivityLog(services).run, sendAlerts, { await periodicChecks?.run() },
+            SenderActivityLog(services).run, sendAlerts, { await periodicChecks?.run() },
             { await upstreamChecker?.run() }, { await canaries?.run() }, { await bounceWatcher?.run() },
         ]
     }
 
     private func sendAlerts() async {
         await alerts.run { await clusterStatus(reach: .cluster) }
-    }
-
-    /// Synchronizes `audit.db` and `requests.db` with the peers until cluster version 3, and then migrates both to their stores.
-    private func migrateLegacyDatabases() async {
-        // Delay the first catch-up, because a starting node is still connecting to its peers.
-        var nextCatchUp = Clock.instant() + .seconds(10)
-        while services.storage.auditStore == nil || services.storage.requestStore == nil {
-            guard (try? await Task.sleep(for: .milliseconds(200))) != nil else { return }
-            guard Clock.instant() >= nextCatchUp else { continue }
-            await AdminAPI(self, requestOrigin: .peer).catchUpAudit()
-            await sending.fetchMissedResponses()
-            nextCatchUp = Clock.instant() + .minutes(10)
-        }
-        repeat {
-            // Errors can be ignored here: each database records its last failure, and `status` shows it.
-            let results = await [
-                try? services.audit.legacyFile.migrateToStore(),
-                try? services.idempotencyLog.legacyFile.migrateToStore(),
-            ]
-            if results.allSatisfy({ $0 != nil }) { return }
-        } while (try? await Task.sleep(for: .seconds(10))) != nil
     }
 
     /// Handles another node's request from local data only.
@@ -114,13 +93,10 @@ extension NodeSubsystems {
     /// The node's status, with the problems of all its features.
     func status() async -> NodeStatus {
         var status = await services.state.status()
-        if services.audit.legacyFile.isMigrating || services.idempotencyLog.legacyFile.isMigrating {
-            status.isStoreCurrent = false
-        }
         await canaries?.reportStatus(in: &status)
         let sources: [(any ProblemSource)?] = [
             complaints, domains, broadcasts, rescue, alerts, periodicChecks, canaries, bounceWatcher,
-            DatabaseProblems(services: services),
+            HistoryProblems(services: services),
         ]
         for case let source? in sources { status.problems += await source.problems(given: status) }
         return status

@@ -11,16 +11,11 @@ internal import Platform
 package import Primitives
 package import Relay
 internal import Routing
-internal import SendingAPI
 
 extension NodeSubsystems {
-    /// The features of a running node. Create them once, since they open its audit and request databases.
+    /// The features of a running node.
     package init(_ relay: RelayHandle) {
-        let directory = relay.directory.path
-        let services = NodeServices(
-            RelayNodeState(relay: relay), relay,
-            audit: AuditStore(path: directory + "/audit.db", log: relay.log) { relay.auditStore },
-            idempotencyLog: IdempotencyLog(path: directory + "/requests.db", log: relay.log) { relay.requestStore })
+        let services = NodeServices(RelayNodeState(relay: relay), relay, log: relay.log)
         self.init(services, node: relay)
         periodicChecks = PeriodicDoctorChecks(services, relay)
         upstreamChecker = UpstreamChecker(relay)
@@ -34,14 +29,13 @@ struct RelayNodeState: NodeState {
     let relay: RelayHandle
 
     var runtime: any NodeRuntime { relay }
-    var history: HistoryFollower? { relay.historyFollower?.isEnabled == true ? relay.historyFollower : nil }
+    var stores: NodeStores { relay.stores }
+    var history: HistoryFollower? { relay.historyFollower.isEnabled ? relay.historyFollower : nil }
     var historyEvenIfDisabled: HistoryFollower? { relay.historyFollower }
     var quarantine: QuarantinedItems { relay.pipeline.quarantine }
     var loopDelay: Duration { relay.health.loopDelay }
 
-    func suppressionStore() async -> SuppressionStore? { await relay.suppressionStore() }
-
-    func eventServices() async -> EventServices? { await relay.eventServices() }
+    func eventServices() async -> EventServices { await relay.eventServices() }
 
     func status() async -> NodeStatus {
         var status = await relay.status()
@@ -85,7 +79,7 @@ extension RelayHandle: NodeQueue, NodeOperations, RecordService, PeerTransport {
 
     /// Empty if the history cannot be read, which `status` shows.
     package func notes(on id: MessageID) async -> [MailNote.WithRecipientKey] {
-        (try? await historyFollower?.notes(on: id).get()) ?? []
+        (try? await historyFollower.notes(on: id).get()) ?? []
     }
 
     func sendingSetup(of domain: String) async -> SendingSetupAnswer.Node? {

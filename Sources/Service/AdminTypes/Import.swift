@@ -27,8 +27,8 @@ package struct ImportRequest: Codable, Hashable, Sendable {
 package struct ImportAnswer: Codable, Hashable, Sendable {
     /// The message's new id in this cluster.
     package var id: String
-    /// Whether the message was imported before, and so was not queued again. Older nodes omit this field.
-    package var repeated: Bool?
+    /// Whether the message was imported before, and so was not queued again.
+    package var repeated: Bool
 
     package init(id: String, repeated: Bool) { (self.id, self.repeated) = (id, repeated) }
 }

@@ -17,8 +17,8 @@ package struct DrainCheckAnswer: Codable, Hashable, Sendable {
     package var safe: Bool
     /// Why draining the node is unsafe; empty if it is safe.
     package var reasons: [String]
-    /// Whether `baton drain` asks first. Nodes of 0.3.0 omit it, and mean `!safe`.
-    package var needsConfirmation: Bool?
+    /// Whether `baton drain` asks first.
+    package var needsConfirmation: Bool
     package var drained: Bool
     package var liveNodesAfter: Int
     package var needed: Int

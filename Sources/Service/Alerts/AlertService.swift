@@ -49,10 +49,6 @@ package struct AlertService: Service {
         let old = all.first { $0.recordName == request.name }
         var channel = try AlertService.channel(request, replacing: old, by: caller.name, at: status.time)
         let name = channel.recordName
-        // An older node could be selected to send alerts (`AlertDispatcher`), but would never send any.
-        guard status.versions.mayWrite(3) else {
-            throw ServiceError("alerts need cluster version 3: \(VersionGate.finalizeCommand)", .conflict)
-        }
         if var old {
             guard EnsureMode.isRequested else {
                 throw ServiceError(

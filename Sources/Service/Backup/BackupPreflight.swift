@@ -11,7 +11,7 @@ struct BackupPreflight: Sendable {
     /// `GET /api/v1/backup/overview`
     struct NodeOverview: Codable, Sendable {
         var nextMessageId: String
-        var store: BackupStore.State?
+        var store: BackupStore.State
         var history: BackupHistoryDays
         /// Names of the kinds of data that the node has, such as "queued mail".
         var contents: [String]
@@ -46,7 +46,7 @@ struct BackupPreflight: Sendable {
         if members.count + 1 < facts.replicaCount {
             unreachableNodeReasons.append("\(facts.name) has met only \(members.count) other nodes")
         }
-        let heads = overviews.filter { $0.key != facts.name }.compactMapValues(\.store?.head)
+        let heads = overviews.filter { $0.key != facts.name }.mapValues(\.store.head)
         let ahead = try await BackupPreflight.waitForStore(toReach: heads, services)
         unreachableNodeReasons += ahead.map { "the store of \(facts.name) has not caught up with \($0)" }
     }
@@ -56,7 +56,7 @@ struct BackupPreflight: Sendable {
         unreachableNodeReasons
             + overviews.sorted { $0.key < $1.key }.flatMap { node, overview in
                 overview.history.gaps
-                    + (overview.store?.isSalvaging == true ? ["\(node) is recovering its damaged store"] : [])
+                    + (overview.store.isSalvaging ? ["\(node) is recovering its damaged store"] : [])
             }
     }
 
@@ -67,7 +67,7 @@ struct BackupPreflight: Sendable {
         let (deadline, sleeper) = (Clock.instant() + storeCatchUpTimeout, Sleeper("backup-timer"))
         var ahead = heads
         while !ahead.isEmpty, Clock.instant() < deadline {
-            let reached = try await services.backup.store()?.state().unwrapStoreResult().caughtUp ?? [:]
+            let reached = try await services.backup.store.state().unwrapStoreResult().caughtUp
             ahead = ahead.filter { reached[$0.key] ?? -1 < $0.value }
             if !ahead.isEmpty { await sleeper.sleep(seconds: 0.05) }
         }
@@ -79,11 +79,11 @@ extension NodeServices {
     var backup: BackupAccess { storage.backup }
 
     func backupOverview() async throws(ServiceError) -> BackupPreflight.NodeOverview {
-        let (store, history) = (try await backup.store()?.state().unwrapStoreResult(), try await historyDays())
+        let (store, history) = (try await backup.store.state().unwrapStoreResult(), try await historyDays())
         let status = await state.status()
         let contents = [
             ("queued mail", status.journals.contains { $0.unfinished > 0 }), ("history", !history.days.isEmpty),
-            ("suppressions", status.suppressions + (store?.suppressions ?? 0) > 0), ("rules", !status.rules.isEmpty),
+            ("suppressions", store.suppressions > 0), ("rules", !status.rules.isEmpty),
             ("API keys", await !records.records(prefix: SendingKey.recordKeyPrefix).isEmpty),
             ("users", await !records.records(prefix: StoredUser.recordKeyPrefix).isEmpty),
             ("domains", await !records.records(prefix: StoredDomainKey.recordKeyPrefix).isEmpty),

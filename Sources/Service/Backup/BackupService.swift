@@ -26,7 +26,7 @@ package struct BackupService: Service {
         var manifest = BackupManifest(
             id: id.description, cluster: await services.state.processFacts().cluster, created: now.rfc3339,
             nodes: survey.overviews.keys.sorted(), gaps: survey.incompletenessReasons)
-        manifest.contents.suppressions = survey.overviews.values.compactMap(\.store?.suppressions).max() ?? 0
+        manifest.contents.suppressions = survey.overviews.values.map(\.store.suppressions).max() ?? 0
         await audit(.init(manifest.id + (asked.queue == true ? ", with the queue" : "")))
         return BeginBackupAnswer(manifest: manifest, queueEnd: survey.overviews.values.map(\.nextMessageId).max() ?? "")
     }
@@ -106,8 +106,8 @@ extension NodeServices {
         guard after.isEmpty || after.split(bytes: "_").compactMap({ Int64($0) }).count == 2 else {
             throw ServiceError("after: expected next from an earlier response, got \(after)")
         }
-        let page = try await backup.store()?.page(after: after).unwrapStoreResult()
-        return BackupStorePage(entries: Data(page?.entries ?? []), next: page?.next)
+        let page = try await backup.store.page(after: after).unwrapStoreResult()
+        return BackupStorePage(entries: Data(page.entries), next: page.next)
     }
 
     private func auditedMessagesPage(after: String) async throws(ServiceError) -> [AuditedMessages] {

@@ -61,7 +61,7 @@ package struct BackupRecord: Codable, Hashable, Sendable {
         expiry = record.expiry?.milliseconds
     }
 
-    /// Before cluster version 2, the suppression list is in the records.
+    /// A backup from cluster version 1 has the suppression list among its records.
     package var isSuppression: Bool { key.hasPrefix(bytes: Suppression.prefix) }
 
     func record(writer: ReplicaID) -> ClusterRecord {

@@ -73,8 +73,7 @@ package final class MailRescue: ProblemSource {
     }
 
     private func rescue(_ journal: JournalID, from path: String) async throws {
-        _ = try await services.requireStore(for: "rescues of mail")
-        guard let store = await services.backup.store() else { return }
+        let store = services.backup.store
         let queue = try await thread.run { Result { try OfflineQueue([(journal, path)]) } }.get()
         let restore = MessageRestore(
             services: services, store: store, holdReasonPrefix: "recovered from a journal that a reverted node had lost"

@@ -12,9 +12,6 @@ internal import SQLiteDatabase
 ///
 /// All parts go to one node. The other nodes then copy the store and the history from it, as a replacement node would.
 extension BackupService {
-    /// A request between nodes is limited to 256 KiB.
-    private static let maximumPeerRequestBytes = 250 << 10
-
     package func beginRestore(_ asked: RestoreRequest) async throws(ServiceError) -> BeginRestoreAnswer {
         let manifest = asked.manifest
         try await checkSettings(for: manifest)
@@ -24,7 +21,7 @@ extension BackupService {
                 "a restore needs all nodes: \(survey.unreachableNodeReasons.joined(separator: "; ")). See baton status",
                 .unavailable)
         }
-        let store = try await requireRestoreStore()
+        let store = services.backup.store
         let interceptRepeat = try await store.hasBegunRestore(manifest.id)
         let contents = Set(survey.overviews.values.flatMap(\.contents)).sorted()
         guard contents.isEmpty || interceptRepeat || asked.merge == true else {
@@ -50,18 +47,9 @@ extension BackupService {
         }
     }
 
-    private func requireRestoreStore() async throws(ServiceError) -> BackupStore {
-        guard let store = await services.backup.store() else {
-            throw ServiceError(
-                "a restore needs cluster version 2. A new cluster reaches it once all its nodes have met; "
-                    + "on an upgraded one, run \(VersionGate.finalizeCommand)", .conflict)
-        }
-        return store
-    }
-
     /// Throws unless `beginRestore` was called for this backup, so that no part can bypass the audit entry written there.
     private func requireRestoreStore(of backup: String) async throws(ServiceError) -> BackupStore {
-        let store = try await requireRestoreStore()
+        let store = services.backup.store
         guard try await store.hasBegunRestore(backup) else {
             throw ServiceError("no restore of the backup \(backup) has begun", .conflict)
         }
@@ -151,35 +139,16 @@ extension BackupService {
         guard lists.allSatisfy(\.isValid) else {
             throw ServiceError("a list of audited messages has a malformed id, or too many ids")
         }
-        if let error = await services.audit.add([], lists) {
-            throw ServiceError("cannot write the audit log: \(error)", .failed)
-        }
-        if await services.audit.awaitMajority(within: PeerTimeout.command) { return }
-        for list in lists {
-            let silent = await services.send(list, timeout: PeerTimeout.command)
-            guard silent.isEmpty else {
-                throw ServiceError("the audit log was not stored on \(silent.joined(separator: ", "))", .unavailable)
-            }
-        }
+        try await restore(audit: [], lists)
     }
 
-    /// Restores audit entries. Before cluster version 3 they are sent to every node, because peers fetch only recent entries.
-    private func restore(audit listed: [AuditEntry]) async throws(ServiceError) {
+    private func restore(audit listed: [AuditEntry], _ lists: [AuditedMessages] = []) async throws(ServiceError) {
         let entries = listed.compactMap(\.validated)
         guard entries.count == listed.count else { throw ServiceError("an audit entry has a malformed id") }
-        let body = HTTPResponse.json(entries).body
-        guard body.count <= Self.maximumPeerRequestBytes || listed.count == 1 else {
-            try await restore(audit: Array(listed[..<(listed.count / 2)]))
-            return try await restore(audit: Array(listed[(listed.count / 2)...]))
-        }
-        if let error = await services.audit.add(entries) {
+        if let error = await services.audit.add(entries, lists) {
             throw ServiceError("cannot write the audit log: \(error)", .failed)
         }
-        if await services.audit.awaitMajority(within: PeerTimeout.command) { return }
-        let peers = await services.gatherFromPeers(Endpoints.storeAudit, entries, timeout: PeerTimeout.command)
-        guard peers.silent.isEmpty else {
-            throw ServiceError("the audit log was not stored on \(peers.silent.joined(separator: ", "))", .unavailable)
-        }
+        guard await services.audit.awaitMajority(within: PeerTimeout.command) else { throw ServiceError.noMajority }
     }
 }
 

@@ -131,9 +131,9 @@ package final class CanaryHost: ProblemSource {
 extension UpstreamStatus {
     fileprivate mutating func add(_ results: [CanaryStatus], perDay: Int) {
         (canaries, canariesPerDay) = (results, state == .disabled ? 0 : perDay)
-        if results.contains(where: \.passed) { untested?.removeAll { $0 == "connection" || $0 == "delivery" } }
+        if results.contains(where: \.passed) { untested.removeAll { $0 == "connection" || $0 == "delivery" } }
         if results.contains(where: { $0.result == CanaryOutcome.delivered.rawValue }) {
-            untested?.removeAll { $0 == "feedback" }
+            untested.removeAll { $0 == "feedback" }
         }
     }
 }

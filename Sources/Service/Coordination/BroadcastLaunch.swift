@@ -27,7 +27,7 @@ package struct BroadcastLaunch<Failure: Error>: Sendable {
         /// The outcome is `status`.
         case readStatus(of: OtherBroadcast, after: Duration, attempt: Int)
         /// Fail if the request is a duplicate.
-        case checkForDuplicate(includingUnstarted: Bool)
+        case checkForDuplicate
         /// Write the new broadcast to a majority.
         case storeBroadcast
         /// Fail if the stored broadcast is a duplicate. Otherwise the outcome is `foundBroadcasts`, with the cancelled
@@ -53,13 +53,11 @@ package struct BroadcastLaunch<Failure: Error>: Sendable {
     private var isStored = false
     package private(set) var failure: Failure?
 
-    /// - Parameter detectsAbandoned: Whether all nodes write the flag `started`, as they do from cluster version 3 on.
-    package init(isDryRun: Bool, detectsAbandoned: Bool) {
+    package init(isDryRun: Bool) {
         // Catch up, so that the duplicate check sees any broadcast that the previous holder of the claim started.
         remainingSteps = [.catchUpStore]
-        if detectsAbandoned, !isDryRun { remainingSteps.append(.listUnfinished) }
-        // A dry run cannot cancel the broadcasts that never started, so they must not count as duplicates.
-        remainingSteps.append(.checkForDuplicate(includingUnstarted: !detectsAbandoned))
+        if !isDryRun { remainingSteps.append(.listUnfinished) }
+        remainingSteps.append(.checkForDuplicate)
         // A paused node can lose its claim. If two nodes have each stored a broadcast, at least one's
         // `recheckForDuplicate` sees the other's.
         if !isDryRun {

@@ -49,8 +49,7 @@ package struct RequestClaimVote: Hashable, Sendable {
         if bytes.count >= 2, bytes[0] == claimMessageTag {
             self.init(isGranted: bytes[1] == 1, storedResponse: try? StoreExport.decode(Array(bytes[2...])).first)
         } else {
-            // Older releases respond with an error. That counts as a grant, because they never hold claims.
-            self.init(isGranted: true, storedResponse: nil)
+            self.init(isGranted: false, storedResponse: nil)
         }
     }
 

@@ -1,28 +1,21 @@
-internal import EventLoop
 package import Logging
 package import MailHistory
 internal import Primitives
 package import SQLiteDatabase
 package import Store
 
-/// This node's copy of the audit log: in its store, or in `audit.db` before cluster version 3.
-package final class AuditStore: Sendable {
-    package let legacyFile: LegacyFile<AuditFile>
+/// This node's copy of the audit log.
+package struct AuditStore: Sendable {
+    private let store: Store
     private let log: LogWriter
 
-    package init(path: String, log: LogWriter, store: @escaping @Sendable () -> Store? = { nil }) {
-        legacyFile = LegacyFile(AuditFile(path: path), thread: "audit", replacementStore: store)
-        self.log = log
-    }
+    package init(_ store: Store, log: LogWriter) { (self.store, self.log) = (store, log) }
 
     /// Stores the entries. Returns nil once they are on disk, or else the error, which is also logged.
     @discardableResult
     package func add(_ entries: [AuditEntry], _ lists: [AuditedMessages] = []) async -> DatabaseError? {
         do throws(DatabaseError) {
-            let store = try await legacyFile.write { file throws(DatabaseError) in
-                try file.add(entries, lists, now: Clock.agreedWall() ?? .epoch)
-            }
-            try await store.map(AuditLog.init)?.add(entries, lists)
+            try await AuditLog(store).add(entries, lists)
             return nil
         } catch {
             log.log("audit-failed", .error, [.init("reason", error.description)])
@@ -30,39 +23,15 @@ package final class AuditStore: Sendable {
         }
     }
 
-    /// Whether a majority of the nodes has stored all entries of this node in time. Always false before cluster version 3.
-    package func awaitMajority(within timeout: Duration) async -> Bool {
-        await legacyFile.store?.waitForMajority(within: timeout) ?? false
-    }
+    /// Whether a majority of the nodes has stored all entries of this node in time.
+    package func awaitMajority(within timeout: Duration) async -> Bool { await store.waitForMajority(within: timeout) }
 
     package func find(_ query: AuditLog.Query) async -> Result<[AuditEntry], DatabaseError> {
-        do throws(DatabaseError) {
-            let old = try await legacyFile.read { file throws(DatabaseError) in try file.find(query) } ?? []
-            let new = try await legacyFile.store.map(AuditLog.init)?.find(query) ?? []
-            return .success(Array(Set(old + new).sorted { $0.id > $1.id }.prefix(query.limit)))
-        } catch {
-            return .failure(error)
-        }
+        do { return .success(try await AuditLog(store).find(query)) } catch { return .failure(error) }
     }
 
     package func messageLists(from key: String, limit: Int) async -> Result<[AuditedMessages], DatabaseError> {
-        do throws(DatabaseError) {
-            let old =
-                try await legacyFile.read { file throws(DatabaseError) in try file.messageLists(from: key, limit: limit)
-                } ?? []
-            let new = try await legacyFile.store.map(AuditLog.init)?.messageLists(from: key, limit: limit) ?? []
-            return .success(Array(Set(old + new).sorted { $0.key < $1.key }.prefix(limit)))
-        } catch {
-            return .failure(error)
-        }
-    }
-
-    /// The keys of the message lists in `audit.db`, which peers fetch before cluster version 3.
-    package func messageListKeys(after key: String) async -> Result<[String], DatabaseError> {
-        do {
-            return .success(
-                try await legacyFile.read { file throws(DatabaseError) in try file.messageListKeys(after: key) } ?? [])
-        } catch {
+        do { return .success(try await AuditLog(store).messageLists(from: key, limit: limit)) } catch {
             return .failure(error)
         }
     }

@@ -8,7 +8,6 @@ internal import Synchronization
 ///
 /// A service skips writes that would change nothing. Every write is audited, and auditing sets the response's `changed` flag.
 package final class EnsureMode: Sendable {
-    /// A path prefix is used instead of a body field, so that an older node rejects the request before it changes anything.
     package static let pathPrefix = Endpoints.prefix + "ensure/"
     @TaskLocal static var current: EnsureMode?
 
@@ -55,7 +54,7 @@ extension NodeServices {
         guard response.status == 200 || absence != nil else { return response }
         if !ensure.hasChanged {
             // Confirm with a majority: the local copy may be stale, or hold an earlier request's unconfirmed change.
-            guard isCurrent, await catchUpStore(), await storage.store()?.waitForMajority(within: .seconds(10)) != false
+            guard isCurrent, await catchUpStore(), await stores.main.waitForMajority(within: .seconds(10))
             else {
                 return .error(
                     503, "no majority of the nodes confirms the present state; try again, or see baton status")

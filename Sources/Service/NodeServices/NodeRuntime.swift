@@ -6,7 +6,6 @@ package import Node
 package import Primitives
 package import Relay
 package import SQLiteDatabase
-package import Store
 package import Submission
 
 /// The facilities that exist only in a running node. Unit tests do not mock them.
@@ -25,28 +24,20 @@ package protocol NodeProcess: Sendable {
     var feedback: FeedbackRecorder { get }
     var deliveryReportingUpstreams: Set<String> { get }
 
-    /// Whether the cluster has been finalized to this version.
-    func isActive(version: UInt32) async -> Bool
     func managedDKIMKeys() async -> [ManagedDKIMKey]
     func answerJoiningHosts(with responder: @escaping JoinProtocol.Responder) async
 }
 
-/// The node's databases. A store is nil until the cluster version that introduced it is active.
+/// What the node stores, apart from the `NodeStores`.
 package protocol NodeStorage: Sendable {
-    var auditStore: Store? { get }
-    var requestStore: Store? { get }
     /// Unlike `NodeState.history`, also set while the history is off, because its files and erasures remain.
     var historyEvenIfDisabled: HistoryFollower? { get }
     var backup: BackupAccess { get }
 
-    func store() async -> Store?
     func isStoreCaughtUp() async -> Bool
-    func catchUpStore() async -> Bool
-    /// Whether a read lease shows that the store has every confirmed change.
-    func holdsReadLease() async -> Bool
-    /// Commits the response as a `note` frame. Returns false if it must be written to `requestStore` instead.
+    /// Commits the response as a `note` frame. Returns false if it must be written to the store instead.
     func note(_ response: StoredResponse) async -> Bool
-    /// A response that is in a journal, but may not be in `requestStore` yet.
+    /// A response that is in a journal, but may not be in the store yet.
     func notedResponse(_ name: String) -> StoredResponse?
     func storeNotedResponses() async throws(DatabaseError)
 }
@@ -60,7 +51,7 @@ package protocol JournalMaintenance: Sendable {
     func compactOwnedJournals() async
     func isCompactionPending() async -> Bool
     func discardErasedMail(_ erasures: Erasures, keptBy time: WallTime) async -> Bool
-    func redactTracesAndFeedback() async throws(DatabaseError)
+    func redactTraces() async throws(DatabaseError)
 }
 
 /// The journals into which broadcasts queue their mail.

@@ -1,5 +1,6 @@
 package import Cluster
 package import Crashes
+package import Logging
 package import MailHistory
 package import Node
 package import Primitives
@@ -16,12 +17,10 @@ package struct NodeServices: Sendable {
     package let audit: AuditStore
     package let idempotencyLog: IdempotencyLog
 
-    package init(
-        _ state: any NodeState, _ node: some NodeQueue & RecordService & PeerTransport, audit: AuditStore,
-        idempotencyLog: IdempotencyLog
-    ) {
+    package init(_ state: any NodeState, _ node: some NodeQueue & RecordService & PeerTransport, log: LogWriter) {
         (self.state, queue, records, peers) = (state, node, node, node)
-        (self.audit, self.idempotencyLog) = (audit, idempotencyLog)
+        audit = AuditStore(state.stores.audit, log: log)
+        idempotencyLog = IdempotencyLog(state.stores.requests, log: log)
     }
 
     package var process: any NodeProcess { state.runtime }
@@ -30,6 +29,7 @@ package struct NodeServices: Sendable {
     package var producers: any MailProducers { state.runtime }
     package var requestClaims: any RequestClaimService { state.runtime }
     package var history: HistoryFollower? { state.history }
+    package var stores: NodeStores { state.stores }
 
     package func recordValues<Value: ClusterRecordValue>(_: Value.Type) async -> [Value] {
         await records.records(prefix: Value.recordKeyPrefix).compactMap { Value($0) }
@@ -38,6 +38,7 @@ package struct NodeServices: Sendable {
 
 package protocol NodeState: Sendable {
     var runtime: any NodeRuntime { get }
+    var stores: NodeStores { get }
     /// Nil while `history.retention` is "off".
     var history: HistoryFollower? { get }
     /// It also keeps the erasures.
@@ -52,10 +53,7 @@ package protocol NodeState: Sendable {
     /// The system clock's time. Unlike `time`, it is not corrected to follow the majority of the nodes.
     func systemTime() async -> WallTime
     func processFacts() async -> NodeProcessFacts
-    /// Nil while the suppression list is in the cluster's records.
-    func suppressionStore() async -> SuppressionStore?
-    /// Nil until cluster version 2 is active.
-    func eventServices() async -> EventServices?
+    func eventServices() async -> EventServices
 }
 
 /// The messages in this node's journals.
@@ -83,6 +81,8 @@ package protocol RecordService: Sendable {
     func records(prefix: String) async -> [ClusterRecord]
     /// Waits briefly for the records that other nodes have confirmed. Returns false if they did not arrive.
     func catchUpRecords() async -> Bool
+    /// The same for the main store.
+    func catchUpStore() async -> Bool
     /// Whether this node is known to have every confirmed change of the records and the store. It does not wait.
     func hasConfirmedChanges() async -> Bool
     /// Writes a record, or removes it if `value` is nil.
@@ -101,8 +101,8 @@ package protocol RecordService: Sendable {
 package protocol PeerTransport: Sendable {
     /// Nil if the whole response did not arrive in time.
     func sendRequest(_ peer: ReplicaID, _ what: [UInt8], timeout: Duration) async -> [UInt8]?
-    /// The other nodes that must store this idempotency key; nil if all nodes must.
-    func holders(ofKeyWithHash hash: UInt64) async -> KeyHolders?
+    /// The other home nodes of this idempotency key; nil if all nodes know every key.
+    func homes(ofKeyWithHash hash: UInt64) async -> [ReplicaID]?
     /// Sets the handler for other nodes' requests.
     func setPeerRequestHandler(with answer: @escaping @Sendable ([UInt8]) async -> [UInt8]) async
 }

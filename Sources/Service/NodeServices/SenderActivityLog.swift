@@ -7,7 +7,7 @@ package import SQLiteDatabase
 internal import Store
 package import Submission
 
-/// The `SenderActivity` of all nodes, in the store `requests` (`store.md`, 'Expiring stores'). Empty before cluster version 3.
+/// The `SenderActivity` of all nodes, in the store `requests` (`store.md`, 'Expiring stores').
 package struct SenderActivityLog: Sendable {
     package enum RefusalCollection: String, Sendable { case rows = "refusals", totals = "refusal-totals" }
 
@@ -17,7 +17,7 @@ package struct SenderActivityLog: Sendable {
     private static let maximumUnwrittenEntries = 10_000
 
     private let services: NodeServices
-    private var store: Store? { services.storage.requestStore }
+    private var store: Store { services.stores.requests }
 
     package init(_ services: NodeServices) { self.services = services }
 
@@ -25,7 +25,7 @@ package struct SenderActivityLog: Sendable {
     package func lastUses(of hashes: [String]) async -> [String: (at: String, client: String)] {
         let byKey = Dictionary(hashes.map { (Self.key(of: $0), $0) }) { first, _ in first }
         // Credentials must be listed even if the store fails, which `status` reports.
-        let entries = (try? await store?.entries(in: Self.secretUseCollection, prefix: "")) ?? []
+        let entries = (try? await store.entries(in: Self.secretUseCollection, prefix: "")) ?? []
         return entries.reduce(into: [:]) { uses, entry in
             if let hash = byKey[entry.key] {
                 uses[hash] = (entry.writtenAt.rfc3339, String(decoding: entry.value, as: UTF8.self))
@@ -39,7 +39,6 @@ package struct SenderActivityLog: Sendable {
     )
         async throws(ServiceError)
     {
-        guard let store else { return }
         let now = Clock.wall()
         var (next, end) = (Optional(Self.key(at: min(until, now + .days(1)))), Self.key(at: since) + "~")
         while let after = next, after < end {
@@ -55,7 +54,6 @@ package struct SenderActivityLog: Sendable {
 
     /// Removes erased addresses from the stored refusals.
     package func applyErasures() async throws(DatabaseError) {
-        guard let store else { return }
         var (next, hasErased) = (Optional(""), false)
         while let after = next {
             let page = try await store.read { file throws(DatabaseError) in
@@ -98,7 +96,7 @@ package struct SenderActivityLog: Sendable {
         repeat {
             // The store logs its failures, and `status` reports them.
             if Clock.instant() >= nextLoad,
-                let stored = try? await store?.entries(
+                let stored = try? await store.entries(
                     in: Self.clientCollection, prefix: "", limit: SenderActivity.maximumClients)
             {
                 clients = Dictionary(stored.map { ($0.key, $0.writtenAt) }, uniquingKeysWith: max)
@@ -115,7 +113,7 @@ package struct SenderActivityLog: Sendable {
                 )
             }
             unwritten = Array((unwritten + takeEntries(of: activity, at: now)).suffix(Self.maximumUnwrittenEntries))
-            if !unwritten.isEmpty, (try? await store?.merge(unwritten.map { redacted($0) ?? $0 })) != nil {
+            if !unwritten.isEmpty, (try? await store.merge(unwritten.map { redacted($0) ?? $0 })) != nil {
                 unwritten = []
             }
         } while (try? await Task.sleep(for: Self.flushInterval)) != nil

@@ -1,4 +1,3 @@
-internal import Cluster
 internal import EventLoop
 internal import FoundationEssentials
 internal import Primitives
@@ -86,28 +85,14 @@ extension NodeServices {
         async throws(ServiceError)
         -> Value
     {
-        guard let events = await state.eventServices() else {
-            throw ServiceError(
-                "events, webhooks and unsubscribes need cluster version 2: \(VersionGate.finalizeCommand)", .conflict)
-        }
-        do { return try await work(events) } catch { throw ServiceError(error) }
-    }
-
-    /// - Parameter feature: The feature's name in the plural, for the error message.
-    package func requireStore(for feature: String) async throws(ServiceError) -> Store {
-        guard let store = await storage.store() else {
-            throw ServiceError("\(feature) need cluster version 2: \(VersionGate.finalizeCommand)", .conflict)
-        }
-        return store
+        do { return try await work(state.eventServices()) } catch { throw ServiceError(error) }
     }
 
     /// Fetches every change that any node has confirmed so far. Returns false if no majority responded.
     ///
     /// If it returns false, the local copy may be stale, so callers must write a change even if the copy seems to have it already.
     @discardableResult
-    package func catchUpStore() async -> Bool {
-        await state.suppressionStore() == nil ? true : await storage.catchUpStore()
-    }
+    package func catchUpStore() async -> Bool { await records.catchUpStore() }
 
     /// Like `catchUpStore`, but throws after a failure.
     package func requireStoreCaughtUp() async throws(ServiceError) {

@@ -65,7 +65,6 @@ extension QueueService {
         var (action, filter) = (QueueActionRequest(verb: Command.Verb.cancel.rawValue), QueueActionRequest.Filter())
         (filter.sender, filter.state) = (scope, MessageStatus.State.unconfirmed.rawValue)
         action.filter = filter
-        guard await services.state.status().versions.mayWrite(3) else { return QueueActionAnswer(action, matched: 0) }
         return try await performAction(action, for: caller)
     }
 
@@ -79,9 +78,6 @@ extension QueueService {
             throw ServiceError("state: only unconfirmed mail can be resent; for queued mail use retry or redirect")
         }
         let status = await services.state.status()
-        guard status.versions.mayWrite(3) else {
-            throw ServiceError("no mail is kept until the upgrade is complete: baton cluster finalize", .conflict)
-        }
         guard isByID || status.upstreams.contains(where: { $0.name == filter.upstream }) else {
             let names = status.upstreams.map(\.name).joined(separator: ", ")
             throw ServiceError("upstream: expected the upstream that has not confirmed the mail, one of \(names)")

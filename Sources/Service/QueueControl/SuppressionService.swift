@@ -19,7 +19,7 @@ package struct SuppressionService: Service {
     package func list(_ filter: SuppressionFilter, after: String, limit: Int, isCounted: Bool)
         async throws(ServiceError) -> SuppressionsAnswer
     {
-        let (source, now) = (await SuppressionSource(services), filter.now)
+        let (source, now) = (services.suppressions, filter.now)
         // Counting the matches of a filter takes a scan of the whole list.
         let scansAll = isCounted && !filter.isEmpty
         var answer = SuppressionsAnswer(matched: 0, suppressions: [], next: nil)
@@ -55,7 +55,7 @@ package struct SuppressionService: Service {
     /// The entry that suppresses mail to this address or to its domain. Throws if there is none.
     package func find(_ address: String) async throws(ServiceError) -> SuppressionAnswer {
         let domain = Self.domainEntry(for: address)
-        let found = try await SuppressionSource(services)
+        let found = try await services.suppressions
             .find(Set([address, domain].flatMap(Suppression.keys)), at: services.state.time())
         let entries = found.compactMap { Suppression($0) }
         guard let entry = entries.first(where: { !$0.address.hasPrefix(bytes: "@") }) ?? entries.first else {
@@ -80,7 +80,7 @@ package struct SuppressionService: Service {
             }
         }
         let isCurrent = await services.catchUpStore()
-        let source = await SuppressionSource(services)
+        let source = services.suppressions
         let existing = try await source.find(Set(entries.values.flatMap { Suppression.keys($0.address) }), at: now)
         // Entries under another spelling are replaced.
         let replaced = existing.filter { entries[$0.key] == nil }.map { RecordWrite(key: $0.key, value: nil) }
@@ -103,7 +103,7 @@ package struct SuppressionService: Service {
     package func remove(_ asked: SuppressionsRequest) async throws(ServiceError) -> SuppressionsChangeAnswer {
         try Self.checkCount(asked.suppressions.count)
         try await services.requireStoreCaughtUp()
-        let source = await SuppressionSource(services)
+        let source = services.suppressions
         let wanted = Set(asked.suppressions.flatMap { Suppression.keys($0.address) })
         let domains = Set(asked.suppressions.map { Self.domainEntry(for: $0.address) }).flatMap(Suppression.keys)
         let known = Set(try await source.find(wanted.union(domains), at: services.state.time()).map(\.key))

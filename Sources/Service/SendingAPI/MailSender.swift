@@ -160,7 +160,7 @@ struct MailSender: Sendable {
         let entry = StoredResponse(
             name: name, digest: digest, answer: StoredResultsCodec.encode(results), at: order.time)
         if await cluster.note(entry) { return results }
-        await idempotencyLog.add([entry])
+        idempotencyLog.add(entry)
         // Wait for replication only if the application chose the key, because only this entry can detect that the key is reused for
         // other content. The journals already recognise an identical retry on any node.
         let replication = Task(executorPreference: TaskPool.shared) { [cluster] in await cluster.replicate(entry) }

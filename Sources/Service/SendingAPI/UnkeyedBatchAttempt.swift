@@ -34,7 +34,7 @@ struct UnkeyedBatchAttempt: Sendable {
 
     private func record(_ token: String, at number: Int) async {
         let entry = StoredResponse(name: entryName(number), digest: token, answer: "", at: Clock.wall())
-        await log.add([entry])
+        log.add(entry)
         await cluster.replicate(entry)
     }
 }

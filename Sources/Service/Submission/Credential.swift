@@ -14,7 +14,7 @@ package protocol Credential: ClusterRecordValue {
     var terms: CredentialOptions? { get set }
 }
 
-/// The settings that need cluster version 3, because older nodes would ignore them. Times are in milliseconds.
+/// The optional settings of a key or user. Times are in milliseconds.
 package struct CredentialOptions: Codable, Hashable, Sendable {
     /// The networks from which clients may connect; nil permits any.
     package var networks: [String]?
@@ -23,7 +23,7 @@ package struct CredentialOptions: Codable, Hashable, Sendable {
     package var trackOpens, trackClicks: Bool?
     /// Whether a key may log in over SMTP.
     package var smtp: Bool?
-    /// Whether a key's HTTP mail causes bounce messages; nil leaves that to its webhooks. It needs cluster version 4.
+    /// Whether a key's HTTP mail causes bounce messages; nil leaves that to its webhooks.
     package var bounceMail: Bool?
     /// Secrets that were rotated out, newest first. Expired ones remain, to identify the clients that still use them.
     package var oldSecrets: [StoredSecret]?

@@ -67,9 +67,7 @@ extension Pipeline {
         envelope.smtputf8 = message.summary.hasInternationalizedField
         let id = imported.newID ?? node.allotMessageID()
         var summary = message.summary
-        summary.headerFields += StoredField.decodeFromExport(imported.storedFields).filter {
-            node.recordsEvents || StoredField.events.values(in: [$0]).isEmpty
-        }
+        summary.headerFields += StoredField.decodeFromExport(imported.storedFields)
         let incoming = PendingSubmission(
             id: id, envelope: envelope, content: content, summary: summary,
             fingerprint: MessageFingerprint(

@@ -52,12 +52,11 @@ package protocol NodeGateway: AnyObject {
     func ban(of network: String) -> Ban?
     func add(_ ban: Ban)
 
-    // Events and tracking, which need cluster version 2.
-    var recordsEvents: Bool { get }
+    // Events and tracking.
     /// Whether a webhook receives the event `bounced` for this user's mail.
     func hasBounceWebhook(of user: String) -> Bool
-    /// The keys for tracking links. Nil until the cluster is finalized; empty while the first key is being created or read.
-    var trackingKeys: TrackingKeys? { get }
+    /// The keys for tracking links. Empty while the first key is being created or read.
+    var trackingKeys: TrackingKeys { get }
 
     // Delivery reports.
     /// Whether the node sends delivery status notifications.

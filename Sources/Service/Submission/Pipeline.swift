@@ -115,7 +115,7 @@ package final class Pipeline: @unchecked Sendable {
     }
 
     package func isTracked(user: String) -> Bool {
-        tracking.url != nil && tracking.defaults(for: user) != (false, false) && node.trackingKeys != nil
+        tracking.url != nil && tracking.defaults(for: user) != (false, false)
     }
 
     /// Whether the arriving messages together hold more than `maximumBufferedContentBytes` in memory. It can be read

@@ -68,13 +68,13 @@ extension Pipeline {
 
     package func allotMessageID() async -> MessageID { await loop.perform { self.node.allotMessageID() } }
 
-    /// Nil unless tracking is configured and the cluster is finalized.
+    /// Nil unless tracking is configured .
     package func trackingContext() async -> TrackingContext? {
         // Most clusters do not track, and their requests need not wait for the loop.
         guard isTrackingConfigured.load(ordering: .relaxed) else { return nil }
         return await loop.perform {
-            guard let url = self.tracking.url, let keys = self.node.trackingKeys else { return nil }
-            return TrackingContext(url: url, keys: keys, settings: self.tracking)
+            guard let url = self.tracking.url else { return nil }
+            return TrackingContext(url: url, keys: self.node.trackingKeys, settings: self.tracking)
         }
     }
 
@@ -295,7 +295,7 @@ extension Pipeline {
             trace = session
         }
         if let rewrittenSender { envelope.reversePath = envelope.reversePath.map(rewrittenSender.completed) }
-        summary.headerFields += mail.storedFields.filter { $0.field != .events || node.recordsEvents }.map {
+        summary.headerFields += mail.storedFields.map {
             $0.field.encodedField($0.value)
         }
         if mail.receivedField == nil, !mail.isFromProducer,

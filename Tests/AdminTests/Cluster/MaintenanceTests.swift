@@ -133,12 +133,12 @@ struct MaintenanceTests {
 
     @Test("a version is final when the node says so; else its reason is told")
     func finalize() async {
-        cluster["a"].state.withLock { $0.recorded = .refused("c speaks 1-1: upgrade it first") }
-        let refused = await post("/api/v1/cluster/finalize", #"{"version":2}"#, cluster.api("a"))
-        #expect(refused.status == 409 && refused.text.contains("c speaks 1-1: upgrade it first"))
+        cluster["a"].state.withLock { $0.recorded = .refused("c speaks 4-4: upgrade it first") }
+        let refused = await post("/api/v1/cluster/finalize", #"{"version":5}"#, cluster.api("a"))
+        #expect(refused.status == 409 && refused.text.contains("c speaks 4-4: upgrade it first"))
         cluster["a"].state.withLock { $0.recorded = .done }
-        #expect(await post("/api/v1/cluster/finalize", #"{"version":2}"#, cluster.api("a")).status == 200)
-        #expect(cluster["a"].state.withLock { $0.finalized } == [2, 2])
+        #expect(await post("/api/v1/cluster/finalize", #"{"version":5}"#, cluster.api("a")).status == 200)
+        #expect(cluster["a"].state.withLock { $0.finalized } == [5, 5])
         for body in ["{}", #"{"version":0}"#, #"{"version":-1}"#] {
             #expect(await post("/api/v1/cluster/finalize", body, cluster.api("a")).status == 400)
         }
@@ -146,27 +146,27 @@ struct MaintenanceTests {
 
     @Test("status tells which version is written, and who keeps the nodes from a newer one")
     func version() async throws {
-        func version() async throws -> VersionAnswer? {
+        func version() async throws -> VersionAnswer {
             let status: StatusAnswer = try await get("/api/v1/status", cluster.api("a")).decoded()
             #expect(
                 status.problems.contains { $0.name == "version-skew" }
-                    == (status.version?.newest != status.version?.active))
+                    == (status.version.newest != status.version.active))
             return status.version
         }
-        #expect(try await version() == VersionAnswer(active: 1, newest: 1, keptBackBy: []))
+        #expect(try await version() == VersionAnswer(active: 4, newest: 4, keptBackBy: []))
         for name in ["a", "b"] {
-            cluster[name].state.withLock { $0.status.versions = VersionGate(readableVersions: 1...2) }
+            cluster[name].state.withLock { $0.status.versions = VersionGate(readableVersions: 4...5) }
         }
-        #expect(try await version() == VersionAnswer(active: 1, newest: 2, keptBackBy: ["c (1-1)"]))
-        cluster["c"].state.withLock { $0.status.versions = VersionGate(readableVersions: 1...2) }
-        #expect(try await version() == VersionAnswer(active: 1, newest: 2, keptBackBy: []))
+        #expect(try await version() == VersionAnswer(active: 4, newest: 5, keptBackBy: ["c (4-4)"]))
+        cluster["c"].state.withLock { $0.status.versions = VersionGate(readableVersions: 4...5) }
+        #expect(try await version() == VersionAnswer(active: 4, newest: 5, keptBackBy: []))
         // Finalized: b has yet to change to it.
         for name in ["a", "c"] {
-            cluster[name].state.withLock { $0.status.versions = VersionGate(readableVersions: 1...2, diskVersion: 2) }
+            cluster[name].state.withLock { $0.status.versions = VersionGate(readableVersions: 4...5, diskVersion: 5) }
         }
-        #expect(try await version() == VersionAnswer(active: 1, newest: 2, keptBackBy: ["b (1-2)"]))
-        cluster["b"].state.withLock { $0.status.versions = VersionGate(readableVersions: 1...2, diskVersion: 2) }
-        #expect(try await version() == VersionAnswer(active: 2, newest: 2, keptBackBy: []))
+        #expect(try await version() == VersionAnswer(active: 4, newest: 5, keptBackBy: ["b (4-5)"]))
+        cluster["b"].state.withLock { $0.status.versions = VersionGate(readableVersions: 4...5, diskVersion: 5) }
+        #expect(try await version() == VersionAnswer(active: 5, newest: 5, keptBackBy: []))
     }
 
     @Test("status asks to finalize a new cluster that has not finalized itself after a minute", arguments: [5, 61])
@@ -174,12 +174,12 @@ struct MaintenanceTests {
         let cluster = FixedCluster()
         for name in ["a", "b", "c"] {
             cluster[name].state.withLock {
-                $0.status.versions = VersionGate(readableVersions: 1...2, isNewCluster: true)
+                $0.status.versions = VersionGate(readableVersions: 4...5, isNewCluster: true)
                 $0.facts.uptime = .seconds(seconds)
             }
         }
         let status: StatusAnswer = try await get("/api/v1/status", cluster.api("a")).decoded()
-        #expect(status.version?.automatic == true)
+        #expect(status.version.automatic == true)
         #expect(status.problems.contains { $0.name == "version-skew" } == (seconds > 60))
     }
 

@@ -58,10 +58,7 @@ struct AdminRoutesTests {
 
     @Test("a change is audited under its route's action")
     func audit() async throws {
-        let directory = FileManager.default.temporaryDirectory.path + "/baton-audit-\(UUID())"
-        try FileManager.default.createDirectory(atPath: directory, withIntermediateDirectories: false)
-        defer { try? FileManager.default.removeItem(atPath: directory) }
-        let api = AdminAPI(FixedSource(auditFile: directory + "/audit.db").features, requestOrigin: .unixSocket)
+        let api = AdminAPI(FixedSource().features, requestOrigin: .unixSocket)
         #expect(await post("/api/v1/upstreams/ses/disable", #"{"by": "ann"}"#, api).status == 200)
         let entries = try await get("/api/v1/audit", api).decoded(AuditAnswer.self).entries
         #expect(entries.map { [$0.by, $0.action, $0.subject] } == [["ann", "upstreams disable", "ses"]])

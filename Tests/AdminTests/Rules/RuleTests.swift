@@ -1,3 +1,4 @@
+import FoundationEssentials
 import Primitives
 import TestSupport
 import Testing
@@ -125,15 +126,16 @@ struct RuleAPITests {
         #expect(await get("/api/v1/suppressions/ann@example.net", api).status == 404)
     }
 
-    @Test("an entry twice in one list is one; too long a list and a record's refusal are said")
+    @Test("an entry twice in one list is one; too long a list and a store that fails are reported")
     func lists() async throws {
         let twice = #"{"suppressions":[{"address":"a@b"},{"address":"A@b"}]}"#
         #expect(try await post("/api/v1/suppressions", twice, api).decoded(SuppressionsChangeAnswer.self).added == 1)
         let many = (0..<10_001).map { "{\"address\":\"u\($0)@b\"}" }.joined(separator: ",")
         #expect(await post("/api/v1/suppressions", "{\"suppressions\":[\(many)]}", api).status == 413)
-        cluster["a"].state.withLock { $0.recorded = .refused("the cluster's records are full") }
-        let full = await post("/api/v1/suppressions", twice, api)
-        #expect(full.status == 409 && full.text.contains("records are full"))
+        let broken = FixedSource()
+        try Data().write(to: URL(filePath: broken.disk.path + "/store"))
+        let failed = await post("/api/v1/suppressions", twice, AdminAPI(broken.features, requestOrigin: .unixSocket))
+        #expect(failed.status == 503 && failed.text.contains("store.db"))
     }
 
     @Test(

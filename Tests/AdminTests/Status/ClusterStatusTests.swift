@@ -271,13 +271,28 @@ struct ClusterStatusTests {
         for source in cluster.nodes.values {
             source.state.withLock { state in
                 for index in state.status.peers.indices where state.status.peers[index].replica.node == "c" {
-                    state.status.peers[index].gossipValues["version"] = Array("0.1.0".utf8)
+                    state.status.peers[index].gossipValues["version"] = Array("0.5.0".utf8)
                 }
             }
         }
         cluster["a"].state.withLock { $0.peers["c"] = nil }
         let names = try await self.status(cluster).problems.map(\.name)
         #expect(names.contains("version-skew") && !names.contains("configuration-skew"))
+    }
+
+    @Test("a live peer of an unsupported release degrades the cluster", arguments: ["0.4.0", "0.5.0", "0.10.0"])
+    func unsupportedRelease(release: String) async throws {
+        let cluster = FixedCluster()
+        for source in cluster.nodes.values {
+            source.state.withLock { state in
+                state.peers["c"] = nil
+                for index in state.status.peers.indices where state.status.peers[index].replica.node == "c" {
+                    state.status.peers[index].gossipValues["version"] = Array(release.utf8)
+                }
+            }
+        }
+        let problem = try #require(try await status(cluster).problems.first { $0.name == "version-skew" })
+        #expect(problem.isDegraded == (release == "0.4.0"))
     }
 
     @Test("a wiped disk: its old journals lack a copy until they are retired")

@@ -38,15 +38,4 @@ struct ProblemTableTests {
 
     @Test("the action names the upstream, and not the subject")
     func action() { #expect(problem(.sourceBlocked, upstream: "mx").action?.path == "upstreams/mx/reset") }
-
-    @Test("a problem of an older node gets its fields from its texts")
-    func olderNode() throws {
-        let json = """
-            {"name":"upstream-blocked","severity":"warning","summary":"","effect":"","baton":"","you":"look  ·  wait","nodes":["a"],
-             "subject":"main at google","provider":"google"}
-            """
-        let problem = try JSONDecoder().decode(ProblemAnswer.self, from: Data(json.utf8)).withCurrentFields
-        #expect(problem.upstream == "main" && problem.steps?.map(\.text) == ["look", "wait"])
-        #expect(problem.action?.path == "upstreams/main/reset?at=google" && problem.links?.first?.url == "#router")
-    }
 }

@@ -34,7 +34,7 @@ struct CheckTests {
         #expect(results[2].text == "2 of 3 nodes alive, 2 needed, 0 may fail")
         #expect(
             CheckText.nagios(results).hasPrefix(
-                "BATON WARNING - process: a runs version 0.1.0, up for 9d 03h; c DOWN 8s"))
+                "BATON WARNING - process: a runs version 0.5.0, up for 9d 03h; c DOWN 8s"))
     }
 
     @Test("the delivery check names silent nodes, and warns only if they are most", arguments: [["c"], ["a", "c"]])
@@ -78,9 +78,10 @@ struct CheckTests {
         for index in status.upstreams.indices { status.upstreams[index].state = .down }
         status.nodes[1].clockOffsetSeconds = -600
         status.nodes[1].certificateExpiry = "2026-11-25T12:04:31.123Z"
+        status.nodes[1].certificateUrgency = "critical"
         status.nodes[2].diskFreeBytes = 1000
         let low =
-            #"{"name":"disk-low","severity":"degraded","summary":"","effect":"","baton":"","you":"","nodes":["c"]}"#
+            #"{"name":"disk-low","severity":"degraded","summary":"","effect":"","baton":"","you":"","steps":[],"nodes":["c"]}"#
         status.problems = [try Answers.decode(low)]
         let results = results(status)
         #expect(
@@ -179,9 +180,9 @@ struct ClusterTextTests {
         #expect(
             text == """
                 NODE  STATE    SEEN BY  VERSION  PROTOCOLS  CLOCK  CLIENTS  ZONE   ADDRESS        DISK
-                a     serving  b        0.1.0    1-1         0 ms       51  eu-1a  10.0.0.1:7400  AAAA
-                b     serving  a        0.1.0    1-1        +2 ms       51  eu-1a  10.0.0.1:7400  AAAA
-                c     DOWN 8s  -        0.1.0    1-1            -        -  -      10.0.0.3:7400  01JD
+                a     serving  b        0.5.0    4-4         0 ms       51  eu-1a  10.0.0.1:7400  AAAA
+                b     serving  a        0.5.0    4-4        +2 ms       51  eu-1a  10.0.0.1:7400  AAAA
+                c     DOWN 8s  -        0.5.0    4-4            -        -  -      10.0.0.3:7400  01JD
 
                 """)
     }
@@ -226,8 +227,8 @@ struct ClusterTextTests {
     func drain() throws {
         var check: DrainCheckAnswer = try Answers.decode(
             """
-            {"node":"b","state":"serving","safe":true,"reasons":[],"drained":false,"liveNodesAfter":2,"needed":2,
-            "journals":3,"messages":61,"clients":12}
+            {"node":"b","state":"serving","safe":true,"reasons":[],"needsConfirmation":false,"drained":false,"liveNodesAfter":2,
+            "needed":2,"journals":3,"messages":61,"clients":12}
             """)
         #expect(
             DrainText.safetyReport(check) == """

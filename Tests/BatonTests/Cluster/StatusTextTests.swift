@@ -15,7 +15,7 @@ struct StatusTextTests {
                 healthy: accepting and delivering                                                   12:04:31Z from a
 
                 NODE  STATE    VERSION  UP      IN/s  OUT/s  DISK FREE  CLIENTS
-                a     serving  0.1.0    9d 03h   212    209  71 %            51
+                a     serving  0.5.0    9d 03h   212    209  71 %            51
 
                 QUEUE  1,204 messages, 9.8 MiB: 61 due · 118 sending · 1,019 deferred · 6 held
                        oldest due 400 ms · oldest 3h 12m (01JD8Z1KAAAAAAAAAAAAAAAAAA, 9 tries, ann@example.net: 451
@@ -40,9 +40,9 @@ struct StatusTextTests {
                 healthy: accepting and delivering · every message on 3 disks · 1 node may fail      12:04:31Z from b
 
                 NODE  STATE    VERSION  UP      IN/s  OUT/s  OWNS        COPY LAG  SYNC p99  DISK FREE  SEEN BY
-                a     serving  0.1.0    9d 03h   212    209  3 journals  0 B       2 ms      71 %       b c
-                b     serving  0.1.0    9d 03h   212    209  3 journals  0 B       2 ms      71 %       a c
-                c     serving  0.1.0    9d 03h   212    209  3 journals  4.0 KiB   2 ms      71 %       a b
+                a     serving  0.5.0    9d 03h   212    209  3 journals  0 B       2 ms      71 %       b c
+                b     serving  0.5.0    9d 03h   212    209  3 journals  0 B       2 ms      71 %       a c
+                c     serving  0.5.0    9d 03h   212    209  3 journals  4.0 KiB   2 ms      71 %       a b
 
                 QUEUE  1,204 messages
                 """))
@@ -56,12 +56,12 @@ struct StatusTextTests {
         let text = StatusText(try Answers.decode(Answers.killed), usesColour: false).text
         for part in [
             "degraded: accepting and delivering · every message on 2 disks · 0 nodes may fail    12:04:31Z from a\n",
-            "c     DOWN 8s  0.1.0    -          -      -  0 journals  41 MiB    -         -          -\n",
+            "c     DOWN 8s  0.5.0    -          -      -  0 journals  41 MiB    -         -          -\n",
             "\n       without the counts of c\n",
             """
             TAKEOVER  8V3K/13, 8V41/13, c to a and b: 2 journals, 1,388 messages, none lost, first delivery
                       after 210 ms
-                      3 were in flight and may arrive twice: baton queue list --uncertain
+                      3 were in flight and may arrive twice: baton find --uncertain
 
             UPSTREAM  ses up 70 % · own up 30 %
 
@@ -92,7 +92,7 @@ struct StatusTextTests {
         status.verdict = .degraded
         let long = String(repeating: "the upstream said many words ", count: 20)
         let problem =
-            #"{"name":"upstream-down","severity":"degraded","summary":"\#(long)","effect":"e","baton":"b","you":"y","nodes":[]}"#
+            #"{"name":"upstream-down","severity":"degraded","summary":"\#(long)","effect":"e","baton":"b","you":"y","steps":[],"nodes":[]}"#
         status.problems = [try JSONDecoder().decode(ProblemAnswer.self, from: Data(problem.utf8))]
         status.queue.oldest?.lastReply = long
         status.queue.waitingForUpstream = 1_000_000

@@ -180,7 +180,7 @@ struct ClusterRunTests {
         let new = cluster["b"].handle.directory.replica
         #expect(new != old)
         try await until("a has met it") {
-            let all = try? cluster["a"].handle.directory.loadKnownPeers()
+            let all = try? DataDirectory.loadKnownPeers(in: cluster["a"].handle.directory.path)
             return all?.filter { $0.replica.node == "b" }.map(\.replica) == [old, new]
         }
         // It takes mail at once, and its journals get all their copies.

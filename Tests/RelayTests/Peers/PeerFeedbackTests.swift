@@ -1,5 +1,4 @@
 import Feedback
-import FoundationEssentials
 import Node
 import Primitives
 import TestSupport
@@ -7,34 +6,28 @@ import Testing
 
 @testable import Relay
 
-@Suite("Binary feedback messages between nodes", .timeLimited)
+@Suite("Feedback messages between nodes", .timeLimited)
 struct PeerFeedbackTests {
-    private static let requestJSON = """
-        {"verb": "settle", "upstream": "ses", "source": "report", "header": "To: é", "quote": "", "searches": true, "events": [
-         {"kind": "bounced", "recipient": "a", "remoteID": "b", "messageID": "c", "sentID": "d", "tagMessage": "e",
-          "tagRecipient": 1, "eventID": "f", "at": -2, "code": 550, "enhanced": "5.1.1", "text": "g", "remoteHost": "h",
-          "isOnlyRecorded": true, "finalRecipient": "i", "cause": "j", "index": 3, "sentAt": 4, "journal": "k"},
-         {"kind": "delivered", "recipient": "", "remoteID": "", "messageID": "", "eventID": "", "text": "", "remoteHost": "",
-          "isOnlyRecorded": false}]}
-        """
-
-    private func json(_ value: some Encodable) throws -> Data {
-        let encoder = JSONEncoder()
-        encoder.outputFormatting = .sortedKeys
-        return try encoder.encode(value)
+    private var sampleRequest: PeerFeedback.Request {
+        var full = WireEvent(ReportedEvent(.bounced, recipient: "a"))
+        (full.remoteID, full.messageID, full.sentID, full.tagMessage, full.tagRecipient) = ("b", "c", "d", "e", 1)
+        (full.eventID, full.at, full.code, full.enhanced, full.text, full.remoteHost) = (
+            "f", -2, 550, "5.1.1", "g", "h"
+        )
+        (full.isOnlyRecorded, full.finalRecipient, full.cause) = (true, "i", "j")
+        (full.index, full.sentAt, full.journal) = (3, 4, "k")
+        return PeerFeedback.Request(
+            verb: .settle, upstream: "ses", source: "report",
+            events: [full, WireEvent(ReportedEvent(.delivered, recipient: ""))],
+            header: "To: é", quote: "", searches: true)
     }
 
-    private func sampleRequest() throws -> PeerFeedback.Request {
-        try JSONDecoder().decode(PeerFeedback.Request.self, from: Data(Self.requestJSON.utf8))
-    }
-
-    @Test("a request carries what its JSON form does")
+    @Test("a request keeps all its fields")
     func request() throws {
-        let request = try sampleRequest()
-        #expect(try json(PeerFeedback.Request(decoding: request.encoded)) == json(request))
+        #expect(try PeerFeedback.Request(decoding: sampleRequest.encoded) == sampleRequest)
     }
 
-    @Test("a response carries what its JSON form does, and an empty one is refused")
+    @Test("a response keeps all its fields, and an empty one is refused")
     func responses() throws {
         var taken = RecordingResult()
         (taken.new, taken.known, taken.unmatched, taken.tryAgain) = (1, 2, 3, "later")
@@ -44,14 +37,14 @@ struct PeerFeedbackTests {
             .settle: .init(verdicts: [.notKept, .finished, .stands, .resent, .askOwner("b"), .tryAgain]),
         ]
         for (verb, response) in responses {
-            #expect(try json(PeerFeedback.Response(decoding: response.encoded, to: verb)) == json(response))
+            #expect(try PeerFeedback.Response(decoding: response.encoded, to: verb) == response)
             #expect(throws: MalformedBytes.self) { try PeerFeedback.Response(decoding: [], to: verb) }
         }
     }
 
     @Test("a damaged request is refused, or read as one that can be sent again")
     func damaged() throws {
-        let bytes = try sampleRequest().encoded
+        let bytes = sampleRequest.encoded
         for index in bytes.indices {
             for variant in [Array(bytes[..<index]), Array(bytes[..<index]) + [0xff] + bytes[(index + 1)...]] {
                 guard let request = try? PeerFeedback.Request(decoding: variant) else { continue }

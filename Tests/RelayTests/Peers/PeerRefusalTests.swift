@@ -108,18 +108,19 @@ struct PeerRefusalTests {
     }
 
     @Test(
-        "a release before 0.3.0 is refused with the remedy, whichever versions are active",
-        arguments: [1...1, 1...2, 2...2] as [ClosedRange<UInt32>], [1, 2, 4] as [UInt32])
-    func tooOld(theirs: ClosedRange<UInt32>, active: UInt32) async throws {
+        "a release that is too old is refused with the remedy",
+        arguments: [(1...1, nil), (1...3, nil), (3...3, nil), (4...4, Release("0.4.9"))]
+            as [(ClosedRange<UInt32>, Release?)])
+    func tooOld(theirs: ClosedRange<UInt32>, release: Release?) async throws {
         try await onLoop { loop in
-            let words = "whose release is too old: upgrade it to 0.3.0 or later"
-            let old = try TestPeers("b", on: loop) { $0.protocolVersions = theirs }
-            let a = try TestPeers("a", on: loop, seeds: [old]) { $0.protocolVersions = active...4 }
+            let words = "whose release is too old: upgrade it to 0.5.0 or later"
+            let old = try TestPeers("b", on: loop) { ($0.protocolVersions, $0.release) = (theirs, release) }
+            let a = try TestPeers("a", on: loop, seeds: [old])
             try await until("a has dialed") { !a.complaints.isEmpty }
             #expect(a.complaints.allSatisfy { $0.hasSuffix("node a refuses node b, \(words)") })
-            #expect(a.peers.refusals.first?.remedy.contains("install 0.3.0") == true)
+            #expect(a.peers.refusals.first?.remedy.contains("baton cluster finalize 4") == true)
             let dialer = try await RawPeer(a, on: loop)
-            let answer = try await dialer.greet(a) { $0.protocols = theirs }
+            let answer = try await dialer.greet(a) { ($0.protocols, $0.release) = (theirs, release) }
             #expect(answer.refusal == "node a refuses node raw, \(words)")
             try await until("a logs it") { a.complaints.contains { $0.hasSuffix(answer.refusal) } }
             #expect(a.happened.isEmpty, "it adopts no version from such a peer")
@@ -128,11 +129,11 @@ struct PeerRefusalTests {
         }
     }
 
-    @Test("release 0.3.0 is accepted at each of its cluster versions", arguments: [1, 2, 3] as [UInt32])
-    func previousRelease(active: UInt32) async throws {
+    @Test("a supported release is accepted, also if it does not announce itself", arguments: ["", "0.5.0", "0.10.0"])
+    func supportedRelease(release: String) async throws {
         try await onLoop { loop in
-            let a = try TestPeers("a", on: loop) { $0.protocolVersions = active...4 }
-            let b = try TestPeers("b", on: loop, seeds: [a]) { $0.protocolVersions = active...3 }
+            let a = try TestPeers("a", on: loop)
+            let b = try TestPeers("b", on: loop, seeds: [a]) { $0.release = Release(release) }
             try await until("both ways are open") { a.meets(b) && b.meets(a) }
             #expect(a.complaints.isEmpty && b.complaints.isEmpty)
             for node in [a, b] { node.peers.stop() }
@@ -225,7 +226,7 @@ struct PeerRefusalTests {
             let newer = try await RawPeer(a, on: loop)
             let answer = try await newer.greet(a) { $0.protocols = 5...6 }
             #expect(
-                answer.refusal == "node raw supports protocol versions 5 to 6, node a 1 to 4: upgrade the older one")
+                answer.refusal == "node raw supports protocol versions 5 to 6, node a 4 to 4: upgrade the older one")
             try await newer.untilEnd()
             newer.connection.close()
             try await until("it is said here too") { a.lines.contains { $0.contains(answer.refusal) } }
@@ -252,24 +253,24 @@ struct PeerRefusalTests {
     @Test("of a version that becomes active who is ready hears first; others change to it before they are spoken to")
     func versionActive() async throws {
         try await onLoop { loop in
-            let a = try TestPeers("a", on: loop)
-            let b = try TestPeers("b", on: loop, seeds: [a])
-            let c = try TestPeers("c", on: loop, seeds: [a])
-            let old = try TestPeers("d", on: loop, seeds: [a]) { $0.protocolVersions = 1...3 }
+            let a = try TestPeers("a", on: loop) { $0.protocolVersions = 4...5 }
+            let b = try TestPeers("b", on: loop, seeds: [a]) { $0.protocolVersions = 4...5 }
+            let c = try TestPeers("c", on: loop, seeds: [a]) { $0.protocolVersions = 4...5 }
+            let old = try TestPeers("d", on: loop, seeds: [a]) { $0.protocolVersions = 4...4 }
             try await until("all have met") { [b, c, old].allSatisfy { a.meets($0) && $0.meets(a) } }
             for node in [b, c, old] { node.forgetEvents() }
-            a.peers.switchVersions(4...4, with: [b.id])
+            a.peers.switchVersions(5...5, with: [b.id])
             a.peers.send(everyMessage[1], to: b.id)
             try await until("what was sent after it has come") { !b.received.isEmpty }
-            #expect(Set(b.happened) == ["version 4"])
-            try await until("c learns it") { c.happened.contains("version 4") }
+            #expect(Set(b.happened) == ["version 5"])
+            try await until("c learns it") { c.happened.contains("version 5") }
             try await until("the older one is refused, and says why") {
                 old.lines.contains {
-                    $0.contains("node d supports protocol versions 1 to 3, node a 4 to 4: upgrade the")
+                    $0.contains("node d supports protocol versions 4 to 4, node a 5 to 5: upgrade the")
                 }
             }
             #expect(!a.meets(c) && !a.meets(old))
-            c.peers.switchVersions(4...4, with: [])
+            c.peers.switchVersions(5...5, with: [])
             try await until("c is spoken to again") { a.meets(c) && c.meets(a) }
             // It passes by itself: nobody has to hear of it.
             #expect(!(a.complaints + c.complaints).contains { $0.contains("writes version") })
@@ -280,12 +281,12 @@ struct PeerRefusalTests {
     @Test("a node that hears of a new version in its refusal changes to it, and complains of nothing")
     func versionFollowed() async throws {
         try await onLoop { loop in
-            let a = try TestPeers("a", on: loop)
-            let b = try TestPeers("b", on: loop, seeds: [a])
+            let a = try TestPeers("a", on: loop) { $0.protocolVersions = 4...5 }
+            let b = try TestPeers("b", on: loop, seeds: [a]) { $0.protocolVersions = 4...5 }
             b.followsVersion = true
             try await until("both have met") { a.meets(b) && b.meets(a) }
-            a.peers.switchVersions(4...4, with: [])
-            try await until("they have met again") { b.happened.contains("version 4") && a.meets(b) && b.meets(a) }
+            a.peers.switchVersions(5...5, with: [])
+            try await until("they have met again") { b.happened.contains("version 5") && a.meets(b) && b.meets(a) }
             #expect(!(a.complaints + b.complaints).contains { $0.contains("writes version") })
             for node in [a, b] { node.peers.stop() }
         }
@@ -294,14 +295,28 @@ struct PeerRefusalTests {
     @Test("a member of an existing cluster does not adopt the version of an unknown node")
     func versionOfUnknownNode() async throws {
         try await onLoop { loop in
-            let member = try TestPeers("a", on: loop)
+            let member = try TestPeers("a", on: loop) { $0.protocolVersions = 4...5 }
             member.peers.isNewCluster = { false }
-            let joiner = try TestPeers("b", on: loop, seeds: [member]) { $0.protocolVersions = 4...4 }
+            let joiner = try TestPeers("b", on: loop, seeds: [member]) { $0.protocolVersions = 5...5 }
             try await until("the member reports it") {
-                member.complaints.contains { $0.contains("node b uses cluster version 4, which node a has not") }
+                member.complaints.contains { $0.contains("node b uses cluster version 5, which node a has not") }
             }
-            #expect(!member.happened.contains("version 4"))
+            #expect(!member.happened.contains("version 5"))
             for node in [member, joiner] { node.peers.stop() }
+        }
+    }
+
+    @Test("a probe learns a node's version, and leaves no trace there", arguments: [3, 4] as [UInt32])
+    func probe(version: UInt32) async throws {
+        try await onLoop { loop in
+            let a = try TestPeers("a", on: loop) { $0.protocolVersions = version...4 }
+            let me = ReplicaID(node: "b", disk: DiskID(ULID(high: 1, low: 2)))
+            let probe = PeerProbe(as: me, of: "c", secrets: try ClusterSecrets([TestPeers.secret], cluster: "c"))
+            let address = try #require(HostPort(text: a.address))
+            #expect(try await probe.ask(address) == .running(node: "a", version: version))
+            #expect(a.complaints.isEmpty && a.happened.isEmpty)
+            a.peers.stop()
+            #expect(try await probe.ask(address) == .absent)
         }
     }
 

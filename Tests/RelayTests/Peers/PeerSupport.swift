@@ -92,7 +92,7 @@ final class RawPeer {
     static func hello(to target: TestPeers, _ change: (inout Hello) -> Void = { _ in }) -> Hello {
         var hello = Hello(
             cluster: "c", from: ReplicaID(node: "raw", disk: DiskID(ULID(high: 7, low: 7))), toNode: target.id.node,
-            toDisk: target.id.disk, incarnation: 5, previousIncarnation: 0, address: "127.0.0.1:1", protocols: 1...3,
+            toDisk: target.id.disk, incarnation: 5, previousIncarnation: 0, address: "127.0.0.1:1", protocols: 4...4,
             formats: 1...1, systemTime: Clock.wall())
         change(&hello)
         return hello

@@ -45,20 +45,20 @@ struct DataDirectoryTests {
     func marked() throws {
         let temporary = try TemporaryDirectory()
         var directory: DataDirectory? = try DataDirectory(
-            path: temporary.path, cluster: "mail", node: "a", readable: 1...2)
+            path: temporary.path, cluster: "mail", node: "a", readable: 4...5)
         let replica = directory?.replica
-        #expect(directory?.versionGate.mayWrite(2) == false)
+        #expect(directory?.versionGate.mayWrite(5) == false)
         directory = nil
-        directory = try DataDirectory(path: temporary.path, cluster: "mail", node: "a", readable: 1...1)
-        try directory?.storeClusterVersion(version: 2)
+        directory = try DataDirectory(path: temporary.path, cluster: "mail", node: "a", readable: 4...4)
+        try directory?.storeClusterVersion(version: 5)
         directory = nil
         let error = #expect(throws: DataDirectoryError.self) {
-            try DataDirectory(path: temporary.path, cluster: "mail", node: "a", readable: 1...1)
+            try DataDirectory(path: temporary.path, cluster: "mail", node: "a", readable: 4...4)
         }
         #expect(
-            error?.description.contains("format 3, but this version supports only up to 2; start the newer") == true)
-        directory = try DataDirectory(path: temporary.path, cluster: "mail", node: "a", readable: 1...2)
-        #expect(directory?.versionGate.mayWrite(2) == true && directory?.replica == replica)
+            error?.description.contains("format 6, but this version supports only up to 5; start the newer") == true)
+        directory = try DataDirectory(path: temporary.path, cluster: "mail", node: "a", readable: 4...5)
+        #expect(directory?.versionGate.mayWrite(5) == true && directory?.replica == replica)
     }
 
     @Test("a damaged node.json is said to be damaged")

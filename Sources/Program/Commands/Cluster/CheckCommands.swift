@@ -80,7 +80,7 @@ enum WaitGoal: String, CaseIterable {
 
     /// Describes why the goal is not reached yet; nil once it is.
     func unmetReason(_ status: StatusAnswer) -> String? {
-        if self != .empty, status.ready, status.version?.automatic == true {
+        if self != .empty, status.ready, status.version.automatic == true {
             return
                 "the new cluster is not finalized yet; it finalizes itself once all nodes of cluster.peers have started"
         }

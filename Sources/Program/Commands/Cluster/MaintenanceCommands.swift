@@ -67,7 +67,7 @@ private func drain(_ arguments: Arguments) async throws -> Int32 {
     }
     let check = try client.call(Endpoints.drainCheck[node])
     if !check.safe, !check.drained, !arguments.has("yes") { Output.writeError(DrainText.safetyReport(check)) }
-    if check.needsConfirmation ?? !check.safe, !check.drained, !arguments.has("yes") {
+    if check.needsConfirmation, !check.drained, !arguments.has("yes") {
         guard isatty(STDIN_FILENO) == 1, Output.confirm("drain \(node) anyway?") else {
             throw CommandFailure("nothing was done; to drain \(node) anyway, add --yes")
         }
@@ -141,7 +141,7 @@ private func resume(_ arguments: Arguments) async throws -> Int32 {
     return try performAndReport(client, Endpoints.resumeNode[node], request, arguments)
 }
 
-private func confirm(_ question: String, _ arguments: Arguments) throws {
+func confirm(_ question: String, _ arguments: Arguments) throws {
     guard !arguments.has("yes") else { return }
     try requireTerminal(orAdd: "--yes")
     guard Output.confirm(question) else { throw CommandFailure("nothing was done") }
@@ -198,21 +198,19 @@ private func forgetNode(_ arguments: Arguments) async throws -> Int32 {
 }
 
 private func finalizeUpgrade(_ arguments: Arguments) async throws -> Int32 {
-    let client = try AdminClient(arguments)
     guard let text = try arguments.positionals(0...1, "a version").first else {
-        return try showVersion(client, arguments)
+        return try showVersion(AdminClient(arguments), arguments)
     }
-    guard let version = Int(text), version > 0 else { throw UsageError("expected a version such as 3, got \(text)") }
+    guard let version = Int(text), version > 0 else { throw UsageError("expected a version such as 4, got \(text)") }
+    if let offline = try OfflineFinalization(arguments) { return try await offline.run(to: version, arguments) }
+    let client = try AdminClient(arguments)
     try confirm("switch to version \(version)? Older binaries will no longer start on this data", arguments)
     let request = FinalizeVersionRequest(version: version, by: operatorName, reason: arguments.text("reason"))
     return try performAndReport(client, Endpoints.finalize, request, arguments)
 }
 
 private func showVersion(_ client: AdminClient, _ arguments: Arguments) throws -> Int32 {
-    let status = try client.call(Endpoints.status)
-    guard let version = status.version else {
-        throw CommandFailure("\(status.from) is too old to report its cluster version; upgrade it or ask another node")
-    }
+    let version = try client.call(Endpoints.status).version
     Output.write(arguments.has("json") ? try JSONText.bytes(version) : Array(VersionText.describe(version).utf8))
     return 0
 }

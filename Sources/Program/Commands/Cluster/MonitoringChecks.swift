@@ -77,8 +77,9 @@ struct MonitoringChecks {
     }
 
     private var deliveryFinding: Finding {
-        guard let outcome = status.outcome, let flow = status.flow?.all else {
-            return (.ok, "not measured by this node's version", nil)
+        let flow = status.flow.all
+        guard let outcome = status.outcome else {
+            return (.warning, "the node did not say whether mail is delivered", nil)
         }
         let share = outcome.inTimeShare
         let words =
@@ -191,10 +192,7 @@ struct MonitoringChecks {
         guard let first = ends.min(by: { $0.left < $1.left }) else { return (.ok, "no certificate is configured", nil) }
         guard first.left > 0 else { return (.critical, "a certificate on \(first.node) has expired", first.left) }
         let words = "the next certificate expires in \(formatSeconds(first.left)), on \(first.node)"
-        // Older nodes report no urgency.
-        let all = ends.map {
-            $0.urgency ?? ($0.left < 3 * 86400 ? "critical" : $0.left < 14 * 86400 ? "warning" : "ok")
-        }
+        let all = ends.map(\.urgency)
         return (all.contains("critical") ? .critical : all.contains("warning") ? .warning : .ok, words, first.left)
     }
 }

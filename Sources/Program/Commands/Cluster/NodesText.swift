@@ -85,9 +85,8 @@ enum TakeoverText {
         let uncertain = takeovers.reduce(0) { $0 + $1.uncertain }
         var lines = wordWrapped(text, TextTable.textWrapWidth - 10)
         if uncertain > 0 {
-            let command = status.version?.active ?? 1 >= 4 ? "find" : "queue list"
             let were = uncertain == 1 ? "1 was" : "\(groupedDigits(uncertain)) were"
-            lines.append("\(were) in flight and may arrive twice: baton \(command) --uncertain")
+            lines.append("\(were) in flight and may arrive twice: baton find --uncertain")
         }
         return lines.enumerated().map { ($0 == 0 ? "TAKEOVER  " : "          ") + $1 }
     }

@@ -65,7 +65,8 @@ struct StatusText {
     }
 
     private var banLines: [String] {
-        guard let count = status.bans, count > 0 else { return [] }
+        let count = status.bans
+        guard count > 0 else { return [] }
         return ["BANS  logins are refused from \(countWithNoun(count, "address", "addresses")): baton bans"]
     }
 
@@ -88,7 +89,7 @@ struct StatusText {
             parts.append("\(groupedDigits(queue.waitingForUpstream)) waiting for upstream")
         }
         if queue.held > 0 { parts.append("\(groupedDigits(queue.held)) held") }
-        if let cancelled = queue.cancelled, cancelled > 0 { parts.append("\(groupedDigits(cancelled)) cancelled") }
+        if queue.cancelled > 0 { parts.append("\(groupedDigits(queue.cancelled)) cancelled") }
         if queue.scheduled > 0 { parts.append("\(groupedDigits(queue.scheduled)) scheduled") }
         if queue.uncertain > 0 { parts.append("\(groupedDigits(queue.uncertain)) uncertain") }
         let lead = "QUEUE  \(countWithNoun(queue.messages, "message")), \(ByteCount(bytes: queue.bytes)): "
@@ -128,8 +129,8 @@ struct StatusText {
     }
 
     private var untestedUpstreamLines: [String] {
-        let parts = status.upstreams.filter { $0.state != .disabled && $0.untested?.isEmpty == false }.map {
-            "\($0.name): \(formatList($0.untested ?? []))"
+        let parts = status.upstreams.filter { $0.state != .disabled && !$0.untested.isEmpty }.map {
+            "\($0.name): \(formatList($0.untested))"
         }
         return parts.isEmpty ? [] : joinedAndWrapped(parts, lead: "UNTESTED  ", indent: "          ")
     }

@@ -37,7 +37,7 @@ private func erase(_ arguments: Arguments) async throws -> Int32 {
         return answer.silent.isEmpty ? 0 : 1
     }
     guard let id = answer.id else {
-        throw CommandFailure("cannot wait, because the node runs an older release; upgrade it and repeat the command")
+        throw CommandFailure("cannot wait, because the node has not recorded the erasure; see baton status")
     }
     let waiting = try waitForErasure(id, client, for: timeout ?? .minutes(10), isQuiet: isJSON)
     answer.waitingFor = waiting

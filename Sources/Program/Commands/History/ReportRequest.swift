@@ -28,12 +28,7 @@ extension AdminClient {
             hasShownProgress = true
         }
         request.join()
-        do {
-            return try received[0].get()
-        } catch let failure as CommandFailure where failure.text.hasPrefix("unknown parameter") {
-            // A node of 0.4.0 knows neither parameter.
-            return try responseBody(from: endpoint)
-        }
+        return try received[0].get()
     }
 
     /// Nil if it is unknown. Throws if the node does not answer, which the report itself would not notice.

@@ -134,7 +134,7 @@ private func send(_ arguments: Arguments) async throws -> Int32 {
         }
         request.to = arguments.texts("test")
         return try client.show(Endpoints.testBroadcast, posting: BroadcastTestRequest(of: request), arguments) { test in
-            BroadcastText.warn(test.warnings, missing: test.missing)
+            BroadcastText.warn(test.warnings)
             for message in test.messages {
                 Output.writeLine(
                     "a test to \(message.to) is queued as \(message.id), with the attributes of \(message.contact)")
@@ -144,7 +144,7 @@ private func send(_ arguments: Arguments) async throws -> Int32 {
     if arguments.has("dry-run") || !arguments.has("yes") {
         request.dryRun = true
         var draft = try client.call(Endpoints.startBroadcast, request)
-        BroadcastText.warn(draft.warnings, missing: draft.missing)
+        BroadcastText.warn(draft.warnings)
         if arguments.has("dry-run") {
             try arguments.printResult(draft) { Output.writeLine("dry run: \(BroadcastText.draftSummary(draft))") }
             return 0
@@ -161,7 +161,7 @@ private func send(_ arguments: Arguments) async throws -> Int32 {
         )
     }
     let started = try client.call(Endpoints.startBroadcast, request)
-    if arguments.has("yes") { BroadcastText.warn(started.warnings, missing: started.missing) }
+    if arguments.has("yes") { BroadcastText.warn(started.warnings) }
     return try show(started, client, arguments)
 }
 

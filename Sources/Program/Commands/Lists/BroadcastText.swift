@@ -2,13 +2,8 @@ internal import Campaigns
 internal import Primitives
 
 enum BroadcastText {
-    static func warn(_ warnings: [String]? = nil, missing: [String]? = nil) {
-        // Nodes of earlier versions report missing template values only in `missing`, without a warning for each.
-        let names = (missing ?? []).filter { name in warnings?.contains { $0.hasSuffix("no value for \(name)") } != true
-        }.joined(separator: ", ")
-        for text in (warnings ?? []) + (names.isEmpty ? [] : ["some contacts have no value for \(names)"]) {
-            Output.error("warning: \(printable(text))", level: .warning)
-        }
+    static func warn(_ warnings: [String]?) {
+        for text in warnings ?? [] { Output.error("warning: \(printable(text))", level: .warning) }
     }
 
     /// Describes a broadcast for the confirmation prompt and the dry run.

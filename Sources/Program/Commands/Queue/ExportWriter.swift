@@ -55,7 +55,7 @@ final class ExportWriter {
     func submitExportAudit(_ messages: [MessageAnswer], to client: AdminClient) {
         guard !messages.isEmpty else { return }
         let request = ExportRequest(ids: messages.map(\.id), by: operatorName)
-        // Older nodes lack the route. The export also works without a ticket.
+        // The export also works without a ticket.
         auditQuery[.ticket] = try? client.call(Endpoints.announceExport, request).ticket
     }
 

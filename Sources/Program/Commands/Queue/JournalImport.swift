@@ -45,7 +45,7 @@ private func importMessages(_ arguments: Arguments) async throws -> Int32 {
                         + "so unsubscribes do not apply to it")
             }
             let answer = try client.call(Endpoints.importMessage, request)
-            if answer.repeated == true {
+            if answer.repeated {
                 figures.repeated += 1
             } else if request.hold == nil {
                 figures.queued += 1

@@ -66,7 +66,7 @@ enum CredentialCommands: String {
                 "SMTP      \(self == .user || found.smtp == true ? "on" : "off")",
             ]
             if let word = found.bounceMail { lines.append("bounces   by mail \(word)") }
-            for line in lines + [""] + Self.secretsTable(found.secrets ?? []) { Output.writeLine(printable(line)) }
+            for line in lines + [""] + Self.secretsTable(found.secrets) { Output.writeLine(printable(line)) }
         }
         return 0
     }

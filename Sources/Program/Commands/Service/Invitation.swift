@@ -7,7 +7,7 @@ struct Invitation: Codable, Equatable {
     var hosts: [String]
     var secret: String
     var cluster: String?
-    // Settings for a basic relay, with which hosts can be set up before any node runs. Earlier versions require these fields.
+    // Settings for a basic relay, with which hosts can be set up before any node runs.
     private var upstream: String?, user: String?, passwordFile: String?
     private var provider: MailProvider?, oauth: MailProvider.OAuth?
     private var relayFrom: [String]?, balancer: String?, senderPolicy: String?

@@ -59,7 +59,7 @@ package struct JoinSettings: Codable, Sendable {
                 let (bytes, local) = try await JoinProtocol.fetch(from: node, secrets: secrets)
                 let offer = try? JSONDecoder().decode(Self.self, from: Data(bytes))
                 guard let offer, offer.failure == nil else {
-                    failures.append("\(node): \(offer?.failure ?? "it sent no settings; it may run an older version")")
+                    failures.append("\(node): \(offer?.failure ?? "it sent no settings")")
                     continue
                 }
                 let theirs = try ConfigurationText(Array(offer.text))

@@ -104,7 +104,7 @@ struct SetupChange {
         Output.writeLine("started the node")
     }
 
-    /// Nil if no node can take the draft: none runs, it reads another file or cannot write it, or it is an older release.
+    /// Nil if no node can take the draft: none runs, or it reads another file or cannot write it.
     private func submitToNode(isDryRun: Bool) -> ConfigurationAnswer.Node? {
         guard let client = (formerData ?? data).map({ AdminClient.local($0.path) }), client.isAnswering else {
             return nil
@@ -116,8 +116,7 @@ struct SetupChange {
         do {
             return try client.withLongTimeout.call(Endpoints.applyConfiguration, request).nodes.first
         } catch {
-            let failure = error as? CommandFailure
-            let reason = failure?.exitStatus == 2 ? "the node runs an older release" : failure?.text ?? "\(error)"
+            let reason = (error as? CommandFailure)?.text ?? "\(error)"
             if !isDryRun { Output.writeError("note: the change needs a restart: \(printable(reason))") }
             return nil
         }

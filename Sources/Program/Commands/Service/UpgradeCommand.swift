@@ -34,62 +34,84 @@ struct UpgradeAnswer: Codable, Equatable {
         }
     }
 
-    mutating func checkCluster(_ status: StatusAnswer, readable: ClosedRange<UInt32>, version: String) {
-        for obstacle in status.startObstacles { addFinding("configuration", .fail, obstacle.text) }
-        let old = status.nodes.filter { $0.version != version }.map { "\($0.name) (\($0.version ?? "unknown"))" }
+    /// - Parameter status: Decodes the whole status. It is not called if a release is too old for that.
+    mutating func checkCluster(
+        _ releases: ClusterReleases, readable: ClosedRange<UInt32>, version: String, status: () throws -> StatusAnswer
+    ) rethrows {
+        let status = releases.tooOld.isEmpty ? try status() : nil
+        for obstacle in status?.startObstacles ?? [] { addFinding("configuration", .fail, obstacle.text) }
+        let old = releases.nodes.filter { $0.version != version }.map(\.nameAndRelease)
         addFinding(
             "version", .pass,
             old.isEmpty ? "all nodes run \(version)" : "\(version) would replace the version on \(formatList(old))")
-        checkProtocolVersions(of: status.nodes, readable: readable)
-        reportAutomaticFinalization(of: status.nodes)
-        if status.nodes.count == 1 {
+        checkProtocols(releases, readable: readable)
+        if releases.nodes.count == 1 {
             addFinding("copies", .warn, "this is a single node: clients get 421 while it restarts, and try again later")
-        } else if let missing = WaitGoal.canLoseOne.unmetReason(status) {
+        } else if let missing = status.flatMap(WaitGoal.canLoseOne.unmetReason) {
             addFinding("copies", .fail, "\(missing); first run: baton wait --for can-lose-one")
-        } else {
+        } else if status != nil {
             addFinding(
                 "copies", .pass, "any one node can be stopped; begin with baton drain, as upgrading.md describes")
         }
     }
 
-    private mutating func reportAutomaticFinalization(of nodes: [StatusAnswer.NodeAnswer]) {
-        let ranges = nodes.compactMap { VersionGate.parseAnnouncedRange($0.protocols) }
-        guard !ranges.contains(where: VersionGate.isTooOld),
-            ranges.contains(where: {
-                $0.lowerBound < VersionGate.autoFinalizeVersion
-                    && $0.upperBound == VersionGate.oldestSupportedPeer.version
-            })
-        else { return }
-        addFinding(
-            "finalize", .warn,
-            "once all nodes are upgraded and up, the cluster finalizes itself to version \(VersionGate.autoFinalizeVersion). That turns on "
-                + "resending, holds on senders and alerts. You can then return to \(VersionGate.oldestSupportedPeer.release), but to no "
-                + "earlier release")
-    }
-
-    private mutating func checkProtocolVersions(of nodes: [StatusAnswer.NodeAnswer], readable: ClosedRange<UInt32>) {
-        func names(where matches: (ClosedRange<UInt32>) -> Bool) -> String? {
-            let found = nodes.filter { VersionGate.parseAnnouncedRange($0.protocols).map(matches) == true }
-            return found.isEmpty ? nil : formatList(found.map { "\($0.name) (\($0.protocols))" })
-        }
-        // A single node can skip releases, because the data of every release opens.
-        let hasPeers = nodes.count > 1
-        let oldest = VersionGate.oldestSupportedPeer.release
-        let unknown = nodes.filter { VersionGate.parseAnnouncedRange($0.protocols) == nil }.map(\.name)
-        if hasPeers, let old = names(where: VersionGate.isTooOld) {
-            addFinding(
-                "protocol", .fail, "this version cannot communicate with \(old); upgrade all nodes to \(oldest) first")
-        } else if let newer = names(where: { $0.lowerBound > readable.upperBound }) {
+    private mutating func checkProtocols(_ releases: ClusterReleases, readable: ClosedRange<UInt32>) {
+        let finalize = "baton cluster finalize \(readable.lowerBound)"
+        let offlineWay = "or stop all nodes, install this version, and run \(finalize) on each host"
+        let hasPeers = releases.nodes.count > 1
+        let unfinalized = releases.names { $0.lowerBound < readable.lowerBound }
+        let unknown = releases.nodes.filter { $0.versions == nil || $0.release == nil }.map(\.name)
+        if let newer = releases.names(where: { $0.lowerBound > readable.upperBound }) {
             addFinding(
                 "protocol", .fail,
                 "this version supports protocols \(readable.lowerBound)-\(readable.upperBound) and cannot read the data of \(newer); use a later version"
             )
+        } else if hasPeers, !releases.tooOld.isEmpty {
+            addFinding(
+                "protocol", .fail,
+                "this version cannot run beside \(formatList(releases.tooOld)); either upgrade all nodes to "
+                    + "\(Release.oldestPeer) and run \(finalize) first, \(offlineWay)")
+        } else if hasPeers, let unfinalized {
+            addFinding(
+                "protocol", .fail,
+                "the cluster is not finalized on \(unfinalized); either run \(finalize) on \(Release.oldestPeer) first, "
+                    + offlineWay)
         } else if hasPeers, !unknown.isEmpty {
             addFinding(
-                "protocol", .warn, "the version on \(formatList(unknown)) is unknown; it must be \(oldest) or later")
+                "protocol", .warn,
+                "the version on \(formatList(unknown)) is unknown; it must be \(Release.oldestPeer) or later")
         } else {
             addFinding("protocol", .pass, "this version can communicate with every node and read their data")
+            guard unfinalized != nil else { return }
+            addFinding(
+                "finalize", .warn,
+                "this version migrates the data directory when it starts; only a copy of it allows a return to the old state"
+            )
         }
+    }
+}
+
+/// The part of the status that every release gives.
+struct ClusterReleases: Decodable {
+    struct Member: Decodable {
+        let name: String
+        let version: String?
+        let protocols: String
+        let alive: Bool
+
+        var release: Release? { version.flatMap(Release.init) }
+        var versions: ClosedRange<UInt32>? { VersionGate.parseAnnouncedRange(protocols) }
+        var nameAndRelease: String { "\(name) (\(version ?? "unknown"))" }
+    }
+
+    let nodes: [Member]
+
+    var tooOld: [String] { nodes.filter { $0.release?.isTooOldAsPeer == true }.map(\.nameAndRelease) }
+
+    /// The live nodes whose cluster versions match, in words; nil if there are none. Those of a dead node may be outdated.
+    fileprivate func names(where matches: (ClosedRange<UInt32>) -> Bool) -> String? {
+        let found = nodes.filter { $0.alive && $0.versions.map(matches) == true }
+        return found.isEmpty ? nil : formatList(found.map { "\($0.name) (\($0.protocols))" })
     }
 }
 
@@ -111,8 +133,10 @@ private func upgrade(_ arguments: Arguments) async throws -> Int32 {
     }
     if isElsewhere || path == nil { client = try AdminClient(arguments) }
     if let client {
-        answer.checkCluster(
-            try client.call(Endpoints.status), readable: VersionGate.readableVersions, version: BatonVersion.current)
+        let status = try client.responseBody(from: Endpoints.status)
+        try answer.checkCluster(
+            client.decode(status), readable: VersionGate.readableVersions, version: BatonVersion.current
+        ) { try client.decode(status) }
     }
     try arguments.printResult(answer) {
         Output.write(

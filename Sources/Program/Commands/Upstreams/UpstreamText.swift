@@ -58,7 +58,7 @@ enum UpstreamText {
     /// A reputation begins at 100, which says nothing until results have confirmed it.
     private static func trustText(_ upstream: UpstreamStatus) -> String {
         guard upstream.trust == 100 else { return "\(upstream.trust)" }
-        return upstream.untested?.contains("delivery") == true ? "untested" : upstream.blind ? "blind" : "100"
+        return upstream.untested.contains("delivery") ? "untested" : upstream.blind ? "blind" : "100"
     }
 
     static func details(_ upstream: UpstreamStatus) -> String {
@@ -81,7 +81,7 @@ enum UpstreamText {
         if let tested = upstream.testedSeconds {
             lines.append("tested       \(formatSeconds(tested)) ago, by a check or by mail")
         }
-        if let untested = upstream.untested, !untested.isEmpty { lines.append("untested     \(formatList(untested))") }
+        if !upstream.untested.isEmpty { lines.append("untested     \(formatList(upstream.untested))") }
         lines += CanaryText.summary(upstream)
         if let tls = upstream.tls { lines.append("encryption   \(tls)") }
         if let expiry = upstream.certificateExpiry { lines.append("certificate  valid until \(expiry)") }
@@ -117,7 +117,8 @@ enum UpstreamText {
     }
 
     private static func restraintLines(_ upstream: UpstreamStatus) -> [String] {
-        guard let restraints = upstream.restraints, !restraints.isEmpty else { return [] }
+        let (restraints, more) = (upstream.restraints, upstream.omittedRestraints)
+        guard !restraints.isEmpty else { return [] }
         var lines = ["", "restraints   to end them all, run: baton upstreams reset \(upstream.name)"]
         for restraint in restraints {
             let isTested = ["down", "login-wait", "block", "parking"].contains(restraint.kind)
@@ -129,7 +130,7 @@ enum UpstreamText {
                 lines += wordWrapped(printable(reply), TextTable.textWrapWidth - 4).map { "    " + $0 }
             }
         }
-        if let more = upstream.omittedRestraints, more > 0 { lines.append("  and \(groupedDigits(more)) more") }
+        if more > 0 { lines.append("  and \(groupedDigits(more)) more") }
         return lines
     }
 

@@ -35,8 +35,7 @@ struct Deduplicator: Sendable {
     /// - Returns: Whether the message is the twin of another.
     mutating func recordAccept(
         _ record: AcceptRecord, endingAt end: UInt64, in id: JournalID, isOfFormerOwner: Bool = false,
-        _ queue: borrowing MessageQueue, _ journals: inout JournalTable, _ versions: ClusterVersionNegotiator,
-        _ turn: Turn
+        _ queue: borrowing MessageQueue, _ journals: inout JournalTable, _ turn: Turn
     ) -> Bool {
         guard let fingerprint = record.fingerprint, let accepter = journals.recordAccept(endingAt: end, in: id) else {
             return false
@@ -50,7 +49,7 @@ struct Deduplicator: Sendable {
         // For an old request, the frames up to the takeover show whether it was answered.
         let isDoubted = isOfFormerOwner && !entry.isKeylessRequest(pastReplyDelayAt: turn.now.instant)
         accepts.record(entry, by: accepter, isDoubted: isDoubted, at: turn.now.instant)
-        guard age < RecentAccepts.retention, versions.mayWrite(4), !turn.isMutationEnabled(.twinUnlisted) else {
+        guard age < RecentAccepts.retention, !turn.isMutationEnabled(.twinUnlisted) else {
             return false
         }
         return accepts.duplicateDetector.add(entry, messageID: record.messageIDField)

@@ -1,5 +1,5 @@
 internal import Journal
-package import Primitives
+internal import Primitives
 
 /// Assigns each idempotency key to its *home nodes*, by rendezvous hashing. Nodes whose member lists differ by one node still
 /// agree on at least one home.
@@ -28,12 +28,4 @@ struct IdempotencyKeyDirectory: Sendable {
     func homes(of key: MessageFingerprint) -> [ReplicaID] { homes(ofHash: key.low) }
 
     func homes(ofHash hash: UInt64) -> [ReplicaID] { homes[Int(hash % UInt64(homes.count))] }
-}
-
-/// The other nodes that must be told about an idempotency key.
-package struct KeyHolders: Sendable {
-    /// The key's home nodes, which other nodes query for it.
-    package let homes: [ReplicaID]
-    /// The nodes that do not look keys up at home nodes, and therefore must be sent every key.
-    package let subscribers: [ReplicaID]
 }

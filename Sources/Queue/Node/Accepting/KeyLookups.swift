@@ -33,10 +33,8 @@ struct KeyLookups: Sendable {
         directory.homes(of: key).filter { $0 != me }
     }
 
-    func holders(ofKeyWithHash hash: UInt64) -> KeyHolders? {
-        guard isEnabled else { return nil }
-        let homes = directory.homes(ofHash: hash).filter { $0 != me }
-        return KeyHolders(homes: homes, subscribers: peersWithoutLookups)
+    func otherHomes(ofKeyWithHash hash: UInt64) -> [ReplicaID]? {
+        isEnabled ? directory.homes(ofHash: hash).filter { $0 != me } : nil
     }
 
     // MARK: Lookups

@@ -7,7 +7,6 @@ package import SMTP
 
 /// Accepts mail: admission control, complete submissions, and large messages that are streamed.
 extension Node {
-
     /// Nil if the node can accept mail now; otherwise the 4xx reply to MAIL or to the final dot.
     package mutating func admissionRefusal(at now: Now) -> Reply? {
         if let refusal = refusalIfCurrent() { return refusal }
@@ -35,7 +34,7 @@ extension Node {
         if diskWatch.isStalled || state == .stalled {
             return Reply(451, 4, 3, 2, "The disk is not responding, try again later or another server")
         }
-        let isCutOff = isInMinority && mayWrite(4) && !isMutationEnabled(.minorityAccepts)
+        let isCutOff = isInMinority && !isMutationEnabled(.minorityAccepts)
         guard !isCutOff, let current = journals.current, cluster.isActiveOwner(current) else {
             return Reply(451, 4, 3, 2, "Too few cluster nodes are reachable, try again later")
         }
@@ -70,7 +69,7 @@ extension Node {
         }
         let end = journals.append(
             .body(stream, bytes), to: journal, then: .streamPieceDurable(stream, bytes: UInt64(bytes.count)))
-        if suppressions.mayBounceSuppressed(records, configuration) { arrivals.keepHeader(in: bytes, of: stream) }
+        if suppressions.mayBounceSuppressed(configuration) { arrivals.keepHeader(in: bytes, of: stream) }
         if watchesSenders { senders.sketch(bytes, of: stream, &arrivals) }
         arrivals.append(ContentPiece(ofLast: bytes.count, before: end), to: stream)
     }
@@ -111,7 +110,7 @@ extension Node {
         var record = AcceptRecord(submission, at: now.wall)
         let key: MessageKey
         let repetition = watchesSenders ? senders.findRepetition(in: submission, arrivals, configuration) : nil
-        if let repetition, mayWrite(4) { record.repeatedContentHash = repetition.contentHash }
+        if let repetition { record.repeatedContentHash = repetition.contentHash }
         do throws(EncodingTooLong) {
             switch submission.content {
             case .inline(let content):
@@ -135,7 +134,7 @@ extension Node {
         queue[key].awaitCommit(for: ticket)
         let journal = queue[key].journal
         let end = journals.end(of: journal)
-        if duplicates.recordAccept(record, endingAt: end, in: journal, queue, &journals, versions, turn) {
+        if duplicates.recordAccept(record, endingAt: end, in: journal, queue, &journals, turn) {
             markPossibleDuplicate(record.id, in: journal, .twin)
         }
         if duplicates.possibleDuplicates.take(abandoned: record.id) { submitterGone(record.id) }
@@ -149,7 +148,7 @@ extension Node {
     private mutating func holdOrBounce(_ key: MessageKey, _ submission: Submission, content: [UInt8]) {
         if let hold = submission.hold {
             journals.holdAtAcceptance(key, by: submission.clientAddress, reason: hold.reason, &queue, now)
-        } else if suppressions.mayBounceSuppressed(records, configuration) {
+        } else if suppressions.mayBounceSuppressed(configuration) {
             bounceSuppressed(of: key, submission, content: content)
         }
     }
@@ -172,7 +171,7 @@ extension Node {
     private mutating func acceptInPieces(
         _ record: inout AcceptRecord, prefix: [UInt8], content: [UInt8], in id: JournalID
     ) throws(EncodingTooLong) -> MessageKey {
-        try versions.checkLength(of: record)
+        try record.checkLength()
         let stream = arrivals.begin(in: id)
         for start in stride(from: 0, to: content.count, by: Node.maximumInlineContentBytes) {
             appendToStream(stream, Array(content[start...].prefix(Node.maximumInlineContentBytes)))
@@ -196,7 +195,7 @@ extension Node {
         pieces += arriving.pieces
         record.content = .pieces(stream, pieces)
         do {
-            try versions.checkLength(of: record)
+            try record.checkLength()
         } catch {
             journals.abort(stream, in: id)
             throw error
@@ -304,5 +303,15 @@ extension ContentPiece {
 extension MessageRoutingAttributes {
     init(_ record: borrowing AcceptRecord) {
         self.init(user: record.user, client: record.clientAddress, size: record.size, headerFields: record.headerFields)
+    }
+}
+
+extension AcceptRecord {
+    /// The longest `accept` frame, in bytes. It is below `maximumAcceptBody` to leave room for the subject that a trace file adds.
+    private static let maximumFrameBytes = 4_000_000
+
+    fileprivate func checkLength() throws(EncodingTooLong) {
+        let length = Frame.bodyLength(of: .accept(self))
+        if length > Self.maximumFrameBytes { throw EncodingTooLong(length: length, limit: Self.maximumFrameBytes) }
     }
 }

@@ -1,12 +1,11 @@
 internal import Cluster
 internal import Journal
-internal import Primitives
+package import Primitives
 
 extension Node {
-
-    /// The nodes that must know an idempotency key of the sending API. Nil in a small cluster, where all nodes must.
-    package func holders(ofKeyWithHash hash: UInt64) -> KeyHolders? {
-        duplicates.idempotencyKeyLookups.holders(ofKeyWithHash: hash)
+    /// The other home nodes of an idempotency key of the sending API. Nil in a small cluster, where all nodes know every key.
+    package func homes(ofKeyWithHash hash: UInt64) -> [ReplicaID]? {
+        duplicates.idempotencyKeyLookups.otherHomes(ofKeyWithHash: hash)
     }
 
     // MARK: Lookups
@@ -36,5 +35,4 @@ extension Node {
             for home in lost { keyNotFound(key, at: home) }
         }
     }
-
 }

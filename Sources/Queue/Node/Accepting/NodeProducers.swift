@@ -121,7 +121,6 @@ extension Node {
     }
 
     private mutating func refusal(of request: ProducerRequest) -> String? {
-        guard mayWrite(2) else { return "The cluster is not finalized" }
         switch request {
         case .open(_, let cursor), .append(_, _, _, let cursor):
             if Frame.bodyLength(of: .cursor(cursor)) > FrameHeader.maximumBody { return "The cursor is too long" }
@@ -149,9 +148,8 @@ extension Node {
         record.producerCursor = message.cursor
         let key = try accept(&record, prefix: submission.addedHeaders, content: content, in: id)
         journals[id]?.producer.track(key)
-        if suppressions.mayBounceSuppressed(records, configuration) {
+        if suppressions.mayBounceSuppressed(configuration) {
             bounceSuppressed(of: key, submission, content: content)
         }
     }
-
 }

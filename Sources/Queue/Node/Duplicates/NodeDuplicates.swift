@@ -15,7 +15,7 @@ extension Node {
     mutating func markPossibleDuplicate(
         _ id: MessageID, recipients: [UInt32] = [], in journal: JournalID, _ cause: DuplicateCause
     ) {
-        guard mayWrite(4), cluster.isActiveOwner(journal), !isMutationEnabled(.uncertainUnlisted) else { return }
+        guard cluster.isActiveOwner(journal), !isMutationEnabled(.uncertainUnlisted) else { return }
         let record = CommandRecord(
             message: id, recipientIndices: recipients.count > Settlement.recipientsPerOutcome ? [] : recipients,
             time: now.wall, issuedBy: Node.systemActorName, reason: cause.rawValue)
@@ -40,19 +40,18 @@ extension Node {
             queue[$0].offset >= held.clientReplyOffsets.end && queue[$0].originalMessageID == nil
                 && !queue[$0].isRestored
         }
-        guard mayWrite(4) else {
-            // Older owners record nothing, so their whole queue would be listed after the upgrade.
-            if !unanswered.isEmpty { journals.withAnsweredOffsets(in: id) { $0.observe(upTo: held.end) } }
-            return []
-        }
-        for key in unanswered { markPossibleDuplicate(queue[key].id, in: id, .noReply) }
-        if !unanswered.isEmpty { journals.appendAnswered(upTo: held.end, to: id, versions) }
-        return unanswered
+
+        // No reply was recorded before the migration, which must not make the whole queue a list of possible duplicates.
+        let doubted = unanswered.filter { queue[$0].accepted >= configuration.migratedAt ?? .epoch }
+        for key in doubted { markPossibleDuplicate(queue[key].id, in: id, .noReply) }
+        // This frame comes last, so that no later owner finds it without the marks.
+        if !unanswered.isEmpty { journals.appendAnswered(upTo: held.end, to: id) }
+        return doubted
     }
 
     /// Once a second: records the answers that no attempt has implied, and marks the twins that replicas have found.
     mutating func reviewDuplicates() {
-        guard mayWrite(4), duplicates.possibleDuplicates.beginReview(at: now.instant) else { return }
+        guard duplicates.possibleDuplicates.beginReview(at: now.instant) else { return }
         if let value = duplicates.possibleDuplicates.takeGossipUpdate() {
             cluster.publishGossip(PossibleDuplicates.gossipKey, value)
         }
@@ -62,7 +61,7 @@ extension Node {
             guard let end = journals.withAnsweredOffsets(in: id, { $0.checkIfFrameIsDue() ? $0.end : nil }) else {
                 continue
             }
-            journals.appendAnswered(upTo: end, to: id, versions)
+            journals.appendAnswered(upTo: end, to: id)
         }
         let named = cluster.gossip.knownNodes.compactMap { gossipValue(PossibleDuplicates.gossipKey, of: $0) }
         for (id, journal) in duplicates.possibleDuplicates.take(from: named, owned: Set(owned)) {

@@ -30,7 +30,7 @@ struct EgressFailover: Sendable {
     private(set) var faulty: Router.UpstreamMask = 0
     /// Per journal and faulty upstream, the message deferred there most recently. It serves as a sample of all such messages.
     private var lastDeferredMessages: [JournalID: [UpstreamID: MessageKey]] = [:]
-    /// The last report of each peer. Older versions publish none.
+    /// The last report of each peer.
     private var reports: [ReplicaID: EgressReport] = [:]
 
     private var nextReview = Instant(nanoseconds: .min)
@@ -197,7 +197,7 @@ struct EgressFailover: Sendable {
 
     // MARK: What peers can do
 
-    /// - Parameter report: Nil if it cannot be read. The peer is then treated like an older version.
+    /// - Parameter report: Nil if it cannot be read.
     mutating func receive(_ report: EgressReport?, from peer: ReplicaID) {
         reports[peer] = report
         for rescue in report?.rescues ?? [] {
@@ -205,7 +205,7 @@ struct EgressFailover: Sendable {
         }
     }
 
-    /// A peer may have been forgotten, or restarted with an older version.
+    /// A peer may have been forgotten, or restarted.
     mutating func dropReports(missingFrom gossip: Gossip) {
         reports = reports.filter { gossip.value(EgressReport.gossipKey, of: $0.key) != nil }
     }

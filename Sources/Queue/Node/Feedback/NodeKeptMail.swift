@@ -15,7 +15,7 @@ extension Node {
     /// Marks delivered recipients as kept, if their upstream reports delivery results and another upstream could resend them.
     mutating func keepDelivered(_ outcome: inout OutcomeRecord, of key: MessageKey) {
         // A bounce is not kept, because erasure could not find the addresses that it quotes.
-        guard configuration.keep.duration != nil, mayWrite(3), queue[key].reversePath != nil, outcome.attempt > 0,
+        guard configuration.keep.duration != nil, queue[key].reversePath != nil, outcome.attempt > 0,
             let lane = router.index(of: outcome.upstream), router.upstreams[lane].reportsDeliveryStatus
         else { return }
         // No report will say which recipient of this transaction it concerns.

@@ -56,8 +56,6 @@ extension Node {
 
     /// The journal whose owner decides the report; nil if the report cannot concern kept mail in this node's journals.
     private func journal(deciding report: RecipientReport) -> JournalID? {
-        // The owner may have activated the version, and kept mail, before this node has.
-        guard versions.gate.diskVersion >= 3 else { return nil }
         if let key = queue.key(of: report.message) { return queue[key].journal }
         // Leave the decision to the owner: this copy may be lagging, and recording a bounce by mistake would lose the mail.
         guard report.event.kind == .bounced, isResendingConfigured else { return nil }
@@ -66,25 +64,12 @@ extension Node {
 
     private var isResendingConfigured: Bool { configuration.keep.duration != nil && outbound.upstreamIDs.count > 1 }
 
-    /// Whether nodes that are out of reach may have activated version 3 without this one, and would resend the message.
-    private mutating func mayBeResentByUnreachableOwner(_ report: RecipientReport) -> Bool {
-        guard versions.gate.diskVersion < 3, isResendingConfigured, report.mayResend, report.event.kind == .bounced,
-            report.event.isExpiry || router.deservesResend(report.event),
-            let journal = queue.key(of: report.message).map({ queue[$0].journal }) ?? report.journal,
-            let replica = cluster.journals[journal]
-        else { return false }
-        let live = cluster.liveNodes(at: now.instant)
-        guard let owner = replica.promise?.owner, live.contains(owner) else { return true }
-        // A majority of the replicas can have chosen another owner.
-        return 2 * replica.replicas.count(where: live.contains) <= replica.replicas.count
-    }
-
     mutating func decide(_ report: RecipientReport, _ ticket: Ticket) {
         func respond(_ answer: CommandAnswer) { turn.emit(.commandAnswer(ticket, answer)) }
         guard let journal = journal(deciding: report) else {
             let isUnsure =
                 report.journal.map(journals.isBeingScanned) ?? journals.all.contains(where: journals.isBeingScanned)
-            return respond(isUnsure || mayBeResentByUnreachableOwner(report) ? .tryAgain : .notFound)
+            return respond(isUnsure ? .tryAgain : .notFound)
         }
         guard mayChangeKeptMail(in: journal) else { return respond(.tryAgain) }
         let position = report.recipient
@@ -194,5 +179,4 @@ extension Node {
         }
         removeIfFinished(key)
     }
-
 }

@@ -1,9 +1,5 @@
 internal import Cluster
-internal import Crashes
-internal import Journal
 internal import Primitives
-internal import Routing
-internal import SMTP
 
 /// Agrees with the other nodes on the version of frames, records and messages that all of them write.
 struct ClusterVersionNegotiator: Sendable {
@@ -16,7 +12,6 @@ struct ClusterVersionNegotiator: Sendable {
     private var allDisksMarkedSince: Instant?
 
     static let versionsKey = "protocols"
-    private static let autoFinalizeGossipKey = "may-finalize"
     private static let newClusterKey = "new-cluster"
 
     init(_ gate: VersionGate) { self.gate = gate }
@@ -42,7 +37,6 @@ struct ClusterVersionNegotiator: Sendable {
 
     func announce(_ cluster: inout ClusterNode) {
         cluster.publishGossip(Self.newClusterKey, gate.isNewCluster ? [1] : [])
-        if gate.shouldAutoFinalize { cluster.publishGossip(Self.autoFinalizeGossipKey, [1]) }
         cluster.publishGossip(Self.versionsKey, Array(gate.announcedRange.utf8))
     }
 
@@ -76,22 +70,6 @@ struct ClusterVersionNegotiator: Sendable {
         gate.isNewCluster = false
         announce(&cluster)
         turn.emit(.cluster(.disk(.storeDiskVersion(version: max(gate.diskVersion, pendingDiskVersion)))))
-    }
-
-    /// Whether to finalize `VersionGate.autoFinalizeVersion`: every member is up, and has announced that its disk allows it.
-    func isAutomaticVersionDue(
-        _ cluster: ClusterNode, _ records: ClusterRecords, _ configuration: NodeConfiguration, _ now: Now
-    ) -> Bool {
-        guard gate.shouldAutoFinalize, finalizedVersion(records, now) < VersionGate.autoFinalizeVersion else {
-            return false
-        }
-        let others = currentDisks(cluster, records, now).values
-        // To a node that has just started, gossip about a dead peer is news, which makes that peer seem alive.
-        let live = cluster.liveNodes(at: now.instant).filter { cluster.isConnected($0) }
-        return others.count + 1 >= max(configuration.listedNodes, configuration.replicas)
-            && others.allSatisfy {
-                live.contains($0) && cluster.gossip.value(Self.autoFinalizeGossipKey, of: $0) == [1]
-            }
     }
 
     private func finalizedVersion(_ records: ClusterRecords, _ now: Now) -> UInt32 {
@@ -138,7 +116,7 @@ struct ClusterVersionNegotiator: Sendable {
     }
 
     func refusalToFinalize(
-        _ version: UInt32, isCutOff: Bool, _ cluster: ClusterNode, _ records: ClusterRecords, _ now: Now
+        _ version: UInt32, _ cluster: ClusterNode, _ records: ClusterRecords, _ now: Now
     ) -> String? {
         guard gate.readableVersions.contains(version) else {
             return "\(cluster.settings.me.node) supports versions \(gate.announcedRange): upgrade it first"
@@ -152,18 +130,6 @@ struct ClusterVersionNegotiator: Sendable {
                 ?? "has not reported which versions it supports"
             return "\(node) \(speaks): upgrade it first, or remove it: baton node forget \(node)"
         }
-        guard version < 4 || !isCutOff else {
-            return "version 4 would stop mail, because it needs a majority of all nodes: start those that are down, "
-                + "or remove them with baton node forget"
-        }
         return nil
-    }
-
-    /// The longest `accept` frame, in bytes. It is below `maximumAcceptBody` to leave room for the subject that a trace file adds.
-    private var maximumAcceptFrameBytes: Int { mayWrite(3) ? 4_000_000 : FrameHeader.maximumBody }
-
-    func checkLength(of record: AcceptRecord) throws(EncodingTooLong) {
-        let length = Frame.bodyLength(of: .accept(record))
-        if length > maximumAcceptFrameBytes { throw EncodingTooLong(length: length, limit: maximumAcceptFrameBytes) }
     }
 }

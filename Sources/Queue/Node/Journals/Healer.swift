@@ -20,7 +20,6 @@ struct Healer: Sendable {
     struct Pass {
         let owned: [JournalID]
         fileprivate let placement: Placement
-        fileprivate let mayReplicateSingleCopy: Bool
         fileprivate var copying: [JournalID]
         fileprivate var mayStartMoreCopies = true
         fileprivate var journalCountsByDisk: [ReplicaID: UInt64]?
@@ -46,12 +45,12 @@ struct Healer: Sendable {
         if pass.copying.isEmpty, hasManyJournals { pausedUntil = now + .seconds(1) }
     }
 
-    func beginPass(_ placement: Placement, maySingleGrow: Bool, _ journals: JournalTable, _ cluster: ClusterNode)
+    func beginPass(_ placement: Placement, _ journals: JournalTable, _ cluster: ClusterNode)
         -> Pass
     {
         let owned = journals.all.filter { isEligibleForHealing($0, journals, cluster) }.sorted()
         let copying = owned.filter { cluster.journals[$0]?.owner?.joining != nil }
-        return Pass(owned: owned, placement: placement, mayReplicateSingleCopy: maySingleGrow, copying: copying)
+        return Pass(owned: owned, placement: placement, copying: copying)
     }
 
     func nextStep(
@@ -60,11 +59,7 @@ struct Healer: Sendable {
     ) -> Step? {
         guard let owner = cluster.journals[id]?.owner, mayChangeReplicaSet(owner, cluster) else { return nil }
         let placement = pass.placement
-        // Older releases assume that a journal which was opened with one replica never gets more.
-        let mayGrow = pass.mayReplicateSingleCopy || cluster.journals[id]?.copy.hasReplicaSetShrunk == true
-        func findLack() -> Placement.ReplicaVacancy? {
-            placement.vacancy(of: owner.replicas, successor: successor, maySingleGrow: mayGrow)
-        }
+        func findLack() -> Placement.ReplicaVacancy? { placement.vacancy(of: owner.replicas, successor: successor) }
         if let joining = owner.joining?.replica {
             guard let lack = findLack(), placement.isCandidate(joining) else { return .abandonCopy }
             // Remove the lost member before adding the new one. Otherwise, if the new one failed too, only two of four replicas

@@ -16,7 +16,7 @@ extension Node {
     /// not forgotten. `reason` records who asked for it, and why.
     mutating func finalize(_ ticket: Ticket, _ version: UInt32, reason: [UInt8]) {
         guard version > versions.gate.activeVersion else { return turn.emit(.writeAnswer(ticket, refused: nil)) }
-        if let refusal = versions.refusalToFinalize(version, isCutOff: isInMinority, cluster, records, now) {
+        if let refusal = versions.refusalToFinalize(version, cluster, records, now) {
             return turn.emit(.writeAnswer(ticket, refused: refusal))
         }
         writeRecords(ticket, [RecordWrite(key: RecordKey.version(version), value: reason)], by: "")
@@ -29,12 +29,6 @@ extension Node {
     mutating func advanceClusterVersion() {
         versions.noticeExistingCluster(&cluster, records, configuration, &turn)
         guard versions.gate.activeVersion < versions.gate.readableVersions.upperBound else { return }
-        if recovery.isOver, versions.isAutomaticVersionDue(cluster, records, configuration, now) {
-            writeInternalRecords([
-                RecordWrite(
-                    key: RecordKey.version(VersionGate.autoFinalizeVersion), value: Array(Node.systemActorName.utf8))
-            ])
-        }
         versions.advance(cluster, records, configuration, &turn)
     }
 
@@ -49,5 +43,4 @@ extension Node {
         versions.recordActive(atPeer: version)
         advanceClusterVersion()
     }
-
 }

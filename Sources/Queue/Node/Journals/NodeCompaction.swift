@@ -56,7 +56,7 @@ extension Node {
     // MARK: Checkpoints
 
     private func mayAppendCheckpoint(to id: JournalID) -> Bool {
-        guard mayWrite(2), state == .serving, cluster.isActiveOwner(id),
+        guard state == .serving, cluster.isActiveOwner(id),
             let held = journals[id]
         else { return false }
         // The index must be complete, and no message may be half written: the checkpoint could not list it.
@@ -83,12 +83,11 @@ extension Node {
             retained.formUnion(recent.prefix(configuration.compaction.maximumCheckpointMessages - retained.count))
         }
         // Compaction drops the attempts that implied it.
-        journals.appendAnswered(upTo: journals.withAnsweredOffsets(in: id) { $0.end }, to: id, versions)
+        journals.appendAnswered(upTo: journals.withAnsweredOffsets(in: id) { $0.end }, to: id)
         journals.reappendProducerCursor(of: id, turn)
         let start = journals.end(of: id)
         let end = journals.append(.checkpoint(retained: retained.sorted()), to: id, then: .nothing)
         journals[id]?.usage.recordCheckpoint(start..<end, listsFinished: retained.count > unfinished)
         journals[id]?.usage.countFinished(bytes: uncollected.reduce(0) { $0 + $1.size })
     }
-
 }

@@ -17,7 +17,7 @@ extension Node {
             }
             let isFormer = frame.header.epoch < cluster.promisedEpoch(of: id)
             if duplicates.recordAccept(
-                accept, endingAt: frame.end, in: id, isOfFormerOwner: isFormer, queue, &journals, versions, turn)
+                accept, endingAt: frame.end, in: id, isOfFormerOwner: isFormer, queue, &journals, turn)
             {
                 duplicates.possibleDuplicates.add(twin: accept.id, in: id)
             }

@@ -80,7 +80,7 @@ extension Node {
                 && (id != journals.current || draining.haveSessionsEnded || state == .stalled)
             guard isQuiet else { continue }
             if !held.clientReplyOffsets.isRecorded, state == .draining, !draining.isOverdue, !diskSpace.isLow {
-                journals.appendAnswered(upTo: held.clientReplyOffsets.end, to: id, versions)
+                journals.appendAnswered(upTo: held.clientReplyOffsets.end, to: id)
                 guard journals[id]?.pendingCommitActions.isEmpty == true else { continue }
             }
             draining.countReleased(held.retainedMessageCount)

@@ -3,12 +3,11 @@ internal import Journal
 internal import Primitives
 
 extension Node {
-
     /// Takes the next healing step for each owned journal. Each step depends only on the journal's current state, so a new owner
     /// can continue the healing.
     mutating func healJournals() {
         guard healer.isDue(at: now.instant) || !transfers.isEmpty else { return }
-        var pass = healer.beginPass(placement(at: now), maySingleGrow: mayWrite(4), journals, cluster)
+        var pass = healer.beginPass(placement(at: now), journals, cluster)
         if let share = healer.adaptRate(to: statistics.counters.acceptTime, during: pass, at: now.instant) {
             run(.setHealRate(UInt64(Double(configuration.healRate.bytes) * share)))
         }

@@ -61,8 +61,6 @@ extension Node {
         cluster.publishGossip("state", Array(state.rawValue.utf8))
         cluster.publishGossip("disk", Array((diskSpace.isLow ? "low" : "ok").utf8))
         cluster.publishGossip("zone", Array(configuration.zone.utf8))
-        // No peer reads this key, but status has shown it under `says` since 0.1.0.
-        cluster.publishGossip("envelope", Array("1".utf8))
         cluster.publishGossip(Node.lastAcceptsGossipKey, Array("1".utf8))
     }
 
@@ -180,5 +178,4 @@ extension Node {
         diskSpace.setLow(isLow, &turn)
         publishState()
     }
-
 }

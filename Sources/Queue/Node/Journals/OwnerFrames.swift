@@ -123,8 +123,8 @@ extension JournalTable {
         if self[id]?.producer.isProducerJournal == true { append(.cursor(cursor), to: id, then: .nothing) }
     }
 
-    mutating func appendAnswered(upTo offset: UInt64, to id: JournalID, _ versions: ClusterVersionNegotiator) {
-        guard versions.mayWrite(4), unfinishedCount(in: id) > 0 else { return }
+    mutating func appendAnswered(upTo offset: UInt64, to id: JournalID) {
+        guard unfinishedCount(in: id) > 0 else { return }
         append(.answered(upTo: offset), to: id, then: .nothing)
         withAnsweredOffsets(in: id) { $0.record(upTo: offset) }
     }

@@ -113,7 +113,7 @@ struct Placement {
     }
 
     /// - Parameter successor: The node that the journal is being handed over to.
-    func vacancy(of set: [ReplicaID], successor: ReplicaID?, maySingleGrow: Bool) -> ReplicaVacancy? {
+    func vacancy(of set: [ReplicaID], successor: ReplicaID?) -> ReplicaVacancy? {
         guard set.count <= wantedReplicaCount else { return nil }
         if let lost = nextLostMember(of: set, successor: successor) {
             return ReplicaVacancy(replicaToReplace: lost, remainingReplicas: set.filter { $0 != lost })
@@ -124,7 +124,7 @@ struct Placement {
             return ReplicaVacancy(replicaToReplace: leaving, remainingReplicas: set.filter { $0 != leaving })
         }
         guard set.count == wantedReplicaCount else {
-            return maySingleGrow || set.count > 1 ? ReplicaVacancy(replicaToReplace: nil, remainingReplicas: set) : nil
+            return ReplicaVacancy(replicaToReplace: nil, remainingReplicas: set)
         }
         guard successor == nil, let moving = memberToMove(of: set) else { return nil }
         return ReplicaVacancy(

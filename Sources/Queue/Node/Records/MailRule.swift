@@ -14,7 +14,7 @@ package struct MailRule: Hashable, Sendable {
         case userToProvider(String, provider: String)
         /// Like `userToProvider`, for an unauthenticated client's IP address.
         case clientToProvider(String, provider: String)
-        /// Mail that is held for its sender's reputation, including queued mail. It needs cluster version 3.
+        /// Mail that is held for its sender's reputation, including queued mail.
         case sender(SenderScope)
     }
 

@@ -35,7 +35,7 @@ extension Node {
         }
     }
 
-    /// Writes an ordinary `hold` frame, which older releases honour too.
+    /// Writes an ordinary `hold` frame.
     mutating func holdQuarantined(_ key: MessageKey) {
         let isHeld = queue[key].recipients.indices.allSatisfy {
             queue[key].recipients.state($0) == .held || queue[key].recipients.state($0).isFinished
@@ -45,5 +45,4 @@ extension Node {
             .hold, queue[key].id, by: Node.systemActorName, reason: "quarantined because it crashed a node")
         handleCommand(turn.makeTicket(), hold)
     }
-
 }

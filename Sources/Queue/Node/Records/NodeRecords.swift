@@ -3,7 +3,6 @@ package import Primitives
 
 /// Replicates, stores and applies cluster records (`queue.md`, 'What is not in a journal').
 extension Node {
-
     /// Loads the file of cluster records, or nil if there is none yet. Call this before `start`.
     package mutating func recover(records file: [UInt8]?) throws(RecordsError) {
         if let file { records = try ClusterRecords(me: configuration.replica, file: file) }
@@ -13,7 +12,6 @@ extension Node {
         do throws(RecordsError) {
             let version = try records.set(writes, at: now.wall)
             recordsExchange.awaitMajority(for: version, ticket, ignoringDeadNodes: ignoringDeadNodes)
-            if let logEvent = LogEvent(suppressionsIn: writes, by: by) { turn.log(logEvent) }
             recordsChanged()
         } catch {
             turn.emit(.writeAnswer(ticket, refused: error.description))
@@ -21,8 +19,6 @@ extension Node {
     }
 
     // MARK: The exchange
-
-    package var hasCaughtUpWithRecords: Bool { records.isCaughtUp }
 
     package func recordsDigest(for peer: ReplicaID) -> RecordsDigest { records.digest(for: peer) }
 
@@ -37,7 +33,7 @@ extension Node {
         applyQuarantine()
         readRules()
         withdrawOutageSuppressions()
-        suppressions.recount(records, now)
+
         recordsExchange.store(&records, &turn)
         recordsExchange.sendDigests(cluster, records, &turn)
         advanceClusterVersion()
@@ -58,7 +54,7 @@ extension Node {
 
     mutating func recordsChanged() {
         recordsExchange.store(&records, &turn)
-        suppressions.recount(records, now)
+
         applyRecords()
     }
 

@@ -41,9 +41,9 @@ extension Node {
     /// Holds the due recipients that a rule suspends, and fails those that are suppressed or unsubscribed.
     mutating func applyRules(to key: MessageKey, stored: SuppressionLookupResult = SuppressionLookupResult()) {
         let looksForSuppressions =
-            configuration.checksSuppressionsAtTry(key, queue) && suppressions.maySuppress(stored, records)
+            configuration.checksSuppressionsAtTry(key, queue) && !stored.isEmpty
         let isRestricted = configuration.recipients.isRestricted
-        guard !rules.isEmpty || looksForSuppressions || !stored.isEmpty || isRestricted else { return }
+        guard !rules.isEmpty || !stored.isEmpty || isRestricted else { return }
         var held: [(reason: String, recipients: [Int])] = []
         var suppressed: [(recipient: UInt32, verdict: Verdict)] = []
         for position in queue[key].recipients.indices {
@@ -57,7 +57,7 @@ extension Node {
                 }
             } else if looksForSuppressions,
                 let entry = suppressions.suppression(
-                    of: recipient.address, for: key, stored, at: now, queue, records, configuration)
+                    of: recipient.address, for: key, stored, at: now, queue, configuration)
             {
                 suppressed.append((UInt32(position), .suppressed(entry.refusal)))
             } else if suppressions.isUnsubscribed(position, key, stored, queue, now) {
@@ -73,5 +73,4 @@ extension Node {
         var settlement = Settlement(message: key, job: jobs.create(job, &queue), verdicts: suppressed)
         finishSettlement(&settlement)
     }
-
 }

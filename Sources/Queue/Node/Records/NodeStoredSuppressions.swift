@@ -13,7 +13,7 @@ package struct SuppressionLookupResult: Sendable {
 }
 
 package enum SuppressionEvent: Sendable {
-    /// From now on the list is in the store. Until `keysLoaded`, every address needs a lookup.
+    /// Until `keysLoaded`, every address needs a lookup.
     case storeOpened
     /// These keys are in the store.
     case keysStored([KeyFilter.Hash])
@@ -22,8 +22,6 @@ package enum SuppressionEvent: Sendable {
     case storeBehind(Bool)
     /// Some keys in the preceding `.keysStored` event belong to unsubscriptions.
     case unsubscribed
-    /// These cluster records are now durable in the store, and can be dropped.
-    case recordsMigrated([ClusterRecord])
     case lookupCompleted(Ticket, SuppressionLookupResult)
 }
 
@@ -33,8 +31,8 @@ package enum SuppressionRequest: Sendable {
     case change(SuppressionChange)
 }
 
-/// From cluster version 2 on, the suppression list is in the store (`store.md`). Before a suppression check, the caller looks the
-/// address up in the store, unless the Bloom filter rules the address out, and passes the result to the node.
+/// The suppression list is in the store (`store.md`). Before a suppression check, the caller looks the address up in the store,
+/// unless the Bloom filter rules the address out, and passes the result to the node.
 extension Node {
     mutating func handle(_ event: SuppressionEvent) {
         switch event {
@@ -43,9 +41,6 @@ extension Node {
         case .keysLoaded: suppressions.index.endLoading()
         case .storeBehind(let isBehind): suppressions.index.setBehind(isBehind)
         case .unsubscribed: suppressions.index.recordUnsubscription(at: now.instant)
-        case .recordsMigrated(let moved):
-            records.drop(moved)
-            recordsChanged()
         case .lookupCompleted(let ticket, let stored):
             guard let (key, forced) = suppressions.index.resumeTry(ticket), queue.contains(key)
             else { return }
@@ -53,9 +48,6 @@ extension Node {
             beginTry(key, forcing: forced, stored: stored)
         }
     }
-
-    /// The suppressions that are still in the cluster records, including removed and expired ones.
-    package mutating func suppressionRecords() -> [ClusterRecord] { records.all(ofKind: Suppression.kind) }
 
     /// The keys to look up for `blockedRecipientReply`; nearly always none.
     package mutating func keysToCheck(atRCPT address: Address) -> [String] {
@@ -66,5 +58,4 @@ extension Node {
     package mutating func keysToCheck(atAcceptanceOf submission: Submission) -> [String] {
         suppressions.keysToCheck(atAcceptanceOf: submission, configuration)
     }
-
 }

@@ -4,13 +4,6 @@ package import SMTP
 
 /// Looks up addresses in the suppression list, and adds them after bounces and complaints.
 extension Node {
-    /// The entry of this address or of its whole domain. An operator's entry takes precedence over an automatic one.
-    package mutating func suppression(
-        of address: Address, stored: SuppressionLookupResult = SuppressionLookupResult(), at now: Now
-    ) -> Suppression? {
-        suppressions.suppression(of: address, stored: stored, at: now, records)
-    }
-
     /// Suppresses an address after a permanent rejection of the class `bad-recipient`.
     ///
     /// - Parameter isConfirmed: The upstream has reported a hard bounce, so a single one suffices.
@@ -23,8 +16,7 @@ extension Node {
         suppress(address, cause: .bounce, reason: reply.description, upstream: upstream, user: user, expiry: expiry)
     }
 
-    /// Adds an address to the suppression list, unless it is already suppressed for longer. If the records are full,
-    /// the address is not added, and `status` reports that.
+    /// Adds an address to the suppression list, unless it is already suppressed for longer.
     ///
     /// - Parameter expiry: How long the address is suppressed; nil for `suppressions.expiry`.
     mutating func suppress(
@@ -40,12 +32,9 @@ extension Node {
             address: address.description, cause: cause, reason: reason, by: Node.systemActorName, upstream: upstream,
             at: now.wall, until: until)
         entry.user = user
-        if suppressions.index.isListInStore {
-            // Update the filter now, so that the next message to this address does a lookup, which runs after the
-            // write.
-            suppressions.index.insert(KeyFilter.Hash(Suppression.key(entry.address)))
-        }
-        apply(.add(entry))
+        // Update the filter now, so that the next message to this address does a lookup, which runs after the write.
+        suppressions.index.insert(KeyFilter.Hash(Suppression.key(entry.address)))
+        turn.emit(.suppressions(.change(.add(entry))))
     }
 
     /// Removes the entries that bounces caused for these addresses.
@@ -53,13 +42,7 @@ extension Node {
         guard !addresses.isEmpty else { return }
         let keys = addresses.map { Suppression.key($0.description) }.sorted()
         suppressions.forgetBounces(ofKeys: keys)
-        apply(.withdraw(keys))
-    }
-
-    private mutating func apply(_ change: SuppressionChange) {
-        guard !suppressions.index.isListInStore else { return turn.emit(.suppressions(.change(change))) }
-        let effect = change.effect { SuppressionLookupResult().entry(key: $0, orIn: records, at: now) }
-        if let (writes, event) = effect { writeInternalRecords(writes, logging: event) }
+        turn.emit(.suppressions(.change(.withdraw(keys))))
     }
 
     /// The records in force whose keys have this prefix. They are unsorted, so that a long list can be sorted off the
@@ -92,7 +75,7 @@ extension Node {
         atSubmissionTo address: Address, stored: SuppressionLookupResult, at now: Now
     ) -> Suppression? {
         configuration.checksSuppressionsAtSubmission
-            ? suppressions.suppression(of: address, stored: stored, at: now, records) : nil
+            ? stored.suppression(of: address, at: now) : nil
     }
 
     // MARK: Bouncing at acceptance
@@ -100,21 +83,21 @@ extension Node {
     /// Bounces the suppressed recipients of a message whose accept frame was just appended. Rejecting them would make SMTP
     /// clients such as curl and Symfony Mailer abandon the other recipients, and would fail a whole HTTP request.
     ///
-    /// The outcome is committed before the client's 250, so every later owner of the journal obeys it, whatever its version.
+    /// The outcome is committed before the client's 250, so every later owner of the journal obeys it.
     ///
     /// - Parameter content: The message content after the submission's `prefix`; for a streamed message, only the header.
     mutating func bounceSuppressed(of key: MessageKey, _ submission: Submission, content: [UInt8]) {
         let (prefix, stored) = (submission.addedHeaders, submission.suppressions)
         guard
             submission.suppressedRecipients != nil
-                || configuration.suppressions.check == .auto && suppressions.maySuppress(stored, records)
+                || configuration.suppressions.check == .auto && !stored.isEmpty
         else { return }
         var settlement = Settlement(message: key, verdicts: [])
         for position in queue[key].recipients.indices {
             let address = queue[key].recipients[position].address
             var reply = submission.suppressedRecipients?[address]
             if submission.suppressedRecipients == nil,
-                let entry = stored.entry(named: address.description, orIn: records, at: now), entry.isAutomatic,
+                let entry = stored.entry(named: address.description, at: now), entry.isAutomatic,
                 !(queue[key].isAlert && entry.sparesAlerts)
             {
                 reply = entry.refusal

@@ -2,8 +2,7 @@ package import Cluster
 package import Crashes
 package import Primitives
 
-/// The recorded crashes, and the items that they put in quarantine. Each crash is a cluster record `crash/ID/NODE`. Every release
-/// replicates such records, so quarantine works without finalizing a cluster version.
+/// The recorded crashes, and the items that they put in quarantine. Each crash is a cluster record `crash/ID/NODE`.
 package struct Quarantine: Sendable {
     package struct Entry: Hashable, Sendable {
         package let id: ULID

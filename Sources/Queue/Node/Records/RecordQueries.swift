@@ -10,27 +10,18 @@ extension ClusterRecords {
     }
 
     var problems: [Problem] {
-        ClusterRecords.SizeBudget.allCases.compactMap { budget in
-            let fullness = fullness(of: budget)
-            guard fullness > 0.9 else { return nil }
-            let effect =
-                budget == .control
-                ? "no rule, key or ban can be added"
-                : "no suppression can be added, and hard bounces no longer suppress addresses"
-            return Problem(
-                .recordsFull, severity: .warning, subject: budget.name,
-                summary: "the cluster's \(budget.name) are \(Int(fullness * 100)) % full (the limit is "
+        guard fullness > 0.9 else { return [] }
+        let effect = "no rule, key or ban can be added"
+        let remedy = "find what creates so many, and reuse the names of removed rules and credentials"
+        return [
+            Problem(
+                .recordsFull, severity: .warning, subject: "records",
+                summary: "the cluster's records are \(Int(fullness * 100)) % full (the limit is "
                     + "\(ClusterRecords.maximumRecords) records or \(ClusterRecords.maximumBytes >> 20) MiB)",
                 effect: fullness >= 1 ? effect : "once they are full, \(effect)",
-                automaticAction: "deletes expired bans, counters and suppressions after 7 days",
-                remedy: budget == .control
-                    ? [
-                        .step(
-                            "find what creates so many, and reuse the names of removed rules and credentials",
-                            run: "baton audit")
-                    ]
-                    : [.step("once all nodes are upgraded, lift the limit", run: VersionGate.finalizeCommand)])
-        }
+                automaticAction: "deletes expired bans and counters after 7 days",
+                remedy: [.step(remedy, run: "baton audit")])
+        ]
     }
 
     /// The parts between `prefix` and `suffix` of the matching keys, such as the NAME in `upstream/NAME/off`.

@@ -2,8 +2,7 @@ package import Cluster
 package import Primitives
 package import SMTP
 
-/// An address or a whole domain that gets no mail. It is kept in the store or, before cluster version 2, in the cluster record
-/// `suppression/ADDRESS` (`store.md`, 'Suppressions').
+/// An address or a whole domain that gets no mail. It is kept in the store  (`store.md`, 'Suppressions').
 package struct Suppression: Hashable, Sendable {
     package enum Cause: String, Hashable, Sendable, CaseIterable {
         /// Added through the API, by an operator or a program.

@@ -4,38 +4,23 @@ internal import SMTP
 
 /// Looks addresses up in the suppression list, and among those who have unsubscribed.
 extension SuppressionList {
-    func suppression(
-        of address: Address, stored: SuppressionLookupResult = SuppressionLookupResult(), at now: Now,
-        _ records: ClusterRecords
-    ) -> Suppression? {
-        guard maySuppress(stored, records) else { return nil }
-        let entry = stored.entry(named: address.description, orIn: records, at: now)
-        if entry?.isAutomatic == false { return entry }
-        return stored.entry(named: "@" + address.domainKey, orIn: records, at: now) ?? entry
-    }
-
     /// The entry that stops a try. Someone who wants no mail still learns of their own bounces, if their address exists.
     func suppression(
         of address: Address, for key: MessageKey, _ stored: SuppressionLookupResult, at now: Now,
-        _ queue: borrowing MessageQueue, _ records: ClusterRecords, _ configuration: NodeConfiguration
+        _ queue: borrowing MessageQueue, _ configuration: NodeConfiguration
     ) -> Suppression? {
         guard queue[key].isOwnReport, configuration.suppressions.check != .routing else {
-            let entry = suppression(of: address, stored: stored, at: now, records)
+            let entry = stored.suppression(of: address, at: now)
             return queue[key].isAlert && entry?.sparesAlerts == true ? nil : entry
         }
-        return stored.entry(named: address.description, orIn: records, at: now).flatMap {
+        return stored.entry(named: address.description, at: now).flatMap {
             $0.cause == .bounce ? $0 : nil
         }
     }
 
-    func maySuppress(_ stored: SuppressionLookupResult, _ records: ClusterRecords) -> Bool {
-        !stored.isEmpty || records.has(kind: Suppression.kind)
-    }
-
     /// Whether new messages have to be checked for suppressed recipients.
-    func mayBounceSuppressed(_ records: ClusterRecords, _ configuration: NodeConfiguration) -> Bool {
-        configuration.checksSuppressionsAtSubmission
-            && (index.mayHaveEntries || records.has(kind: Suppression.kind))
+    func mayBounceSuppressed(_ configuration: NodeConfiguration) -> Bool {
+        configuration.checksSuppressionsAtSubmission && index.mayHaveEntries
     }
 
     func keysToCheck(atAcceptanceOf submission: Submission, _ configuration: NodeConfiguration) -> [String] {

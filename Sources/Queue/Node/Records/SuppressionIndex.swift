@@ -4,26 +4,21 @@ internal import SMTP
 
 /// What a node knows about the suppressions in the store without reading the disk.
 struct SuppressionIndex: Sendable {
-    private enum State { case unused, loading, loaded }
-
-    private var state = State.unused
+    private var isLoading = false
     private var isStoreBehindPeers = false
     private var filter = KeyFilter()
     private(set) var lastUnsubscriptionAt = Instant(nanoseconds: .min)
     /// Tries that wait for a lookup.
     private var triesAwaitingLookup: [Ticket: (message: MessageKey, forced: [Int])] = [:]
 
-    var mayHaveEntries: Bool { state == .loading || isStoreBehindPeers || !filter.isEmpty }
+    var mayHaveEntries: Bool { isLoading || isStoreBehindPeers || !filter.isEmpty }
 
     func mayContain(_ key: String) -> Bool {
-        state == .loading || isStoreBehindPeers || filter.mayContain(KeyFilter.Hash(key))
+        isLoading || isStoreBehindPeers || filter.mayContain(KeyFilter.Hash(key))
     }
 
-    /// Whether the list is in the store, and no longer in the cluster records.
-    var isListInStore: Bool { state != .unused }
-
-    mutating func beginLoading() { state = .loading }
-    mutating func endLoading() { state = .loaded }
+    mutating func beginLoading() { isLoading = true }
+    mutating func endLoading() { isLoading = false }
     mutating func setBehind(_ isBehind: Bool) { self.isStoreBehindPeers = isBehind }
     mutating func insert(_ hash: KeyFilter.Hash) { filter.insert(hash) }
     mutating func recordUnsubscription(at now: Instant) { lastUnsubscriptionAt = now }

@@ -2,20 +2,14 @@ internal import Cluster
 internal import Primitives
 internal import SMTP
 
-/// Decides which bounces suppress an address, and counts the entries in the cluster records.
+/// Decides which bounces suppress an address.
 struct SuppressionList: Sendable {
     /// The most addresses in `bouncedOnce`. At this limit the set is cleared.
     private static let bouncedOnceLimit = 10_000
 
     /// The keys of addresses that have had one hard bounce without a conclusive status code.
     private var bouncedOnce: Set<String> = []
-    /// The number of suppressions in force, when they were counted, and `ClusterRecords.changeCount(ofKind:)` at that time.
-    private(set) var count = 0
-    private var countedAt: Instant
-    private var recordChangeCount: UInt64 = 0
     var index = SuppressionIndex()
-
-    init(countedAt: Instant) { self.countedAt = countedAt }
 
     /// Returns true if this hard bounce justifies a suppression.
     ///
@@ -30,32 +24,22 @@ struct SuppressionList: Sendable {
     }
 
     mutating func forgetBounces(ofKeys keys: [String]) { bouncedOnce.subtract(keys) }
-
-    /// Recounts the suppressions for `status`: within a second of a change, and otherwise once a minute for expiries.
-    mutating func recount(_ records: ClusterRecords, _ now: Now) {
-        let changes = records.changeCount(ofKind: Suppression.kind)
-        let age = now.instant - countedAt
-        let isDue = changes == self.recordChangeCount ? age >= .minutes(1) : age >= .seconds(1) || changes < 1000
-        guard isDue else { return }
-        count = records.count(ofKind: Suppression.kind, at: now.wall)
-        countedAt = now.instant
-        self.recordChangeCount = changes
-    }
 }
 
 extension SuppressionLookupResult {
-    func entry(named name: String, orIn cluster: ClusterRecords, at now: Now) -> Suppression? {
-        let entries = Suppression.keys(name).compactMap { entry(key: $0, orIn: cluster, at: now) }
+    /// The entry in force for an address or a domain. An operator's entry takes precedence over an automatic one.
+    func entry(named name: String, at now: Now) -> Suppression? {
+        let entries = Suppression.keys(name).compactMap { records[$0] }.filter { $0.isVisible(at: now.wall) }
+            .compactMap { Suppression($0) }
         return entries.first { !$0.isAutomatic } ?? entries.first
     }
 
-    /// While the list is migrating from the cluster records to the store, an entry can be in both. The newer one wins.
-    func entry(key: String, orIn cluster: ClusterRecords, at now: Now) -> Suppression? {
-        var record = cluster.record(key)
-        if let found = records[key], record.map({ $0.version.wall <= found.version.wall }) ?? true {
-            record = found
-        }
-        return record.flatMap { $0.isVisible(at: now.wall) ? Suppression($0) : nil }
+    /// The entry of this address or of its whole domain.
+    func suppression(of address: Address, at now: Now) -> Suppression? {
+        guard !isEmpty else { return nil }
+        let own = entry(named: address.description, at: now)
+        if own?.isAutomatic == false { return own }
+        return entry(named: "@" + address.domainKey, at: now) ?? own
     }
 }
 

@@ -65,10 +65,9 @@ extension Node {
     // MARK: Holds and warnings
 
     private mutating func holdSenders() {
-        if mayWrite(4) { senders.allowNarrowScopes() }
         while let (scope, reason) = senders.takeHold(at: now) {
-            // The finding stays a warning if older nodes would ignore a hold rule, or if there are too many rules already.
-            guard configuration.senderReputation.policy == .hold, mayWrite(3),
+            // The finding stays a warning if there are too many rules already.
+            guard configuration.senderReputation.policy == .hold,
                 rules.all.count < MailRule.maximumCount / 2
             else { continue }
             // A broadcast that has finished has no mail to hold.
@@ -77,5 +76,4 @@ extension Node {
             writeInternalRecords([rule.write])
         }
     }
-
 }

@@ -6,7 +6,6 @@ internal import SMTP
 
 /// Attributes a node's mail to senders, and describes the findings.
 extension SenderWatch {
-
     mutating func findRepetition(
         in submission: Submission, _ arrivals: PendingAccepts, _ configuration: NodeConfiguration
     )
@@ -106,7 +105,7 @@ extension SenderWatch {
     }
 
     func problems(
-        at now: Now, _ versions: ClusterVersionNegotiator, _ rules: MailRules, _ configuration: NodeConfiguration
+        at now: Now, _ rules: MailRules, _ configuration: NodeConfiguration
     )
         -> [Problem]
     {
@@ -114,12 +113,11 @@ extension SenderWatch {
             guard finding.until > now.instant, !rules.senders.contains(scope),
                 configuration.senderReputation.scope(user: scope.user ?? "", client: scope.client ?? "") != nil
             else { return nil }
-            let isTooOld = configuration.senderReputation.policy == .hold && !versions.mayWrite(3)
             return Problem(
                 .senderReputation, severity: .warning, subject: scope.key,
                 summary: "mail \(scope.descriptionPhrase): \(finding.reason)",
                 effect: "providers may suspend the accounts through which all senders' mail goes",
-                automaticAction: "keeps delivering" + (isTooOld ? "; holds need: \(VersionGate.finalizeCommand)" : ""),
+                automaticAction: "keeps delivering",
                 remedy: [
                     .step("stop it", run: "baton reputation hold \(scope.commandLineOptions)"),
                     "if it is expected, exempt it in senderReputation",

@@ -42,9 +42,7 @@ package struct SenderGossip: Sendable {
     }
 
     /// The record's next value; nil if there is nothing new.
-    ///
-    /// - Parameter names: Nil before cluster version 4, whose nodes cannot read the details of a report.
-    mutating func takeGossipUpdate(incarnation: UInt64, nodes: Int, names: CategoryNames? = nil) -> [UInt8]? {
+    mutating func takeGossipUpdate(incarnation: UInt64, nodes: Int, names: CategoryNames) -> [UInt8]? {
         guard !entries.isEmpty || !copyCountsByHash.isEmpty else { return nil }
         var batch = ByteWriter()
         let budget = max(1024, SenderGossip.maximumBytes / nodes)
@@ -57,7 +55,7 @@ package struct SenderGossip: Sendable {
         var written = 0
         for entry in entries where batch.bytes.count < budget / 4 {
             let (scope, counts) = (entry.scope, entry.counts)
-            let details: [String] = [scope?.broadcast ?? ""] + (names.map(entry.encodedDetails) ?? [])
+            let details: [String] = [scope?.broadcast ?? ""] + entry.encodedDetails(names)
             for text in [scope?.user, scope?.client] { batch.writeString(text ?? "") }
             batch.writeString(details.joined(separator: "\0"))
             for number in [entry.time, counts.tried, counts.firstTries, counts.bounced, counts.complained] {

@@ -49,7 +49,7 @@ struct SenderHolds: Sendable {
         let isExhausted =
             scope.hasCategories
             ? recentCategoryHoldCount(of: sender, at: now) >= Self.maximumCategoryHolds
-            : held.count { $0.minimumClusterVersion == 3 } >= Self.maximumNarrowHolds
+            : held.count { !$0.selectsKindOfMail } >= Self.maximumNarrowHolds
         guard isExhausted else { return scope }
         return scope.categories.isBulk ? sender.narrowed(traffic: .bulk) : sender
     }

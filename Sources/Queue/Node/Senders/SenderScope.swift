@@ -12,7 +12,6 @@ package struct SenderScope: Codable, Hashable, Sendable {
     /// Only the mail of the broadcast with this id.
     package var broadcast: String?
 
-    // The remaining conditions need cluster version 4.
     package var list: String?
     /// One tag, or several with commas between them.
     package var tag: String?
@@ -56,8 +55,8 @@ package struct SenderScope: Codable, Hashable, Sendable {
     /// Whether it selects mail as the hold for a loop does.
     var selectsLoopingMail: Bool { to != nil || content != nil || traffic == .repeated }
 
-    /// The cluster version from which all nodes understand this scope.
-    package var minimumClusterVersion: UInt32 { list == nil && tag == nil && content == nil && traffic == nil ? 3 : 4 }
+    /// Whether it selects mail by what the messages are, and not only by their recipient or broadcast.
+    var selectsKindOfMail: Bool { list != nil || tag != nil || content != nil || traffic != nil }
 
     /// Whether all mail in `other` is in this scope.
     package func contains(_ other: SenderScope) -> Bool {

@@ -46,8 +46,6 @@ struct SenderWatch: Sendable {
     private var nextReview: Instant
     /// By sender: when each of its holds ended.
     private var holdReleaseTimes: [SenderScope: [SenderScope: WallTime]] = [:]
-    /// Whether cluster version 4 is active, so that a finding can name a list, a tag or a message.
-    private var allowsNarrowScopes = false
     /// Mail tried before this time is ignored: its counts may be incomplete, which would inflate bounce and complaint rates.
     private var countsCompleteSince: Instant
     private var hour = 0
@@ -55,8 +53,6 @@ struct SenderWatch: Sendable {
     private var unflushedEntries: [UInt64: Entry] = [:]
 
     init(at now: Instant) { (countsCompleteSince, nextReview) = (now, now) }
-
-    mutating func allowNarrowScopes() { allowsNarrowScopes = true }
 
     // MARK: Loops
 
@@ -94,10 +90,9 @@ struct SenderWatch: Sendable {
             gossip.add(copy: key)
             guard isLoop, let sender = sender() else { continue }
             let scope =
-                allowsNarrowScopes
-                ? sender.narrowed(
+                sender.narrowed(
                     to: repetition.repeatsForAllRecipients ? nil : address, content: repetition.contentHash)
-                : sender.narrowed(to: address)
+
             recordFinding(scope, "the same message is submitted again and again", isSevere: true, at: now)
         }
     }
@@ -153,7 +148,7 @@ struct SenderWatch: Sendable {
     /// The next value of this node's gossip record; nil if there is nothing new.
     mutating func takeGossipUpdate(incarnation: UInt64, nodes: Int, at now: Now) -> [UInt8]? {
         flush(at: now)
-        return gossip.takeGossipUpdate(incarnation: incarnation, nodes: nodes, names: allowsNarrowScopes ? names : nil)
+        return gossip.takeGossipUpdate(incarnation: incarnation, nodes: nodes, names: names)
     }
 
     private mutating func flush(at now: Now) {
@@ -231,7 +226,7 @@ struct SenderWatch: Sendable {
     )
         -> SenderScope
     {
-        guard allowsNarrowScopes, scope.broadcast == nil,
+        guard scope.broadcast == nil,
             let majority = cohorts[scope]?.majorityCategories(in: run, by: measure)
         else { return scope }
         var part = scope
@@ -270,9 +265,7 @@ struct SenderWatch: Sendable {
             guard !holds.contains(scope) else { continue }
             let wider = holds.widened(scope, at: now.wall)
             guard wider != scope else { return (scope, reason) }
-            return (
-                allowsNarrowScopes ? wider : scope.wholeSenderScope, "\(reason), and narrower holds have not stopped it"
-            )
+            return (wider, "\(reason), and narrower holds have not stopped it")
         }
         return nil
     }

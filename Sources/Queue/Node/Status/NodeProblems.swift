@@ -30,7 +30,7 @@ extension Node {
         }
         problems +=
             reputationProblems(at: now) + outages.problems(records, at: now)
-            + senders.problems(at: now, versions, rules, configuration)
+            + senders.problems(at: now, rules, configuration)
         if let problem = waits.destinations.problem(at: now) { problems.append(problem) }
         problems += [diskProblem, droppedReports.problem(at: now.instant)].compactMap { $0 }
         if let problem = diskSpace.problem { problems.append(problem) }

@@ -118,13 +118,14 @@ package struct NodeStatus: Sendable {
     package var journals: [JournalStatus]
     package var peers: [PeerStatus]
     package var takeovers: [Takeover]
-    /// The drains, disabled upstreams, rules and suppressions that are in force in the cluster records.
+    /// The drains, disabled upstreams and rules that are in force in the cluster records.
     package var drainedNodes: [String]
     package var leavingNodes: [String] = []
     package var disabledUpstreams: [String]
     package var rules: [MailRule] = []
+    /// The entries in force in the store, which the host counts.
     package var suppressions = 0
-    /// Whether this node's store has every change that the live nodes' stores have; nil before cluster version 2.
+    /// Whether this node's store has every change that the live nodes' stores have; nil until the host has filled it in.
     package var isStoreCurrent: Bool?
     package var versions = VersionGate()
     /// The number of addresses that are banned from logging in.
@@ -198,7 +199,7 @@ extension Node {
             drainedNodes: records.names(prefix: "drain/", at: now),
             leavingNodes: members.leaving.map(\.node).sorted(),
             disabledUpstreams: records.names(prefix: RecordKey.upstreamPrefix, suffix: "/off", at: now),
-            rules: rulesInForce(at: now), suppressions: suppressions.count, versions: versions.gate,
+            rules: rulesInForce(at: now), versions: versions.gate,
             bans: banCount(at: now),
             newJournalReplicaCount: replicasForNewJournal(now)?.count ?? 0,
             diskFree: diskSpace.free, diskTotal: diskSpace.total,
@@ -206,7 +207,7 @@ extension Node {
             counters: statistics.allCounters(namedBy: router),
             flow: flow.report(with: count.overdue, limit: router.overdueThreshold, at: now.instant),
             outcomes: flow.outcomes(with: count.overdue, since: began, at: now.instant),
-            zone: configuration.zone, needsMajority: mayWrite(4) && !configuration.isStandalone)
+            zone: configuration.zone, needsMajority: !configuration.isStandalone)
     }
 
     func report(onUpstream lane: UpstreamID, at now: Now) -> UpstreamSnapshot {

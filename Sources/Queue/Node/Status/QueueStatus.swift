@@ -21,8 +21,8 @@ package struct QueueStatus: Codable, Hashable, Sendable {
     package var held = 0
     /// The messages that wait for the send time that their sender chose.
     package var scheduled = 0
-    /// The cancelled messages that can be restored, which `messages` excludes. Nil from a node of an older version.
-    package var cancelled: Int? = 0
+    /// The cancelled messages that can be restored, which `messages` excludes.
+    package var cancelled = 0
     package var uncertain = 0
     /// The delivered messages that are kept until an upstream confirms them, and their size. Nil if there are none.
     package var kept: Int?
@@ -43,7 +43,7 @@ package struct QueueStatus: Codable, Hashable, Sendable {
         waitingForUpstream += other.waitingForUpstream
         held += other.held
         scheduled += other.scheduled
-        cancelled = (cancelled ?? 0) + (other.cancelled ?? 0)
+        cancelled += other.cancelled
         uncertain += other.uncertain
         if let count = other.kept { addKept(count, bytes: other.keptBytes ?? 0, overdue: other.overdue ?? [:]) }
         oldestDueSeconds = [oldestDueSeconds, other.oldestDueSeconds].compactMap { $0 }.max()
@@ -111,7 +111,7 @@ extension Node {
         var status = count.status
         var overdue = count.overdue
         var survey = OverdueClassifier(of: self, listed: listed, at: now)
-        var cancelled = status.cancelled ?? 0
+        var cancelled = status.cancelled
         var oldest: (id: MessageID, key: MessageKey)?
         queue.forEach(in: count.nextSlot..<end) { key, message in
             if message.keptRecipientCount > 0, listed.contains(message.journal) {

@@ -92,16 +92,16 @@ package struct UpstreamStatus: Codable, Hashable, Sendable {
     package var failovers: [String: UInt64]?
     /// How long ago a check or real mail last showed that the upstream can be used; nil if nothing has.
     package var testedSeconds: Double?
-    /// What has not been tried since the start or the last change. Nodes of 0.3.0 omit it.
-    package var untested: [String]?
+    /// What has not been tried since the start or the last change.
+    package var untested: [String] = []
     /// With direct delivery, the configured source addresses; nil if there are none.
     package var sources: [SourceStatus]?
     /// The latest result for each seed, and the quota that scheduled canaries use; nil if the upstream gets none.
     package var canaries: [CanaryStatus]?
     package var canariesPerDay: Int?
-    /// What the nodes hold back, and how many more restraints there are than they list. Nodes of 0.4.0 omit both.
-    package var restraints: [Restraint]?
-    package var omittedRestraints: Int?
+    /// What the nodes hold back, and how many more restraints there are than they list.
+    package var restraints: [Restraint] = []
+    package var omittedRestraints = 0
 
     /// If an upstream has worked, a refused connection that the next attempt may make up for is not yet an outage.
     static let longestBlip = Duration.seconds(5)
@@ -113,7 +113,7 @@ package struct UpstreamStatus: Codable, Hashable, Sendable {
 
     /// The state in words for people. Scripts rely on `up` for an upstream that nothing has tried.
     package var stateWord: String {
-        state == .up && untested?.contains("connection") == true ? "untested" : state.rawValue
+        state == .up && untested.contains("connection") ? "untested" : state.rawValue
     }
 }
 
@@ -179,10 +179,10 @@ extension UpstreamStatus {
         all.spentThisMonth = upstreams.compactMap(\.spentThisMonth).max()
         all.nextProbeSeconds = upstreams.compactMap(\.nextProbeSeconds).min()
         all.testedSeconds = upstreams.compactMap(\.testedSeconds).min()
-        all.untested = all.untested?.filter { part in upstreams.allSatisfy { $0.untested?.contains(part) == true } }
+        all.untested = all.untested.filter { part in upstreams.allSatisfy { $0.untested.contains(part) } }
         all.sources = upstreams.compactMap(\.sources).reduce(nil) { ($0 ?? []) + $1 }
-        all.restraints = upstreams.compactMap(\.restraints).reduce(nil) { ($0 ?? []) + $1 }
-        all.omittedRestraints = upstreams.compactMap(\.omittedRestraints).reduce(nil) { ($0 ?? 0) + $1 }
+        all.restraints = upstreams.flatMap(\.restraints)
+        all.omittedRestraints = upstreams.reduce(0) { $0 + $1.omittedRestraints }
         all.canaries = upstreams.compactMap(\.canaries).first
         all.canariesPerDay = upstreams.compactMap(\.canariesPerDay).first
         all.state = state(of: upstreams, downAt: all.downAt)

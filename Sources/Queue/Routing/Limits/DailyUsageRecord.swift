@@ -2,7 +2,7 @@ internal import Primitives
 
 /// The value of a cluster record `count/…`: how many messages or recipients one node sent under a daily limit on one UTC day.
 struct DailyUsageRecord: Sendable {
-    /// An upper bound on the number sent, because it includes quota reserved in advance. Versions up to 0.3.0 read only this field.
+    /// An upper bound on the number sent, because it includes quota reserved in advance.
     var usageUpperBound: Int
     /// For each hour of the day so far, a lower bound on the number sent from midnight to the end of that hour.
     var cumulativeHourlyCounts: [Int] = []

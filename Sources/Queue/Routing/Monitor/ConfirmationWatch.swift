@@ -246,27 +246,24 @@ package struct ConfirmationWatch: Sendable {
 
     package mutating func applyGossip(_ published: [UInt8], from peer: String, at now: Now) {
         // A peer's first counts are only a baseline, because their age is unknown. So are lower counts, which follow a restart.
-        guard let new = decode(2, from: published), let old = peerCounts.updateValue((new[0], new[1]), forKey: peer)
+        guard let new = decode(6, from: published), let old = peerCounts.updateValue((new[0], new[1]), forKey: peer)
         else {
             return
         }
         if new[0] > old.accepted {
             let count = new[0] - old.accepted
-            // Version 0.3.0 sends and reads only the counts.
-            let scope = decode(6, from: published).map {
-                Scope(
-                    sender: Streak(value: $0[2], length: $0[3]).common(toLast: count),
-                    destination: Streak(value: $0[4], length: $0[5]).common(toLast: count))
-            }
-            countAccepted(count, scope ?? .all, at: now)
+            let scope = Scope(
+                sender: Streak(value: new[2], length: new[3]).common(toLast: count),
+                destination: Streak(value: new[4], length: new[5]).common(toLast: count))
+            countAccepted(count, scope, at: now)
         }
         if new[1] > old.reported { countReported(new[1] - old.reported, at: now.instant) }
     }
 }
 
 extension ConfirmationWatch.State {
-    /// `usualReportDelay`, `silence.start` and `silence.end`, each in milliseconds, with 0 for nil. The scope follows,
-    /// which version 0.3.0 neither writes nor reads.
+    /// `usualReportDelay`, `silence.start` and `silence.end`, each in milliseconds, with 0 for nil. The silence's scope
+    /// follows, except in records that 0.3.0 stored.
     package var encoded: [UInt8] {
         let times = [
             usualReportDelay.map { $0.nanoseconds / 1_000_000 }, silence?.start.milliseconds,

@@ -72,8 +72,8 @@ package struct CredentialAnswer: Codable, Sendable {
     package var networks: [String]?
     package var messagesPerHour, recipientsPerHour: Int?
     package var priority, tracking, expires, by, at: String?
-    /// Newest first. Nil from older nodes.
-    package var secrets: [Secret]?
+    /// Newest first.
+    package var secrets: [Secret]
     // These fields and `smtp` are set only for API keys.
     package var accessKeyId, bounceMail: String?
     package var smtp: Bool?

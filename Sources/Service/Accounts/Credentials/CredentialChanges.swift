@@ -107,10 +107,6 @@ extension CredentialService {
     func save(_ credential: some Credential, isNew: Bool = false) async throws(ServiceError) -> SavedCredential {
         var credential = credential
         let (terms, isUser) = (credential.terms, credential is StoredUser)
-        if terms != nil || isUser && credential.priority != nil {
-            try await requireFinalizedCluster(
-                for: "rotation and these settings", version: terms?.bounceMail == nil ? 3 : 4)
-        }
         (credential.by, credential.at) = (caller.name, await services.state.time().rfc3339)
         var warnings = isNew ? await inheritedDataWarnings(of: credential.name) : []
         try await activateRecords([credential.recordWrite], as: credential.name)

@@ -24,15 +24,6 @@ package struct CredentialService: Service {
         try await auditAndRequireMajority(services.records.write(writes, by: caller.name), as: .init(subject))
     }
 
-    /// Throws if the cluster version is below `version`, because an older node would store the records but ignore them.
-    func requireFinalizedCluster(for feature: String, version: UInt32 = 2) async throws(ServiceError) {
-        guard await services.state.status().versions.mayWrite(version) else {
-            throw ServiceError(
-                "\(feature) need cluster version \(version); once all nodes are upgraded, run: \(VersionGate.finalizeCommand)",
-                .conflict)
-        }
-    }
-
     static func validate(name: String, senders: [String], messages: Int?, recipients: Int?) throws(ServiceError) {
         if let problem = UsersFile.problem(of: name) { throw ServiceError("\(name): \(problem)") }
         guard !senders.isEmpty else {

@@ -29,7 +29,6 @@ extension CredentialService {
 
     package func addDomain(_ asked: DomainRequest) async throws(ServiceError) -> DomainsAnswer.Domain {
         let domain = try Self.validatedDomain(asked.name ?? "")
-        try await requireFinalizedCluster(for: "cluster-wide domains")
         // Read only the records' names: decoding a thousand DKIM keys would take far longer than the rest of the request.
         let names = await services.records.records(prefix: StoredDomainKey.recordKeyPrefix).map(\.key)
         let known = Set(

@@ -43,7 +43,7 @@ extension CredentialService {
             "unsubscribes",
             try? await UnsubscribeService(services, for: caller).page(user: name, after: nil, limit: 1).unsubscribes
                 .count)
-        add("webhooks", await services.state.eventServices()?.log.webhooks.count { $0.users.contains(name) })
+        add("webhooks", await services.state.eventServices().log.webhooks.count { $0.users.contains(name) })
         add("suspension", await services.state.status().rules.count { $0.subject == .user(name) })
         guard !kinds.isEmpty else { return [] }
         return [

@@ -15,7 +15,6 @@ extension CredentialService {
     }
 
     package func addUser(_ asked: CredentialRequest) async throws(ServiceError) -> SavedCredential {
-        try await requireFinalizedCluster(for: "cluster-wide users")
         let all = await services.recordValues(StoredUser.self)
         let old = all.first { $0.name == asked.name } ?? fileUsers[asked.name].map { StoredUser($0) }
         guard old == nil || asked.replace == true || EnsureMode.isRequested else {

@@ -141,7 +141,7 @@ struct Metrics {
         let states = [
             ("due", queue.due), ("sending", queue.sending), ("retrying", queue.retrying),
             ("waiting_for_upstream", queue.waitingForUpstream), ("held", queue.held),
-            ("scheduled", queue.scheduled), ("cancelled", queue.cancelled ?? 0),
+            ("scheduled", queue.scheduled), ("cancelled", queue.cancelled),
         ]
         for (state, count) in states { addSample("baton_queue_messages", [("state", state)], Double(count)) }
         addHeader("baton_queue_bytes", "gauge", "Total size of queued messages in bytes.")
@@ -159,7 +159,8 @@ struct Metrics {
     }
 
     private mutating func addRecentMailFlow(_ view: StatusAnswer) {
-        guard let outcome = view.outcome, let flow = view.flow?.all else { return }
+        guard let outcome = view.outcome else { return }
+        let flow = view.flow.all
         addHeader("baton_accepted_ratio", "gauge", "Fraction of the last minute's submissions that were not deferred.")
         addSample("baton_accepted_ratio", [], outcome.acceptedShare)
         addHeader("baton_in_time_ratio", "gauge", "Fraction of the last minute's due mail that left in time.")

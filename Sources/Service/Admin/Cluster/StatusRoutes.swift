@@ -101,7 +101,7 @@ extension NodeSubsystems {
     fileprivate func reportForPeer() async -> StatusAnswer {
         let status = await status()
         var report = await ownReport(status).report
-        if status.versions.mayWrite(2) { report.groupJournals() }
+        report.groupJournals()
         return report
     }
 

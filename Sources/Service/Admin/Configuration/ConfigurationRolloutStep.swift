@@ -2,11 +2,11 @@ internal import Configuration
 
 /// A node's answer to the question which changes it has seen.
 struct ConfigurationState: Codable, Sendable {
-    /// The change that a rollback would undo. The keys are those of 0.4.0.
+    /// The change that a rollback would undo.
     let number: UInt32
     let digest: String
-    /// See `AppliedRevision`. Nodes of 0.4.0 omit it.
-    let applied: UInt32?
+    /// See `AppliedRevision`.
+    let applied: UInt32
 
     var lastChange: ConfigurationChangeID { .init(number: number, digest: digest) }
 }
@@ -24,7 +24,7 @@ struct ConfigurationRolloutStep: Codable, Sendable {
     let origin: String
     var change = ConfigurationChangeID()
     var isCheck = true
-    /// The highest `AppliedRevision` of the nodes before this step. Nodes of 0.4.0 omit it.
+    /// The highest `AppliedRevision` of the nodes before this step; nil if only one node takes it.
     var newestRevision: UInt32?
     /// Replaces the origin's whole file, and no other node's.
     var isLocal = false

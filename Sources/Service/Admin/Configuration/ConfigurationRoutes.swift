@@ -48,8 +48,8 @@ extension AdminAPI {
             let own = await files.state
             let states = [own] + peers.map(\.answer)
             step.change = states.map(\.lastChange).max { $0.number < $1.number } ?? own.lastChange
-            step.newestRevision = states.compactMap(\.applied).max()
-            nodesAhead = peers.filter { $0.answer.applied ?? 0 > own.applied ?? 0 }.map(\.node)
+            step.newestRevision = states.map(\.applied).max()
+            nodesAhead = peers.filter { $0.answer.applied > own.applied }.map(\.node)
         }
         if action == .rollback, step.change.digest.isEmpty {
             throw ServiceError("nothing to roll back: no reachable node has a record of a config apply", .conflict)

@@ -68,7 +68,7 @@ extension RelayHandle {
             if let problem {
                 return finding(problem.kind == .feedbackFailing ? .fail : .warn, "feedback", problem.summary)
             }
-            return status.upstreams.contains { $0.name == name && $0.untested?.contains("feedback") == true }
+            return status.upstreams.contains { $0.name == name && $0.untested.contains("feedback") }
                 ? finding(.warn, "feedback", "\(name): untested, because no report on this node's mail has arrived yet")
                 : finding(.pass, "feedback", "\(name): its reports arrive and match")
         }

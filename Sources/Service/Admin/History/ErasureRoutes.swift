@@ -17,7 +17,6 @@ extension AdminAPI {
         var answer = try await history(request).erase(
             body, at: forwarded.time(.at), key: forwarded[.key], for: caller(request),
             eraseContacts: campaignService(request).erase)
-        if isPeer { answer.rewritesFiles = true }
         guard !hasLocalScope(request) else { return answer }
         // Search for the address after erasing, because the reason in the erasure's own audit entry may contain it.
         answer.remains =
@@ -34,10 +33,6 @@ extension AdminAPI {
             }
         }
         remains += await currentTroubles(naming: address, request)
-        if await !services.state.status().versions.mayWrite(2) {
-            remains.append(
-                "finished messages in journals that are still in use; to drop them: \(VersionGate.finalizeCommand)")
-        }
         return remains + ["the log, wherever it is stored"]
     }
 
@@ -85,7 +80,7 @@ extension AdminAPI {
             return "a suppression list entry: baton suppressions remove \(entry.address.lowercased().shellQuoted)"
         }
         remains += await look(in: "store/store.db") { () throws(ServiceError) in
-            try await SuppressionSource(services).hasRemovedOrExpiredEntry(
+            try await services.suppressions.hasRemovedOrExpiredEntry(
                 Suppression.prefix + address, at: services.state.time())
                 ? "the address of a removed or expired suppression in store/store.db, which keeps it from returning"
                 : nil

@@ -1,4 +1,5 @@
 internal import Node
+internal import NodeServices
 internal import Primitives
 internal import Relay
 
@@ -51,5 +52,25 @@ extension HistoryFileStatus {
                 ))
         }
         return problems
+    }
+}
+
+/// The problems of the message history.
+struct HistoryProblems: ProblemSource {
+    let services: NodeServices
+
+    func problems(given status: NodeStatus) -> [Problem] {
+        guard let history = services.history else { return [] }
+        let failure = history.failure.map {
+            Problem(
+                .databaseFailed, severity: .warning, summary: $0.description,
+                effect: "this node's message history is incomplete",
+                automaticAction: "accepts and delivers mail as usual; the queue does not depend on this file",
+                remedy: $0.isDamaged
+                    ? ["stop the node, move the file and its -wal and -shm files away, and start the node"]
+                    : [.step("check the file's permissions and the free space", run: "df -h")])
+        }
+        return [failure].compactMap(\.self) + history.condition.problems(at: status.time)
+            + [history.lagProblem].compactMap(\.self)
     }
 }

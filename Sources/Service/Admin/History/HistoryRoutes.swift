@@ -63,8 +63,6 @@ extension AdminAPI {
     {
         var query = try await reportQuery(parameters)
         let history = history(request)
-        // Only nodes of 0.4.0 ask for a whole report.
-        if isPeer { return try await history.response(for: history.count(query), RefusedMailAnswer([])) }
         query.links = hasOperateRole(request) ? .whole : .origins
         let limit = parameters[.limit] == nil ? nil : try request.limit(otherwise: 1)
         let publish: @Sendable (Double?) -> Void = { [running = subsystems.runningReports] fraction in

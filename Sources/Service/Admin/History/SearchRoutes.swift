@@ -36,17 +36,6 @@ extension AdminAPI {
         {
             warnings.append("refused mail cannot be searched by \(other.name)")
         }
-        if isOnlyRefused, services.storage.requestStore == nil {
-            warnings.append("refused mail is recorded from cluster version 3 on")
-        }
-        if query.isUncertain, await !services.process.isActive(version: 4) {
-            warnings.append("uncertain mail is recorded from cluster version 4 on; see baton queue list --uncertain")
-        }
-        if !answer.outdatedNodes.isEmpty {
-            warnings.append(
-                "mail that is only on \(answer.outdatedNodes.joinedAsList()) may be missing: older releases need the whole address"
-            )
-        }
         if answer.mail.isEmpty, refused.isEmpty { warnings += await reasonsForNoMatch(to: query, since: answer.since) }
         return WithRefusals(answer, RefusedMailAnswer(refused, warnings: warnings))
     }

@@ -33,7 +33,7 @@ extension AdminAPI {
             text = "stays cancelled; to send it, run baton queue restore and then baton queue release"
         case .message: text = try await act(.release, onQuarantined: entry.id, request) ?? "is due now"
         case .broadcast where !entry.isCancelled:
-            let outcome = try await campaignService(request).broadcastStore().setPaused(JournalID(entry.id), false)
+            let outcome = try await campaignService(request).broadcastStore.setPaused(JournalID(entry.id), false)
             text = outcome == .done ? "continues" : "continues once a majority of the nodes responds"
         case .broadcast: text = "stays cancelled"
         case .request, .submission:
@@ -49,7 +49,7 @@ extension AdminAPI {
         switch entry.item?.kind {
         case .message: text = try await act(.cancel, onQuarantined: entry.id, request) ?? "will not be delivered"
         case .broadcast:
-            let outcome = try await campaignService(request).broadcastStore().cancel(JournalID(entry.id))
+            let outcome = try await campaignService(request).broadcastStore.cancel(JournalID(entry.id))
             text = outcome == .done ? "sends no more mail" : "ends once a majority of the nodes responds"
         case .request, .submission: text = "stays refused until \(entry.until?.rfc3339 ?? "it is released")"
         case nil: text = "is dismissed"

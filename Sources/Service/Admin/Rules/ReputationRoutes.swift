@@ -12,11 +12,6 @@ internal import SMTP
 extension AdminAPI {
     func holdSender(_ request: RoutedRequest, _ body: SenderHoldRequest) async throws(ServiceError) -> DoneAnswer {
         let (scope, status, caller) = (try body.senderScope(), await services.state.status(), caller(request))
-        guard status.versions.mayWrite(scope.minimumClusterVersion) else {
-            throw ServiceError(
-                "this hold needs cluster version \(scope.minimumClusterVersion): \(VersionGate.finalizeCommand)",
-                .conflict)
-        }
         guard status.rules.count < MailRule.maximumCount else {
             throw ServiceError("the limit of \(MailRule.maximumCount) rules is reached; remove one first", .conflict)
         }

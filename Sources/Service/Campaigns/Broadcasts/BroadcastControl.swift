@@ -7,7 +7,7 @@ internal import Relay
 extension CampaignService {
     package func broadcasts(key: String?, before: String?, limit: Int) async throws(ServiceError) -> BroadcastsAnswer {
         var answer = BroadcastsAnswer(broadcasts: [])
-        guard let store = await services.storage.store().map(BroadcastStore.init) else { return answer }
+        let store = broadcastStore
         try await store.forEach(before: before ?? "~", of: effectiveAPIKey(key), at: services.state.time()) {
             broadcast in
             let hasRoom = answer.broadcasts.count < limit
@@ -18,12 +18,12 @@ extension CampaignService {
     }
 
     func broadcast(_ id: String) async throws(ServiceError) -> BroadcastAnswer {
-        let store = try await broadcastStore()
+        let store = broadcastStore
         return try await describe(find(id, store), store)
     }
 
     func broadcastReport(_ id: String) async throws(ServiceError) -> BroadcastReport {
-        let store = try await broadcastStore()
+        let store = broadcastStore
         let broadcast = try await find(id, store)
         let report = try await BroadcastReports(services: services, store: store).report(of: broadcast)
         var answer = try await describe(broadcast, store)
@@ -54,7 +54,7 @@ extension CampaignService {
         _ id: String, _ change: (Broadcast, BroadcastStore) async throws(ServiceError) -> RecordOutcome
     ) async throws(ServiceError) -> BroadcastAnswer {
         await services.catchUpStore()
-        let store = try await broadcastStore()
+        let store = broadcastStore
         let broadcast = try await find(id, store)
         let subject = "\(broadcast.id) to \(broadcast.definition.list.auditSubject)"
         try await auditAndRequireMajority(try await change(broadcast, store), as: .init(subject))
@@ -66,9 +66,7 @@ extension CampaignService {
         ServiceError("the broadcast \(broadcast.id) is already \(broadcast.state.rawValue)", .conflict)
     }
 
-    package func broadcastStore() async throws(ServiceError) -> BroadcastStore {
-        BroadcastStore(store: try await services.requireStore(for: "broadcasts"))
-    }
+    package var broadcastStore: BroadcastStore { BroadcastStore(store: services.stores.main) }
 
     func find(_ text: String, _ store: BroadcastStore) async throws(ServiceError) -> Broadcast {
         let unknown = ServiceError("no broadcast has the id \(text.prefix(100)); see baton broadcast list", .notFound)

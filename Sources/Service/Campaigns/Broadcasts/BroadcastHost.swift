@@ -66,10 +66,9 @@ package final class BroadcastHost: ProblemSource {
                 for (id, run) in known where run != nil && !producers.contains(where: { $0.journal == id }) {
                     runs.withLock { _ = $0.removeValue(forKey: id) }
                 }
-                let store = producers.isEmpty ? nil : await services.storage.store()
+                let store = BroadcastStore(store: services.stores.main)
                 for status in producers {
-                    guard let store,
-                        let run = known[status.journal, default: BroadcastRun(self, BroadcastStore(store: store))],
+                    guard let run = known[status.journal, default: BroadcastRun(self, store)],
                         run.idleUntil <= Clock.instant()
                     else { continue }
                     runs.withLock { $0[status.journal] = .some(nil) }
@@ -101,7 +100,7 @@ package final class BroadcastHost: ProblemSource {
         var (nextReview, nextReports, lastError) = (Clock.instant(), Clock.instant() + .minutes(1), "")
         while !Task.isCancelled {
             await upkeepSleeper.sleep(seconds: 0.5)
-            guard let store = await services.storage.store() else { continue }
+            let store = services.stores.main
             do throws(ServiceError) {
                 try await activityBuffer.flush(to: ListStore(store: store))
                 guard Clock.instant() >= nextReview else { continue }

@@ -36,8 +36,7 @@ struct BroadcastLauncher {
 
     /// The caller must hold the claim on the list.
     mutating func run() async throws(ServiceError) {
-        var launch = Launch(
-            isDryRun: request.dryRun == true, detectsAbandoned: await services.process.isActive(version: 3))
+        var launch = Launch(isDryRun: request.dryRun == true)
         while let step = launch.step {
             do { launch.advance(try await perform(step)) } catch { launch.advance(.failed(error)) }
         }
@@ -59,8 +58,8 @@ struct BroadcastLauncher {
             // A cancelled task only uses up its attempts sooner.
             if delay > .zero { try? await Task.sleep(for: delay) }
             return .status(try await store.find(other.id, at: services.state.time())?.status)
-        case .checkForDuplicate(let includingUnstarted):
-            warnings = try await checkForDuplicates(includingUnstarted: includingUnstarted).warnings
+        case .checkForDuplicate:
+            warnings = try await checkForDuplicates(includingUnstarted: false).warnings
             try checkAudienceSize()
         case .storeBroadcast:
             return outcome(

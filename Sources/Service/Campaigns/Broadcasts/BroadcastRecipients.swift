@@ -22,7 +22,7 @@ extension CampaignService {
     private static let recipientsPerPage = 2000
 
     func recipients(ofBroadcast id: String, before: String?) async throws(ServiceError) -> BroadcastRecipients {
-        try await recipients(of: find(id, broadcastStore()), before: before)
+        try await recipients(of: find(id, broadcastStore), before: before)
     }
 
     private func recipients(of broadcast: Broadcast, before: String?, state: MailRow.State? = nil)

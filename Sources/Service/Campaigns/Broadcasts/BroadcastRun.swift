@@ -50,7 +50,7 @@ struct BroadcastRun {
             return try await announceStart(of: broadcast.id)
         }
         if !broadcast.isPaused, host.services.process.pipeline.quarantine.contains(broadcast.id.ulid) {
-            // Store a quarantined broadcast as paused, so that older releases stop it too. On failure the next step retries.
+            // Store a quarantined broadcast as paused. On failure the next step retries.
             _ = try await store.setPaused(broadcast.id, true)
             broadcast.isPaused = true
         }
@@ -101,7 +101,7 @@ struct BroadcastRun {
         while true {
             switch startStep {
             case .setStarted: guard try await store.setStarted(id) == .done else { return false }
-            case .catchUpStore: guard await host.services.storage.catchUpStore() else { return false }
+            case .catchUpStore: guard await host.services.catchUpStore() else { return false }
             case .complete: return true
             }
             startStep.advance()
@@ -258,9 +258,9 @@ struct BroadcastRun {
         return true
     }
 
-    /// The domains whose contacts have to wait. Nodes before cluster version 3 cannot continue from a cursor with passes.
+    /// The domains whose contacts have to wait.
     private func suspendedDomains() async -> Set<String> {
-        let rules = await host.services.process.isActive(version: 3) ? host.services.producers.rulesInForce() : []
+        let rules = await host.services.producers.rulesInForce()
         let waiting = rules.filter { $0.action == .hold || $0.action == .reject && $0.until != nil }
         return Set(waiting.compactMap { if case .toDomain(let domain) = $0.subject { domain } else { nil } })
     }

@@ -20,7 +20,7 @@ extension CampaignService {
     }
 
     func startBroadcast(_ asked: BroadcastRequest) async throws(ServiceError) -> BroadcastAnswer {
-        let store = try await broadcastStore()
+        let store = broadcastStore
         // The broadcast's own tag counts towards the limits on labels. It has no id yet, but all ids are equally long.
         let tag = Broadcast.tagPrefix + ULID(high: 0, low: 0).description
         let draft = try await draft(asked, tag: tag, keepingIDs: asked.dryRun != true, store)
@@ -54,7 +54,7 @@ extension CampaignService {
         guard (1...Self.maximumTestRecipients).contains(addresses.count) else {
             throw ServiceError("to: expected 1 to \(Self.maximumTestRecipients) addresses")
         }
-        let store = try await broadcastStore()
+        let store = broadcastStore
         let draft = try await draft(asked, tag: nil, keepingIDs: false, store)
         let (list, lists) = (draft.definition.list, ListStore(store: store.store))
         var answer = BroadcastTest(messages: [], missing: draft.missingVariables, warnings: draft.warnings)

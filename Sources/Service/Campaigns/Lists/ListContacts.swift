@@ -23,7 +23,7 @@ extension CampaignService {
     func contacts(of listName: String, key: String?, address: String?, after: String, limit: Int)
         async throws(ServiceError) -> ContactsAnswer
     {
-        let store = try await listStore()
+        let store = listStore
         let list = try await existingList(listName, key: key, store).id
         if let address {
             let found = try await store.contacts(list.contactIDs(of: address), in: list).values.compactMap(\.self)
@@ -39,7 +39,7 @@ extension CampaignService {
     {
         try Self.checkContactsPerRequest(rows.count, "contacts")
         try await services.requireStoreCaughtUp()
-        let (store, now) = (try await listStore(), await services.state.time())
+        let (store, now) = (listStore, await services.state.time())
         let existing = try await findList(listName, key: key, store)?.id
         let list = if let existing { existing } else { try await newList(listName, key: key, store) }
         var change = ContactsChange(key: list.key, created: existing == nil)
@@ -77,7 +77,7 @@ extension CampaignService {
     {
         try Self.checkContactsPerRequest(addresses.count, "emails")
         try await services.requireStoreCaughtUp()
-        let store = try await listStore()
+        let store = listStore
         let list = try await existingList(listName, key: key, store).id
         let ids = try addresses.map { text throws(ServiceError) in
             list.contactIDs(of: try Parse.mailbox(text, "emails"))
@@ -92,7 +92,7 @@ extension CampaignService {
 
     /// Removes an address from all lists on this node.
     package func erase(_ address: String) async throws(ServiceError) {
-        try await services.storage.store().map(ListStore.init)?.erase(address)
+        try await listStore.erase(address)
     }
 
     private static func checkContactsPerRequest(_ count: Int, _ field: String) throws(ServiceError) {

@@ -8,7 +8,7 @@ private let listTitlesCollection = "list-titles"
 
 extension NodeServices {
     package func title(ofList name: String, key: String) async throws(ServiceError) -> String? {
-        try await storage.store()?.bytes("\(key)\t\(name)", in: listTitlesCollection).map {
+        try await stores.main.bytes("\(key)\t\(name)", in: listTitlesCollection).map {
             String(decoding: $0, as: UTF8.self)
         }
     }
@@ -23,7 +23,7 @@ extension CampaignService {
         where text.utf8.count > 200 || text.utf8.contains(where: { $0 < 0x20 || $0 == 0x7f }) {
             throw ServiceError("\(field): expected at most 200 bytes without control characters")
         }
-        let lists = try await listStore()
+        let lists = listStore
         let owner =
             if let owner = try effectiveAPIKey(key) { owner } else {
                 try await existingList(name, key: nil, lists).id.key

@@ -7,7 +7,7 @@ extension CampaignService {
     private static let maximumSegments = 100
 
     package func lists(key: String?) async throws(ServiceError) -> ListsAnswer {
-        guard let store = await services.storage.store().map(ListStore.init) else { return ListsAnswer(lists: []) }
+        let store = listStore
         var lists: [ListAnswer] = []
         for (id, created) in try await store.all(of: effectiveAPIKey(key)) {
             lists.append(
@@ -19,7 +19,7 @@ extension CampaignService {
     }
 
     func list(_ listName: String, key: String?) async throws(ServiceError) -> ListAnswer {
-        let store = try await listStore()
+        let store = listStore
         let (id, created) = try await existingList(listName, key: key, store)
         return ListAnswer(
             name: id.name, key: id.key, contacts: store.contactCount(id), created: created,
@@ -28,7 +28,7 @@ extension CampaignService {
 
     func removeList(_ listName: String, key: String?) async throws(ServiceError) -> DoneAnswer {
         try await services.requireStoreCaughtUp()
-        let store = try await listStore()
+        let store = listStore
         let list = try await existingList(listName, key: key, store).id
         let unfinished = try await BroadcastStore(store: store.store).unfinished(at: services.state.time())
         if let user = unfinished.first(where: { $0.definition.list == list && $0.hasContactsToProcess }) {
@@ -51,7 +51,7 @@ extension CampaignService {
         }
         _ = try Filter(segment: filter)
         try await services.requireStoreCaughtUp()
-        let store = try await listStore()
+        let store = listStore
         let list = try await existingList(listName, key: key, store).id
         let segments = try await store.segments(of: list)
         if EnsureMode.isRequested, segments.contains(where: { $0.name == name && $0.filter == filter }) {
@@ -69,7 +69,7 @@ extension CampaignService {
 
     func removeSegment(_ name: String, from listName: String, key: String?) async throws(ServiceError) -> DoneAnswer {
         try await services.requireStoreCaughtUp()
-        let store = try await listStore()
+        let store = listStore
         let list = try await existingList(listName, key: key, store).id
         guard try await store.segments(of: list).contains(where: { $0.name == name }) else {
             throw Self.unknownSegmentError(name, in: list)
@@ -82,7 +82,7 @@ extension CampaignService {
     func preview(_ segment: String?, of listName: String, key: String?, limit: Int) async throws(ServiceError)
         -> SegmentPreview
     {
-        let store = try await listStore()
+        let store = listStore
         let list = try await existingList(listName, key: key, store).id
         let filter = try await filter(of: segment, in: list, store)
         let found = try await ContactSelection(
@@ -115,9 +115,7 @@ extension CampaignService {
 
     // MARK: Finding a list
 
-    func listStore() async throws(ServiceError) -> ListStore {
-        ListStore(store: try await services.requireStore(for: "lists"))
-    }
+    var listStore: ListStore { ListStore(store: services.stores.main) }
 
     /// Finds a list by name. Before returning nil, it catches up with the other nodes and looks again.
     func findList(_ name: String, key: String?, _ store: ListStore) async throws(ServiceError) -> (

@@ -19,12 +19,11 @@ package struct TemplateService: Service {
     private static let maximumAliases = 10
 
     package func all() async throws(ServiceError) -> TemplatesAnswer {
-        guard let store = await services.storage.store() else { return TemplatesAnswer(templates: []) }
-        return TemplatesAnswer(templates: try await TemplateStore(store: store).all().newestVersions)
+        TemplatesAnswer(templates: try await templateStore.all().newestVersions)
     }
 
     package func find(_ name: String, version: String?, key: String?) async throws(ServiceError) -> TemplateAnswer {
-        let store = try await templateStore()
+        let store = templateStore
         guard let entry = try await store.find(name, version: version, for: key) else {
             throw Self.templateNotFoundError(name, version: version, key)
         }
@@ -35,7 +34,7 @@ package struct TemplateService: Service {
 
     package func add(_ asked: TemplateRequest) async throws(ServiceError) -> SavedTemplate {
         try await services.requireStoreCaughtUp()
-        let store = try await templateStore()
+        let store = templateStore
         var (asked, previous) = (asked, TemplateContent?.none)
         let found = try await store.versions(of: asked.name ?? "", owner: asked.key)
         if let newest = found.first { previous = try await store.content(of: newest) }
@@ -147,7 +146,7 @@ package struct TemplateService: Service {
 
     package func remove(_ name: String, key: String?) async throws(ServiceError) -> DoneAnswer {
         try await services.requireStoreCaughtUp()
-        let store = try await templateStore()
+        let store = templateStore
         let entries = try await store.versions(of: name, owner: key)
         guard let newest = entries.first?.version else { throw Self.templateNotFoundError(name, key) }
         try await auditAndRequireMajority(
@@ -157,7 +156,7 @@ package struct TemplateService: Service {
 
     /// Renders a stored template, or the content in the request.
     package func preview(_ asked: TemplateRequest) async throws(ServiceError) -> TemplatePreview {
-        let store = try await templateStore()
+        let store = templateStore
         var found = asked.content
         if found == nil {
             found = try await store.content(of: asked.name ?? "", version: asked.version, for: asked.key)
@@ -196,9 +195,7 @@ package struct TemplateService: Service {
         }
     }
 
-    private func templateStore() async throws(ServiceError) -> TemplateStore {
-        TemplateStore(store: try await services.requireStore(for: "templates"))
-    }
+    private var templateStore: TemplateStore { TemplateStore(store: services.stores.main) }
 
     private static func templateNotFoundError(_ name: String, version: String? = nil, _ key: String?) -> ServiceError {
         let name = name + (version.map { " with the version \($0)" } ?? "")

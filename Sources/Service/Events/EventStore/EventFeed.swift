@@ -5,7 +5,7 @@ internal import Primitives
 package import SQLiteDatabase
 internal import Store
 
-/// Lists a user's events in the order of their batches' timestamps. Used for searches, and for feeds before cluster version 3.
+/// Lists a user's events in the order of their batches' timestamps. Used for searches.
 extension EventLog {
     /// A batch is listed only once it is this old, so that it has reached every node before any reader's cursor passes it.
     private static let visibilityDelay = Duration.seconds(2)

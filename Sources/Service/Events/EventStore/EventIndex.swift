@@ -13,7 +13,7 @@ internal import Store
 /// Applying an event twice changes nothing, and the order of events does not matter.
 // Sendable: `database` is confined to `thread`.
 package final class EventIndex: @unchecked Sendable {
-    /// Older releases use different tables, so the index is rebuilt from the log after an upgrade or a downgrade.
+    /// An index with other tables, as from an older release, is rebuilt from the log.
     private static let schema = """
         PRAGMA page_size = 1024; \(Database.incrementalVacuumSQL)
         PRAGMA journal_mode = WAL; PRAGMA synchronous = NORMAL; PRAGMA secure_delete = ON; PRAGMA journal_size_limit = 4194304;

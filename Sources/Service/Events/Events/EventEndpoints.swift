@@ -1,5 +1,5 @@
 package import EventStore
-package import HTTP
+internal import HTTP
 package import NodeServices
 
 extension Endpoints {
@@ -25,7 +25,6 @@ extension Endpoints {
     package static let rotateTrackingKey = Endpoint<Attribution, DoneAnswer>
         .post("tracking/rotate", .administer, audit: "tracking rotate", needsMajority: true)
     package static let feedSlice = Endpoint<Query<FeedParameter>, FeedSlice>.peerOnly("GET", "events/log")
-    package static let feedback = Endpoint<FeedbackMessage, HTTPResponse>.peerOnly("POST", "feedback")
 }
 
 extension WebhookSettings: EndpointRequest {
@@ -52,15 +51,6 @@ extension UnsubscribesRequest: EndpointRequest {
         self = try body.decode(
             like: #"{"unsubscribes": [{"address": "ann@example.net", "user": "shop", "list": "news"}]}"#)
     }
-}
-
-/// A message about upstreams' feedback, which `Relay/Feedback` encodes and decodes.
-package struct FeedbackMessage: EndpointRequest {
-    package static let fields: [BodyField] = []
-
-    let bytes: [UInt8]
-
-    package init(body: JSONBody) { bytes = body.bytes }
 }
 
 package enum UnsubscribesParameter: String, QueryParameter { case user, list, match, after, limit }

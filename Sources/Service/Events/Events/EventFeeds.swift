@@ -7,8 +7,7 @@ internal import SQLiteDatabase
 /// Users' event feeds. A client follows the log of one node, and the other nodes forward its requests to that node.
 extension NodeServices {
     package func feedPage(_ query: FeedQuery, of user: String) async throws(ServiceError) -> FeedPage {
-        // Older nodes reject a cursor with positions.
-        guard !query.isDescending, query.until == nil, await process.isActive(version: 3) else {
+        guard !query.isDescending, query.until == nil else {
             return try await withEventServices { events throws(DatabaseError) in
                 try await events.log.pageByTime(query, of: user)
             }

@@ -94,7 +94,8 @@ private final class TrackingService: HTTPService {
     }
 
     private func respond(to request: HTTPRequest) async -> HTTPResponse {
-        if cachedEventServices.withLock({ $0 == nil }), let events = await services.state.eventServices() {
+        if cachedEventServices.withLock({ $0 == nil }) {
+            let events = await services.state.eventServices()
             cachedEventServices.withLock { $0 = events }
         }
         // A node with a new disk has no tracking keys until it has replicated them from the other nodes.

@@ -66,7 +66,6 @@ package struct UnsubscribeService: Service {
         async throws(ServiceError) -> UnsubscribesAnswer
     {
         var answer = UnsubscribesAnswer(unsubscribes: [])
-        guard await services.state.eventServices() != nil else { return answer }
         let part = canonicalAddress(match)
         // Part of an international domain is not part of its punycode, which the store has.
         let storedPart = part.hasNonASCII ? "" : part

@@ -7,8 +7,7 @@ package struct WebhooksAnswer: Codable, Hashable, Sendable {
         package var users: [String]
         package var events: [String]
         package var batch: Int
-        /// Nil from a node before 0.4.0.
-        package var concurrency: Int?
+        package var concurrency: Int
         package var allowPrivate: Bool
         package var by: String
         package var at: String

@@ -16,8 +16,7 @@ package struct WebhookService: Service {
     package init(_ services: NodeServices, for caller: Caller) { (self.services, self.caller) = (services, caller) }
 
     package func all() async throws(ServiceError) -> WebhooksAnswer {
-        guard await services.state.eventServices() != nil else { return WebhooksAnswer(webhooks: []) }
-        return try await services.withEventServices { events throws(DatabaseError) in
+        try await services.withEventServices { events throws(DatabaseError) in
             var answer = WebhooksAnswer(webhooks: [])
             for webhook in events.log.webhooks.sorted(by: { $0.name < $1.name }) {
                 let state = try await events.log.state(of: webhook).state

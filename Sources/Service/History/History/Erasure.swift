@@ -55,7 +55,7 @@ extension HistoryService {
         if let entry = services.storage.historyEvenIfDisabled?.erasures.entry(for: address, at: time, key: key) {
             answer.id = entry.id
             // Errors can be ignored: the store logs them, and `ErasureExchange` writes the entry later.
-            try? await services.storage.store()?.merge([entry.storeEntry])
+            try? await services.stores.main.merge([entry.storeEntry])
         }
         // Compact now: messages moved from a damaged journal may be in a newer one, which `ErasureSweeper` would skip.
         await services.journalMaintenance.compactOwnedJournals()

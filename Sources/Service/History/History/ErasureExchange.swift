@@ -16,9 +16,7 @@ final class ErasureExchange: Sendable {
     /// Call this before copying history, because one peer may still have rows that another peer has erased.
     func run(_ services: NodeServices, with members: [Membership.Member]) async throws(ServiceError) {
         guard members.contains(where: \.isReachable) else { return }
-        guard await services.process.isActive(version: 3), let store = await services.storage.store() else {
-            return try await services.fetchErasures(from: members)
-        }
+        let store = services.stores.main
         try await services.requireStoreCaughtUp()
         let state =
             "\(store.status.entryCounts[ErasureExchange.collection] ?? 0) \(try await services.withErasures { $0.digest })"

@@ -54,41 +54,38 @@ package final class ErasureSweeper: Sendable {
     private func sweep(_ history: HistoryFollower) async throws(DatabaseError) {
         let due = history.erasures.unsweptEntries
         guard let latest = due.map(\.time).max() else { return }
-        activity.withLock { $0 = "rewriting trace and feedback files" }
-        try await services.journalMaintenance.redactTracesAndFeedback()
+        activity.withLock { $0 = "rewriting trace files" }
+        try await services.journalMaintenance.redactTraces()
         activity.withLock { $0 = "rewriting the responses to idempotent requests" }
         try await services.storage.storeNotedResponses()
         try await services.idempotencyLog.apply(history.erasures)
         try await SenderActivityLog(services).applyErasures()
-        // Before version 2 journals cannot be compacted, which `baton erase` reports.
-        if await services.state.status().versions.mayWrite(2) {
-            let journalDeadline = Clock.instant() + ErasureSweeper.journalWaitTimeout
-            func waitToRetry() async -> Bool {
-                await sleeper.sleep(seconds: ErasureSweeper.pollInterval)
-                return !Task.isCancelled
-                    && (Clock.instant() < journalDeadline || history.erasures.unsweptEntries == due)
-            }
-            let time = WallTime(milliseconds: latest)
-            guard try await catchUpJournals(openedBy: time, waitToRetry) else { return }
-            activity.withLock { $0 = "discarding kept mail" }
-            while await !services.journalMaintenance.discardErasedMail(history.erasures, keptBy: time) {
-                guard await waitToRetry() else { return }
-            }
-            guard try await compactJournals(openedBy: time, waitToRetry) else { return }
-            activity.withLock { $0 = "rewriting the event log" }
-            try await services.state.eventServices()?.log.applyErasures()
-            guard try await sweepStore(history.erasures, waitToRetry) else { return }
-            // A lagging node has received more responses during the waits above, in journals and from other stores.
-            try await services.storage.storeNotedResponses()
-            try await services.idempotencyLog.applyToReplicatedResponses(history.erasures)
+        let journalDeadline = Clock.instant() + ErasureSweeper.journalWaitTimeout
+        func waitToRetry() async -> Bool {
+            await sleeper.sleep(seconds: ErasureSweeper.pollInterval)
+            return !Task.isCancelled
+                && (Clock.instant() < journalDeadline || history.erasures.unsweptEntries == due)
         }
+        let time = WallTime(milliseconds: latest)
+        guard try await catchUpJournals(openedBy: time, waitToRetry) else { return }
+        activity.withLock { $0 = "discarding kept mail" }
+        while await !services.journalMaintenance.discardErasedMail(history.erasures, keptBy: time) {
+            guard await waitToRetry() else { return }
+        }
+        guard try await compactJournals(openedBy: time, waitToRetry) else { return }
+        activity.withLock { $0 = "rewriting the event log" }
+        try await services.state.eventServices().log.applyErasures()
+        guard try await sweepStore(history.erasures, waitToRetry) else { return }
+        // A lagging node has received more responses during the waits above, in journals and from other stores.
+        try await services.storage.storeNotedResponses()
+        try await services.idempotencyLog.applyToReplicatedResponses(history.erasures)
         try await history.markErasuresSwept(due).get()
         services.process.log.log("erasure-applied", .info, [.init("count", "\(due.count)")])
     }
 
     /// Waits until the store has other nodes' contact removals, then erases the addresses from the unsubscribes and the WAL.
     private func sweepStore(_ erasures: Erasures, _ waitToRetry: () async -> Bool) async throws(DatabaseError) -> Bool {
-        guard let store = await services.storage.store() else { return true }
+        let store = services.stores.main
         activity.withLock { $0 = "rewriting the store" }
         while await !services.storage.isStoreCaughtUp() {
             guard await waitToRetry() else { return false }

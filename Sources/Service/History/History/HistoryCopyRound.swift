@@ -42,7 +42,7 @@ struct HistoryCopyRound: Sendable {
                 "no overview of the history from \(responses.unresponsiveNodes.joined(separator: ", "))", .unavailable)
         }
         clusterOverview = ClusterHistoryOverview(
-            me: me, overviews: overviews.mapValues { ($0.stamps, $0.reading, $0.gaps ?? [:]) },
+            me: me, overviews: overviews.mapValues { ($0.stamps, $0.reading, $0.gaps) },
             absent: members.count - peers.count, replicas: replicas)
     }
 
@@ -146,7 +146,7 @@ extension HistoryCopying.Transfer {
 
 extension NodeServices {
     /// Calls a history route on a peer. Returns nil if the peer keeps no history.
-    func fetchHistoryPage<Body: Decodable>(
+    fileprivate func fetchHistoryPage<Body: Decodable>(
         _ member: Membership.Member, _ endpoint: HistoryPageEndpoint<Body>
     ) async throws(ServiceError) -> Body? {
         let request = endpoint.request()

@@ -22,8 +22,6 @@ extension Endpoints {
         .get("mail/erasures/{id}", .read, "baton erase --wait")
     package static let historyOverview = QueryEndpoint<HistoryOverview>.peerOnly("GET", "history/overview")
     package static let committedOffsets = QueryEndpoint<[String: UInt64]>.peerOnly("GET", "history/committed")
-    package static let historyErasures = HistoryPageEndpoint<[Erasures.Entry]>
-        .peerOnly("GET", "history/erasures")
     package static let historySegments = HistoryPageEndpoint<[String: MailHistory.SegmentPosition]>
         .peerOnly("GET", "history/segments")
     package static let historyTotals = HistoryPageEndpoint<[SegmentTotals]>
@@ -57,6 +55,6 @@ package enum PeriodParameter: String, QueryParameter { case since, until }
 
 package enum ErasureParameter: String, QueryParameter { case at, key }
 
-package enum HistoryPageParameter: String, QueryParameter { case day, journals, after, digest }
+package enum HistoryPageParameter: String, QueryParameter { case day, journals, after }
 
 package typealias HistoryPageEndpoint<Page> = Endpoint<Query<HistoryPageParameter>, Page>

@@ -6,15 +6,6 @@ internal import SQLiteDatabase
 /// Serves the requests that a peer's `HistoryCopyRound` and `ErasureSweeper` send.
 extension NodeServices {
     private static let rowsPerPage = 1000
-    private static let erasuresPerPage = 5000
-
-    /// Served even while the history is off. The page is empty if the peer's digest shows that it has the same entries.
-    package func exportErasures(_ query: Query<HistoryPageParameter>) async throws(ServiceError) -> [Erasures.Entry] {
-        try await withErasures {
-            $0.digest == query[.digest]
-                ? [] : $0.entries(after: query[.after] ?? "", limit: NodeServices.erasuresPerPage)
-        }
-    }
 
     package func exportSegments(_ query: Query<HistoryPageParameter>) async throws(ServiceError) -> [String: MailHistory
         .SegmentPosition]

@@ -79,11 +79,6 @@ package struct HistoryService: Sendable {
         answer.completeUpTo = own.completeUpTo?.rfc3339
         guard queryScope == .cluster else { return answer }
         var peers = await responses
-        if query.addressSubstring != nil {
-            // Nodes of 0.3.0 reject this parameter.
-            answer.outdatedNodes = peers.answers.filter { $0.response.status == 400 }.map(\.node)
-            peers.answers.removeAll { $0.response.status == 400 }
-        }
         for (_, other) in peers.decodeMarkingFailures(as: MailSearchAnswer.self) { answer.add(other) }
         answer.mail = MailSearchAnswer.merged(answer.mail, limit: query.limit)
         answer.silent = (peers.unresponsiveNodes + unresponsiveNodes).sorted()
@@ -106,7 +101,7 @@ package struct HistoryService: Sendable {
         var newest = try await history.find(named: rows)
         for start in stride(from: 0, to: rows.count, by: Self.rowsPerRequest) {
             let some = rows[start...].prefix(Self.rowsPerRequest)
-            // Nodes of 0.3.0 read `rows` only if `ids` is present.
+            // A peer reads `rows` only if `ids` is present.
             let ids = Set(some.map { $0.prefix(ULID.textSize) })
             let peers = await services.gatherFromPeers(
                 Endpoints.findMail.query(.ids, ids.joined(separator: ",")).query(.rows, some.joined(separator: ",")),
@@ -178,7 +173,6 @@ extension MailSearchAnswer {
         endedAt = [endedAt, other.endedAt].compactMap(\.self).max()
         completeUpTo = [completeUpTo, other.completeUpTo].compactMap(\.self).min()
         silent = Set(silent + other.silent).sorted()
-        outdatedNodes += other.outdatedNodes
     }
 
     /// Merges lists of dates into one sorted list; nil if it is empty.

@@ -101,8 +101,6 @@ package struct MailSearchAnswer: Codable, Hashable, Sendable {
     package var damaged: [String]?
     /// Set if a node's history is behind. What happened after this time may be missing.
     package var completeUpTo: String?
-    /// The nodes whose release cannot run this search.
-    package var outdatedNodes: [String] = []
 
     package init(mail: [Mail], since: String? = nil, endedAt: String? = nil) {
         (self.mail, self.since, self.endedAt, silent) = (mail, since, endedAt, [])
@@ -140,8 +138,6 @@ package struct EraseAnswer: Codable, Hashable, Sendable {
     /// Describes the places that may still contain the address.
     package var remains: [String]
     package var silent: [String]
-    /// Only in responses to peers. Without it, a node of 0.3.0 reports that this node's files still hold the address.
-    package var rewritesFiles: Bool?
     /// The id for `GET /api/v1/mail/erasures/ID`.
     package var id: String?
     /// Added by `baton erase --wait`.

@@ -7,21 +7,19 @@ package struct Report: Sendable {
     private let groups: GroupSums
     /// The groups of the preceding period.
     private var earlierGroups: GroupSums?
-    private let isShared: Bool
     /// In the order of the rows.
     private let names: [String]
     /// The answer without its rows.
     package var summary: ReportAnswer
 
-    /// - Parameter isShared: The report is one node's share, which another node may add to its own.
     /// - Parameter limit: The maximum number of rows.
-    init(_ query: ReportQuery, _ sums: consuming ReportSums, isShared: Bool, limit: Int?) {
-        (self.query, self.isShared) = (query, isShared)
+    init(_ query: ReportQuery, _ sums: consuming ReportSums, limit: Int?) {
+        self.query = query
         var sums = sums
         var all = (query.by == .tag ? sums.taggedTotal : sums.groups).total
         all.accepted = max(all.accepted, all.finishedCount)
-        summary = ReportAnswer(query, sums, total: all, isShared: isShared)
-        if !isShared { Report.redistributeAcceptedCounts(&sums.groups, query) }
+        summary = ReportAnswer(query, sums, total: all)
+        Report.redistributeAcceptedCounts(&sums.groups, query)
         groups = sums.groups
         var sizes = groups.all.map { (name: $0.name, size: query.by.interval == nil ? $0.sums.recipientCount : 0) }
         sizes.sort { ($0.size, $1.name) > ($1.size, $0.name) }
@@ -40,10 +38,10 @@ package struct Report: Sendable {
 
     func rows(_ range: Range<Int>) -> [ReportAnswer.Row] {
         names[range.clamped(to: names.indices)].map { name in
-            var row = ReportAnswer.Row(name, groups[name] ?? OutcomeSums(), isShared: isShared)
+            var row = ReportAnswer.Row(name, groups[name] ?? OutcomeSums())
             if query.by == .upstream || query.upstream != nil { row.countResendsAsFailures() }
             if let earlierGroups {
-                row.setPreviousPeriod(with: earlierGroups[name].map { .init(name, $0, isShared: false) })
+                row.setPreviousPeriod(with: earlierGroups[name].map { .init(name, $0) })
             }
             return row
         }
@@ -65,17 +63,17 @@ package struct Report: Sendable {
 }
 
 extension ReportAnswer {
-    fileprivate init(_ query: ReportQuery, _ sums: ReportSums, total all: OutcomeSums, isShared: Bool) {
+    fileprivate init(_ query: ReportQuery, _ sums: ReportSums, total all: OutcomeSums) {
         by = query.by.rawValue
         since = query.since.rfc3339
         until = query.until.rfc3339
         provider = query.provider
         (rows, silent) = ([], [])
-        total = Row("", all, isShared: isShared)
+        total = Row("", all)
         if query.upstream != nil { total.countResendsAsFailures() }
         let clicked = sums.links.map { Link(url: $0, clicked: $1.recipientCount, clicks: $1.clickCount) }
             .sorted { ($0.clicked, $0.clicks, $1.url) > ($1.clicked, $1.clicks, $0.url) }
-        links = clicked.isEmpty ? nil : Array(clicked.prefix(isShared ? ReportSums.maximumLinks : 20))
+        links = clicked.isEmpty ? nil : Array(clicked.prefix(20))
         causes = sums.causes.all.map { name, sums in
             Cause(
                 cause: name, deferred: sums.deferred, bounced: sums.bounced,

@@ -29,9 +29,6 @@ package struct ReportAnswer: Codable, Hashable, Sendable {
         /// Nil unless some of the mail was tracked.
         package var engagement: Engagement?
         package var rates: Rates?
-        /// Only in responses to peers: the histogram of delivery delays, as alternating bucket indexes and counts.
-        var delays: [UInt64]?
-        var noted: NoteCounts?
 
         /// Fractions from 0 to 1. A rate is nil if its denominator is zero.
         package struct Rates: Codable, Hashable, Sendable {
@@ -108,7 +105,7 @@ package struct ReportAnswer: Codable, Hashable, Sendable {
 }
 
 extension ReportAnswer.Row {
-    package init(_ key: String, _ sums: OutcomeSums, isShared: Bool) {
+    package init(_ key: String, _ sums: OutcomeSums) {
         self.init(
             key: key, accepted: sums.accepted, delivered: sums.delivered, deferred: sums.deferred,
             bounced: sums.bounced, complained: sums.complained, suppressed: sums.suppressed, cancelled: sums.cancelled,
@@ -116,10 +113,8 @@ extension ReportAnswer.Row {
         if sums.delays.count > 0 {
             p50Seconds = sums.delays.quantile(0.5).inSeconds
             p95Seconds = sums.delays.quantile(0.95).inSeconds
-            if isShared { delays = sums.delays.nonEmptyBuckets.flatMap { [UInt64($0.bucket), $0.count] } }
         }
         applyNoteCounts(sums.noteCounts)
-        if isShared, !sums.noteCounts.isEmpty { noted = sums.noteCounts }
     }
 
     private mutating func applyNoteCounts(_ counts: NoteCounts) {
@@ -158,21 +153,4 @@ extension ReportAnswer.Row {
         rates?.bounce = Double(bounced + resent) / all
     }
 
-    /// The totals in a row that another node sent.
-    var sums: OutcomeSums {
-        var sums = OutcomeSums()
-        sums.accepted = accepted
-        sums.delivered = delivered
-        sums.deferred = deferred
-        sums.bounced = bounced
-        sums.complained = complained
-        sums.suppressed = suppressed
-        sums.cancelled = cancelled
-        sums.noteCounts.add(noted ?? NoteCounts())
-        let pairs = delays ?? []
-        for index in stride(from: 0, to: pairs.count - 1, by: 2) {
-            sums.delays.add(pairs[index + 1], inBucket: Int(truncatingIfNeeded: pairs[index]))
-        }
-        return sums
-    }
 }

@@ -63,21 +63,12 @@ final class ReportCounter: Sendable {
             let request = Endpoints.reportPage.query(query.parameters)
                 .query(.day, next.map { "\($0.day)" }).query(.key, next.map { "\($0.key)" }).request()
             let response = await services.askPeers(request, [peer], PeerTimeout.command).answers.first?.response
-            if response?.status == 404, next == nil { return try await countInOnePiece(query, on: peer) }
             guard response?.status == 200, let page: ReportPage = response?.decode() else { return false }
             try await change { sums throws(MalformedBytes) in try sums.add(page) }
             progress(page.done)
             next = page.next
         } while next != nil
         return true
-    }
-
-    /// Asks a node of 0.4.0, which has no pages.
-    private func countInOnePiece(_ query: ReportQuery, on peer: Membership.Member) async throws(ServiceError) -> Bool {
-        let peers = await services.gatherFromPeers(
-            Endpoints.report.query(query.parameters), from: [peer], timeout: PeerTimeout.command)
-        if let answer = peers.responses.first?.answer.accepted { try await change { $0.add(answer) } }
-        return peers.silent.isEmpty
     }
 
     private func change(_ work: @escaping @Sendable (inout ReportSums) throws(MalformedBytes) -> Void)
@@ -120,20 +111,6 @@ extension ReportSums {
         try causes.add(encoded: Array(page.causes))
         try taggedTotal.add(encoded: Array(page.taggedTotal))
         for (link, clicks) in page.links { add(clicks, on: link) }
-    }
-
-    fileprivate mutating func add(_ answer: ReportAnswer) {
-        for row in answer.rows { groups.add(row.sums, to: row.key) }
-        if answer.by == ReportQuery.Grouping.tag.rawValue { taggedTotal.add(answer.total.sums, to: "") }
-        for link in answer.links ?? [] {
-            add(.init(recipientCount: link.clicked, clickCount: link.clicks), on: link.url)
-        }
-        for cause in answer.causes {
-            var found = OutcomeSums()
-            (found.deferred, found.bounced, found.exampleReply) = (cause.deferred, cause.bounced, cause.example)
-            found.noteCounts[.resent] = cause.resent ?? 0
-            causes.add(found, to: cause.cause)
-        }
     }
 }
 

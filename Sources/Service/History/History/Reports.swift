@@ -22,10 +22,6 @@ extension HistoryService {
             guard query.by != .node, query.by != .cause, !compares else {
                 throw ServiceError("tags cannot be combined with compare, or with grouping by node or cause")
             }
-            guard await services.state.eventServices() != nil else {
-                throw ServiceError(
-                    "tags are recorded only with cluster version 2; see baton cluster finalize", .conflict)
-            }
         }
         return try await count(query, compares: compares, limit: limit, progress: progress)
     }
@@ -164,7 +160,7 @@ extension HistoryService {
         -> Report
     {
         try await services.requireHistory().runReportStep { [queryScope] _ in
-            Report(query, counter.takeSums(), isShared: queryScope == .local, limit: limit)
+            Report(query, counter.takeSums(), limit: limit)
         }.unwrapHistoryRead()
     }
 }

@@ -1,7 +1,7 @@
 package import NodeServices
 internal import Primitives
 
-/// Translates a free-text search into searches by single fields, which use the indexes and which nodes of 0.3.0 understand.
+/// Translates a free-text search into searches by single fields, which use the indexes .
 package enum SearchPlan {
     /// Searches whose results are merged.
     package typealias Stage = [Query<MailParameter>]

@@ -57,7 +57,7 @@ package struct CopyPlan: Hashable, Sendable {
         }
     }
 
-    /// How many of the responding nodes should hold each segment. Each `unknown` node (down, or too old to report its segments) is
+    /// How many of the responding nodes should hold each segment. Each `unknown` node  is
     /// assumed to hold one copy, so that restarting a node does not make the others copy all of its segments.
     package static func requiredCopyCount(replicas: Int, responding: Int, unknown: Int) -> Int {
         min(replicas, responding, max(2, replicas - unknown))

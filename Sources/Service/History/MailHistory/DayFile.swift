@@ -82,7 +82,7 @@ final class DayFile {
         self.highestRowKey = newest ?? .min
     }
 
-    /// Creates the tables and upgrades files from older releases. Those releases can still use the upgraded file.
+    /// Creates the tables and upgrades files from older releases.
     static func createTables(in database: Database, withMessages: Bool) throws(DatabaseError) {
         try database.execute((withMessages ? schema + NoteWriter.schema : sumsSchema) + NoteWriter.sumsSchema)
         guard withMessages, try !database.hasQueueIDHashes() else { return }
@@ -112,7 +112,7 @@ final class DayFile {
         """
 
     /// `complaints` and `mail.is_complaint` record the complaints that this node received. Other nodes' complaints are kept apart,
-    /// in `complaint_copies` and `complaint_marks`, because older releases would count them twice.
+    /// in `complaint_copies` and `complaint_marks`.
     private static let schema =
         sumsSchema + """
             CREATE TABLE IF NOT EXISTS names (key INTEGER PRIMARY KEY, text TEXT NOT NULL UNIQUE);

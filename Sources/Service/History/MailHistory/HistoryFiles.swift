@@ -5,7 +5,7 @@ internal import Synchronization
 
 /// A day's file: `mail-DATE.db` with messages and totals, or `sums-DATE.db` with totals only.
 struct HistoryFile: Sendable {
-    /// Flags stored in SQLite's `user_version`, which is transactional and which older releases ignore.
+    /// Flags stored in SQLite's `user_version`, which is transactional.
     struct Flags: OptionSet {
         var rawValue: Int64
 

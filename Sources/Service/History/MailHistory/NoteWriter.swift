@@ -2,7 +2,7 @@ internal import Primitives
 
 /// Writes notes to a day's file and keeps their totals in step with the rows, within the caller's transaction.
 struct NoteWriter {
-    /// The tables are separate from `mail` and `sums`, so that older releases can still use the file. `noted` records each row's
+    /// `noted` records each row's
     /// last contribution to `note_sums`, and `uncertain` indexes the rows with such a note.
     static let schema = """
         CREATE TABLE IF NOT EXISTS notes (

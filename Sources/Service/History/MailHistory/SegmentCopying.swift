@@ -19,9 +19,9 @@ package struct SegmentTotals: Codable, Hashable, Sendable {
     package var position: MailHistory.SegmentPosition
     var sums: [Line] = []
     var complaints: [Line] = []
-    /// The note totals. Older releases omit them.
+    /// The note totals. Older backups lack them.
     var notes: [Line]?
-    /// The totals count no row with a higher key. Older releases omit it.
+    /// The totals count no row with a higher key.  Older backups lack it.
     package var lastRowKey: Int64?
 }
 
@@ -37,7 +37,7 @@ package struct SegmentRows: Codable, Hashable, Sendable {
         /// Recipient, size, state, delay, code, tries, was deferred, is a report.
         var numbers: [Int64]
         var notes: [MailNote]?
-        /// The notes of kinds that 0.3.0 cannot decode. Its `baton backup` saves the page as it is.
+        /// Backups and peers have the kinds of notes that 0.4.0 added in this separate list.
         var newerNotes: [MailNote]?
     }
 

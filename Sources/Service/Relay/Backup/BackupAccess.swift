@@ -11,10 +11,7 @@ package struct BackupAccess: Sendable {
 
     package init(_ relay: RelayHandle) { self.relay = relay }
 
-    /// Returns nil until cluster version 2 is active.
-    package func store() async -> BackupStore? {
-        await relay.onLoop { [relay] in relay.host.storeHost.map { BackupStore(store: $0.store) } }
-    }
+    package var store: BackupStore { BackupStore(store: relay.stores.main) }
 
     /// The cluster records of one kind, including tombstones, in no particular order.
     package func records(ofKind kind: String) async -> [ClusterRecord] {
@@ -92,12 +89,7 @@ package struct BackupStore: Sendable {
 
     /// Imports suppressions from the backup of a cluster that still kept them in cluster records.
     package func merge(suppressions records: [ClusterRecord]) async -> Result<Void, DatabaseError> {
-        await merge(
-            records.map {
-                StoreEntry(
-                    collection: SuppressionStore.collection, key: $0.key.removing(prefix: Suppression.prefix) ?? $0.key,
-                    value: $0.value, expiry: $0.expiry, writtenAt: $0.version.wall)
-            })
+        await merge(records.map(StoreEntry.init(suppression:)))
     }
 
     private func merge(_ entries: [StoreEntry]) async -> Result<Void, DatabaseError> {

@@ -63,7 +63,7 @@ final class EventCollector: @unchecked Sendable {
             var hasMore = false
             if isCaughtUp.load(ordering: .relaxed) || Clock.instant() - lastCurrent > EventCollector.retryPeriod {
                 let journals = await host.loop.perform { () -> [(id: JournalID, epoch: UInt64, range: Range<UInt64>)] in
-                    host.eventHost?.syncWebhookSenders()
+                    host.eventHost.syncWebhookSenders()
                     return host.isStopped ? [] : host.withNode { $0.journalsToCollect() }
                 }
                 await thread.run {

@@ -15,8 +15,7 @@ internal import Store
 internal import Submission
 internal import Synchronization
 
-/// Runs the event log on a node once cluster version 2 is active: replication, event collection, webhook delivery and maintenance
-/// (`events.md`).
+/// Runs the event log on a node : replication, event collection, webhook delivery and maintenance (`events.md`).
 // Sendable: the properties without a lock are confined to the loop.
 package final class EventHost: @unchecked Sendable {
     /// The gossip key under which a node announces whether it can send to webhooks.
@@ -41,7 +40,7 @@ package final class EventHost: @unchecked Sendable {
         (self.host, directory) = (host, "\(host.dataPath)/\(StoreChannel.events)")
         storeLink = StoreLink(.events, host) { [weak host, loop = host.loop] entries in
             let collections = Set(entries.lazy.filter { !$0.value.isEmpty }.map(\.collection))
-            loop.post { [weak host] _ in host?.eventHost?.wakeSenders(of: collections) }
+            loop.post { [weak host] _ in host?.eventHost.wakeSenders(of: collections) }
         }
         let noteWriter = EventNoteWriter(host)
         eventLog = EventLog(
@@ -64,7 +63,7 @@ package final class EventHost: @unchecked Sendable {
             Task(executorPreference: TaskPool.shared) { [collector] in await collector.run() },
             Task(executorPreference: TaskPool.shared) { [self, host] in await runUpkeep(host) },
             Task(executorPreference: TaskPool.shared) { [eventLog, collector, mail = host.historyFollower] in
-                await mail?.follow(eventLog, collector)
+                await mail.follow(eventLog, collector)
             },
         ]
     }

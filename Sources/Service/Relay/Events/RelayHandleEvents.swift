@@ -17,23 +17,21 @@ package struct EventServices: Sendable {
 extension RelayHandle {
     package var deliveryReportingUpstreams: Set<String> { host.eventSettings.withLock { $0.reportingUpstreams } }
 
-    /// Returns nil until cluster version 2 is active.
-    package func eventServices() async -> EventServices? {
+    package func eventServices() async -> EventServices {
         await onLoop { [host] in
-            guard let store = host.storeHost, let events = host.eventHost, let unsubscriptions = host.unsubscriptions
-            else { return nil }
             // A command may have added a webhook just now.
-            events.syncWebhookSenders()
+            host.eventHost.syncWebhookSenders()
             return EventServices(
-                log: events.eventLog, unsubscriptions: unsubscriptions, trackingKeys: store.trackingKeys)
+                log: host.eventHost.eventLog, unsubscriptions: Unsubscriptions(store: host.storeHost.store),
+                trackingKeys: host.storeHost.trackingKeys)
         }
     }
 }
 
 extension NodeHost {
-    /// Stores upstreams' reports in the event log or, before cluster version 2, only in this node's history.
+    /// Stores upstreams' reports in the event log .
     func record(_ reports: [MatchedReport], on node: String) async -> ReportStorage {
-        let (log, mail) = await loop.perform { (self.eventHost?.eventLog, self.historyFollower) }
+        let log = await loop.perform { self.eventHost.eventLog }
         let (policy, reporting) = eventSettings.withLock { ($0.recipientPolicy, $0.reportingUpstreams) }
         let events = reports.map { report in
             var event = MailEvent(report.record, user: report.user, node: node)
@@ -54,16 +52,14 @@ extension NodeHost {
             return event
         }
         do throws(DatabaseError) {
-            if let log { return try await log.commit(events) ? .onMajority : .onThisNode }
-            try await mail?.store(events.flatMap(\.notes))
-            return .onMajority
+            return try await log.commit(events) ? .onMajority : .onThisNode
         } catch {
             return .failed(error.description)
         }
     }
 
     /// Returns whether a majority has the reports that this node has stored so far.
-    func confirmReports() async -> Bool { await loop.perform { self.eventHost?.eventLog }?.awaitMajority() ?? true }
+    func confirmReports() async -> Bool { await loop.perform { self.eventHost.eventLog }.awaitMajority() }
 }
 
 extension MailEvent {

@@ -34,9 +34,7 @@ extension FeedbackRecorder {
             }
         }
         var taken = await recordMatchedEvents(own, batch)
-        // Nodes of 0.3.0 refuse a whole request that contains an unsubscribe.
-        let groups = [others.filter { $0.kind != .unsubscribed }, others.filter { $0.kind == .unsubscribed }]
-        for part in groups.flatMap(batch.requestBatches) { taken.add(await recordWithPeers(part, batch)) }
+        for part in batch.requestBatches(of: others) { taken.add(await recordWithPeers(part, batch)) }
         countEvent("unmatched", at: upstream, taken.unmatched)
         if taken.unmatched == events.count {
             monitor.recordUnmatched(events.map(\.recipient), at: upstream, Clock.instant())
@@ -76,7 +74,7 @@ extension FeedbackRecorder {
             while !rest.isEmpty {
                 var some = Array(rest.prefix(PeerFeedback.maximumEventsPerRequest))
                 while some.count > 1,
-                    PeerFeedback.encode(peerRequest(.record, some)).count > PeerFeedback.maximumRequestBytes
+                    peerRequest(.record, some).encoded.count > PeerFeedback.maximumRequestBytes
                 {
                     some.removeLast(some.count / 2)
                 }
@@ -110,7 +108,6 @@ extension FeedbackRecorder {
         -> RecordingResult
     {
         let (matches, mayKnow) = await askNodes(about: events, batch, searches: searches)
-        let isShared = searches ? await state.withLock { $0.nodeCallbacks }?.areReportsReplicated() == true : false
         var unowned: [ReportedEvent] = []
         var taken = RecordingResult()
         // A mailed report covers one transaction, so a node that sent to any of its addresses owns all of its events.
@@ -124,10 +121,10 @@ extension FeedbackRecorder {
                 taken.known += 1
             } else if !isOwnerPresent, !searches {
                 unowned.append(event)
-            } else if !isOwnerPresent, known.contains(where: { $0.1.isInFlight == true }) {
+            } else if !isOwnerPresent, known.contains(where: { $0.1.isInFlight }) {
                 taken.tryAgain = "the upstream has not answered the message's final dot yet"
             } else if mayKnow, !isOwnerPresent, event.isRecentTaggedBounce,
-                !isShared || FeedbackRecorder.recordingNode(known) == nil
+                FeedbackRecorder.recordingNode(known) == nil
             {
                 taken.tryAgain = "a node that may have sent the message is not responding"
             } else if let home = FeedbackRecorder.recordingNode(known) {
@@ -195,7 +192,7 @@ extension FeedbackRecorder {
         case .match:
             // Until the index is loaded, this node cannot rule out that it sent the message.
             guard state.withLock({ $0.deliveriesDuringLoad == nil }) else { return nil }
-            let matches = await matches(events, batch, searches: question.searches == true)
+            let matches = await matches(events, batch, searches: question.searches)
             return PeerFeedback.Response(matches: matches)
         case .record: return PeerFeedback.Response(taken: await recordLocally(events, batch))
         case .settle:

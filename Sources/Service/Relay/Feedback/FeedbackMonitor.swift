@@ -103,7 +103,7 @@ package final class FeedbackMonitor: Sendable {
             let reportTimeout =
                 isProved || feedback.isFailuresOnly ? nil : configuration.delivery.checkInterval.map { $0 * 2 }
             update(upstream.name) { evidence in
-                if !isProved, !evidence.hasMatchedEvent { status.upstreams[index].untested?.append("feedback") }
+                if !isProved, !evidence.hasMatchedEvent { status.upstreams[index].untested.append("feedback") }
                 if let problem = problem(of: upstream.name, evidence, reportTimeout: reportTimeout, now) {
                     status.problems.append(problem)
                 }

@@ -13,7 +13,7 @@ internal import SMTP
 internal import Synchronization
 
 /// The result of recording a batch of feedback events.
-package struct RecordingResult: Hashable, Sendable, Codable {
+package struct RecordingResult: Hashable, Sendable {
     /// The number of reported delivery results that were not known before and are now on disk.
     package var new = 0
     package var known = 0
@@ -44,20 +44,6 @@ enum ReportStorage: Equatable, Sendable {
 /// deduplicates events that reach several nodes. If that node is down, a node with the message in its history records the event.
 /// Events are acknowledged only after a majority has them and their suppressions. The event log takes them to every node's history.
 package final class FeedbackRecorder: Sendable {
-    /// Callbacks that send requests to peers before cluster version 4.
-    package struct PeerCallbacks: Sendable {
-        package var askAll: @Sendable ([UInt8]) async -> (answers: [(node: String, body: [UInt8])], silent: [String])
-        package var ask: @Sendable (_ node: String, [UInt8]) async -> [UInt8]?
-
-        package init(
-            askAll: @escaping @Sendable ([UInt8]) async -> (answers: [(node: String, body: [UInt8])], silent: [String]),
-            ask: @escaping @Sendable (_ node: String, [UInt8]) async -> [UInt8]?
-        ) {
-            self.askAll = askAll
-            self.ask = ask
-        }
-    }
-
     struct NodeCallbacks: Sendable {
         /// Returns whether the events may have changed the suppression list.
         var applyFeedback: @Sendable ([FeedbackEvent]) async -> Bool
@@ -70,10 +56,8 @@ package final class FeedbackRecorder: Sendable {
         /// Stores reports for the history and for webhooks.
         var storeReports: @Sendable ([MatchedReport]) async -> ReportStorage
         var applyToKeptMail: @Sendable ([RecipientReport]) async -> [KeptVerdict]
-        /// False while any node may run an older release, which does not replicate all of its reports.
-        var areReportsReplicated: @Sendable () async -> Bool
-        /// Sends a request to one peer, or to all. Nil before cluster version 4.
-        var askPeers: @Sendable (PeerFeedback.Request, _ node: String?) async -> PeerFeedback.Responses?
+        /// Sends a request to one peer, or to all.
+        var askPeers: @Sendable (PeerFeedback.Request, _ node: String?) async -> PeerFeedback.Responses
     }
 
     struct State: Sendable {
@@ -91,7 +75,6 @@ package final class FeedbackRecorder: Sendable {
         /// Deliveries made while the index is being loaded; nil once it is loaded.
         var deliveriesDuringLoad: [SentRecipient]? = []
         var eventCounts: [EventCountKey: UInt64] = [:]
-        var peerCallbacks: PeerCallbacks?
         var nodeCallbacks: NodeCallbacks?
         var isStopped = false
 
@@ -168,8 +151,6 @@ package final class FeedbackRecorder: Sendable {
     var isFeedbackConfigured: Bool { settings.withLock { $0.isFeedbackConfigured } }
 
     func reload(_ new: FeedbackSettings) { settings.withLock { $0 = new } }
-
-    package func connect(to peers: PeerCallbacks) { state.withLock { $0.peerCallbacks = peers } }
 
     package func eventCounts() -> [EventCountKey: UInt64] { state.withLock { $0.eventCounts } }
 

@@ -190,8 +190,7 @@ extension FeedbackRecorder {
     {
         let earlier = reports.filter { !isFromThisProcess($0.sentDelivery) }
         if !earlier.isEmpty {
-            let isImported = historyFollower.hasImportedFeedback.load(ordering: .relaxed)
-            let isCurrent = await historyFollower.catchUp(within: .seconds(2)) && isImported
+            let isCurrent = await historyFollower.catchUp(within: .seconds(2))
             // Defer only tagged bounces, which could notify the sender twice. Other duplicates get identical event ids and notes.
             if !isCurrent, earlier.contains(where: \.event.isRecentTaggedBounce) {
                 taken.tryAgain = "\(localNode) is still reading earlier reports"

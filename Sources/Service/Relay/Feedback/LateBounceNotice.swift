@@ -85,7 +85,6 @@ extension FeedbackRecorder {
                         loop.spawn { _ in continuation.resume(returning: await host.applyToKeptMail(matches)) }
                     }
                 },
-                areReportsReplicated: { await loop.perform { host.withNode { $0.mayWrite(3) } } },
                 askPeers: { request, node in await loop.perform { await host.askPeers(request, only: node) } }))
     }
 }

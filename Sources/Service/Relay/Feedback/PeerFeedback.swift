@@ -1,5 +1,4 @@
 internal import Feedback
-internal import FoundationEssentials
 internal import Node
 internal import Primitives
 internal import SMTP
@@ -7,7 +6,7 @@ internal import SMTP
 /// The feedback protocol between nodes. `match` asks whether a peer knows the message or the event. `record` asks the peer to store
 /// events. `settle` asks the peer to act on events whose messages it still keeps for resending.
 package enum PeerFeedback {
-    package enum Verb: String, CaseIterable, Codable, Sendable {
+    package enum Verb: String, CaseIterable, Sendable {
         case match, record, settle
 
         /// How long to wait for the response. Recording waits for disks.
@@ -21,20 +20,20 @@ package enum PeerFeedback {
         var isComplete = true
     }
 
-    package struct Request: Codable, Sendable {
+    package struct Request: Equatable, Sendable {
         var verb: Verb
         var upstream: String
         var source: String
         var events: [WireEvent]
         /// The original message's header as the report returned it, for the bounce to the sender.
         var header: String
-        /// The text of a plain bounce, which the bounce to the sender quotes. Version 0.1.0 neither sends nor reads it.
+        /// The text of a plain bounce, which the bounce to the sender quotes.
         var quote: String?
-        /// Asks `match` to search the history too. Older releases ignore it.
-        var searches: Bool?
+        /// Asks `match` to search the history too.
+        var searches = false
     }
 
-    enum MessageOwnership: String, Codable {
+    enum MessageOwnership: String {
         /// The responding node sent the message.
         case own
         /// The responding node knows the message from a journal replica or from its history.
@@ -42,19 +41,14 @@ package enum PeerFeedback {
         case none
     }
 
-    struct Match: Codable {
-        private enum CodingKeys: String, CodingKey {
-            case knowledge, isInFlight
-            case isRecorded = "isHeard"
-        }
-
+    struct Match: Equatable {
         var knowledge: MessageOwnership
         var isRecorded: Bool
         /// The node is waiting for the `250` of a message that the event may be about.
-        var isInFlight: Bool?
+        var isInFlight: Bool
     }
 
-    package struct Response: Codable, Sendable {
+    package struct Response: Equatable, Sendable {
         /// The response to `match`, with one entry per event.
         var matches: [Match]?
         var taken: RecordingResult?
@@ -64,23 +58,13 @@ package enum PeerFeedback {
     static let maximumEventsPerRequest = 50
     /// The maximum size of an encoded question, leaving room for the request's header and for `WireEvent.setDeliveryIdentifiers`.
     static let maximumRequestBytes = PeerRequests.maximumPartSize - 1024 - maximumEventsPerRequest * 448
-
-    /// The encoding before cluster version 4. `PeerFeedbackCoding.swift` has the later one, which is shorter.
-    static func encode(_ value: some Encodable) -> [UInt8] {
-        (try? JSONEncoder().encode(value)).map { Array($0) } ?? []
-    }
-
-    static func decode<Value: Decodable>(_ bytes: [UInt8], as: Value.Type = Value.self) -> Value? {
-        try? JSONDecoder().decode(Value.self, from: Data(bytes))
-    }
 }
 
-struct WireEvent: Codable {
+struct WireEvent: Equatable {
     var kind: String
     var recipient: String
     var remoteID: String
     var messageID: String
-    /// Older nodes omit this field.
     var sentID: String?
     var tagMessage: String?
     var tagRecipient: Int?
@@ -90,8 +74,7 @@ struct WireEvent: Codable {
     var enhanced: String?
     var text: String
     var remoteHost: String
-    /// Older nodes omit these fields.
-    var isOnlyRecorded, isHardBounce: Bool?
+    var isOnlyRecorded: Bool
     var finalRecipient, cause: String?
     /// For `settle` only: the recipient's index in the message `sentID`. `sentAt` is the time of the upstream's `250`.
     var index: UInt32?
@@ -113,8 +96,7 @@ struct WireEvent: Codable {
         enhanced = event.enhanced?.description
         text = event.text
         remoteHost = event.remoteHost
-        isOnlyRecorded = event.isOnlyRecorded ? true : nil
-        isHardBounce = event.cause == .address ? true : nil
+        isOnlyRecorded = event.isOnlyRecorded
         cause = event.cause?.rawValue
         finalRecipient = event.finalRecipient.isEmpty ? nil : event.finalRecipient
     }
@@ -151,9 +133,9 @@ struct WireEvent: Codable {
         event.enhanced = enhanced.flatMap { EnhancedCode(leading: $0.utf8) }
         event.text = text
         event.remoteHost = remoteHost
-        event.isOnlyRecorded = isOnlyRecorded ?? false
+        event.isOnlyRecorded = isOnlyRecorded
         event.cause =
-            cause.map { ReportedCause(rawValue: $0) ?? .unspecified } ?? (isHardBounce == true ? .address : nil)
+            cause.map { ReportedCause(rawValue: $0) ?? .unspecified }
         event.finalRecipient = finalRecipient ?? ""
         return event
     }

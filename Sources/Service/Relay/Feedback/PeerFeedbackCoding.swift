@@ -1,7 +1,7 @@
 internal import Node
 internal import Primitives
 
-// The binary encoding of `PeerFeedback`, from cluster version 4 on.
+// The binary encoding of `PeerFeedback`.
 
 extension PeerFeedback {
     /// The first byte of a request and of a response. Admin API requests are JSON and begin with a brace.
@@ -14,7 +14,7 @@ extension PeerFeedback.Request {
         writer.write(PeerFeedback.typeByte)
         for text in [verb.rawValue, upstream, source, header] { writer.writeString(text) }
         writer.writeOptional(quote)
-        writer.writeFlag(searches == true)
+        writer.writeFlag(searches)
         for event in events { event.write(to: &writer) }
         return writer.bytes
     }
@@ -39,7 +39,7 @@ extension PeerFeedback.Response {
         for match in matches ?? [] {
             writer.writeString(match.knowledge.rawValue)
             writer.writeFlag(match.isRecorded)
-            writer.writeFlag(match.isInFlight == true)
+            writer.writeFlag(match.isInFlight)
         }
         if let taken {
             for count in [taken.new, taken.known, taken.unmatched] { writer.write(UInt32(clamping: count)) }
@@ -82,7 +82,7 @@ extension WireEvent {
         writer.writeOptional(code)
         writer.writeOptional(index)
         writer.writeOptional(sentAt)
-        writer.writeFlag(isOnlyRecorded == true)
+        writer.writeFlag(isOnlyRecorded)
     }
 
     fileprivate init(reading reader: inout ByteReader) throws {

@@ -9,37 +9,13 @@ internal import Synchronization
 extension FeedbackRecorder {
     /// Sends a request to one peer, or to all.
     func askPeers(_ request: PeerFeedback.Request, only node: String? = nil) async -> PeerFeedback.Responses {
-        let (host, adminAPI) = state.withLock { ($0.nodeCallbacks, $0.peerCallbacks) }
-        if let responses = await host?.askPeers(request, node) { return responses }
-        // Before cluster version 4, requests travel as JSON through the admin API.
-        var responses = PeerFeedback.Responses()
-        guard let adminAPI else { return responses }
-        let body = PeerFeedback.encode(request)
-        if let node {
-            responses.byNode[node] = await adminAPI.ask(node, body).flatMap { PeerFeedback.decode($0) }
-            responses.isComplete = !responses.byNode.isEmpty
-        } else {
-            let (answers, silent) = await adminAPI.askAll(body)
-            for (node, body) in answers {
-                responses.byNode[node] = PeerFeedback.decode(body, as: PeerFeedback.Response.self)
-            }
-            responses.isComplete = silent.isEmpty && responses.byNode.count == answers.count
-        }
-        return responses
-    }
-
-    /// Answers a request in JSON; nil if it is invalid or cannot be answered yet.
-    package func answer(peer json: [UInt8]) async -> [UInt8]? {
-        guard let request: PeerFeedback.Request = PeerFeedback.decode(json) else { return nil }
-        return await answer(request).map { PeerFeedback.encode($0) }
+        await state.withLock { $0.nodeCallbacks }?.askPeers(request, node) ?? PeerFeedback.Responses(isComplete: false)
     }
 }
 
-/// Carries binary `PeerFeedback` messages. Call these functions on the loop.
+/// Carries `PeerFeedback` messages. Call these functions on the loop.
 extension NodeHost {
-    /// Nil before cluster version 4.
-    func askPeers(_ request: PeerFeedback.Request, only node: String?) async -> PeerFeedback.Responses? {
-        guard withNode({ $0.mayWrite(4) }) else { return nil }
+    func askPeers(_ request: PeerFeedback.Request, only node: String?) async -> PeerFeedback.Responses {
         let bytes = request.encoded
         var responses = PeerFeedback.Responses()
         await withTaskGroup(of: (String, [UInt8]?).self) { group in
@@ -76,7 +52,7 @@ extension NodeHost {
         return await ActivityScope(Activity(.request, digest.id, "feedback")).run {
             guard let request = try? PeerFeedback.Request(decoding: bytes) else { return [] }
             // A look at the index costs less than a change of threads.
-            if request.verb == .match, request.searches != true { return await recorder.answer(request)?.encoded ?? [] }
+            if request.verb == .match, !request.searches { return await recorder.answer(request)?.encoded ?? [] }
             return await Task(executorPreference: TaskPool.shared) { await recorder.answer(request)?.encoded ?? [] }
                 .value
         }

@@ -10,8 +10,8 @@ package struct HistoryOverview: Codable, Sendable {
     package var stamps: [Int: String]
     /// The number of frames read from each journal that this node is still following. See `CopyPlan.Inventory.framesReadByJournal`.
     package var reading: [String: Int]
-    /// See `JournalGaps`. Nil from 0.3.0.
-    package var gaps: [String: Int]?
+    /// See `JournalGaps`.
+    package var gaps: [String: Int]
 }
 
 /// This node's side of copying history between nodes, which `HistoryReplicator.swift` directs.

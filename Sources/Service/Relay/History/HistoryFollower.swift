@@ -51,8 +51,6 @@ package final class HistoryFollower: Sendable {
     private let pendingComplaints: PendingComplaints
     let isStopping = Atomic(false)
     let isCopyingNotes = Atomic(false)
-    let hasImportedFeedback = Atomic(false)
-    private let feedbackMigrationTask = Mutex<Task<Void, Never>?>(nil)
     private let classifier: ReplyClassifier
     private let quarantinedItems: QuarantinedItems
     let log: LogWriter
@@ -84,9 +82,6 @@ package final class HistoryFollower: Sendable {
     /// - Parameter traces: The trace files. The history thread prunes them too, since an idle node has no writes to trigger that.
     func start(with host: NodeHost, traces: TraceFiles) {
         let journals = HistoryFollower.journalLister(for: host)
-        feedbackMigrationTask.withLock {
-            $0 = Task(executorPreference: TaskPool.shared) { await self.migrateFeedbackFiles(on: host) }
-        }
         thread.withLock {
             $0 = SystemThread("history") { [self] in
                 log.catchingHistoryFailure { try history.loadRecentDeliveries(for: host) }
@@ -120,7 +115,6 @@ package final class HistoryFollower: Sendable {
     /// Does not wait for the backlog, which stays in the journals and trace files.
     func stop() {
         isStopping.store(true, ordering: .relaxed)
-        feedbackMigrationTask.withLock { $0.take() }?.cancel()
         eventCollector.withLock { $0 = nil }
         inbox.close()
         thread.withLock { $0.take() }?.join()

@@ -51,12 +51,10 @@ extension ScannedFrame {
         }
     }
 
-    /// Whether adding the subject keeps the frame within the size limit of every cluster version that can read the original frame.
+    /// Whether adding the subject keeps the frame within its size limit.
     private func hasRoom(for subject: String) -> Bool {
-        let limit =
-            header.bodyLength > FrameHeader.maximumBody ? FrameHeader.maximumAcceptBody : FrameHeader.maximumBody
         // 32 bytes cover the field's tag, length and name.
-        return header.bodyLength - (contentRange?.count ?? 0) + subject.utf8.count + 32 <= limit
+        header.bodyLength - (contentRange?.count ?? 0) + subject.utf8.count + 32 <= FrameHeader.maximumAcceptBody
     }
 
     var acceptedRecipients: [[UInt8]] { if case .accept(let accept) = record { accept.recipients } else { [] } }

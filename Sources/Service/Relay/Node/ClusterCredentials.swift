@@ -34,7 +34,7 @@ final class ClusterCredentials {
     }
 
     /// Whether this node's records are all in effect.
-    var isUpToDate: Bool { changedKinds.isEmpty }
+    private var isUpToDate: Bool { changedKinds.isEmpty }
 
     /// Returns once the records that this node has now are in effect.
     func refresh() async {

@@ -94,7 +94,7 @@ private struct QuotaRequest {
         for number in [recipients, limits.messages ?? 0, limits.recipients ?? 0] {
             writer.writeVarint(UInt64(max(0, number)))
         }
-        // Older nodes stop reading here, and count one message.
+        // A request that ends here counts as one message.
         if messages > 1 { writer.writeVarint(UInt64(messages)) }
         return writer.bytes
     }

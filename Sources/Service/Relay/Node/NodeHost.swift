@@ -27,6 +27,7 @@ package final class NodeHost: @unchecked Sendable {
         var log: LogWriter
         var eventRing: EventRing
         var quarantine: QuarantinedItems
+        var historyFollower: HistoryFollower
         var dataPath: String
         var drainTimeout: Duration
         /// Ends the process when continuing would violate a protocol guarantee given to peers. Returns only in tests.
@@ -49,16 +50,12 @@ package final class NodeHost: @unchecked Sendable {
     var peers: Peers?
     /// Nil until the configuration enables feedback from upstreams.
     private(set) var feedbackRecorder: FeedbackRecorder?
-    var historyFollower: HistoryFollower?
+    let historyFollower: HistoryFollower
     var hourlyLimits: HourlyLimits?
-    /// Nil until cluster version 2 is active.
-    var storeHost: StoreHost?
-    var eventHost: EventHost?
-    /// Nil until cluster version 3 is active.
-    var expiringStores: ExpiringStores?
+    private(set) lazy var storeHost = StoreHost(self)
+    private(set) lazy var eventHost = EventHost(self, erasures: historyFollower.erasures)
+    private(set) lazy var expiringStores = ExpiringStores(self)
     let notedResponses = NotedResponseHost()
-    /// The open stores. Any thread may access them.
-    let stores = Mutex<[StoreChannel: Store]>([:])
     let dataPath: String
     let eventSettings = Mutex(EventSettings())
     /// The API keys of applications that send over HTTP.
@@ -97,6 +94,7 @@ package final class NodeHost: @unchecked Sendable {
         log = surroundings.log
         eventRing = surroundings.eventRing
         quarantine = surroundings.quarantine
+        historyFollower = surroundings.historyFollower
         dataPath = surroundings.dataPath
         terminateProcess = surroundings.terminateProcess
         drainState = DrainState(timeout: surroundings.drainTimeout)
@@ -107,7 +105,9 @@ package final class NodeHost: @unchecked Sendable {
         tickTimer = DeadlineTimer(on: loop) { [weak self] in self?.feed(.tick) }
         clockWatch.start()
         loop.addTurnHook { [weak self] in self?.endLoopTurn() }
-        openStoreIfActive(isNew: false)
+        storeHost.start()
+        eventHost.start()
+        expiringStores.start()
         readLeases.start()
         isHandlingEvents = true
         node.start(at: Clock.now(), into: &effects)
@@ -178,7 +178,7 @@ package final class NodeHost: @unchecked Sendable {
         switch effect {
         case .cluster(let request): carryOut(request)
         case .versionActive(let versions, let peers): activateVersion(versions, with: peers)
-        case .suppressions(let request): storeHost?.suppressions.carryOut(request)
+        case .suppressions(let request): storeHost.suppressions.carryOut(request)
         case .quarantineChanged(let items): quarantine.replace(with: items)
         case .responseNoted(let journal, let offset, let note):
             notedResponses.add(note, in: journal, at: offset, log: log)
@@ -393,5 +393,4 @@ extension NodeHost {
 
     private static let messagesListedPerTurn = 5000
     private static let messagesCountedPerTurn = 20_000
-
 }

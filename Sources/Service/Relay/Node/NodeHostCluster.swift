@@ -32,7 +32,6 @@ extension NodeHost {
     func activateVersion(_ versions: ClosedRange<UInt32>, with ready: Set<ReplicaID>) {
         peers?.switchVersions(versions, with: ready)
         log("version-active", .info, [.init("version", String(versions.lowerBound))])
-        openStoreIfActive(isNew: true)
     }
 
     // MARK: Known peers

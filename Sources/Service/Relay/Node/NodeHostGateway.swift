@@ -32,7 +32,7 @@ extension NodeHost: NodeGateway {
     package func suppressionKeys(of address: Address) -> [String] { withNode { $0.keysToCheck(atRCPT: address) } }
 
     package func lookUpSuppressions(_ keys: [String]) async -> SuppressionLookupResult {
-        await storeHost?.suppressions.lookUp(keys) ?? SuppressionLookupResult()
+        await storeHost.suppressions.lookUp(keys)
     }
 
     package func allotMessageID() -> MessageID { withNode { $0.allotMessageID(at: Clock.now()) } }
@@ -60,17 +60,12 @@ extension NodeHost: NodeGateway {
         feed(.writeRecords(takeTicket(), [ban.write], by: "baton"))
     }
 
-    package var recordsEvents: Bool { eventHost != nil }
-
     package func hasBounceWebhook(of user: String) -> Bool {
-        eventHost?.syncWebhookSenders()
-        return eventHost?.eventLog.webhooks.contains { $0.covers(user: user) && $0.events.contains(.bounced) } == true
+        eventHost.syncWebhookSenders()
+        return eventHost.eventLog.webhooks.contains { $0.covers(user: user) && $0.events.contains(.bounced) }
     }
 
-    package var trackingKeys: TrackingKeys? {
-        guard let storeHost else { return withNode { $0.isNewCluster } ? TrackingKeys() : nil }
-        return storeHost.trackingKeys.keys ?? TrackingKeys()
-    }
+    package var trackingKeys: TrackingKeys { storeHost.trackingKeys.keys ?? TrackingKeys() }
 
     package var sendsDSNs: Bool { self.withNode { $0.sendsReports } }
 }

@@ -1,3 +1,4 @@
+internal import Cluster
 internal import Crashes
 package import Configuration
 internal import DNS
@@ -55,11 +56,14 @@ package final class NodeRunner: Sendable {
     /// Recovers the data directory and starts the node. Returns once the SMTP addresses are bound. The listeners open later, when
     /// the disk and the peers have responded.
     package init(_ configuration: Configuration, options: Options = Options()) throws {
+        var report = Migration.Report()
         directory = try DataDirectory(
-            path: configuration.node.dataDirectory, cluster: configuration.cluster.name, node: configuration.node.name)
+            path: configuration.node.dataDirectory, cluster: configuration.cluster.name, node: configuration.node.name
+        ) { report = try Migration($0, configuration).runAtStart() }
         log = LogWriter(
             level: LogWriter.Level(configuration.log.level), format: configuration.log.format,
             node: configuration.node.name, descriptor: options.logDescriptor)
+        report.write(to: log)
         let crashFile =
             options.recordsCrashes ? NodeRunner.installCrashHandler(in: directory, version: options.version, log) : nil
         let quarantine = QuarantinedItems()
@@ -96,7 +100,7 @@ package final class NodeRunner: Sendable {
             in: NodeHost.Dependencies(
                 disk: disk, readerThread: reader, loginWorker: loginWorker, log: log,
                 eventRing: EventRing(node: configuration.node.name), quarantine: quarantine,
-                dataPath: directory.path,
+                historyFollower: historyFollower, dataPath: directory.path,
                 drainTimeout: configuration.delivery.drainTimeout, terminateProcess: options.terminateProcess))
         relay.value = host
         let resolver = try Resolver(on: loop)
@@ -107,8 +111,7 @@ package final class NodeRunner: Sendable {
         let deliveries = try Deliveries(
             host: host, upstreams: configuration.upstreams, hostname: configuration.smtp.hostname,
             resolver: resolver, pool: pool, readerThread: reader, files: disk.files)
-        host.peers = try makePeers(configuration, directory, resolver, host)
-        host.historyFollower = historyFollower
+        host.peers = try makePeers(configuration, directory, resolver, host, release: Release(options.version))
         host.eventSettings.withLock { $0 = EventSettings(configuration) }
         host.hourlyLimits = HourlyLimits(host, me: directory.replica)
         handle = RelayHandle(
@@ -170,7 +173,7 @@ package final class NodeRunner: Sendable {
             if handle.feedback.isFeedbackConfigured { host.startFeedback(handle.feedback, handle.pipeline) }
             host.hourlyLimits?.start()
             host.start()
-            host.historyFollower?.start(with: host, traces: handle.traceFiles)
+            host.historyFollower.start(with: host, traces: handle.traceFiles)
             handle.deliveries.startTokenRenewal()
             host.dialGossipedPeers()
             host.publishGossip(
@@ -244,8 +247,8 @@ package final class NodeRunner: Sendable {
         handle.pipeline.stop()
         handle.feedback.stop()
         historyFollower.stop()
-        handle.host.eventHost?.stop()
-        for store in handle.host.stores.withLock({ $0.values }) { store.stop() }
+        handle.host.eventHost.stop()
+        for channel in StoreChannel.allCases { handle.host.store(channel).stop() }
         log.stop()
         directory.unlock()
     }

@@ -7,7 +7,8 @@ internal import Primitives
 
 /// Creates the peer transport; nil on a single node, which has no cluster listener.
 func makePeers(
-    _ configuration: Configuration, _ directory: DataDirectory, _ resolver: Resolver, _ host: NodeHost
+    _ configuration: Configuration, _ directory: DataDirectory, _ resolver: Resolver, _ host: NodeHost,
+    release: Release?
 ) throws -> Peers? {
     let cluster = configuration.cluster
     guard let secrets = try clusterSecrets(configuration), let listen = cluster.listen else { return nil }
@@ -21,6 +22,7 @@ func makePeers(
         advertise: cluster.advertise.flatMap { $0.port == 0 ? nil : $0.description }, seeds: cluster.peers,
         lease: cluster.lease)
     settings.protocolVersions = directory.versionGate.helloVersionRange
+    settings.release = release
     let peers = Peers(
         loop: host.loop, settings: settings, secrets: secrets, resolver: resolver, seed: randomBits(),
         logHandler: { [weak host] event, level, fields in host?.log(event, level, fields) },
@@ -46,6 +48,7 @@ extension Configuration {
         var result = nodeConfiguration(
             replica: directory.replica, incarnation: directory.incarnation, seed: randomBits())
         result.versions = directory.versionGate
+        result.migratedAt = directory.migratedAt
         return result
     }
 }

@@ -155,9 +155,6 @@ final class PeerRequests {
                 await self.host.requestClaims.answer(ask.payload, from: peer)
                 ?? self.host.hourlyLimits?.answer(peer: ask.payload)
             if known == nil { known = await self.host.answerFeedback(ask.payload) }
-            if known == nil {
-                known = await PeerSuppressionLookup.answer(ask.payload, from: self.host.storeHost?.suppressions)
-            }
             let answer = if let known { known } else { await requestHandler(ask.payload, peer) }
             self.requestsInProgress -= 1
             self.responseCache.finish(ask.id, answer, at: Clock.instant())

@@ -43,12 +43,11 @@ final class RecordsBarrier {
     }
 
     private func digest(of peer: ReplicaID) async -> RecordsDigest? {
-        guard let answer = await host.peerRequests.ask(peer, [RecordsBarrier.typeByte], timeout: RecordsBarrier.timeout)
-        else { return nil }
+        let answer = await host.peerRequests.ask(peer, [RecordsBarrier.typeByte], timeout: RecordsBarrier.timeout)
+        guard let answer, answer.first == RecordsBarrier.typeByte else { return nil }
         var reader = ByteReader(Array(answer.dropFirst()))
-        // Older releases respond with an error.
-        let digest = answer.first == RecordsBarrier.typeByte ? try? RecordsDigest(from: &reader) : nil
-        return digest ?? RecordsDigest(heads: [])
+        // An unreadable response counts as none.
+        return try? RecordsDigest(from: &reader)
     }
 
     /// Responds to a barrier request with a digest of this node's records. Returns nil for any other request.

@@ -28,7 +28,8 @@ package final class RelayHandle: @unchecked Sendable {
     let deliveries: Deliveries
     package let events: EventRing
     package let feedback: FeedbackRecorder
-    package let historyFollower: HistoryFollower?
+    package let historyFollower: HistoryFollower
+    package let stores: NodeStores
     private let disk: DiskThread
     /// Runs traces one at a time on a separate thread, because tracing an unknown message scans the whole history.
     private let traceThread: WorkThread
@@ -64,6 +65,9 @@ package final class RelayHandle: @unchecked Sendable {
         events = host.eventRing
         feedback = parts.feedback
         historyFollower = host.historyFollower
+        stores = NodeStores(
+            main: host.store(.store), audit: host.store(.audit), requests: host.store(.requests),
+            suppressions: host.storeHost.suppressions.list)
         disk = host.disk
         pipeline = parts.pipeline
         sendingKeys = host.sendingKeys
@@ -113,11 +117,14 @@ package final class RelayHandle: @unchecked Sendable {
     // MARK: Queries
 
     package func status() async -> NodeStatus {
+        let isDiskWritable = directory.writeTestFailure == nil
         var status = await onLoopAsync { host -> NodeStatus in
             var status = await host.status()
-            host.storeHost?.reportStatus(in: &status)
-            host.eventHost?.reportStatus(in: &status)
-            host.expiringStores?.reportStatus(in: &status)
+            // A node with a broken disk has not started its stores.
+            guard isDiskWritable else { return status }
+            host.storeHost.reportStatus(in: &status)
+            host.eventHost.reportStatus(in: &status)
+            host.expiringStores.reportStatus(in: &status)
             return status
         }
         if let failure = directory.writeTestFailure {
@@ -181,8 +188,7 @@ package final class RelayHandle: @unchecked Sendable {
     /// The SMTP transcripts of a message's attempts that are still in memory.
     package func dialogues(of id: MessageID) async -> [SMTPDialogue] {
         let dialogues = await onLoop { [host] in host.deliveries?.dialogues.transcripts(id) ?? [] }
-        return historyFollower.map { mail in dialogues.map { $0.redacted(mail.erasures, at: id.ulid.time) } }
-            ?? dialogues
+        return dialogues.map { $0.redacted(historyFollower.erasures, at: id.ulid.time) }
     }
 
     /// The bound addresses, with the actual port where port 0 was configured.
@@ -293,7 +299,7 @@ package final class RelayHandle: @unchecked Sendable {
         let pending = startupConfiguration.changesRequiringRestart(to: file) + new.upstreamAndRouteChanges(to: file)
         if isCheck { return ReloadOutcome(changedKeys: [], keysNeedingRestart: pending) }
         log.reload(new.log)
-        historyFollower?.reload(new.history)
+        historyFollower.reload(new.history)
         host.eventSettings.withLock { $0 = EventSettings(new) }
         await others()
         return recordReload(new, file, pending: pending)

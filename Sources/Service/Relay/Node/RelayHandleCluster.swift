@@ -4,7 +4,6 @@ internal import EventLoop
 package import HTTP
 package import Node
 package import Primitives
-package import Store
 internal import Synchronization
 
 extension RelayHandle {
@@ -18,8 +17,8 @@ extension RelayHandle {
         await onLoopAsync { await $0.peerRequests.ask(peer, what, timeout: timeout) }
     }
 
-    package func holders(ofKeyWithHash hash: UInt64) async -> KeyHolders? {
-        await onLoop { [host] in host.withNode { $0.holders(ofKeyWithHash: hash) } }
+    package func homes(ofKeyWithHash hash: UInt64) async -> [ReplicaID]? {
+        await onLoop { [host] in host.withNode { $0.homes(ofKeyWithHash: hash) } }
     }
 
     package func publishGossip(_ key: String, _ value: [UInt8]) async {
@@ -64,20 +63,6 @@ extension RelayHandle {
         await commitChange { .writeRecords($0, records, by: by) }
     }
 
-    /// Returns nil while the suppression list is still kept in the cluster records.
-    package func suppressionStore() async -> SuppressionStore? {
-        await onLoop { [host] in host.storeHost?.suppressions }
-    }
-
-    /// Nil before cluster version 2.
-    package func store() async -> Store? { await onLoop { [host] in host.storeHost?.store } }
-
-    /// Nil before cluster version 3.
-    package var auditStore: Store? { host.stores.withLock { $0[.audit] } }
-    package var requestStore: Store? { host.stores.withLock { $0[.requests] } }
-
-    package func isActive(version: UInt32) async -> Bool { await read { node, _ in node.mayWrite(version) } }
-
     /// Acquires a cluster-wide lock on `name`, held until `release`. Returns nil if another holder did not finish in time.
     ///
     /// - Parameter voters: The nodes to ask in a large cluster; nil for a majority of all nodes.
@@ -87,22 +72,14 @@ extension RelayHandle {
 
     package func release(_ claim: RequestClaim) { host.loop.post { [host] _ in host.requestClaims.release(claim) } }
 
-    package func isStoreCaughtUp() async -> Bool { await onLoop { [host] in host.storeHost?.isCaughtUp ?? false } }
+    package func isStoreCaughtUp() async -> Bool { await onLoop { [host] in host.storeHost.isCaughtUp } }
 
     package func catchUpRecords() async -> Bool { await onLoopAsync { await RecordsBarrier($0).wait() } }
 
     /// Whether this node is known to have every confirmed change.
-    package func hasConfirmedChanges() async -> Bool {
-        await onLoop { [host] in
-            host.readLeases.isInForce ? host.readLeases.isCurrent : host.storeHost?.suppressions.isBehind != true
-        }
-    }
+    package func hasConfirmedChanges() async -> Bool { await onLoop { [host] in host.readLeases.isCurrent } }
 
-    package func holdsReadLease() async -> Bool {
-        await onLoop { [host] in host.readLeases.isInForce && host.readLeases.isCurrent }
-    }
-
-    package func catchUpStore() async -> Bool { await onLoopAsync { await $0.storeHost?.catchUp() ?? true } }
+    package func catchUpStore() async -> Bool { await onLoopAsync { await $0.storeHost.catchUp() } }
 
     /// Returns once the request is committed or refused.
     package func performProducerRequest(_ request: ProducerRequest) async -> RecordOutcome {

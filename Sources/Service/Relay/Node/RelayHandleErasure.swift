@@ -6,14 +6,12 @@ package import Primitives
 /// The steps of `ErasureSweeper.swift` that concern this node's files.
 extension RelayHandle {
     /// Removes erased addresses from the trace files. Files that are written later omit them anyway.
-    package func redactTracesAndFeedback() async throws(DatabaseError) {
+    package func redactTraces() async throws(DatabaseError) {
         let history = traceFiles
         // Redact on the thread that writes trace files, one journal at a time so that compaction can run in between.
         for (journal, names) in try await run(on: host.disk.helpers.backgroundThread, { try history.filesToRedact() }) {
             try await run(on: host.disk.helpers.backgroundThread) { try history.redact(journal, names) }
         }
-        var imported: Set<String> = []
-        try await historyFollower?.importFeedbackFiles(deleting: true, &imported)
     }
 
     /// The ids of the local journal files that were opened at or before `time`, and so may hold mail from that period.
@@ -25,8 +23,11 @@ extension RelayHandle {
     /// The files that were set aside because of damage. They stay until the operator deletes them.
     package func damagedFiles() async throws(DatabaseError) -> [String] {
         try await run(on: host.disk.helpers.readerThread) { [directory] in
-            try (directoryEntries(directory.path) + directoryEntries(directory.journalsPath).map { "journals/\($0)" })
-                .filter { $0.hasSuffix(".damaged") || $0.hasSuffix(DataDirectory.rescuedSuffix) }.sorted()
+            var names = try directoryEntries(directory.path)
+            for folder in ["journals"] + StoreChannel.allCases.map({ "\($0)" }) where names.contains(folder) {
+                names += try directoryEntries("\(directory.path)/\(folder)").map { "\(folder)/\($0)" }
+            }
+            return names.filter { $0.hasSuffix(".damaged") || $0.hasSuffix(DataDirectory.rescuedSuffix) }.sorted()
         }
     }
 

@@ -42,7 +42,7 @@ extension Peers {
         let theirs: Hello
         do throws(HelloError) {
             try await sendHello(hello(to: peer), on: connection, deadline)
-            theirs = try await receiveHello(&reader, on: connection, deadline)
+            theirs = try await reader.readHello(from: connection, deadline)
         } catch {
             if case .malformed(let reason) = error { warn("peer-refused", about: about, reason) }
             throw GreetingFailure(dialResult: error.dialResult)
@@ -135,7 +135,7 @@ extension Peers {
         }
         var reader = WireReader()
         do throws(HelloError) {
-            let theirs = try await receiveHello(&reader, on: connection, deadline)
+            let theirs = try await reader.readHello(from: connection, deadline)
             let spoken = helloValidator.protocols
             let (refusal, remedy, cause) = refusal(of: theirs, on: connection)
             try await sendHello(hello(to: theirs.from, refusal: refusal ?? "", cause), on: connection, deadline)
@@ -233,7 +233,7 @@ extension Peers {
             incarnation: settings.incarnation, previousIncarnation: settings.previousIncarnation,
             address: advertisedAddress,
             protocols: helloValidator.protocols, formats: settings.formatVersions, systemTime: Clock.systemNow().wall,
-            refusal: refusal, refusalCause: cause)
+            refusal: refusal, refusalCause: cause, release: settings.release)
     }
 
     private func sendHello(_ hello: Hello, on connection: Connection, _ deadline: Instant) async throws(HelloError) {
@@ -245,12 +245,18 @@ extension Peers {
         }
     }
 
-    private func receiveHello(
-        _ reader: inout WireReader, on connection: Connection, _ deadline: Instant
-    ) async throws(HelloError) -> Hello {
+    /// Sends a `Hello` with a refusal, and gives the peer a second to read it before closing.
+    private func sendRefusal(_ connection: Connection, _ hello: Hello) async {
+        connection.write(Wire.encode(hello))
+        await connection.closeGracefully(deadline: Clock.instant() + .seconds(1))
+    }
+}
+
+extension WireReader {
+    mutating func readHello(from connection: Connection, _ deadline: Instant) async throws(HelloError) -> Hello {
         while true {
             do throws(MalformedBytes) {
-                switch try reader.next() {
+                switch try next() {
                 case .hello(let hello): return hello
                 case .message: throw MalformedBytes("a message before the greeting")
                 case nil: break
@@ -266,15 +272,9 @@ extension Peers {
                 throw HelloError(error)
             }
             if connection.input.withUnreadBytes({ $0.elementsEqual(JoinProtocol.request) }) { throw .joinRequest }
-            connection.input.withUnreadBytes { reader.push($0) }
+            connection.input.withUnreadBytes { push($0) }
             connection.input.consumeAll()
         }
-    }
-
-    /// Sends a `Hello` with a refusal, and gives the peer a second to read it before closing.
-    private func sendRefusal(_ connection: Connection, _ hello: Hello) async {
-        connection.write(Wire.encode(hello))
-        await connection.closeGracefully(deadline: Clock.instant() + .seconds(1))
     }
 }
 

@@ -3,7 +3,7 @@ internal import Primitives
 
 /// The exchange in which `baton setup` on a new host gets a node's settings (`protocol.md`, 'Addressed').
 package enum JoinProtocol {
-    /// Sent instead of a `Hello`, in one TLS record. Older nodes parse it as an oversized message length, and refuse it.
+    /// Sent instead of a `Hello`, in one TLS record.
     static let request = Array("JOIN VERSION 1\n".utf8)
     static let timeout = Duration.seconds(30)
     package static let maximumResponseSize = 64 << 20

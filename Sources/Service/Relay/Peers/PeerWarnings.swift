@@ -67,10 +67,8 @@ extension Peers {
         // The original and its copy refuse each other, so neither can be named as the one to stop.
         case .ourselves, .olderProcess: "stop the process that uses the copied data directory"
         case .clone: "stop the refused process, and give it an empty data directory"
-        // If the old nodes are the majority, stopping one of them first would stop the cluster.
         case .tooOld:
-            "upgrade that node; if most nodes are that old, install \(VersionGate.oldestSupportedPeer.release) on the newer "
-                + "nodes first, and then on the old ones"
+            "stop all nodes of that release; on each, install this one and run baton cluster finalize \(Migration.version)"
         case .noSharedProtocol: "install the same version on both nodes"
         case .nameTaken: "give one of them a unique node.name"
         case .notHere, .otherVersion: ""
@@ -107,7 +105,7 @@ extension Peers {
             "two nodes with different data directories are named \(them): rename the newer one"
         case .tooOld:
             "node \(me) refuses node \(them), whose release is too old: "
-                + "upgrade it to \(VersionGate.oldestSupportedPeer.release) or later"
+                + "upgrade it to \(Release.oldestPeer) or later"
         case .noSharedProtocol(let theirs):
             "node \(them) supports protocol versions \(theirs.lowerBound) to "
                 + "\(theirs.upperBound), node \(me) \(helloValidator.protocols.lowerBound) to "

@@ -17,6 +17,7 @@ extension Peers {
         package var seeds: [HostPort]
         /// The cluster versions at start-up (`VersionGate.helloVersionRange`).
         package var protocolVersions: ClosedRange<UInt32> = VersionGate.readableVersions
+        var release: Release?
         package var formatVersions: ClosedRange<UInt32> = 1...1
         package var limits: Limits
 

@@ -1,7 +1,5 @@
-internal import CLinux
 package import Cluster
 internal import EventLoop
-internal import FoundationEssentials
 internal import Glibc
 package import Platform
 package import Primitives
@@ -15,11 +13,22 @@ package struct DataDirectoryError: Error, Hashable, Sendable, CustomStringConver
         self.description = description
         self.isConfigurationError = isConfigurationError
     }
+
+    package init(_ error: any Error, in path: String) {
+        if let error = error as? DataDirectoryError {
+            self = error
+        } else if (error as? FileError)?.code == EACCES {
+            self.init(
+                "data directory \(path): \(error); run as its owner, or: chown -R \(geteuid()) \(path.shellQuoted)")
+        } else {
+            self.init("data directory \(path): \(error)")
+        }
+    }
 }
 
 /// A node's data directory: its identity and its files. It stays locked as long as this object exists.
 ///
-///     node.json               the cluster's and node's names, the disk id, the format
+///     node.json               the cluster's and node's names, the disk id, the format (`DiskIdentity`)
 ///     incarnation             the highest start time used so far (`LastStart`)
 ///     lock                    flock: one process at a time
 ///     reserve                 preallocated space that is released when the disk is full (`DiskReserve`)
@@ -34,15 +43,11 @@ package struct DataDirectoryError: Error, Hashable, Sendable, CustomStringConver
 ///     journals/*.rescued      copies whose messages wait to be queued again (`MailRescue`)
 ///     journals/spare          a zero-filled file that becomes the next journal
 ///     history/                traces of finished messages, and the message history (`MailHistory`)
-///     store/                  suppressions, unsubscribes and tracking keys, from cluster version 2 on (`Store`)
+///     store/                  suppressions, unsubscribes and tracking keys (`Store`)
 ///     events/                 recent events and webhooks' backlogs, and their index (`EventLog`)
-///     audit/, requests/       the audit log, and responses to idempotent requests; `*.db` before cluster version 3
+///     audit/, requests/       the audit log, and responses to idempotent requests
 ///     admin.sock              the admin API
 package final class DataDirectory: Sendable {
-    /// The oldest supported data directory format. A directory's format is its cluster version plus one (`VersionGate`), so that an
-    /// older build refuses to start on data that it may be unable to read.
-    package static let format = 2
-
     package let path: String
     package let cluster: String
     package let replica: ReplicaID
@@ -52,6 +57,8 @@ package final class DataDirectory: Sendable {
     package let previousIncarnation: UInt64
     /// The cluster versions that this build reads, and the one that the disk was marked with at start-up.
     package let versionGate: VersionGate
+    /// See `NodeConfiguration.migratedAt`.
+    let migratedAt: WallTime?
     /// The error of the test write at start-up; nil if it succeeded.
     package let writeTestFailure: FileError?
     private let lock: OpenFile
@@ -62,93 +69,55 @@ package final class DataDirectory: Sendable {
     var reservePath: String { path + "/reserve" }
 
     /// Creates the directory if necessary, and locks it.
+    ///
+    /// - Parameter migrate: Gets an existing directory before anything is written to it, and has to leave it in a format that this
+    ///   build runs on.
     package convenience init(
-        path: String, cluster: String, node: String, readable: ClosedRange<UInt32> = VersionGate.readableVersions
+        path: String, cluster: String, node: String, readable: ClosedRange<UInt32> = VersionGate.readableVersions,
+        migrate: (LockedDirectory) throws -> Void = { _ in }
     ) throws(DataDirectoryError) {
         do {
             try makeDirectory(path)
-            try self.init(locking: path, cluster: cluster, node: node, readable)
-        } catch let error as DataDirectoryError {
-            throw error
-        } catch let error as FileError where error.code == EACCES {
-            throw DataDirectoryError(
-                "data directory \(path): \(error); run as its owner, or: chown -R \(geteuid()) \(path.shellQuoted)")
+            let locked = try LockedDirectory(path, cluster: cluster, node: node, newestVersion: readable.upperBound)
+            if locked.identity != nil { try migrate(locked) }
+            try self.init(locked, cluster: cluster, node: node, readable)
         } catch {
-            throw DataDirectoryError("data directory \(path): \(error)")
+            throw DataDirectoryError(error, in: path)
         }
     }
 
-    private init(locking path: String, cluster: String, node: String, _ readable: ClosedRange<UInt32>) throws {
-        let lock = try DataDirectory.openLock(path + "/lock")
-        guard flock(lock.descriptor, LOCK_EX | LOCK_NB) == 0 else {
-            throw DataDirectoryError(
-                "data directory \(path) is in use by another process; stop that one, or give this node its own "
-                    + "directory (node.dataDirectory)")
-        }
-        var identity = try Identity.load(from: path + "/node.json") ?? Identity.make(cluster: cluster, node: node)
-        guard let disk = ULID(text: identity.disk) else {
-            throw DataDirectoryError(
-                "\(path)/node.json is damaged: its disk id cannot be read; restore it from a backup")
-        }
-        let newest = DataDirectory.format(of: readable.upperBound)
-        if identity.format > newest {
-            throw DataDirectoryError(
-                "data directory \(path) has format \(identity.format), but this version "
-                    + "supports only up to \(newest); start the newer version again")
-        }
-        let lastStart = try LastStart(in: path)
-        versionGate = VersionGate(
-            readableVersions: readable, diskVersion: UInt32(max(identity.format, DataDirectory.format) - 1),
-            isNewCluster: identity.newCluster == true, mayFinalizeItself: lastStart.mayAutoFinalizeVersion)
-        for (what, has, wants) in [("cluster", identity.cluster, cluster), ("node", identity.node, node)]
-        where has != wants {
-            throw DataDirectoryError(
-                "data directory \(path) belongs to \(what) \"\(has)\", not \"\(wants)\"; correct \(what).name or "
-                    + "node.dataDirectory in the configuration", isConfigurationError: true)
-        }
-        self.path = path
+    private init(_ locked: LockedDirectory, cluster: String, node: String, _ readable: ClosedRange<UInt32>) throws {
+        let identity = locked.identity ?? DiskIdentity(newFor: node, in: cluster, version: readable.lowerBound)
+        let lastStart = try LastStart(in: locked.path)
+        path = locked.path
         self.cluster = cluster
-        self.lock = lock
-        replica = ReplicaID(node: node, disk: DiskID(disk))
+        lock = locked.lock
+        replica = ReplicaID(node: node, disk: identity.diskID)
+        migratedAt = identity.migratedAt.map { WallTime(milliseconds: $0) }
         writeTestFailure = DataDirectory.tryWriting(in: path)
+        // A directory that cannot be written is not migrated. Its node only reports the failure.
+        let version = writeTestFailure == nil ? identity.version : max(identity.version, readable.lowerBound)
+        guard readable.contains(version) else {
+            throw DataDirectoryError("data directory \(path) could not be migrated; check the disk, and try again")
+        }
+        versionGate = VersionGate(
+            readableVersions: readable, diskVersion: version, isNewCluster: identity.newCluster == true)
         guard writeTestFailure == nil else {
             (incarnation, previousIncarnation) = (0, 0)
             return
         }
         for folder in ["/journals", "/history"] { try makeDirectory(path + folder) }
-        try DataDirectory.initializeIfNew(&identity, in: path)
+        if locked.identity == nil {
+            // The ledger comes first, so `node.json` without a ledger means data loss.
+            try writeFileAtomically(DataDirectory.ledgerFileName, in: path, JournalLedger().encoded)
+            try identity.store(in: path)
+        }
         previousIncarnation = lastStart.incarnation
         incarnation = try lastStart.storeNextIncarnation()
     }
 
-    /// Falls back to read-only, so that a node on a read-only file system can still start and report the problem.
-    private static func openLock(_ path: String) throws(FileError) -> OpenFile {
-        do throws(FileError) {
-            return try OpenFile(path, .create)
-        } catch {
-            guard error.code == EROFS else { throw error }
-            return try OpenFile(path, .read)
-        }
-    }
-
-    /// Initializes a new directory. The ledger is written before `node.json`, so `node.json` without a ledger means data loss.
-    private static func initializeIfNew(_ identity: inout Identity, in path: String) throws {
-        let isNew = access(path + "/node.json", F_OK) != 0
-        guard isNew else {
-            guard identity.format >= format else {
-                throw DataDirectoryError(
-                    "\(path) has format \(identity.format), which was never released; move it away",
-                    isConfigurationError: true)
-            }
-            return
-        }
-        try writeFileAtomically(ledgerFileName, in: path, JournalLedger().encoded)
-        identity.format = format
-        try writeFileAtomically("node.json", in: path, identity.encoded)
-    }
-
     /// Tests a synced write, because a disk error may have ended the last process (architecture.md, 'Storage rules').
-    private static func tryWriting(in path: String) -> FileError? {
+    static func tryWriting(in path: String) -> FileError? {
         do throws(FileError) {
             try writeFileAtomically("write-test", in: path, Array("ok\n".utf8))
             unlink(path + "/write-test")
@@ -159,14 +128,11 @@ package final class DataDirectory: Sendable {
         }
     }
 
-    private static func format(of version: UInt32) -> Int { Int(version) + 1 }
-
     /// Stores the cluster version in `node.json` (`DiskRequest.storeDiskVersion`).
     func storeClusterVersion(version: UInt32) throws(FileError) {
-        let identity = Identity(
-            format: DataDirectory.format(of: version), cluster: cluster, node: replica.node,
-            disk: replica.disk.description)
-        try writeFileAtomically("node.json", in: path, identity.encoded)
+        var identity = DiskIdentity(replica, in: cluster, version: version)
+        identity.migratedAt = migratedAt?.milliseconds
+        try identity.store(in: path)
     }
 
     func unlock() { flock(lock.descriptor, LOCK_UN) }
@@ -228,7 +194,7 @@ package final class DataDirectory: Sendable {
     }
 
     /// Nil if the file is damaged. The node then rediscovers its peers.
-    func loadKnownPeers() throws(FileError) -> [KnownPeer]? {
+    static func loadKnownPeers(in path: String) throws(FileError) -> [KnownPeer]? {
         guard let bytes = try readFile(path + "/" + DataDirectory.knownPeersFileName) else { return [] }
         return KnownPeer.decode(bytes)
     }
@@ -264,42 +230,4 @@ package final class DataDirectory: Sendable {
 
     /// Renames an unreadable file to `NAME.damaged`, for the operator to inspect.
     func setAside(_ name: String) { rename("\(path)/\(name)", "\(path)/\(name).damaged") }
-}
-
-/// The contents of `node.json`.
-private struct Identity: Codable {
-    var format: Int
-    var cluster: String
-    var node: String
-    var disk: String
-    /// See `VersionGate.isNewCluster`.
-    var newCluster: Bool?
-
-    static func make(cluster: String, node: String) -> Identity {
-        let disk = ULID(high: randomBits(), low: randomBits())
-        return Identity(
-            format: DataDirectory.format, cluster: cluster, node: node, disk: disk.description, newCluster: true)
-    }
-
-    static func load(from path: String) throws -> Identity? {
-        let bytes: [UInt8]
-        do throws(FileError) {
-            bytes = try OpenFile(path, .read).read(at: 0, count: 65536)
-        } catch {
-            guard error.code == ENOENT else { throw error }
-            return nil
-        }
-        do {
-            return try JSONDecoder().decode(Identity.self, from: Data(bytes))
-        } catch {
-            throw DataDirectoryError("\(path) is damaged and cannot be read; restore it from a backup")
-        }
-    }
-
-    var encoded: [UInt8] {
-        let encoder = JSONEncoder()
-        encoder.outputFormatting = [.prettyPrinted, .sortedKeys]
-        guard let data = try? encoder.encode(self) else { preconditionFailure("texts and a number can be written") }
-        return Array(data) + [0x0a]
-    }
 }

@@ -85,7 +85,7 @@ struct KnownPeer: Hashable, Sendable {
             writer.write(one.replica)
             writer.writeString(one.address)
         }
-        // Incarnations come last, because the older release (41a8dee) stops reading after the addresses.
+        // Incarnations come last, because the files of 0.1.0 end after the addresses.
         for one in all { writer.write(one.incarnation) }
         return Checksummed.wrap(writer.bytes, magic: magic)
     }

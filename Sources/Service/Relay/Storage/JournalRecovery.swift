@@ -27,7 +27,7 @@ struct JournalRecovery {
             ledger: try directory.loadLedger(), createdJournals: try directory.loadCreatedJournals())
         found.progress = try loadProgress()
         try recoverRecords(into: &node)
-        if let acquainted = try directory.loadKnownPeers() {
+        if let acquainted = try DataDirectory.loadKnownPeers(in: directory.path) {
             found.knownPeers = acquainted
         } else {
             warn("the file \(DataDirectory.knownPeersFileName) is damaged; this node will rediscover its peers")

@@ -20,6 +20,9 @@ final class ExpiringStores {
         requestsLink = StoreLink(.requests, host, failureEvent: "requests-failed")
     }
 
+    var audit: Store { auditLink.store }
+    var requests: Store { requestsLink.store }
+
     func start() {
         let host = host
         host.loop.spawnLocal { await host.notedResponses.run(self.requestsLink.store, on: host) }

@@ -73,7 +73,7 @@ extension RelayHandle {
     /// Commits the response as a `note` frame. Returns false if the caller must write it to the store instead.
     package func note(_ response: StoredResponse) async -> Bool {
         // A note keeps its journal on the disk for as long as the store fails.
-        guard requestStore?.status.writeFailure == nil, let entry = response.storeEntry else { return false }
+        guard stores.requests.status.writeFailure == nil, let entry = response.storeEntry else { return false }
         let payload = StoreExport.encode([entry])
         return await onLoopAsync { host in
             // Only if every node is a replica does each majority of voters include one that has the note.
@@ -88,6 +88,6 @@ extension RelayHandle {
 
     /// Moves the noted responses to this node's store now, where an erasure finds them.
     package func storeNotedResponses() async throws(DatabaseError) {
-        if let requestStore { try await host.notedResponses.write(to: requestStore) }
+        try await host.notedResponses.write(to: stores.requests)
     }
 }

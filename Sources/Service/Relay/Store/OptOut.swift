@@ -12,7 +12,7 @@ package struct OptOut: Hashable, Sendable {
         case `import`
         /// The address has not opted in. This is the only kind of opt-out that a later opt-in cancels.
         case neverSubscribed = "never-subscribed"
-        /// Recorded before cluster version 3.
+        /// Stored without an origin, as before cluster version 3.
         case unknown
 
         package static let expectedValuesMessage = "expected one of " + allCases.map(\.rawValue).joined(separator: ", ")
@@ -39,5 +39,5 @@ package struct OptOut: Hashable, Sendable {
         self.init(origin ?? .unknown, at: time)
     }
 
-    func encoded(withOrigin: Bool) -> [UInt8] { Array((at.rfc3339 + (withOrigin ? "\t" + origin.rawValue : "")).utf8) }
+    var encoded: [UInt8] { Array("\(at.rfc3339)\t\(origin.rawValue)".utf8) }
 }

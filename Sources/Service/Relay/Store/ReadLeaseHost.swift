@@ -24,7 +24,7 @@ final class ReadLeaseHost {
         let continuation: CheckedContinuation<Bool, Never>
     }
 
-    /// The gossip key by which a node announces that it takes part.
+    /// Nodes of 0.5.0 use read leases only while all their peers gossip this key.
     private static let gossipKey = "read-lease"
     private static let renewalInterval = Duration.milliseconds(750)
     /// While the node is not current, or a change waits.
@@ -35,13 +35,8 @@ final class ReadLeaseHost {
     private var waiters: [Waiter] = []
     private var members: Set<String> = []
     private var lastCurrentAt = Clock.instant()
-    /// Set while a live node does not take part.
-    private var legacy: LegacySafeguards?
 
     init(_ host: NodeHost) { self.host = host }
-
-    /// False while nodes of 0.4.0 or before are running.
-    var isInForce: Bool { legacy == nil }
 
     /// Whether this node has every confirmed change.
     func isCurrent(_ subject: Subject) -> Bool { leases[subject]?.isCurrent(at: Clock.instant()) ?? true }
@@ -49,7 +44,7 @@ final class ReadLeaseHost {
     var isCurrent: Bool { Subject.allCases.allSatisfy(isCurrent) }
 
     /// How long this node may have lacked a confirmed change.
-    var timeBehind: Duration { isInForce && !isCurrent ? Clock.instant() - lastCurrentAt : .zero }
+    var timeBehind: Duration { isCurrent ? .zero : Clock.instant() - lastCurrentAt }
 
     /// Call it before the node starts. A node without a cluster needs no lease.
     func start() {
@@ -98,20 +93,18 @@ final class ReadLeaseHost {
             change = begun.change
             return begun.actions
         }
-        let isConfirmed = await withCheckedContinuation { continuation in
+        return await withCheckedContinuation { continuation in
             guard change > 0, !host.isStopped else { return continuation.resume(returning: false) }
             waiters.append(
                 Waiter(
                     subject: subject, change: change, deadline: Clock.instant() + timeout, continuation: continuation))
             resumeWaiters()
         }
-        if subject == .records, !isInForce { await LegacySafeguards.awaitCredentialPoll(host) }
-        return isConfirmed
     }
 
     // MARK: Steps
 
-    private var isBusy: Bool { !waiters.isEmpty || host.sendingKeys.isCatchingUp || isInForce && !isCurrent }
+    private var isBusy: Bool { !waiters.isEmpty || host.sendingKeys.isCatchingUp || !isCurrent }
 
     private func makeLease() -> ReadLease {
         ReadLease(me: host.withNode { $0.replica.node }, session: randomBits() | 1, at: Clock.instant())
@@ -142,19 +135,18 @@ final class ReadLeaseHost {
 
     private func observe(_ subject: Subject) -> ReadLease.Surroundings {
         let (now, names) = (Clock.now(), host.peerNames)
-        if exchange(&members, with: names) != names, let store = host.storeHost?.store {
+        if exchange(&members, with: names) != names {
+            let store = host.storeHost.store
             // The store ignores the barriers of a node that it has not been told of.
             host.loop.spawnLocal { await store.tick(peers: names) }
         }
         let live = host.withNode { $0.confirmedLivePeers(at: now) }.filter { names.contains($0.node) }
-        let participants = host.withNode { node in live.filter { node.gossipValue(Self.gossipKey, of: $0) != nil } }
-        legacy = participants.count == live.count ? nil : legacy ?? LegacySafeguards(at: now.instant)
         let (canAccept, isInMajority) = host.withNode { ($0.refusalIfCurrent() == nil, $0.isInKnownMajority) }
         var surroundings = ReadLease.Surroundings()
-        (surroundings.members, surroundings.live) = (names, Set(participants.map(\.node)))
+        (surroundings.members, surroundings.live) = (names, Set(live.map(\.node)))
         surroundings.forgotten = host.withNode { $0.forgottenNodeNames }
         surroundings.isInMajority = isInMajority || canAccept
-        surroundings.hasFailed = subject == .store && host.storeHost?.hasFailed == true
+        surroundings.hasFailed = subject == .store && host.storeHost.hasFailed
         surroundings.isServing = canAccept && isCurrent
         return surroundings
     }
@@ -168,7 +160,7 @@ final class ReadLeaseHost {
         let isFetched =
             switch subject {
             case .records: await RecordsBarrier(host).wait(for: peer)
-            case .store: await host.storeHost?.catchUp(with: name) ?? true
+            case .store: await host.storeHost.catchUp(with: name)
             }
         guard isFetched, host.peers?.incarnation(of: peer) == incarnation else { return false }
         await putIntoEffect(subject)
@@ -178,21 +170,21 @@ final class ReadLeaseHost {
     private func putIntoEffect(_ subject: Subject) async {
         switch subject {
         case .records:
-            host.eventHost?.syncWebhookSenders()
+            host.eventHost.syncWebhookSenders()
             await host.credentials?.refresh()
         case .store:
             // The store has posted the new keys for the Bloom filter, so this runs after them.
             await withCheckedContinuation { continuation in host.loop.post { _ in continuation.resume() } }
-            await host.storeHost?.trackingKeys.awaitLoad()
+            await host.storeHost.trackingKeys.awaitLoad()
         }
     }
 
     /// Tells everything that accepts requests how long it may.
     private func publish() {
         let now = Clock.instant()
-        if isCurrent || !isInForce { lastCurrentAt = now }
-        let until = legacy?.acceptsUntil(host, at: now) ?? leases.values.map(\.acceptsUntil).min() ?? .distantFuture
-        if isInForce { host.storeHost?.setBehind(!isCurrent(.store)) }
+        if isCurrent { lastCurrentAt = now }
+        let until = leases.values.map(\.acceptsUntil).min() ?? .distantFuture
+        host.storeHost.setBehind(!isCurrent(.store))
         guard until != host.sendingKeys.validUntil else { return }
         host.sendingKeys.validUntil = until
         host.withNode { $0.limitAdmission(until: until) }
@@ -201,7 +193,7 @@ final class ReadLeaseHost {
     private func resumeWaiters() {
         let now = Clock.instant()
         waiters.removeAll { waiter in
-            let isConfirmed = !isInForce || leases[waiter.subject]?.isConfirmed(waiter.change, at: now) == true
+            let isConfirmed = leases[waiter.subject]?.isConfirmed(waiter.change, at: now) == true
             guard isConfirmed || now >= waiter.deadline else { return false }
             waiter.continuation.resume(returning: isConfirmed)
             return true

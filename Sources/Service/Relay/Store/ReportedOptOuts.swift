@@ -36,9 +36,9 @@ extension NodeHost {
                 }
                 feed(.feedback(event))
             }
-            guard storeHost?.suppressions.hasPendingChanges != false else { return false }
+            guard storeHost.suppressions.hasPendingChanges else { return false }
             // `confirmSuppressions` reports a failure.
-            _ = await storeHost?.suppressions.flush()
+            _ = await storeHost.suppressions.flush()
             return true
         }
     }
@@ -48,9 +48,6 @@ extension NodeHost {
         // Shorter than providers wait for a response.
         let timeout = Duration.seconds(5)
         return await loop.perform { [self] in
-            guard let storeHost else {
-                return await writeRecord(within: timeout) { .writeRecords($0, [], by: "") } == .done
-            }
             guard await storeHost.suppressions.flush() else { return false }
             // No sender waits for this response, so a distant node need not slow every report.
             return await storeHost.store.waitUntilDurable(within: timeout)
@@ -67,10 +64,7 @@ extension NodeHost {
             subjects[subject] = OptOut(origin, at: Clock.wall()).merged(subjects[subject])
         }
         guard !subjects.isEmpty else { return nil }
-        guard let unsubscriptions = await loop.perform({ self.unsubscriptions }) else {
-            // Lists do not exist before cluster version 2.
-            return await loop.perform { self.withNode { $0.mayWrite(2) } } ? "the store is not open" : nil
-        }
+        let unsubscriptions = Unsubscriptions(store: await loop.perform { self.storeHost.store })
         do throws(DatabaseError) {
             let known = try await unsubscriptions.find(Array(subjects.keys))
             let outcome = try await unsubscriptions.change(adding: subjects.map { ($0, $1.merged(known[$0])) })

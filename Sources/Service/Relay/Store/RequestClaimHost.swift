@@ -51,11 +51,11 @@ final class RequestClaimHost: PeerLiveness {
         if let noted = host.notedResponses.entry(message.name) {
             return RequestClaimVote(isGranted: isGranted, storedResponse: noted).encoded
         }
-        let stored = await host.stores.withLock { $0[.requests] }?.read { file throws(DatabaseError) in
+        let stored = await host.store(.requests).read { file throws(DatabaseError) in
             try file.entries([message.name], in: StoredResponse.collection).filter { $0.isVisible(at: Clock.wall()) }
         }
         // The error can be dropped here, because the store logs it and `baton status` reports it.
-        return RequestClaimVote(isGranted: isGranted, storedResponse: try? stored?.get().first).encoded
+        return RequestClaimVote(isGranted: isGranted, storedResponse: try? stored.get().first).encoded
     }
 
     private func perform(_ actions: [RequestClaims.Action]) {

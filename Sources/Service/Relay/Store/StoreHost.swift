@@ -9,13 +9,13 @@ internal import Store
 internal import Submission
 internal import Synchronization
 
-/// Connects the store to the node's peers, log and status, once cluster version 2 is active. Confined to the loop.
+/// Connects the store to the node's peers, log and status. Confined to the loop.
 final class StoreHost {
     static let tickInterval = Duration.milliseconds(500)
     private static let catchUpTimeout = Duration.seconds(8)
 
     let store: Store
-    let suppressions: SuppressionStore
+    let suppressions: SuppressionHost
     let trackingKeys: TrackingKeyStore
     private unowned let host: NodeHost
 
@@ -29,25 +29,21 @@ final class StoreHost {
                 loop.post { [weak host] _ in
                     host?.feed(.suppressions(.keysStored(hashes)))
                     if collections.contains(Unsubscriptions.collection) { host?.feed(.suppressions(.unsubscribed)) }
-                    if collections.contains(TrackingKeyStore.collection) { host?.storeHost?.trackingKeys.load() }
+                    if collections.contains(TrackingKeyStore.collection) { host?.storeHost.trackingKeys.load() }
                 }
             }.store
-        suppressions = SuppressionStore(store, host)
+        suppressions = SuppressionHost(store, host)
         trackingKeys = TrackingKeyStore(store)
     }
 
-    func start(isNew: Bool) {
-        suppressions.start(isNew: isNew)
+    func start() {
+        suppressions.start()
         let (host, store) = (host, store)
         host.loop.spawnLocal {
             repeat {
                 await store.tick(peers: host.peerNames)
                 await self.loadOrCreateTrackingKeys()
             } while await host.sleepWhileRunning(StoreHost.tickInterval)
-        }
-        suppressions.isBehind = !host.hasLiveMajority
-        host.loop.spawnLocal {
-            while await host.sleepWhileRunning(StoreHost.tickInterval) { await self.updateIsBehind() }
         }
     }
 
@@ -93,25 +89,9 @@ final class StoreHost {
         return status.readFailure != nil || status.writeFailure != nil && status.changesToFetch > 0
     }
 
-    /// Updates `suppressions.isBehind` while no read lease does: true after start-up, a lost majority or a replication backlog,
-    /// until the store catches up.
-    private func updateIsBehind() async {
-        guard host.peers == nil || !host.readLeases.isInForce else { return }
-        let status = store.status
-        let hasBacklog = host.livePeers.contains { status.backlogByPeer[$0.node] != nil }
-        if hasBacklog || !host.hasLiveMajority { return suppressions.isBehind = true }
-        // Also require that every live peer's log was read once, because new, empty nodes can form a majority by themselves.
-        guard suppressions.isBehind, await catchUp(),
-            store.status.peersInInitialSync.isDisjoint(with: host.livePeers.map(\.node))
-        else { return }
-        // Post this to the loop, so that the keys of the fetched entries reach the node's Bloom filter first.
-        host.loop.post { [weak host] _ in host?.storeHost?.suppressions.isBehind = false }
-    }
-
     func reportStatus(in status: inout NodeStatus) {
         let stored = store.status
-        // Suppressions in cluster records still count until their migration to the store is complete.
-        status.suppressions = max(status.suppressions, stored.entryCounts[SuppressionStore.collection] ?? 0)
+        status.suppressions = stored.entryCounts[SuppressionStore.collection] ?? 0
         let live = Set(status.peers.filter { $0.isAlive || $0.isConnected }.map(\.replica.node))
             .intersection(host.peerNames)
         status.isStoreCurrent =
@@ -126,9 +106,7 @@ final class StoreHost {
 
     private func behindProblem(changes: Int) -> Problem {
         let effect =
-            if !host.readLeases.isInForce {
-                "this node asks another whether a recipient is suppressed or has unsubscribed, which is slower"
-            } else if host.sendingKeys.isCatchingUp {
+            if host.sendingKeys.isCatchingUp {
                 "this node accepts no mail until it has every confirmed change"
             } else if host.readLeases.isCurrent {
                 "this node has every confirmed change, but may miss recent automatic suppressions"
@@ -158,20 +136,6 @@ final class StoreHost {
 }
 
 extension NodeHost {
-    /// - Parameter isNew: The store's cluster version became active after the process started, so the store has no file yet.
-    func openStoreIfActive(isNew: Bool) {
-        if storeHost == nil, withNode({ $0.mayWrite(StoreChannel.store.minimumClusterVersion) }) {
-            storeHost = StoreHost(self)
-            storeHost?.start(isNew: isNew)
-            eventHost = historyFollower.map { EventHost(self, erasures: $0.erasures) }
-            eventHost?.start()
-        }
-        if expiringStores == nil, withNode({ $0.mayWrite(StoreChannel.audit.minimumClusterVersion) }) {
-            expiringStores = ExpiringStores(self)
-            expiringStores?.start()
-        }
-    }
-
     /// The other members (`protocol.md`, 'Members').
     var peerNames: Set<String> {
         withNode { $0.otherMemberNames }

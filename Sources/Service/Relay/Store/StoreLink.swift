@@ -5,17 +5,17 @@ internal import Node
 internal import Primitives
 internal import SQLiteDatabase
 internal import Store
-internal import Synchronization
 
 /// Identifies a store in the first byte of a replication message. Each store's directory is named after its case.
-enum StoreChannel: UInt8 {
+enum StoreChannel: UInt8, CaseIterable {
     case store, events, audit, requests
 
-    /// The first cluster version with this store. Older releases would mistake its messages for those of the main store.
-    var minimumClusterVersion: UInt32 { self == .store || self == .events ? 2 : 3 }
-
     /// A transaction writes about ten pages, however little it changes. The stores with many small transactions have small pages.
-    var pageSize: Int { self == .events || self == .requests ? 1024 : 4096 }
+    private var pageSize: Int { self == .events || self == .requests ? 1024 : 4096 }
+
+    func makeStore(in dataPath: String, peers: Set<String>, _ environment: Store.Environment) -> Store {
+        Store(directory: "\(dataPath)/\(self)", peers: peers, usesSecureDelete: true, pageSize: pageSize, environment)
+    }
 }
 
 /// Connects one store to the node's peers, log and status. Confined to the loop.
@@ -46,10 +46,7 @@ final class StoreLink {
                 }
             }
         }
-        store = Store(
-            directory: "\(host.dataPath)/\(channel)", peers: host.peerNames, usesSecureDelete: true,
-            pageSize: channel.pageSize, environment)
-        host.stores.withLock { [store] in $0[channel] = store }
+        store = channel.makeStore(in: host.dataPath, peers: host.peerNames, environment)
     }
 
     func tick() async {
@@ -92,6 +89,15 @@ extension Problem {
 }
 
 extension NodeHost {
+    func store(_ channel: StoreChannel) -> Store {
+        switch channel {
+        case .store: storeHost.store
+        case .events: eventHost.eventLog.store
+        case .audit: expiringStores.audit
+        case .requests: expiringStores.requests
+        }
+    }
+
     /// - Parameter bytes: They begin with a `StoreChannel` or a `ReadLeaseHost.Subject`.
     func send(_ bytes: [UInt8], toStoreOf name: String) {
         guard let peer = knownPeers.last(where: { $0.replica.node == name }) else { return }
@@ -103,6 +109,6 @@ extension NodeHost {
             return readLeases.receive(Array(bytes.dropFirst()), about: subject, from: name)
         }
         guard let channel = bytes.first.flatMap(StoreChannel.init) else { return }
-        stores.withLock { $0[channel] }?.receive(Array(bytes.dropFirst()), from: name)
+        store(channel).receive(Array(bytes.dropFirst()), from: name)
     }
 }

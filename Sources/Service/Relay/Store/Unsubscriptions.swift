@@ -11,13 +11,8 @@ package struct Unsubscriptions: Sendable {
     static let collection = "unsubscribes"
 
     let store: Store
-    /// Whether entries include the opt-out's origin. False before cluster version 3, because older nodes expect only a time.
-    private let storesOptOutOrigins: Bool
 
-    /// Use this initializer only for reading. To write, use `NodeHost.unsubscriptions`, which knows the cluster version.
-    package init(store: Store, storesOptOutOrigins: Bool = false) {
-        (self.store, self.storesOptOutOrigins) = (store, storesOptOutOrigins)
-    }
+    package init(store: Store) { self.store = store }
 
     /// Returns those of the given unsubscriptions that are in force.
     package func find(_ all: [Unsubscription]) async throws(DatabaseError) -> [Unsubscription: OptOut] {
@@ -62,7 +57,7 @@ package struct Unsubscriptions: Sendable {
     package func change(adding added: [Entry] = [], removing removed: [Unsubscription] = []) async throws(DatabaseError)
         -> RecordOutcome
     {
-        let isRevocable = { (entry: Entry) in storesOptOutOrigins && entry.optOut.origin == .neverSubscribed }
+        let isRevocable = { (entry: Entry) in entry.optOut.origin == .neverSubscribed }
         try await writeBackdated(added.filter(isRevocable).map { ($0, $1) })
         let entries = added.filter { !isRevocable($0) }.map(storeEntry) + removed.map { storeEntry($0, nil) }
         return try await store.write(entries, within: RelayHandle.majorityWriteTimeout).get() ? .done : .unanswered
@@ -93,7 +88,7 @@ package struct Unsubscriptions: Sendable {
     private func storeEntry(_ subject: Unsubscription, _ optOut: OptOut?) -> StoreEntry {
         StoreEntry(
             collection: Unsubscriptions.collection, key: subject.key,
-            value: optOut?.encoded(withOrigin: storesOptOutOrigins) ?? [])
+            value: optOut?.encoded ?? [])
     }
 
     private static func decodeEntry(_ stored: StoreEntry) -> Entry? {
@@ -101,12 +96,5 @@ package struct Unsubscriptions: Sendable {
             return nil
         }
         return (subject, optOut)
-    }
-}
-
-extension NodeHost {
-    /// Nil before cluster version 2.
-    var unsubscriptions: Unsubscriptions? {
-        storeHost.map { Unsubscriptions(store: $0.store, storesOptOutOrigins: withNode { $0.mayWrite(3) }) }
     }
 }

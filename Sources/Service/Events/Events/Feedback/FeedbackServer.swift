@@ -7,7 +7,7 @@ internal import Platform
 internal import Primitives
 internal import Relay
 
-/// The listener for upstreams' events (`feedback.listen`). It also connects `FeedbackRecorder` to the other nodes.
+/// The listener for upstreams' events (`feedback.listen`).
 package final class FeedbackServer: Sendable {
     private let api: FeedbackAPI
     package let server: ReloadableServer
@@ -25,9 +25,6 @@ package final class FeedbackServer: Sendable {
         _ configuration: Configuration, services: NodeServices, fetch: WebFetch?
     ) throws(HTTPServerError) {
         let process = services.process
-        process.feedback.connect(
-            to: FeedbackRecorder.PeerCallbacks(
-                askAll: { await services.sendFeedbackToAll($0) }, ask: { await services.sendFeedback($0, $1) }))
         api = FeedbackAPI(
             process.feedback, log: process.log, credentials: try FeedbackServer.loadCredentials(configuration),
             fetch: fetch ?? WebFetch.curl(on: thread))
@@ -115,35 +112,5 @@ package final class FeedbackServer: Sendable {
             throw HTTPServerError(text: "\(name): \(file) cannot be read, or is larger than \(SmallFile.limit) bytes")
         }
         return String(decoding: bytes, as: UTF8.self)
-    }
-}
-
-extension NodeServices {
-    fileprivate func sendFeedbackToAll(
-        _ body: [UInt8]
-    ) async -> (answers: [(node: String, body: [UInt8])], silent: [String]) {
-        // A new node knows no peers until they connect. Count the unknown ones as not responding, so that the provider gets 503
-        // and repeats a report that one of them could match.
-        let (membership, isStarting) = (await state.membership(), process.sendingKeys.isCatchingUp)
-        let known = 1 + membership.others.count + membership.forgotten.count
-        let unmet = isStarting || known < process.currentConfiguration.cluster.replicas ? ["unknown nodes"] : []
-        let all = await askPeers(Endpoints.feedback.request(bytes: body), membership.others, PeerTimeout.listing)
-        let good = all.answers.filter { $0.response.status == 200 }
-        let bad = all.answers.filter { $0.response.status != 200 }.map(\.node)
-        return (good.map { ($0.node, $0.response.body) }, (all.unresponsiveNodes + bad + unmet).sorted())
-    }
-
-    fileprivate func sendFeedback(_ node: String, _ body: [UInt8]) async -> [UInt8]? {
-        if await node == state.processFacts().name { return await process.feedback.answer(peer: body) }
-        let response = await askPeer(node, Endpoints.feedback.request(bytes: body), timeout: PeerTimeout.command)
-        return response.flatMap { $0.status == 200 ? $0.body : nil }
-    }
-
-    /// Handles another node's lookup of a message, or an event that it forwards.
-    package func answerFeedback(_ message: FeedbackMessage) async throws(ServiceError) -> HTTPResponse {
-        guard let answer = await process.feedback.answer(peer: message.bytes) else {
-            throw ServiceError("this node records no feedback", .notFound)
-        }
-        return HTTPResponse(contentType: "application/json", body: answer)
     }
 }

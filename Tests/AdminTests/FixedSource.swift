@@ -163,7 +163,7 @@ final class FixedSource: NodeState, NodeQueue, NodeOperations, RecordService, Pe
         }
     }
 
-    func write(_ writes: [RecordWrite], by: String) async -> RecordOutcome {
+    func write(_ writes: [RecordWrite]) async -> RecordOutcome {
         state.withLock { state in
             guard state.recorded == .done else { return state.recorded }
             for write in writes {

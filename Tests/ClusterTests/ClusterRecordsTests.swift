@@ -192,7 +192,7 @@ struct ClusterRecordsTests {
         for number in 0..<(ClusterRecords.maximumBytes / 4200) {
             _ = try a.set("key\(number)", to: value, expiry: nil, at: Self.at(1))
         }
-        #expect(throws: RecordsError.full(.control)) {
+        #expect(throws: RecordsError.full) {
             for number in 0..<1000 { _ = try a.set("more\(number)", to: value, expiry: nil, at: Self.at(1)) }
         }
         let count = a.count
@@ -297,7 +297,7 @@ struct ClusterRecordsTests {
         var a = Self.node(0)
         func writes(_ range: Range<Int>) -> [RecordWrite] { range.map { RecordWrite(key: "k\($0)", value: [1]) } }
         _ = try a.set(writes(0..<99_999), at: Self.at(1))
-        #expect(throws: RecordsError.full(.control)) { try a.set(writes(99_999..<100_001), at: Self.at(2)) }
+        #expect(throws: RecordsError.full) { try a.set(writes(99_999..<100_001), at: Self.at(2)) }
         #expect(a.count == 99_999 && a.record("k99999") == nil)
         #expect(throws: RecordsError.keyLength(0)) {
             try a.set([RecordWrite(key: "x", value: [1]), RecordWrite(key: "", value: [1])], at: Self.at(2))
@@ -305,7 +305,7 @@ struct ClusterRecordsTests {
         #expect(a.record("x") == nil)
         _ = try a.set([RecordWrite(key: "k1", value: [2]), RecordWrite(key: "k1", value: [3])], at: Self.at(3))
         #expect(a.value("k1", at: Self.at(3)) == [3])
-        #expect(a.fullness(of: .control) > 0.99)
+        #expect(a.fullness > 0.99)
     }
 }
 

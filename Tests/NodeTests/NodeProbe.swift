@@ -203,7 +203,7 @@ final class NodeProbe {
     /// Writes records of the cluster, as a person does.
     func write(_ records: [RecordWrite]) {
         nextTicket += 1
-        feed(.writeRecords(Ticket(nextTicket), records, by: "me"))
+        feed(.writeRecords(Ticket(nextTicket), records))
     }
 
     func refusal(to recipient: String) -> Reply? {

@@ -131,15 +131,6 @@ package struct ClusterNode: Sendable {
         journals[journal]?.nominatedSuccessor = (epoch, successor)
     }
 
-    /// Like the event `release`, but the `untold` replicas get no `Release`, so they refuse claims until their promises expire.
-    package mutating func release(
-        _ journal: JournalID, withoutTelling untold: [ReplicaID], at now: Instant
-    ) -> [ClusterEffect] {
-        var turn = ClusterEventContext(now: now, settings: settings)
-        journals[journal]?.release(withoutTelling: untold, &turn)
-        return turn.effects
-    }
-
     // MARK: Events
 
     package mutating func handle(_ event: ClusterEvent, at now: Instant) -> [ClusterEffect] {

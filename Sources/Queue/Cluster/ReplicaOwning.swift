@@ -305,11 +305,11 @@ extension Replica {
         for replica in ownership.peers.keys.sorted() { readNextCatchUpChunk(replica, &turn) }
     }
 
-    /// Steps down, and then sends `Release` to the other replicas except `untold`.
-    mutating func release(withoutTelling untold: [ReplicaID] = [], _ turn: inout ClusterEventContext) {
+    /// Steps down, and then sends `Release` to the other replicas .
+    mutating func release(_ turn: inout ClusterEventContext) {
         guard case .owning(let ownership) = role else { return }
         if !turn.settings.has(.releaseStillCounts) { stepDown(.released, &turn) }
-        for replica in ownership.owner.replicas where replica != me && !untold.contains(replica) {
+        for replica in ownership.owner.replicas where replica != me {
             turn.send(.release([JournalEpoch(journal, ownership.owner.epoch)]), to: replica)
         }
     }

@@ -205,8 +205,8 @@ package struct Node: ~Copyable, Sendable {
         case .suppressions(let event): handle(event)
         case .command(let ticket, let command): self.handleCommand(ticket, command)
         case .record(let ticket, let key, let value, let expiry):
-            writeRecords(ticket, [RecordWrite(key: key, value: value, expiry: expiry)], by: "")
-        case .writeRecords(let ticket, let writes, let by): writeRecords(ticket, writes, by: by)
+            writeRecords(ticket, [RecordWrite(key: key, value: value, expiry: expiry)])
+        case .writeRecords(let ticket, let writes): writeRecords(ticket, writes)
         case .forgetNode(let ticket, let node, let acceptsLoss):
             forget(ticket, node, acceptsLoss: acceptsLoss)
         case .declareDisksLost(let ticket, let disks): declareDisksLost(ticket, disks)

@@ -128,7 +128,7 @@ package enum NodeEvent: Sendable {
     /// it.
     indirect case record(Ticket, key: String, value: [UInt8]?, expiry: WallTime?)
     /// Writes several cluster records, either all or none. `by` names the operator for the log.
-    case writeRecords(Ticket, [RecordWrite], by: String)
+    case writeRecords(Ticket, [RecordWrite])
     /// Drop all currently finished messages from the journals without the usual delay. Only a journal's owner can start this, so
     /// every node should get the event. `Node.isCompactionPending` is false once a node's own disk is compacted.
     case compactJournals

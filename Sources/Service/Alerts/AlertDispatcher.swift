@@ -137,6 +137,6 @@ package final class AlertDispatcher: ProblemSource {
         }
         guard let open = changed.map({ OpenAlerts(recordName: id, $0) }) else { return }
         // Ignore a failure: at worst, a restart of all nodes then repeats an alert or omits its resolution.
-        _ = await services.records.write([open.keys.isEmpty ? open.removalWrite : open.recordWrite], by: "baton")
+        _ = await services.records.write([open.keys.isEmpty ? open.removalWrite : open.recordWrite])
     }
 }

@@ -65,7 +65,7 @@ package struct AlertService: Service {
         // A changed channel gets a new id, so that the unresolved alerts are sent to its new target.
         let writes = [channel.recordWrite] + (old.map { [OpenAlerts(recordName: $0.endpoint.id).removalWrite] } ?? [])
         try await auditAndRequireMajority(
-            services.records.write(writes, by: caller.name), as: .init("\(name): \(channel.displayDestination)"))
+            services.records.write(writes), as: .init("\(name): \(channel.displayDestination)"))
         let caveat = "mail needs a majority, disk space and a working upstream, so add a channel with --url too; "
         return AddedAlertChannelAnswer(
             text:
@@ -76,7 +76,7 @@ package struct AlertService: Service {
     package func remove(_ name: String) async throws(ServiceError) -> DoneAnswer {
         let channel = try await channel(named: name)
         let writes = [channel.removalWrite, OpenAlerts(recordName: channel.endpoint.id).removalWrite]
-        try await auditAndRequireMajority(services.records.write(writes, by: caller.name), as: .init(name))
+        try await auditAndRequireMajority(services.records.write(writes), as: .init(name))
         return DoneAnswer(text: "the alert channel \(name) is removed")
     }
 

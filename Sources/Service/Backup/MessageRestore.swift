@@ -93,7 +93,7 @@ struct MessageRestore: Sendable {
                 writes.append(RecordWrite(key: crash.key, value: crash.encodedLine))
             }
         }
-        guard !writes.isEmpty, await services.records.write(writes, by: "") != .done else { return }
+        guard !writes.isEmpty, await services.records.write(writes) != .done else { return }
         throw ServiceError("the quarantine could not be stored; see baton status, and repeat the restore", .unavailable)
     }
 

@@ -128,7 +128,7 @@ extension BackupService {
             writes.append(RecordWrite(key: record.key, value: record.value, expiry: record.expiry))
         }
         guard !writes.isEmpty else { return }
-        switch await services.records.write(writes, by: "restore") {
+        switch await services.records.write(writes) {
         case .done: break
         case .refused(let reason): throw ServiceError(reason, .conflict)
         case .unanswered: throw ServiceError.noMajority

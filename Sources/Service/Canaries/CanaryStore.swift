@@ -62,6 +62,6 @@ final class CanaryStore: Sendable {
     func remove(_ canaries: [SentCanary]) async -> Bool { await write(canaries.map(\.removalWrite)) }
 
     private func write(_ writes: [RecordWrite]) async -> Bool {
-        writes.isEmpty ? true : await services.records.write(writes, by: "baton") == .done
+        writes.isEmpty ? true : await services.records.write(writes) == .done
     }
 }

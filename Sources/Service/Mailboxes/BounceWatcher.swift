@@ -67,7 +67,7 @@ package struct BounceWatcher: ProblemSource {
         guard !mailboxes.isEmpty else { return }
         var write = MailboxRewind(id: hexadecimal(randomBytes(8))).recordWrite
         write.expiry = Clock.wall() + .days(7)
-        guard await services.records.write([write], by: "restore") == .done else {
+        guard await services.records.write([write]) == .done else {
             throw ServiceError("no majority of the nodes responds; repeat the restore", .unavailable)
         }
     }

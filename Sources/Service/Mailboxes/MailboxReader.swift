@@ -60,7 +60,7 @@ package final class MailboxReader: Sendable {
                 [.init("mailbox", watch.subject)] + (error.map { [.init("reason", $0.text)] } ?? []))
         }
         // If this fails, the messages are read again, and recognised as duplicates.
-        if state != before { _ = await services.records.write([state.recordWrite], by: "baton") }
+        if state != before { _ = await services.records.write([state.recordWrite]) }
         if let error { return schedule.isFailureLasting ? .failed(reason: error.text) : .interrupted }
         guard state.positions.allSatisfy({ $0.postponed.count == $0.unfetchedSince?.count ?? 0 }) else {
             return .interrupted

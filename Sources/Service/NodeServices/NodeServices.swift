@@ -88,7 +88,7 @@ package protocol RecordService: Sendable {
     /// Writes a record, or removes it if `value` is nil.
     func writeRecord(_ key: String, _ value: [UInt8]?) async -> RecordOutcome
     /// Writes all of the records or none.
-    func write(_ records: [RecordWrite], by: String) async -> RecordOutcome
+    func write(_ records: [RecordWrite]) async -> RecordOutcome
     /// Declares a node permanently gone.
     func forgetNode(_ node: String, acceptsLoss: Bool) async -> RecordOutcome
     /// Declares disks permanently lost, so that journals continue without them.

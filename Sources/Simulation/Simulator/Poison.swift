@@ -15,7 +15,7 @@ extension Simulation {
         let ticket = makeTicket()
         machines[node].recordTickets[ticket] = "quarantine"
         let writes = machines[node].withNode { $0.quarantine.sorted.flatMap(\.releaseWrites) } ?? []
-        enqueueEvent(machines[node], .writeRecords(ticket, writes, by: "test"))
+        enqueueEvent(machines[node], .writeRecords(ticket, writes))
         processInbox(machines[node])
     }
 
@@ -34,7 +34,7 @@ extension Simulation {
         _ = machine.node?.recover(crashes: machine.unrecordedCrashes, at: now)
         let ticket = makeTicket()
         machine.recordTickets[ticket] = Simulation.crashRecordTicketLabel
-        enqueueEvent(machine, .writeRecords(ticket, [], by: ""))
+        enqueueEvent(machine, .writeRecords(ticket, []))
     }
 
     static let crashRecordTicketLabel = "crashes"

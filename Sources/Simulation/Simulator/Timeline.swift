@@ -54,7 +54,7 @@ extension NodeEvent {
             "report: \(claim.message.abbreviation) [\(claim.recipient)] by \(claim.event.upstream) \(claim.event.kind)"
         case .eraseKept(let id): "erase \(id.abbreviation)"
         case .command(_, let command): "command \(command.verb) \(command.message.abbreviation)"
-        case .writeRecords(let ticket, let writes, _): "\(writes.count) records (ticket \(ticket.number))"
+        case .writeRecords(let ticket, let writes): "\(writes.count) records (ticket \(ticket.number))"
         case .record(let ticket, let key, let value, _):
             "record \(key) \(value == nil ? "removed" : "set") (ticket \(ticket.number))"
         case .forgetNode(_, let name, _): "forget \(name)"

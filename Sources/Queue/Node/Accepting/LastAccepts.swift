@@ -110,12 +110,7 @@ extension Deduplicator {
         }
     }
 
-    /// The connected peers that support this exchange.
-    func acceptReportPeers(_ cluster: ClusterNode) -> [ReplicaID] {
-        cluster.otherNodes.filter {
-            cluster.isConnected($0) && cluster.gossip.value(Node.lastAcceptsGossipKey, of: $0) != nil
-        }
-    }
+    func acceptReportPeers(_ cluster: ClusterNode) -> [ReplicaID] { cluster.otherNodes.filter(cluster.isConnected) }
 
     /// Whether another node may still have to report accepts of a lost node to this one.
     mutating func awaitsAcceptReports(at now: Now, _ journals: JournalTable, _ cluster: ClusterNode) -> Bool {

@@ -3,9 +3,8 @@ internal import Journal
 internal import Primitives
 
 extension Node {
-    /// The gossip key by which a node announces that it supports this exchange.
+    /// Nodes of 0.5.0 send their last accepts only to peers that gossip this key.
     static let lastAcceptsGossipKey = "last-accepts"
-    /// The most accepts in one report. The newest are chosen.
     static let maximumReportedAccepts = 20_000
 
     /// A client disconnected before it got its reply, so all nodes must expect it to resubmit the message.

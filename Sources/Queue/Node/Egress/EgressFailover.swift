@@ -210,8 +210,6 @@ struct EgressFailover: Sendable {
         reports = reports.filter { gossip.value(EgressReport.gossipKey, of: $0.key) != nil }
     }
 
-    func hasReport(from peer: ReplicaID) -> Bool { reports[peer] != nil }
-
     func peerCanUseUpstream(_ peer: ReplicaID, _ lane: UpstreamID, _ router: Router, _ now: Now) -> Bool {
         guard let since = faultySince(lane, router),
             let contact = router.monitor.health[lane].lastContact(of: peer.node)

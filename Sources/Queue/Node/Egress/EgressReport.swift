@@ -1,7 +1,6 @@
 internal import Primitives
 
-/// The gossip record in which a node asks its peers for help with upstreams that it cannot use. By publishing the record, even an
-/// empty one, a node announces that it supports egress failover.
+/// The gossip record in which a node asks its peers for help with upstreams that it cannot use.
 package struct EgressReport: Hashable, Sendable {
     static let gossipKey = "egress"
 

@@ -108,12 +108,10 @@ extension Node {
     }
 
     private mutating func release(_ id: JournalID, to successor: ReplicaID) {
-        // Older versions ignore nominations and would compete with the successor. Without `Release`, they wait out the lease.
-        let older = cluster.otherNodes.filter { $0 != successor && !egress.hasReport(from: $0) }
         let nomination = transfers.nomination(of: successor, for: id, journals, router, egress)
         transfers.recordRelease(nomination, at: now.instant)
         transfers.adopt(nomination, &cluster)
-        perform(cluster.release(id, withoutTelling: older, at: now.instant))
+        run(.release(id))
     }
 
     // MARK: Taking over

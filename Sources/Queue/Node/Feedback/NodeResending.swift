@@ -20,7 +20,7 @@ package struct RecipientReport: Sendable {
 }
 
 /// The response to a `RecipientReport`.
-package enum KeptVerdict: Hashable, Sendable, Codable {
+package enum KeptVerdict: Hashable, Sendable {
     /// This node does not know the message.
     case notKept
     /// The journal's owner does not keep the message for this recipient, but may have resent it earlier.

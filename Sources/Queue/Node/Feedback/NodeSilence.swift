@@ -34,7 +34,7 @@ extension Node {
             turn.log(.upstreamSilent(router.upstreams[lane].name, isSilent: state.isWhollySilent))
         }
         router.monitor.change(confirmations: state, of: lane, at: now.instant)
-        writeRecords(turn.makeTicket(), [RecordWrite(key: router.confirmationKey(lane), value: state.encoded)], by: "")
+        writeRecords(turn.makeTicket(), [RecordWrite(key: router.confirmationKey(lane), value: state.encoded)])
     }
 
 }

@@ -19,7 +19,7 @@ extension Node {
         if let refusal = versions.refusalToFinalize(version, cluster, records, now) {
             return turn.emit(.writeAnswer(ticket, refused: refusal))
         }
-        writeRecords(ticket, [RecordWrite(key: RecordKey.version(version), value: reason)], by: "")
+        writeRecords(ticket, [RecordWrite(key: RecordKey.version(version), value: reason)])
     }
 
     // MARK: Adopting a version

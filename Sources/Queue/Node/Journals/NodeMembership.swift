@@ -38,7 +38,7 @@ extension Node {
         if !members.leaving.isDisjoint(with: disks) {
             writes += [Node.removalKey(node), RecordKey.drain(node)].map { RecordWrite(key: $0, value: nil) }
         }
-        writeRecords(ticket, writes, by: "", ignoringDeadNodes: acceptsLoss)
+        writeRecords(ticket, writes, ignoringDeadNodes: acceptsLoss)
     }
 }
 
@@ -56,7 +56,7 @@ extension Node {
                 .writeAnswer(ticket, refused: "\(alive.node) is still running, so its copies are not lost"))
         }
         let writes = disks.map { RecordWrite(key: RecordKey.forgotten($0), value: Node.lostDiskRecordValue) }
-        writeRecords(ticket, writes, by: "", ignoringDeadNodes: true)
+        writeRecords(ticket, writes, ignoringDeadNodes: true)
     }
 
     /// Tells the core which disks were given up. This is read from cluster records, so it survives restarts and reaches

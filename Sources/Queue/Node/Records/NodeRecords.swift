@@ -8,7 +8,7 @@ extension Node {
         if let file { records = try ClusterRecords(me: configuration.replica, file: file) }
     }
 
-    mutating func writeRecords(_ ticket: Ticket, _ writes: [RecordWrite], by: String, ignoringDeadNodes: Bool = false) {
+    mutating func writeRecords(_ ticket: Ticket, _ writes: [RecordWrite], ignoringDeadNodes: Bool = false) {
         do throws(RecordsError) {
             let version = try records.set(writes, at: now.wall)
             recordsExchange.awaitMajority(for: version, ticket, ignoringDeadNodes: ignoringDeadNodes)

@@ -21,7 +21,7 @@ package struct CredentialService: Service {
                 "\(subject) takes \(size) bytes, and the limit is \(ClusterRecords.maximumValueBytes); "
                     + "shorten a list of senders by using domains or patterns with *")
         }
-        try await auditAndRequireMajority(services.records.write(writes, by: caller.name), as: .init(subject))
+        try await auditAndRequireMajority(services.records.write(writes), as: .init(subject))
     }
 
     static func validate(name: String, senders: [String], messages: Int?, recipients: Int?) throws(ServiceError) {

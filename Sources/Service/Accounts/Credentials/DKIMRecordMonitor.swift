@@ -93,7 +93,7 @@ package final class DKIMRecordMonitor: ProblemSource {
     private func activate(_ keys: [ManagedDKIMKey]) async {
         guard !keys.isEmpty else { return }
         let time = await services.state.time().rfc3339
-        _ = await services.records.write(keys.map { $0.stored.activation(at: time).recordWrite }, by: "baton")
+        _ = await services.records.write(keys.map { $0.stored.activation(at: time).recordWrite })
     }
 
     private func problem(of managed: ManagedDKIMKey) -> Problem? {

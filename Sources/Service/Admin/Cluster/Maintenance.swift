@@ -50,7 +50,7 @@ extension AdminAPI {
         let outcome =
             NodeRemovalGuard(status).isLeaving(node)
             ? await services.records.write(
-                [Node.removalKey(node), "drain/\(node)"].map { RecordWrite(key: $0, value: nil) }, by: "")
+                [Node.removalKey(node), "drain/\(node)"].map { RecordWrite(key: $0, value: nil) })
             : await services.records.writeRecord("drain/\(node)", nil)
         try await auditAndRequireMajority(outcome, as: .init(node), request)
         return DoneAnswer(text: "\(node) is back in service")
@@ -79,7 +79,7 @@ extension AdminAPI {
                 RecordWrite(key: "drain/\(node)", value: commandRecordValue(request, status)),
             ]
             try await auditAndRequireMajority(
-                services.records.write(writes, by: ""), as: .init("\(node), begun"), request)
+                services.records.write(writes), as: .init("\(node), begun"), request)
             let warning = check.losesZoneTolerance(without: [node] + later) ? "; afterwards no zone may fail" : ""
             return DoneAnswer(
                 done: false, text: "moving the copies of \(node) to the other nodes\(warning)", silent: status.silent)

@@ -78,7 +78,7 @@ extension AdminAPI {
         async throws(ServiceError)
     {
         try await auditAndRequireMajority(
-            services.records.write(records, by: ""), as: .init(entry.id.description), request)
+            services.records.write(records), as: .init(entry.id.description), request)
     }
 
     /// Returns nil if the action was applied, and otherwise a text that describes the message's state.

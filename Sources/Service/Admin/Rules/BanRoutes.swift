@@ -22,7 +22,7 @@ extension AdminAPI {
         }
         let writes = addresses.map { RecordWrite(key: Ban.prefix + $0, value: nil) }
         try await auditAndRequireMajority(
-            services.records.write(writes, by: request.callerName), as: .init(listing: addresses), request)
+            services.records.write(writes), as: .init(listing: addresses), request)
         return DoneAnswer(text: "logins are allowed again from \(body.addresses.joined(separator: ", "))")
     }
 }

@@ -17,7 +17,7 @@ extension AdminAPI {
         }
         let rule = MailRule(.sender(scope), .hold, by: caller.name, reason: caller.reason, at: status.time)
         try await auditAndRequireMajority(
-            services.records.write([rule.write], by: rule.by), as: .init("mail \(scope.descriptionPhrase)"), request)
+            services.records.write([rule.write]), as: .init("mail \(scope.descriptionPhrase)"), request)
         var text = "queued and new mail \(scope.descriptionPhrase) is held"
         // Only warn about an unknown sender, because a removed sender may still have queued mail.
         if let name = scope.user, let warning = await unknownSenderWarning(name) {
@@ -71,7 +71,7 @@ extension AdminAPI {
         }
         let removals = holds.map { RecordWrite(key: $0.rule.key, value: nil) }
         try await auditAndRequireMajority(
-            services.records.write(removals, by: caller(request).name), as: .init("mail \(asked.descriptionPhrase)"),
+            services.records.write(removals), as: .init("mail \(asked.descriptionPhrase)"),
             request)
         // Nodes keep holding mail until they see the removal, so wait and repeat. Sleep fails only on cancellation.
         try? await Task.sleep(for: .seconds(1))

@@ -49,7 +49,7 @@ extension AdminAPI {
             "\(body.auditSubject) \(body.action)", actionSuffix: body.action == "redirect" ? "redirect" : "suspend")
         if case .redirect(let upstream) = action { change.subject += " via \(upstream)" }
         if let until { change.subject += " until \(until.rfc3339)" }
-        try await auditAndRequireMajority(services.records.write([rule.write], by: rule.by), as: change, request)
+        try await auditAndRequireMajority(services.records.write([rule.write]), as: change, request)
         return DoneAnswer(text: AdminAPI.confirmationText(rule))
     }
 
@@ -62,7 +62,7 @@ extension AdminAPI {
             throw ServiceError("\(what) is not \(isRedirect ? "redirected" : "suspended or held")", .notFound)
         }
         try await auditAndRequireMajority(
-            services.records.write([RecordWrite(key: key, value: nil)], by: request.callerName),
+            services.records.write([RecordWrite(key: key, value: nil)]),
             as: .init(body.auditSubject), request)
         switch rule.action {
         case .reject: return DoneAnswer(text: "\(what) is accepted again")

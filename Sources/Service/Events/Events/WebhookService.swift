@@ -78,7 +78,7 @@ package struct WebhookService: Service {
         do { value = try JSONEncoder().encode(webhook) } catch { throw ServiceError("\(error)", .failed) }
         let write = RecordWrite(key: Webhook.recordPrefix + webhook.name, value: Array(value))
         try await auditAndRequireMajority(
-            services.records.write([write], by: caller.name),
+            services.records.write([write]),
             as: .init("\(webhook.name): \(webhook.displayedURL)"))
         // Wait until every node has seen the webhook, so that no later event is missed. Sleep fails only on cancellation.
         try? await Task.sleep(for: .seconds(1))
@@ -90,7 +90,7 @@ package struct WebhookService: Service {
         let webhook = try await webhook(named: name)
         let write = RecordWrite(key: Webhook.recordPrefix + webhook.name, value: nil)
         try await auditAndRequireMajority(
-            services.records.write([write], by: caller.name), as: .init(webhook.name))
+            services.records.write([write]), as: .init(webhook.name))
         return DoneAnswer(text: "the webhook \(webhook.name) is removed")
     }
 

@@ -57,7 +57,7 @@ extension NodeHost: NodeGateway {
             "banned", .warning,
             [.init("client", ban.address), .init("until", ban.until.rfc3339), .init("reason", ban.reason)])
         // The ban applies here at once and elsewhere with the next heartbeat, without waiting for a majority.
-        feed(.writeRecords(takeTicket(), [ban.write], by: "baton"))
+        feed(.writeRecords(takeTicket(), [ban.write]))
     }
 
     package func hasBounceWebhook(of user: String) -> Bool {

@@ -37,7 +37,7 @@ extension NodeHost {
             // A majority that confirms this empty write also has this node's earlier writes, including the crash records.
             var outcome = RecordOutcome.unanswered
             while outcome == .unanswered, !self.isStopped {
-                outcome = await self.writeRecord(within: .seconds(10)) { .writeRecords($0, [], by: "") }
+                outcome = await self.writeRecord(within: .seconds(10)) { .writeRecords($0, []) }
             }
             guard outcome == .done else { return }
             self.readerThread.enqueue { [log = self.log] in

@@ -59,8 +59,8 @@ extension RelayHandle {
     }
 
     /// Writes several cluster records atomically.
-    package func write(_ records: [RecordWrite], by: String) async -> RecordOutcome {
-        await commitChange { .writeRecords($0, records, by: by) }
+    package func write(_ records: [RecordWrite]) async -> RecordOutcome {
+        await commitChange { .writeRecords($0, records) }
     }
 
     /// Acquires a cluster-wide lock on `name`, held until `release`. Returns nil if another holder did not finish in time.

@@ -238,9 +238,6 @@ struct AcquaintancesTests {
         #expect(Self.refusal(Self.hello { $0.from = WireTests.b }) == .ourselves)
         #expect(Self.refusal(Self.hello { $0.protocols = 8...9 }) == .noSharedProtocol(8...9))
         #expect(Self.refusal(Self.hello { $0.protocols = 5...6 }) == .otherVersion(5...6))
-        for old in [1...1, 1...2, 2...2] as [ClosedRange<UInt32>] {
-            #expect(Self.refusal(Self.hello { $0.protocols = old }) == .tooOld)
-        }
         let other = ReplicaID(node: "a", disk: DiskID(ULID(high: 8, low: 8)))
         #expect(Self.refusal(Self.hello(), live: [other]) == .nameTaken(by: other))
         #expect(Self.refusal(Self.hello { $0.incarnation = 3 }, after: [Self.hello()]) == .olderProcess(known: 5))

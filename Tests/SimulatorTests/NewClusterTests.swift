@@ -25,7 +25,7 @@ struct NewClusterTests {
     func automatic(nodes: Int) {
         let simulation = simulation(nodes: nodes)
         simulation.run(for: .seconds(5))
-        #expect(simulation.activeVersions == Array(repeating: 4, count: nodes))
+        #expect(simulation.activeVersions == Array(repeating: 5, count: nodes))
         #expect(simulation.totals.takeovers == 0 && simulation.violation == nil)
     }
 

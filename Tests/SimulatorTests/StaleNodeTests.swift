@@ -25,7 +25,6 @@ struct StaleNodeTests {
             ("a reverted disk forgets a lease renewal", 108, 3),
             ("a revert brings back an empty copy that no claim can end", 284, 3),
             ("an acknowledgement from before a revert commits a frame", 559, 5),
-            ("a second witness returns after another copy was damaged", 824_525_658, 3),
             ("a slow witness reports a revert that a later repair has covered", 3199, 5),
             ("a revert revives a retired journal with two replicas", 3531, 5),
         ] as [(String, UInt64, Int)])

@@ -307,6 +307,24 @@ struct ClusterRecordsTests {
         #expect(a.value("k1", at: Self.at(3)) == [3])
         #expect(a.fullness > 0.99)
     }
+
+    @Test("one kind is taken out of a file that exceeds the limit, and the rest keeps its versions", .fullOnly)
+    func extraction() throws {
+        var (a, b) = (Self.node(0), Self.node(1))
+        let list = (0..<ClusterRecords.maximumRecords).map { RecordWrite(key: "suppression/\($0)@b", value: [1]) }
+        _ = try a.set(list, at: Self.at(1))
+        _ = try b.set("drain/a", to: [1], expiry: nil, at: Self.at(2))
+        var file: [UInt8] = []
+        store(&a, onto: &file)
+        b.store()
+        let digest = a.digest(for: b.me)
+        _ = a.merge(try #require(b.delta(for: digest)), from: b.me)
+        store(&a, onto: &file)
+        let (records, rest) = try #require(try ClusterRecords.extract(kind: "suppression", fromFile: file))
+        let after = try ClusterRecords(me: b.me, file: rest)
+        #expect(records.count == list.count && after.count == 1 && after.covers(digest))
+        #expect(try ClusterRecords.extract(kind: "suppression", fromFile: rest) == nil)
+    }
 }
 
 extension ClusterRecords {

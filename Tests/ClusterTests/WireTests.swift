@@ -98,7 +98,21 @@ struct WireTests {
 
     static let hello = Hello(
         cluster: "c", from: a, toNode: "b", toDisk: b.disk, incarnation: 5, previousIncarnation: 4,
-        address: "127.0.0.1:2526", protocols: 4...6, formats: 1...1, systemTime: WallTime(milliseconds: 1))
+        address: "127.0.0.1:2526", protocols: 4...6, formats: 1...1, systemTime: WallTime(milliseconds: 1),
+        release: Release("0.10.2"))
+
+    @Test("releases compare by their numbers, and other text is none")
+    func releases() {
+        var random = SeededRandom(seed: 1)
+        for _ in 0..<500 {
+            let numbers = (0..<6).map { _ in Int.random(in: 0...12, using: &random) }
+            let (a, b) = (numbers[..<3], numbers[3...])
+            let releases = [a, b].compactMap { Release($0.map(String.init).joined(separator: ".")) }
+            #expect((releases[0] < releases[1]) == a.lexicographicallyPrecedes(b))
+            #expect(Release(releases[0].description) == releases[0])
+        }
+        for text in ["", "0.5", "0.5.0.1", "0..5", "0.5.x", "0.5.-1", "0.5.99999"] { #expect(Release(text) == nil) }
+    }
 
     @Test("every message comes back as it was sent, one byte at a time")
     func roundTrip() throws {

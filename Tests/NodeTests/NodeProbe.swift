@@ -624,7 +624,6 @@ extension UpstreamResult {
 extension NodeConfiguration {
     /// Sets what a node has after `baton setup`, where that differs from the defaults.
     mutating func useSetupDefaults() {
-        versions = VersionGate(diskVersion: VersionGate.readableVersions.upperBound)
         senderReputation.policy = .hold
     }
 }

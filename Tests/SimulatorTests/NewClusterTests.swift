@@ -3,7 +3,7 @@ import Testing
 
 @testable import Simulator
 
-@Suite("a new cluster finalizes itself", .timeLimited, .fullOnly)
+@Suite("a new cluster finalizes itself", .timeLimited)
 struct NewClusterTests {
     /// The first `olderNodes` nodes run the current build, and the others the next.
     private func simulation(nodes: Int, olderNodes: Int = 0) -> Simulation {
@@ -21,7 +21,7 @@ struct NewClusterTests {
         return simulation
     }
 
-    @Test("all nodes switch without an operator or a takeover", arguments: [1, 3, 5])
+    @Test("all nodes switch without an operator or a takeover", .fullOnly, arguments: [1, 3, 5])
     func automatic(nodes: Int) {
         let simulation = simulation(nodes: nodes)
         simulation.run(for: .seconds(5))
@@ -29,7 +29,7 @@ struct NewClusterTests {
         #expect(simulation.totals.takeovers == 0 && simulation.violation == nil)
     }
 
-    @Test("it waits for every configured node, also across a restart")
+    @Test("it waits for every configured node, also across a restart", .fullOnly)
     func waits() {
         let simulation = simulation(nodes: 5)
         // All nodes have started by now, but have not exchanged a heartbeat.
@@ -45,7 +45,8 @@ struct NewClusterTests {
         #expect(simulation.activeVersions == [5, 5, 5, 5, 5] && simulation.violation == nil)
     }
 
-    @Test("mixed builds choose the version that they share, and only an operator raises it", arguments: [1, 3])
+    @Test(
+        "mixed builds choose the version that they share, and only an operator raises it", .fullOnly, arguments: [1, 3])
     func mixed(olderNodes: Int) {
         let simulation = simulation(nodes: 3, olderNodes: olderNodes)
         simulation.run(for: .seconds(20))
@@ -71,7 +72,7 @@ struct NewClusterTests {
         #expect(simulation.activeVersions == Array(repeating: 4, count: nodes) && simulation.violation == nil)
     }
 
-    @Test("replacing and restarting every machine of an upgraded cluster does not finalize it")
+    @Test("replacing and restarting every machine of an upgraded cluster does not finalize it", .fullOnly)
     func replaced() {
         let simulation = simulation(nodes: 3, olderNodes: 3)
         for node in 0..<3 {

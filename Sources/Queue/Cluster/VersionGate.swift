@@ -14,7 +14,7 @@ package struct VersionGate: Hashable, Sendable {
     package private(set) var diskVersion: UInt32
     package private(set) var activeVersion: UInt32
     /// True if this disk was created empty, and so were the disks of all peers that it has met. Such a new cluster chooses its
-    /// first version without `baton cluster finalize`. The flag is cleared when that version becomes active.
+    /// first version without `baton cluster finalize`. The flag is cleared once it has chosen, even if it keeps the version.
     package var isNewCluster: Bool
 
     /// - Parameter diskVersion: The version stored on the disk. It counts as active, as peers may have activated it meanwhile.

@@ -74,7 +74,7 @@ struct JournalStateTests: ComponentTests {
             configuration, otherNodes: [], gossip: cluster.gossip, records: ClusterRecords(me: disk("a")),
             members: Members(), stalledSince: [:], balancesZones: true, nodeStartedAt: start, at: time(0))
         var healer = Healer()
-        let pass = healer.beginPass(placement, maySingleGrow: true, JournalTable(), cluster)
+        let pass = healer.beginPass(placement, JournalTable(), cluster)
         healer.end(pass, hasManyJournals: hasManyJournals, at: start)
         #expect(healer.isDue(at: start) != hasManyJournals)
         #expect(healer.isDue(at: time(1).instant))

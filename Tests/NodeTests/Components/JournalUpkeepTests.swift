@@ -19,7 +19,7 @@ struct JournalUpkeepTests: ComponentTests {
             nodeStartedAt: start,
             at: time(uptime))
         #expect(
-            placement.vacancy(of: [me] + others, successor: nil, maySingleGrow: true)?.replicaToReplace
+            placement.vacancy(of: [me] + others, successor: nil)?.replicaToReplace
                 == (isLost ? others[0] : nil))
     }
 

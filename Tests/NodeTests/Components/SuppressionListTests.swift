@@ -9,7 +9,7 @@ import Testing
 struct SuppressionListTests: ComponentTests {
     @Test("a bounce without a conclusive code suppresses only when repeated")
     func bounces() {
-        var list = SuppressionList(countedAt: start)
+        var list = SuppressionList()
         let vague = Reply(550, 5, 0, 0, "No such user")
         #expect(list.recordBounce(of: address("a@x.example"), vague) == false)
         #expect(list.recordBounce(of: address("a@x.example"), vague) == true)

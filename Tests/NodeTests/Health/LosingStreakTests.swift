@@ -72,7 +72,7 @@ struct LosingStreakTests: TwoTiers {
         let problem = try #require(probe.merged.problems.first)
         #expect(
             problem.effect.hasSuffix("the latest from 8h 00m ago")
-                && problem.steps?.last?.command == "baton upstreams reset main")
+                && problem.steps.last?.command == "baton upstreams reset main")
         probe.feed(.resetTrust(upstream: "other", provider: nil))
         probe.feed(.resetTrust(upstream: "main", provider: "google"))
         probe.advance(.seconds(1))

@@ -46,6 +46,24 @@ struct RestartTests {
         #expect(probe.results(id) == ["sent"])
     }
 
+    @Test("mail from before a migration is no possible duplicate, but later mail is", arguments: [-1, 1])
+    func migration(secondsAfterAcceptance: Int) throws {
+        let before = NodeProbe("up").started()
+        before.submit()
+        let migratedAt = before.now.wall + .seconds(secondsAfterAcceptance)
+        let probe = try before.restarted(after: .seconds(5)) {
+            $0.migratedAt = migratedAt
+        } damage: { _ in
+        }
+        let expected = secondsAfterAcceptance > 0 ? 0 : 1
+        #expect(probe.status.queue.uncertain == expected)
+        let onAnotherDisk = try probe.restarted {
+            $0.migratedAt = nil
+        } damage: { _ in
+        }
+        #expect(onAnotherDisk.status.queue.uncertain == expected)
+    }
+
     @Test("nothing is delivered from a journal before its takeover is committed")
     func waitsForTakeover() throws {
         let before = NodeProbe("up").started()

@@ -298,4 +298,16 @@ struct RuleTests {
             #expect(MailRule(record) == rule)
         }
     }
+
+    @Test("when the records are full a change is refused as a whole, and status says so", .fullOnly)
+    func full() {
+        let probe = NodeProbe("up").started()
+        func writes(_ range: Range<Int>) -> [RecordWrite] { range.map { RecordWrite(key: "test/\($0)", value: [1]) } }
+        probe.write(writes(0..<80_000))
+        #expect(!probe.problems.contains("records-full"))
+        probe.write(writes(80_000..<99_000))
+        #expect(probe.problems.contains("records-full") && probe.refusedRecords.isEmpty)
+        probe.write(writes(99_000..<101_000))
+        #expect(probe.refusedRecords.count == 1)
+    }
 }

@@ -116,7 +116,7 @@ import Testing
         for (batches, hasGap) in [(10, false), (20, true)] {
             for _ in 0..<batches {
                 sender.add(copy: 1)
-                value = sender.takeGossipUpdate(incarnation: 1, nodes: 3) ?? []
+                value = sender.takeGossipUpdate(incarnation: 1, nodes: 3, names: CategoryNames()) ?? []
             }
             let news = receiver.read(value, from: "a")
             #expect(news.hasGap == hasGap && news.copyCountsByHash.count == min(batches, 16))

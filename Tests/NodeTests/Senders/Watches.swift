@@ -47,8 +47,7 @@ struct Watches {
 
     init(_ seed: Int, nodes count: Int = 3) {
         random = SeededRandom(seed: UInt64(seed))
-        var watch = SenderWatch(at: Instant(nanoseconds: 0))
-        watch.allowNarrowScopes()
+        let watch = SenderWatch(at: Instant(nanoseconds: 0))
         nodes = Array(repeating: watch, count: count)
     }
 

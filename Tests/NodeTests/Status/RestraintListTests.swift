@@ -13,7 +13,7 @@ struct RestraintListTests {
 
     private let probe = NodeProbe("up") { $0.retry = [.hours(4)] }.started()
 
-    private var restraints: [Restraint] { probe.status.upstreams[0].restraints ?? [] }
+    private var restraints: [Restraint] { probe.status.upstreams[0].restraints }
 
     private func answerAll(_ reply: Reply, at stage: Stage) throws {
         while let upstream = probe.wanted.first { try probe.connect(upstream) }
@@ -67,7 +67,7 @@ struct RestraintListTests {
     @Test("an MX site's limit on recipients is listed too, and ends after an hour")
     func siteRecipients() throws {
         let probe = NodeProbe("up") { $0.upstreams[0].kind = .mx }.started()
-        func isListed() -> Bool { probe.status.upstreams[0].restraints?.contains { $0.kind == "recipients" } == true }
+        func isListed() -> Bool { probe.status.upstreams[0].restraints.contains { $0.kind == "recipients" } }
         func firstTransactionSize() throws -> Int {
             probe.submit(to: "a@b.example", "b@b.example")
             try probe.connect(for: "b.example")

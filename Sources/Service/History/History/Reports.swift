@@ -159,7 +159,7 @@ extension HistoryService {
     private func finish(_ query: ReportQuery, _ counter: ReportCounter, limit: Int?) async throws(ServiceError)
         -> Report
     {
-        try await services.requireHistory().runReportStep { [queryScope] _ in
+        try await services.requireHistory().runReportStep { _ in
             Report(query, counter.takeSums(), limit: limit)
         }.unwrapHistoryRead()
     }

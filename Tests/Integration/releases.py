@@ -12,7 +12,7 @@ from pathlib import Path
 from stage import ROOT, Skipped
 
 # The commit of each release, oldest first, and the highest cluster version that it supports.
-RELEASES = {"41a8dee": 1, "eaf190e": 1, "35bd6ba": 2, "e1fe44b": 3, "8260b65": 4}
+RELEASES = {"41a8dee": 1, "eaf190e": 1, "35bd6ba": 2, "e1fe44b": 3, "8260b65": 4, "b50e6c7": 4}
 LATEST = list(RELEASES)[-1]
 # The highest cluster version of today's build.
 NEWEST = 4

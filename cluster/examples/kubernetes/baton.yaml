@@ -92,7 +92,7 @@ spec:
           labelSelector: { matchLabels: { app: baton } }
       containers:
         - name: baton
-          image: baton:0.5.0
+          image: baton:0.6.0
           env:
             - { name: POD, valueFrom: { fieldRef: { fieldPath: metadata.name } } }
             # Kubernetes 1.35 and later copy this label from the pod's host.

@@ -246,4 +246,5 @@ def fuzz() -> Iterator[Test]:
 def packages() -> Iterator[Test]:
     steps = ["ops/package", *(f"ops/packaging/{step}" for step in ("try", "service", "pods", "hosts"))]
     command = ["env", "-u", "BATON_BINARY", "sh", "-c", " && ".join(steps)]
-    yield Test("packages", "", Tier.ALL, command, None, frozenset({"root", "packaging"}), 120, Kind.HOST_NETWORK)
+    needs = frozenset({"root", "packaging", "released"})
+    yield Test("packages", "", Tier.ALL, command, None, needs, 120, Kind.HOST_NETWORK)

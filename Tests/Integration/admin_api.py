@@ -25,7 +25,7 @@ REJECTING = {
     "rules": {**RULE, "value": "new"},
     "rules/remove": RULE,
     "bans/lift": {"addresses": ["192.0.2.1"]},
-    "cluster/finalize": {"version": 1},
+    "cluster/finalize": {"version": 4},
     "salvage": {"lost": []},
     "queue/import": {"id": "1", "sender": "", "recipients": ["a@example.net"], "content": "DQp4DQo="},
     "reload": {},

@@ -270,7 +270,7 @@ def bodies():
         }
         examples = {
             "salvage": {"lost": [{"node": "b", "disk": message}]},
-            "cluster/finalize": {"version": 2},
+            "cluster/finalize": {"version": 4},
             "queue/actions": {"verb": "hold", "ids": [message], "upstream": "up1", "by": "me", "reason": "r"},
             "queue/exact-actions": {
                 "verb": "hold",

@@ -13,7 +13,6 @@ from tiers import declare
 
 
 def add(node, kind, url):
-    until(lambda: node.status()["version"]["active"] >= 3, "the cluster is finalized")
     succeed(node, "alert", "add", kind, "--url", url, "--format", kind, "--allow-private")
 
 

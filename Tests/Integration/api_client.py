@@ -4,7 +4,7 @@ import http.client
 import json
 from contextlib import closing
 
-from support import BATON, command, equal, free_port, until
+from support import command, equal, free_port, until
 
 MESSAGE = {"from": "shop@example.com", "to": "ann@example.net", "text": "hello"}
 KEY = "a-key-for-the-sending-api"
@@ -35,10 +35,9 @@ class APIClient:
 
 
 class API(APIClient):
-    def __init__(self, stage, upstream, key=KEY, program=BATON, **settings):
+    def __init__(self, stage, upstream, key=KEY, **settings):
         super().__init__(stage.node([upstream.port], **settings), key)
-        self.node.process = stage.spawn([program, "serve", "--config", self.node.path], self.node.log_path)
-        self.node.await_ready()
+        self.node.start()
         added = command(self.node, "key", "add", "shop", "--sender", "example.com", "--take-over", stdin=key)
         equal(added.returncode, 0, added.stderr)
         until(lambda: self.post("/api/v1/messages", {})[0] != 401, "the key is known")

@@ -13,7 +13,6 @@ from pathlib import Path
 
 from api_client import API, MESSAGE
 from history_storage import ANN, BOB, BUSY, GONE, PATIENCE, SETTINGS, add_day, damage, date, upstream
-from releases import NEWEST, released_program
 from support import (
     BATON,
     ROOT,
@@ -53,7 +52,7 @@ def refused(node, text, *words, status=1):
 
 
 def start(stage, names, port, replicas=3, **changes):
-    """A new cluster with these node names, once its store is open."""
+    """A new cluster with these node names."""
     peers = [f"127.0.0.1:{free_port()}" for _ in names]
     secret = write_file(stage, f"{names}.secret", os.urandom(32).hex())
     cluster = {"replicas": min(replicas, len(names)), "peers": peers, "secretFiles": [secret], "lease": "10s"}
@@ -66,13 +65,8 @@ def start(stage, names, port, replicas=3, **changes):
     for node in nodes:
         node.launch()
     for node in nodes:
-        await_store(node)
+        node.await_ready(PATIENCE)
     return nodes
-
-
-def await_store(node):
-    until(lambda: node.get("/readyz")[0] == 200, f"{node.name} is ready", PATIENCE)
-    until(Path(node.data, "store/store.db").exists, f"{node.name} has a store", PATIENCE)
 
 
 def letter(subject, body="Hello\r\n"):
@@ -342,7 +336,7 @@ def not_empty():
     with Stage() as stage:
         api = API(stage, upstream(stage), **SETTINGS)
         a, path = api.node, f"{stage.directory}/baton.backup"
-        await_store(a)
+        a.await_ready(PATIENCE)
         submit(a, letter("zygomatic"), to=[ANN])
         submit(a, letter("later"), to=[ANN, BOB], options=SCHEDULED)
         submit(a, letter("stays"), to=[BUSY], options=SCHEDULED)
@@ -368,34 +362,11 @@ def not_empty():
         # The erasure and the removal travel with a later backup, and apply to an earlier one.
         query(a, "backup", path)
         b = API(stage, upstream(stage), name="b", cluster={"name": "other"}, **SETTINGS)
-        await_store(b.node)
+        b.node.await_ready(PATIENCE)
         query(b.node, "restore", path, "--merge")
         query(b.node, "restore", path + ".old", "--merge")
         equal((query(b.node, "find", "--to", ANN)["mail"], suppressed(b.node)), ([], ["kept@example.net"]), "on b")
         equal(b.post("/api/v1/messages", MESSAGE)[0], 202, "status with the later key of the same name")
 
 
-@declare(needs="released")
-def before_finalization():
-    """an upgraded cluster can be saved before it is finalized, with the suppressions in its cluster records"""
-    with Stage() as stage:
-        program, path = released_program(stage, "eaf190e"), f"{stage.directory}/baton.backup"
-        a = stage.node([upstream(stage).port])
-        a.process = stage.spawn([program, "serve", "--config", a.path], a.log_path)
-        a.await_ready()
-        listed = sorted(f"user{number}@example.net" for number in range(2100))
-        file = write_file(stage, "list", "\n".join(listed))
-        equal(run(a, "suppressions", "import", file, "--yes", program=program).returncode, 0, "import")
-        equal(run(a, "key", "add", "shop", "--sender", "example.com", program=program).returncode, 0, "key add")
-        a.stop()
-        a.start()
-        query(a, "suppressions", "remove", listed.pop())
-        equal(query(a, "backup", path)["manifest"]["contents"]["suppressions"], len(listed), "saved suppressions")
-        refused(a, f"baton cluster finalize {NEWEST}", "restore", path, "--merge")
-        (b,) = start(stage, "b", upstream(stage).port)
-        query(b, "restore", path)
-        equal(suppressed(b), listed, "suppressions")
-        equal(query(b, "key", "list"), query(a, "key", "list"), "keys")
-
-
-main(lost_cluster, unusable_files, destination, roles, interrupted, not_empty, before_finalization)
+main(lost_cluster, unusable_files, destination, roles, interrupted, not_empty)

@@ -14,7 +14,6 @@ from event_support import Endpoint, Service
 from hosted_provider import FORMS, Provider
 from machines import Clock
 from nameserver import NameServer
-from releases import released_program, start_released
 from support import BATON, Stage, Upstream, check, command, equal, free_port, main, submit, until, write_file
 from tiers import declare
 
@@ -288,22 +287,5 @@ def bad_machines():
         await_sender(c, "a")
 
 
-@declare("all", needs="released")
-def beside_release():
-    """an upgraded node sends the canaries, although nodes of 0.3.0 come first by name"""
-    with Stage() as stage:
-        upstream = Upstream(stage)
-        a, _, c = nodes = stage.cluster([upstream.port]).nodes
-        start_released(nodes, released_program(stage, "e1fe44b"))
-        c.stop()
-        c.configuration["canary"] = FREQUENT
-        c.write()
-        await_sender(c.start(), "c")
-        equal(a.status()["silent"], [], "nodes whose status the older one cannot read")
-        submit(a, "Subject: real\r\n\r\n")
-        upstream.find(b"Subject: real")
-
-
 small_disks.isolate()
-main(once, settings, webhooks, changes, restraint, unreadable, second_chance, lookalikes, waiting_mail, bad_machines,
-     beside_release)
+main(once, settings, webhooks, changes, restraint, unreadable, second_chance, lookalikes, waiting_mail, bad_machines)

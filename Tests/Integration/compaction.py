@@ -12,7 +12,6 @@ import subprocess
 import sys
 
 sys.dont_write_bytecode = True
-from releases import NEWEST  # noqa: E402
 from small_disks import SmallDisk, isolate  # noqa: E402
 from stage import send  # noqa: E402
 from support import BATON, Stage, Upstream, check, command, connect, equal, main, until  # noqa: E402
@@ -120,9 +119,6 @@ def cluster():
     with Stage() as stage:
         traffic = Traffic(stage)
         a, b, c = stage.cluster(traffic.ports, **traffic.settings).start().nodes
-        mark = b'"format" : %d' % (NEWEST + 1)
-        until(lambda: all(mark in open(f"{node.data}/node.json", "rb").read() for node in (a, b, c)),
-              "all disks are marked")
         if IS_THOROUGH:
             c.kill()  # The others wait 30 s for it before they compact.
         traffic.send(a)
@@ -150,7 +146,6 @@ def single_node():
     with Stage() as stage:
         traffic = Traffic(stage)
         node = stage.node(traffic.ports, **traffic.settings).start()
-        node.await_finalized()
         traffic.send(node)
         traffic.await_compacted(node, node)
         node.kill()
@@ -192,7 +187,6 @@ def short_of_space(names, leaving):
         for node in nodes:
             node.launch()
         first.await_ready()
-        first.await_finalized()
         hold = command(first, "queue", "suspend", "--to-domain", "example.net", "--hold", "--reason", "test", "--yes")
         equal(hold.returncode, 0, f"baton queue suspend ({hold.stderr})")
         for number in range(BATCHES):

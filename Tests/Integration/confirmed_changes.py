@@ -193,7 +193,8 @@ def replaced_hosts():
             node.write()
         for node in nodes[:3]:
             node.launch()
-        nodes[0].await_finalized()
+        for node in nodes[:3]:
+            node.await_ready()
         for old, new in zip(nodes[:3], nodes[3:], strict=True):
             old.stop()
             new.start()

@@ -83,7 +83,6 @@ def beside_release():
     with Stage() as stage:
         program, nodes = released_program(stage), stage.cluster([Upstream(stage).port]).nodes
         start_released(nodes, program)
-        until(lambda: all(Path(node.data, "store/store.db").exists() for node in nodes), "the stores are open")
         nodes[2].stop()
         import_list(nodes[0], [*addresses(10_000), "zoe@example.net"], program)
         nodes[2].start()

@@ -10,10 +10,7 @@ import subprocess
 from pathlib import Path
 
 import small_disks
-from machines import restart_all
 from nameserver import NameServer
-from releases import NEWEST, released_program, start_released
-from store import finalize
 from support import (
     BATON,
     Stage,
@@ -66,8 +63,6 @@ class Site:
             node.launch()
         for node in self.nodes:
             node.await_ready()
-        for node in self.nodes:
-            until(lambda node=node: os.path.exists(f"{node.data}/store/store.db"), "cluster version 2 is active", 60)
         return self.nodes
 
     def publish(self, *outputs):
@@ -310,23 +305,6 @@ def full_disk():
         await_signers(site, {"mail": True})
 
 
-@declare("all", needs="released knot dkimpy dnspython")
-def upgrade():
-    """At cluster version 1 the commands ask for finalization, and afterwards they work"""
-    with Stage() as stage:
-        site = Site(stage)
-        site.add_users_file()
-        a, _, c = site.nodes
-        start_released(site.nodes, released_program(stage, "eaf190e"))
-        restart_all(site.nodes)
-        fail(a, f"cluster finalize {NEWEST}", "user", "add", "app", "--sender", "*")
-        fail(a, f"cluster finalize {NEWEST}", "domain", "add", "example.com")
-        check("old" in succeed(a, "user", "list"), "the file's user is not listed")
-        finalize(site.nodes)
-        await_login(c, "app", add_both(site))
-        await_signers(site, {"mail": True})
-
-
 def skew():
     """configuration-skew names the sections that differ, and ignores file names and the order of keys"""
     with Stage() as stage:
@@ -352,4 +330,4 @@ def skew():
 
 if __name__ == "__main__":
     small_disks.isolate()
-    main(users, domains, imported_key, machines, full_disk, upgrade, skew)
+    main(users, domains, imported_key, machines, full_disk, skew)

@@ -907,7 +907,6 @@ def quarantined_message(page):
     shared_url, listen = page.url, f"127.0.0.1:{free_port()}"
     with Stage() as stage, mock.patch.dict(os.environ, BATON_INJECT_TRAPS="1"):
         node = stage.node([Upstream(stage).port], admin=page.node.configuration["admin"] | {"listen": listen}).start()
-        node.await_finalized(60)
         quarantine.smtp(node, "trap-at-delivery@example.net")
         until(lambda: node.process.poll() is not None, "the node crashes")
         node.start()

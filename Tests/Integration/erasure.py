@@ -76,10 +76,6 @@ def occurrences(node, *texts):
     return [f"{path.relative_to(node.data)}: {text}" for path in sorted(paths) for text in contains(path, texts)]
 
 
-def await_finalized(node):
-    until(lambda: query(node, "cluster", "finalize")["active"] >= 2, "the cluster is finalized", PATIENCE)
-
-
 def every_file():
     """erase --wait clears every file, also on a node that was down or replaced; others' traces and feedback stay"""
     with Stage() as stage:
@@ -87,7 +83,6 @@ def every_file():
         nodes = a, b, c = cluster.nodes
         ports = enable_feedback(stage, nodes)
         cluster.start()
-        await_finalized(a)
         private = SECRETS[1:]
         # A restart retires a's journal to a trace file, and the deferred message keeps c's alive.
         own = send(a, "own", private, ANN.title())
@@ -148,7 +143,6 @@ def without_history():
         cluster = stage.cluster([upstream(stage).port], history={"retention": "off"}, node=SETTINGS["node"])
         nodes = a, _, c = cluster.nodes
         cluster.start()
-        await_finalized(a)
         id = send(a, "own", SECRETS[1:], ANN)
         until(lambda: query(a, "trace", id)["finished"], "the message is delivered", PATIENCE)
         until(lambda: occurrences(c, "xylophone"), "c has the message", PATIENCE)

@@ -70,7 +70,7 @@ class Service:
     def prepare(self):
         self.run("key", "add", "shop", "--sender", "example.com", "--take-over", stdin=KEY)
         for node in self.nodes:
-            until(lambda node=node: self.call("GET", "/api/v1/events", node=node).status == 200, "events are on", 60)
+            until(lambda node=node: self.call("GET", "/api/v1/events", node=node).status == 200, "the key works", 60)
             if "tracking" in node.configuration:
                 self.await_links(node)
         return self

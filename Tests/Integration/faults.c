@@ -3,13 +3,16 @@
 // Each line of the file that FAULTS names is a rule: OPERATION PATH-PART FROM TO ERRNO. An operation on a file whose path has that
 // part fails with that error; reads and writes only where they touch the bytes from FROM to TO. The operation `delay` instead
 // makes each sync wait for as many milliseconds as its last field says, or until the rule is removed; `delay-write` does the
-// same to each write.
+// same to each write. `kill-sync` and `kill-remove` end the program with SIGKILL before such an operation; FROM and TO then count
+// the syncs and removals of all files.
 
 #define _GNU_SOURCE
 #include <dlfcn.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <signal.h>
 #include <stdarg.h>
+#include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -52,6 +55,19 @@ static void delay(const char *operation, int descriptor) {
     for (int waited = 0; waited < failure(operation, path_of(descriptor, path, sizeof path), 0, 1); waited += 20) usleep(20000);
 }
 
+static void kill_before(const char *operation, const char *path) {
+    static atomic_llong count;
+    long long number = count++;
+    if (failure(operation, path, number, number + 1)) kill(getpid(), SIGKILL);
+}
+
+static int sync_fails(int descriptor) {
+    char path[512];
+    kill_before("kill-sync", path_of(descriptor, path, sizeof path));
+    delay("delay", descriptor);
+    return fails("sync", descriptor, 0, 1);
+}
+
 ssize_t pread(int descriptor, void *bytes, size_t count, off_t offset) {
     if (fails("read", descriptor, offset, offset + (long long)count)) return -1;
     return REAL(pread)(descriptor, bytes, count, offset);
@@ -67,20 +83,15 @@ ssize_t pwrite64(int descriptor, const void *bytes, size_t count, off64_t offset
     return pwrite(descriptor, bytes, count, offset);
 }
 
-int fsync(int descriptor) {
-    delay("delay", descriptor);
-    return fails("sync", descriptor, 0, 1) ? -1 : REAL(fsync)(descriptor);
-}
-int fdatasync(int descriptor) {
-    delay("delay", descriptor);
-    return fails("sync", descriptor, 0, 1) ? -1 : REAL(fdatasync)(descriptor);
-}
+int fsync(int descriptor) { return sync_fails(descriptor) ? -1 : REAL(fsync)(descriptor); }
+int fdatasync(int descriptor) { return sync_fails(descriptor) ? -1 : REAL(fdatasync)(descriptor); }
 ssize_t pwritev2(int descriptor, const struct iovec *vectors, int count, off_t offset, int flags) {
     delay("delay", descriptor);
     return REAL(pwritev2)(descriptor, vectors, count, offset, flags);
 }
 
 int unlink(const char *path) {
+    kill_before("kill-remove", path);
     int code = failure("remove", path, 0, 1);
     if (!code) return REAL(unlink)(path);
     errno = code;

@@ -10,7 +10,7 @@ from collections import Counter
 from pathlib import Path
 
 from event_support import KEY, Endpoint, Service, request
-from releases import released_program, start_released
+from stored_nodes import StoredData
 from support import BATON, ROOT, Stage, Upstream, check, command, equal, free_port, main, submit, until, write_file
 from tiers import declare
 
@@ -198,18 +198,12 @@ def urls():
         service.run("webhook", "add", "teams", "--url", "https://hooks.example.invalid/webhookb2/a1@b2/Incoming")
 
 
-@declare("all")
+@declare("all", needs="fixed-ports")
 def released_urls():
     """URLs that 0.4.0 stored keep working, and their passwords are masked, also in the audit log"""
     with Stage() as stage:
-        service, receiver = Service(stage), Endpoint(stage)
-        host = receiver.url.split("/")[2]
-        start_released([service.node], released_program(stage))
-        service.prepare()
-        for kind in "webhook", "alert":
-            for index, url in enumerate([f"http://{host}/fJ6g?to=ann@example.net", *BROKEN_URLS[:2]]):
-                service.run(kind, "add", f"old{index}", "--url", url.format(host), "--allow-private")
-        service.node.stop()
+        Endpoint(stage, port=StoredData(stage, "urls-8260b65").expected["port"])
+        service = Service(stage)
         service.node.start()
         for kind in "webhook", "alert":
             service.run(kind, "test", "old0")
@@ -283,4 +277,5 @@ def erased_contacts():
             equal(files, [], f"the files with {address}")
 
 
-main(markers, backups, wrong_tokens, urls, released_urls, authors, erased_contacts)
+if __name__ == "__main__":
+    main(markers, backups, wrong_tokens, urls, released_urls, authors, erased_contacts)

@@ -111,21 +111,6 @@ def rejected_reload():
         check_signals(node, "reload-refused", "healthy", "warning")
 
 
-def damaged_databases():
-    """damaged database files are reported, and mail flows"""
-    with Stage() as stage:
-        upstream = Upstream(stage)
-        node = stage.node([upstream.port]).start()
-        node.stop()
-        for name in ("audit.db", "requests.db"):
-            Path(node.data, name).write_bytes(b"not a database" * 1000)
-        node.start()
-        until(lambda: len(node.status()["problems"]) == 2, "both files are reported")
-        check_signals(node, "database-failed", "healthy", "warning")
-        submit(node, message("flows"))
-        upstream.find(b"Subject: flows")
-
-
 def wrong_clock():
     """a wall clock that is an hour ahead is reported, and the node's deferred mail is retried on time elsewhere"""
     with Stage() as stage:
@@ -264,5 +249,5 @@ def blocked_log():
 
 
 if __name__ == "__main__":
-    main(stalled_disk, rejected_reload, damaged_databases, wrong_clock, slow_disks, exhausted_descriptors, packet_loss,
+    main(stalled_disk, rejected_reload, wrong_clock, slow_disks, exhausted_descriptors, packet_loss,
          large_packets_lost, silent_nodes, blocked_log, newly_stalled_copy)

@@ -15,6 +15,7 @@ from event_support import Service
 from history_storage import SETTINGS, add_day, await_rows, date, query
 from releases import released_program, start_released
 from stage import send
+from stored_nodes import StoredData
 from support import Stage, Upstream, check, command, equal, free_port, main, settle, submit, until
 from tiers import declare
 
@@ -183,24 +184,17 @@ def released_nodes():
         check_answers(a, ["postfix", "exim"])
 
 
-@declare("all", needs="released")
+@declare("all")
 def released_files():
-    """the same in the files of a release, also if it wrote to them after a downgrade"""
+    """the same in the files of earlier releases"""
     for commit in "eaf190e", "35bd6ba":
         with Stage() as stage:
-            node, names = stage.node([providers(stage).port], **SETTINGS), []
-            for old, new in ("exim", "ses"), ("gmail", "office"):
-                start_released([node], released_program(stage, commit))
-                deliver(node, old)
-                names.append(old)
-                await_rows(node, len(names))
-                node.stop()
-                check_answers(node.start(), names)
-                deliver(node, new)
-                names.append(new)
-                await_rows(node, len(names))
-                check_answers(node, names)
-                node.stop()
+            StoredData(stage, f"replies-{commit}")
+            node = stage.node([providers(stage).port], **SETTINGS).start()
+            check_answers(node, ["exim", "gmail"])
+            deliver(node, "ses")
+            await_rows(node, 3)
+            check_answers(node, ["exim", "gmail", "ses"])
 
 
 def check_answers(node, names):
@@ -268,15 +262,5 @@ def international():
             until(lambda node=node: not occurrences(node, "annabelle", "catherine"), f"{node.name} has no trace", 120)
 
 
-def unreadable_feedback():
-    """a feedback file that cannot be read is logged"""
-    with Stage() as stage:
-        node = stage.node([Upstream(stage).port]).start()
-        node.stop()
-        path = Path(node.data, "history/feedback-000000000000001")
-        path.mkdir()
-        node.start()
-        until(lambda: "history-failed" in node.log() and path.name in node.log(), "the failure is logged")
-
-
-main(totals, series, queue_ids, released_nodes, released_files, bulk_audit, international, unreadable_feedback)
+if __name__ == "__main__":
+    main(totals, series, queue_ids, released_nodes, released_files, bulk_audit, international)

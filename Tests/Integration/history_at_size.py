@@ -13,8 +13,8 @@ from pathlib import Path
 
 from event_support import ANN, Service
 from history_storage import SETTINGS, add_day, complain, date, query, totals
-from releases import released_program, start_released
 from stage import send
+from stored_nodes import StoredData
 from support import BATON, Stage, Upstream, check, command, equal, main, preloading, settle, until, write_file
 from tiers import declare
 
@@ -273,11 +273,13 @@ def event_limit(is_released):
     with Stage() as stage:
         service = Service(stage, tracking=False, upstream=stage.sink(), **SETTINGS)
         node = service.node
-        start_released([node], released_program(stage) if is_released else BATON)
-        service.prepare()
-        while file_size(node) < 4 << 20:
-            service.send("news", labels={f"key{n}": os.urandom(100).hex() for n in range(20)})
-        node.stop()
+        if is_released:
+            StoredData(stage, "events-8260b65")
+        else:
+            service.start()
+            while file_size(node) < 4 << 20:
+                service.send("news", labels={f"key{n}": os.urandom(100).hex() for n in range(20)})
+            node.stop()
         node.start()
         check("history-trimmed" not in node.problems(), "a problem before anything is deleted")
 
@@ -325,5 +327,6 @@ def history_limit():
         check("history.maximumSize" in problem["summary"] and date(3) in problem["summary"], problem["summary"])
 
 
-main(behind, complaint_before_crash, ownerless_after_start, lasting_lag, long_report, many_groups, events_shrink,
-     released_events_shrink, history_limit)
+if __name__ == "__main__":
+    main(behind, complaint_before_crash, ownerless_after_start, lasting_lag, long_report, many_groups, events_shrink,
+         released_events_shrink, history_limit)

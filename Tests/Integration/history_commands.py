@@ -3,7 +3,6 @@
 
 import json
 
-from releases import released_program, start_released
 from support import Stage, Upstream, check, command, connect, equal, main, settle, submit, until
 from tiers import declare
 
@@ -117,23 +116,6 @@ def find_text():
         equal([found(text) for text in (own, "ann", "barred")], [[], [joann], []], "the results after erasures")
 
 
-@declare("all", needs="released")
-def find_text_with_older_nodes():
-    """find TEXT searches nodes of 0.3.0 too, and names them where it cannot"""
-    with Stage() as stage:
-        nodes = a, b, c = stage.cluster([Upstream(stage).port]).nodes
-        start_released(nodes, released_program(stage, "e1fe44b"))
-        send(b, "invoice", "billing@example.com", ANN)
-        await_history(nodes, {(ANN, "delivered")})
-        a.stop()
-        a.start()
-        until(lambda: not query(a, "find")["silent"], "the upgraded node reaches the others")
-        for text, is_limited in (ANN, False), ("ann", False), ("invoice@example.com", False), ("nn@ex", True):
-            found = query(a, "find", text)
-            equal((len(found["mail"]), found["silent"]), (1, []), text)
-            equal(f"{b.name} and {c.name}" in str(found.get("notes")), is_limited, f"the note for {text}")
-
-
 def audit():
     """audit filters the changes made on any node, and keeps those of a node that is down"""
     with Stage() as stage:
@@ -196,4 +178,4 @@ def erase():
 
 
 if __name__ == "__main__":
-    main(find, find_text, find_text_with_older_nodes, audit, erase)
+    main(find, find_text, audit, erase)

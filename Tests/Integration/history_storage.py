@@ -6,7 +6,6 @@ import json
 import os
 import shutil
 import sqlite3
-import subprocess
 import time
 import urllib.request
 from contextlib import closing
@@ -15,10 +14,8 @@ from pathlib import Path
 from unittest.mock import patch
 
 from api_client import API, MESSAGE
-from machines import restart_all
-from releases import released_program, start_released
+from stored_nodes import StoredData
 from support import (
-    BATON,
     ROOT,
     Stage,
     Upstream,
@@ -239,16 +236,13 @@ SEARCHES = {
 }
 
 
-def check_subjects(stage, writer):
-    node = stage.node([upstream(stage).port], **SETTINGS)
-    node.process = stage.spawn([writer, "serve", "--config", node.path], node.log_path)
-    node.await_ready()
+def send_subjects(node):
     for language, subject in SUBJECTS.items():
         send(node, subject, f"{language}@example.net")
     await_rows(node, len(SUBJECTS))
-    if writer != BATON:
-        node.kill()
-        node.start()
+
+
+def check_subjects(node):
     for words, expected in SEARCHES.items():
         equal(
             [row["recipient"][:2] for row in query(node, "find", "--subject", words)["mail"]],
@@ -260,7 +254,9 @@ def check_subjects(stage, writer):
 def subjects():
     """find --subject matches scripts without spaces or with combining marks"""
     with Stage() as stage:
-        check_subjects(stage, BATON)
+        node = stage.node([upstream(stage).port], **SETTINGS).start()
+        send_subjects(node)
+        check_subjects(node)
 
 
 def large_message():
@@ -272,12 +268,13 @@ def large_message():
         equal([row["subject"] for row in query(node, "find", "--subject", "Invoice")["mail"]], ["Invoice"], "subjects")
 
 
-@declare("all", needs="released")
+@declare("all")
 def released_subjects():
     """the same in a history that a release wrote"""
     for commit in "eaf190e", "35bd6ba":
         with Stage() as stage:
-            check_subjects(stage, released_program(stage, commit))
+            StoredData(stage, f"subjects-{commit}")
+            check_subjects(stage.node([upstream(stage).port], **SETTINGS).start())
 
 
 def journals_contain(node, text):
@@ -451,7 +448,6 @@ def compacted_journal():
         cluster = stage.cluster([port], **SETTINGS)
         nodes = a, _, _ = cluster.nodes
         cluster.start()
-        until(lambda: query(a, "cluster", "finalize")["active"] >= 2, "the cluster is finalized", PATIENCE)
         for _ in range(10):
             send(a, "invoice", BOB)
         send(a, "invoice", BUSY)
@@ -560,29 +556,6 @@ def restarted_source():
             await_rows(a, 10 * days)
 
 
-@declare(needs="released")
-def released_nodes():
-    """the history of release eaf190e is copied at cluster version 1, and that release reads the copy"""
-    with Stage() as stage:
-        program = released_program(stage, "eaf190e")
-        nodes = a, b, c = stage.cluster([upstream(stage).port], **SETTINGS).nodes
-        add_day([a, b], 1, 10)
-        start_released(nodes, program)
-        equal(stored(c), [], "rows before the upgrade")
-        restart_all(nodes)
-        wait(c)
-        equal((len(stored(c)), totals(c)), (10, {"accepted": 10, "delivered": 10}), "copied rows and totals")
-        for node in nodes:
-            node.kill()
-        start_released(nodes, program)
-        equal(len(stored(c)), 10, "rows after a downgrade")
-        for node in nodes:
-            done = subprocess.run(
-                [program, "report", "--json", "--data", node.data], capture_output=True, text=True, check=True
-            )
-            equal(json.loads(done.stdout)["total"]["accepted"], 10, f"the report of {node.name}")
-
-
 def no_temporary_files():
     """recording mail to many domains writes no temporary file"""
     with Stage() as stage:
@@ -609,7 +582,6 @@ def moved_copy():
             node.launch()
         owner = nodes[0]
         owner.await_ready()
-        owner.await_finalized()
         submit(owner, b"Subject: later\r\n\r\nHello\r\n", to=["later@example.net"], options=["HOLDFOR=3600"])
 
         def holders():
@@ -643,6 +615,5 @@ if __name__ == "__main__":
         five_nodes,
         interrupted_copy,
         restarted_source,
-        released_nodes,
         no_temporary_files,
     )

@@ -8,7 +8,8 @@ from concurrent.futures import ThreadPoolExecutor
 from urllib.parse import urlencode
 
 from api_client import API, KEY, APIClient
-from releases import LATEST, released_program
+from releases import released_program, start_released
+from stored_nodes import StoredData
 from support import Stage, Upstream, check, command, equal, main, settle, submit, succeed, until
 from tiers import declare
 
@@ -94,24 +95,36 @@ def reused():
         check_sent(upstream, cluster.nodes)
 
 
-@declare(needs="released")
 def released():
-    """the same holds for responses that a release stored"""
-    for commit in "35bd6ba", "e1fe44b", LATEST:
-        retry_after_upgrade(commit)
+    """the same holds for responses that releases before the latest stored"""
+    for commit in "35bd6ba", "e1fe44b", "8260b65":
+        with Stage() as stage:
+            stored, upstream = StoredData(stage, f"batches-{commit}"), Upstream(stage)
+            api = APIClient(stage.node([upstream.port]))
+            api.node.start()
+            until(lambda api=api: api.post("/api/v1/messages", {})[0] != 401, "the key is known")
+            check_retries(api, {name: tuple(response) for name, response in stored.expected["responses"].items()})
+            api.node.await_empty()
+            equal(upstream.mail, [], f"mail after the retries of {commit}")
 
 
-def retry_after_upgrade(commit):
-    with Stage() as stage:
-        upstream = Upstream(stage)
-        api = API(stage, upstream, program=released_program(stage, commit))
-        first = first_requests(api)
-        api.node.await_empty()
-        api.node.stop()
-        api.node.start()
-        until(lambda: api.post("/api/v1/messages", {})[0] != 401, "the key is known")
-        check_retries(api, first)
-        check_sent(upstream, [api.node])
+@declare(needs="released")
+def latest_release():
+    """the same holds on each node of a cluster that is being upgraded, whichever release got the first request"""
+    for first_node in 0, 1:
+        with Stage() as stage:
+            upstream = Upstream(stage)
+            nodes = stage.cluster([upstream.port]).nodes
+            apis = [APIClient(node) for node in nodes]
+            start_released(nodes, released_program(stage))
+            nodes[0].stop()
+            nodes[0].start()
+            succeed(nodes[0], "key", "add", "shop", "--sender", "example.com", "--take-over", stdin=KEY)
+            until(lambda apis=apis: all(api.post("/api/v1/messages", {})[0] != 401 for api in apis), "the key is known")
+            first = first_requests(apis[first_node])
+            for api in apis:
+                check_retries(api, first)
+            check_sent(upstream, nodes)
 
 
 def simultaneous():
@@ -179,4 +192,4 @@ def identical_after_restart():
 
 
 if __name__ == "__main__":
-    main(reused, released, simultaneous, returning_node, identical_after_restart)
+    main(reused, released, latest_release, simultaneous, returning_node, identical_after_restart)

@@ -3,14 +3,12 @@
 
 import csv
 import io
-import json
 from pathlib import Path
 
-from event_support import ANN, BOB, KEY, Service, links
+from event_support import ANN, BOB, Service, links
 from lists import exported, fails, load, matched
-from releases import released_program, start_released
-from store import finalize, run, succeed
-from support import Stage, check, command, equal, main, until
+from stored_nodes import StoredData
+from support import Stage, check, command, equal, main
 from tiers import declare
 
 # The columns after the address, a row that may be mailed, and rows that may not.
@@ -240,30 +238,15 @@ def unseen_unsubscribe():
         equal(origins(new), {ANN: "operator"}, "unsubscribes")
 
 
-@declare(needs="released")
-def upgrade():
-    """Entries from before cluster version 3 stay readable for released nodes, and no opt-in ends them"""
+def stored_entries():
+    """No opt-in ends the entries from before cluster version 3, which have no origin"""
     with Stage() as stage:
-        service, released = Service(stage, tracking=False), released_program(stage, "35bd6ba")
-        node = service.node
-        start_released([node], released)
-        service.run("key", "add", "shop", "--sender", "example.com", "--take-over", stdin=KEY)
-        old = ("unsubscribes", "add", ANN, "--user", "shop", "--list", "news")
-        until(lambda: run(node, *old, program=released).returncode == 0, "the release stores an entry")
-        node.stop()
-        node.start()
-        text = accepting("no", BOB)
-        until(lambda: command(node, *IMPORTS[0], "-", stdin=text).returncode == 0, "today's node imports an entry")
-        node.stop()
-        start_released([node], released)
-        listed = json.loads(succeed(node, "unsubscribes", "list", "--json", program=released))["unsubscribes"]
-        equal([entry["address"] for entry in listed], [ANN, BOB], "after a downgrade")
-        node.stop()
-        node.start()
-        finalize([node])
+        StoredData(stage, "unsubscribes-35bd6ba")
+        service = Service(stage, tracking=False)
+        service.node.start()
         equal(load(service, accepting("yes", ANN, BOB))["stillUnsubscribed"], 2, "after an opt-in")
         equal(origins(service), {ANN: "unknown", BOB: "unknown"}, "the origins")
 
 
 if __name__ == "__main__":
-    main(layouts, doubts, hidden_opt_outs, older_files, formats, opting_in, unseen_unsubscribe, upgrade)
+    main(layouts, doubts, hidden_opt_outs, older_files, formats, opting_in, unseen_unsubscribe, stored_entries)

@@ -1,4 +1,4 @@
-"""The part of interface_scenario.py for the features that versions from 0.2.0 on added.
+"""The part of interface_scenario.py for credentials, campaigns, events and alerts.
 
 Each step yields what `interface_scenario.run` yields. Words in braces are filled in from `scenario.names`.
 """
@@ -7,7 +7,6 @@ import email
 import email.policy
 import json
 import re
-import subprocess
 from datetime import UTC, datetime, timedelta
 from html import unescape
 from pathlib import Path
@@ -147,7 +146,6 @@ SES_ACTIONS = [
     "DeleteTemplate&TemplateName=one",
 ]
 
-# What 0.3.0 added.
 OPERATIONS = [
     "alert add chat --url {endpoint}/chat --allow-private", f"alert add team --to ops@good.example --from {SENDER}",
     "alert list", "alert remove team", "alert test chat", "alert remove chat", "alert remove chat --ensure",
@@ -169,12 +167,7 @@ OPERATIONS_ADMIN = [
     "GET queue/{scheduled}/stored", ("POST config/reload", {"dryRun": True}),
 ]
 
-# What 0.4.0 added.
 INQUIRIES = ["find one@", "find --uncertain", "upstreams test up3 --from a@example.com --to canary@bad.example"]
-
-
-def has_command(program, name):
-    return f"baton {name}" in subprocess.run([program, "--help"], capture_output=True, text=True, check=True).stdout
 
 
 class Features:
@@ -208,10 +201,8 @@ class Features:
             response = self.client.ses("POST", "/", f"Action={action}".encode())
             yield self.page(f"api: POST / {action.partition('&')[0]}", response)
         yield from self.events()
-        if has_command(self.scenario.commands, "alert"):
-            yield from self.operations()
-        if has_command(self.scenario.commands, "node remove"):
-            yield from self.commands(INQUIRIES)
+        yield from self.operations()
+        yield from self.commands(INQUIRIES)
         yield from self.commands(REMOVALS)
 
     def operations(self):

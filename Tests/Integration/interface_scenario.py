@@ -18,7 +18,7 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
 import stage as stages
-from interface_features import Features, has_command
+from interface_features import Features
 from stage import Failed, Stage, check, free_port, until
 from support import failing_name_server, settle
 
@@ -79,7 +79,7 @@ POSTS: list[tuple[str, Any]] = [
     ("/api/v1/bans/lift", {"by": "me", "addresses": ["127.0.0.9"]}),
     ("/api/v1/upstreams/up5/disable", ACT), ("/api/v1/upstreams/up5/enable", ACT),
     ("/api/v1/upstreams/up1/reset", None), ("/api/v1/upstreams/reset", None), ("/api/v1/nodes/b/drain", ACT),
-    ("/api/v1/nodes/b/resume", ACT), ("/api/v1/cluster/finalize", {"version": 1}),
+    ("/api/v1/nodes/b/resume", ACT), ("/api/v1/cluster/finalize", {"version": 4}),
 ]
 
 # History, the audit log, API keys and the sending API, which the first release lacks.
@@ -358,11 +358,9 @@ def run(commands: str | None = None) -> Iterator[tuple[str, Any]]:
             yield "http", page
         for answer in scenario.answers(ORDERS):
             yield "json", answer
-        if has_command(scenario.commands, "audit"):
-            until(lambda: scenario.cluster.nodes[1].get("/readyz")[0] == 200, "b has resumed")
-            yield from scenario.history()
-        if has_command(scenario.commands, "broadcast"):
-            yield from Features(scenario, TOKEN, SECRET).run()
+        until(lambda: scenario.cluster.nodes[1].get("/readyz")[0] == 200, "b has resumed")
+        yield from scenario.history()
+        yield from Features(scenario, TOKEN, SECRET).run()
         scenario.lose_one()
         for answer in scenario.answers(["status", "nodes", "leases", "journals", "events --limit 1000"]):
             yield "json", answer
@@ -371,8 +369,7 @@ def run(commands: str | None = None) -> Iterator[tuple[str, Any]]:
         yield "http", ("POST /api/v1/nodes/c/forget", *scenario.ask("POST", "/api/v1/nodes/c/forget", ACT))
         for node in scenario.cluster.nodes[:2]:
             yield "metrics", node.get("/metrics")[1].decode()
-        if has_command(scenario.commands, "quarantine"):
-            yield from scenario.crash()
+        yield from scenario.crash()
         for node in scenario.cluster.nodes[:2]:
             node.stop()
         yield "json", ("journal export", json.loads(subprocess.run(

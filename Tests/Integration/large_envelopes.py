@@ -4,7 +4,7 @@
 import smtplib
 from collections import Counter
 
-from releases import released_program, start_released
+from stored_nodes import StoredData
 from support import Stage, Upstream, check, equal, main, submit, until
 from tiers import declare
 
@@ -38,19 +38,6 @@ def start_cluster(stage, upstream, **settings):
     return stage.cluster([upstream.port], lease="20s", **settings).start(90)
 
 
-def submit_once_finalized(node, to):
-    """A new cluster activates its version a moment after it is ready."""
-    def is_accepted():
-        try:
-            submit(node, HELLO, to=to)
-        except smtplib.SMTPDataError as error:
-            check(b"limit is 1048576" in error.smtp_error, f"rejected with {error}")
-            return False
-        return True
-
-    until(is_accepted, "the message is accepted")
-
-
 def check_bounce(upstream):
     report = upstream.find(b"full0@example.net", bounce=True).parsed()
     named = [fields["Final-Recipient"].split()[1] for fields in report.get_payload(1).get_payload()[1:]]
@@ -68,19 +55,12 @@ def long_bounce():
         cluster.await_empty()
 
 
-@declare(needs="released")
 def crash_loop_of_a_release():
     """A data directory on which release 35bd6ba crashes at every start drains"""
     with Stage() as stage:
+        StoredData(stage, "crash-35bd6ba")
         upstream = Upstream(stage, reject_full)
-        node = stage.node([upstream.port])
-        program = released_program(stage, "35bd6ba")
-        start_released([node], program)
-        submit(node, CYRILLIC, to=FULL, options=["RET=FULL", "BODY=8BITMIME"])
-        check(node.process.wait(60) < 0, "the release did not crash")
-        again = stage.spawn([program, "serve", "--config", node.path], node.log_path)
-        check(again.wait(60) < 0, "the release did not crash again")
-        node.start()
+        node = stage.node([upstream.port]).start()
         check_bounce(upstream)
         node.await_empty()
 
@@ -92,7 +72,7 @@ def through_aliases():
         is_open = []
         upstream = Upstream(stage, lambda *_: None if is_open else "421 4.3.2 closed")
         cluster = start_cluster(stage, upstream, recipients=department())
-        submit_once_finalized(cluster.nodes[0], departments(20))
+        submit(cluster.nodes[0], HELLO, to=departments(20))
         cluster.nodes[0].kill()
         is_open.append(True)
         expected = {f"first.last{number}+{group}@example.com" for number in range(1000) for group in range(20)}
@@ -111,7 +91,7 @@ def start_with_small_transactions(stage):
 
 def check_one_copy_each(node, upstream, thousands):
     upstream.mail.clear()
-    submit_once_finalized(node, departments(thousands))
+    submit(node, HELLO, to=departments(thousands))
     until(lambda: len(upstream.mail) >= thousands * 200, "all are delivered", 240)
     node.await_empty()
     copies = Counter(address for mail in upstream.mail for address in mail.recipients)

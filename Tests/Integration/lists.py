@@ -13,9 +13,7 @@ from pathlib import Path
 import small_disks
 from erasure import contains
 from event_support import ANN, BOB, Service
-from releases import NEWEST, released_program, start_released
-from store import finalize
-from support import Stage, Upstream, check, command, equal, main, until, write_file
+from support import Stage, check, command, equal, main, until, write_file
 from templates import save
 from tiers import declare
 
@@ -283,21 +281,6 @@ def machines():
         check_complete(service.nodes[1])
 
 
-@declare("all", needs="released")
-def upgrade():
-    """Lists can be added once a cluster of released nodes is upgraded and finalized"""
-    with Stage() as stage:
-        node = stage.node([Upstream(stage).port])
-        start_released([node], released_program(stage, "eaf190e"))
-        node.stop()
-        node.start()
-        command(node, "key", "add", "shop", "--sender", "example.com")
-        refusal = command(node, "list", "add", "news", ANN).stderr
-        check(f"cluster finalize {NEWEST}" in refusal, f"no advice to finalize: {refusal}")
-        finalize([node])
-        equal(command(node, "list", "add", "news", ANN).returncode, 0, "exit status of list add")
-
-
 if __name__ == "__main__":
     small_disks.isolate()
-    main(importing, consent, segments, keys, erasure, machines, upgrade)
+    main(importing, consent, segments, keys, erasure, machines)

@@ -69,7 +69,6 @@ def revert(node):
 
 
 def restart_all(nodes):
-    """Kills all nodes before it starts today's build, which does not run beside older releases than the latest."""
     for node in nodes:
         node.kill()
     for node in nodes:

@@ -12,8 +12,7 @@ from erasure import occurrences
 from event_support import ANN, BOB, Service, links, request
 from machines import await_safe, paused, restart_all
 from once import at_once, await_key, keyed
-from releases import released_program, start_released
-from support import Stage, command, equal, main, preloading, settle, until, write_file
+from support import Stage, equal, main, preloading, settle, until, write_file
 from tiers import declare
 
 
@@ -223,29 +222,5 @@ def ten_nodes():
     check_cluster_of(10)
 
 
-@declare("all", needs="released")
-def upgrade():
-    """Keys and reports count once beside 0.3.0, and across the change to cluster version 4"""
-    with Stage() as stage:
-        service = Service(stage, 3, feedback=True)
-        nodes, responses = service.nodes, {}
-        start_released(nodes, released_program(stage, "e1fe44b"))
-        service.prepare()
-        for node in nodes:
-            await_safe(node)
-            node.stop()
-            await_key(service, node.start())
-            responses[node.name] = check_everywhere(service, nodes, node.name)
-        await_safe(service.node)
-        # The command refuses until gossip has brought the versions of the node that was upgraded last.
-        until(lambda: command(service.node, "cluster", "finalize", "4", "--yes").returncode == 0, "the finalization")
-        until(lambda: all(node.status()["version"]["active"] == 4 for node in nodes), "version 4 is active")
-        check_everywhere(service, nodes, "last")
-        for key, first in responses.items():
-            check_key(service, nodes, key, first)
-        equal(len(service.await_events("delivered", 4)), 4, "delivered events")
-        equal(Counter(recipients(service).values()), {1: 4}, "copies per recipient")
-
-
 if __name__ == "__main__":
-    main(only_in_journals, without_journal, erased, failing_store, late_note, five_nodes, ten_nodes, upgrade)
+    main(only_in_journals, without_journal, erased, failing_store, late_note, five_nodes, ten_nodes)

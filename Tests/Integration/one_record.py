@@ -12,9 +12,10 @@ from pathlib import Path
 
 from event_support import ANN, BOB, Endpoint, Service, links, request
 from history_storage import SETTINGS, await_rows, query, replace, wait
-from releases import NEWEST, released_program, start_released
+from releases import released_program, start_released
 from signed_client import Client
 from stage import Failed
+from stored_nodes import StoredData
 from support import Stage, Upstream, check, equal, free_port, main, settle, submit, until, write_file
 from tiers import declare
 
@@ -342,7 +343,6 @@ def sender_gone():
         cluster = stage.cluster([provider.port], **SETTINGS)
         a, b, c = connect(cluster.nodes, provider)
         cluster.start()
-        until(lambda: all(node.get("/api/v1/report?by=tag")[0] == 200 for node in (a, b, c)), "events are on", 60)
         send_to(a, ANN, BOB, cat)
         provider.report(a, "delivered", ANN)
         for node in b, c:
@@ -438,34 +438,17 @@ def without_history():
         provider.report(node.start(), "bounced", ANN, "known")
 
 
-@declare("all", needs="released")
 def migration():
     """the feedback files, tags and clicks of version 0.2.0 move into the history"""
     with Stage() as stage:
-        provider = Provider(stage)
-        service = Service(stage, upstream=provider, tracking={"clicks": ["*"]}, **SETTINGS)
-        (node,) = connect(service.nodes, provider)
-        program = released_program(stage, "35bd6ba")
-        start_released([node], program)
-        service.await_links(node)
-        html = b'X-Baton-Tag: news\r\nContent-Type: text/html\r\n\r\n<a href="https://example.com/a">a</a>\r\n'
-        submit(node, html, to=[ANN])
-        service.visit(links(provider.find(b"href"))["c"])
-        eventually(lambda: [row.get("clicks") for row in query(node, "find")["mail"]], [1], "the click in 0.2.0")
-        # Without tracking, the report about untagged mail is only in the feedback file.
-        node.stop()
-        del node.configuration["tracking"]
-        node.write()
-        start_released([node], program)
-        submit(node, b"Subject: plain\r\n\r\nHello\r\n", to=[BOB])
-        await_rows(node, 2)
-        provider.report(node, "delivered", ANN)
-        provider.report(node, "bounced", BOB)
-        node.stop()
+        stored, provider = StoredData(stage, "feedback-35bd6ba"), Provider(stage)
+        provider.ids = stored.expected["ids"]
+        (node,) = connect(Service(stage, upstream=provider, tracking=False, **SETTINGS).nodes, provider)
         (file,) = Path(node.data, "history").glob("feedback-*")
         file.write_bytes(file.read_bytes() + b"\x40\x00\x00\x00a torn record")
-        for is_final in False, True:
+        for _ in range(2):
             node.start()
+            check(not file.exists(), "the feedback file remains")
             eventually(lambda: states(node), {ANN: ("delivered", True), BOB: ("bounced", False)}, "find")
             provider.report(node, "bounced", BOB, "known")
             eventually(
@@ -476,9 +459,6 @@ def migration():
                 "the report by tag",
             )
             equal(query(node, "report")["total"]["bounced"], 1, "bounces")
-            eventually(file.exists, not is_final, "whether the file is kept for a downgrade")
-            if not is_final:
-                service.run("cluster", "finalize", str(NEWEST), "--yes")
             node.stop()
 
 

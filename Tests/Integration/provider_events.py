@@ -9,9 +9,9 @@ from pathlib import Path
 from event_support import Endpoint, Service
 from hosted_provider import Provider
 from machines import Clock
-from releases import released_program, start_released
 from resending import BLOCK, ROUTES, await_kept, send, start
 from stage import ROOT, Stage, check, free_port, main, until
+from stored_nodes import StoredData
 from support import Upstream, command, connect, equal, submit, succeed
 from tiers import declare
 
@@ -19,6 +19,7 @@ UNKNOWN_USER = "550 5.1.1 User unknown"
 THROTTLE = "451 4.7.650 The mail server [192.0.2.7] has been temporarily rate limited due to IP reputation"
 FULL = "452 4.2.2 The mailbox is over quota"
 SPELLINGS = ("bob@bücher.example", "BOB@xn--bcher-kva.example", "bob\u200b@bu\u0308cher.example")
+HIDDEN = "ann\u200b@example.net"
 
 
 @dataclass
@@ -275,19 +276,14 @@ def spellings():
         check("bob" not in command(node, "find", "--since", "1h").stdout, "the history still has the address")
 
 
-@declare(needs="released")
 def stored_spellings():
     """entries that 0.3.0 stored under other spellings still apply, and can be removed"""
     with Stage() as stage:
-        node = stage.node([Upstream(stage).port])
-        start_released([node], released_program(stage, "e1fe44b"))
-        hidden = "ann\u200b@example.net"
-        succeed(node, "suppressions", "add", SPELLINGS[0], hidden, "@müll.example")
-        node.stop()
-        node.start()
-        addresses = (*SPELLINGS, hidden, "x@xn--mll-hoa.example")
+        StoredData(stage, "spellings-e1fe44b")
+        node = stage.node([Upstream(stage).port]).start()
+        addresses = (*SPELLINGS, HIDDEN, "x@xn--mll-hoa.example")
         check(all(is_rejected(node, address) for address in addresses), "an entry has no effect")
-        succeed(node, "suppressions", "remove", SPELLINGS[1], hidden, "@xn--mll-hoa.example")
+        succeed(node, "suppressions", "remove", SPELLINGS[1], HIDDEN, "@xn--mll-hoa.example")
         check(not any(is_rejected(node, address) for address in addresses), "an entry remains")
 
 

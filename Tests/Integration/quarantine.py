@@ -17,8 +17,6 @@ import small_disks
 from broadcasts import SEND, await_broadcast, await_sent
 from event_support import ANN, Endpoint, Service
 from lists import load
-from machines import restart_all
-from releases import released_program, start_released
 from support import BATON, Stage, Upstream, check, command, connect, equal, main, until
 from templates import save
 from tiers import declare
@@ -341,34 +339,9 @@ def full_disk():
         check(b" stack=" in Path(node.data, "crashes").read_bytes(), "the record is incomplete")
 
 
-@declare("all", needs="assertions released")
-def not_finalized():
-    """A cluster of version 1 quarantines a message, and the oldest release honours the hold after a downgrade"""
-    inject_traps()
-    with Stage() as stage:
-        upstream, old = Upstream(stage), released_program(stage, "41a8dee")
-        nodes = a, _, _ = stage.cluster([upstream.port]).nodes
-        start_released(nodes, old)
-        restart_all(nodes)
-        with supervised(stage, nodes) as supervisor:
-            until(lambda: smtp(a, "trap-at-delivery@example.net") == 250 or supervisor.crashes, "it is accepted")
-            item, note = await_quarantine(nodes, upstream, supervisor, "message", "delivery")
-            check_crashes(supervisor)
-
-        def is_held():
-            return all(b'"held"' in node.get(f"/api/v1/queue/{item['id']}?scope=local")[1] for node in nodes)
-
-        until(is_held, "it is held", 60)
-        for node in nodes:
-            node.kill()
-        start_released(nodes, old)
-        until(is_held, "it is held after the downgrade", 60)
-        return note
-
-
 if __name__ == "__main__":
     small_disks.isolate()
     main(
         delivery, bounce, acceptance, request, rendering, history, events, webhook,
-        record, restored, signals, full_disk, not_finalized,
+        record, restored, signals, full_disk,
     )

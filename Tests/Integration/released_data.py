@@ -3,22 +3,23 @@
 import base64
 import email
 import email.policy
+import hashlib
 import hmac
 import json
 import os
 import re
 import shutil
 import smtplib
-import sqlite3
 import subprocess
 import time
-from contextlib import closing
 from pathlib import Path
 from urllib.parse import urlsplit
 
 import dkim
 from clusters import OFFSETS, is_free
 from event_support import BROWSER, Endpoint, request
+from releases import NEWEST
+from stored_nodes import FORMAT, data_format, unmigrated
 from support import BATON, ROOT, check, equal, failing_name_server, until
 from tiers import IS_THOROUGH
 
@@ -29,32 +30,36 @@ PATIENCE = 120
 class ReleasedCluster:
     """The nodes listen on the ports that the data names. Their clocks start an hour after the data was written."""
 
-    def __init__(self, stage, commit):
+    def __init__(self, stage, name, is_recording=False):
         self.stage, self.directory, self.processes = stage, Path(stage.directory), {}
-        archive = Path(ROOT, "Tests/Released", f"data-{commit}.tar.xz")
+        archive = Path(ROOT, "Tests/Released", f"data-{name}.tar.xz")
         # `reserve` is a quarter of a gigabyte of zeros, which a node creates again.
         subprocess.run(
             ["tar", "xJf", archive, "-C", stage.directory, "--strip-components", "1", "--exclude", "reserve"],
             check=True)
+        self.names = [path.name for path in self.directory.iterdir()]
         self.expected = json.loads((self.directory / "expected.json").read_text())
         self.base = self.expected["base"]
         for port in (self.base + offset for offset in (*OFFSETS, 90, 91, 95, 96)):
             check(is_free(port), f"another program listens on port {port}, which the released data uses")
         self.sinks, self.dns = [], failing_name_server(stage)
-        for offset in 90, 91:
+        for offset in () if is_recording else (90, 91):
             kept = self.directory / f"kept{offset}"
             kept.mkdir()
             self.sinks.append((stage.sink("--keep", kept, port=self.base + offset), kept))
         self.clock = self.directory / "clock.so"
         subprocess.run(["clang", "-shared", "-fPIC", "-o", self.clock, f"{ROOT}/Tests/Integration/clock.c"], check=True)
         self.shift = os.path.getmtime(self.directory / "expected.json") + 3600 - time.time()
-        for name in NODES:
-            self.configure(name)
+        for node in NODES:
+            self.configure(node, is_recording)
 
-    def configure(self, name):
+    def configure(self, name, is_recording):
         path = self.directory / f"{name}.json5"
         text = path.read_text()
         text = text.replace(re.search(rf'dataDirectory: "(.*)/{name}"', text)[1], self.stage.directory)
+        if is_recording:
+            path.write_text(text)
+            return
         # The mail has outlived this lifetime, and must still get its first try.
         text = text.replace("delivery: {", 'delivery: { lifetime: "10s",')
         text = text.replace('lease: "2s"', 'lease: "10s"')
@@ -67,9 +72,34 @@ class ReleasedCluster:
 
     # Running the nodes
 
-    def serve(self, name, program):
+    def with_clock(self, name, *words):
         clock = ["env", f"LD_PRELOAD={self.clock}", f"CLOCK_START={int(time.time() + self.shift)}"]
-        return [*clock, program, "serve", "--config", f"{self.directory}/{name}.json5"]
+        return [*clock, *words, "--config", f"{self.directory}/{name}.json5"]
+
+    def serve(self, name, program):
+        return self.with_clock(name, program, "serve")
+
+    def finalize_offline(self, name):
+        words = self.with_clock(name, BATON, "cluster", "finalize", str(NEWEST), "--yes")
+        return subprocess.run(words, capture_output=True, text=True, timeout=PATIENCE, check=False)
+
+    def migrate(self, *names):
+        for name in names:
+            done = self.finalize_offline(name)
+            equal(done.returncode, 0, f"exit status of the migration of {name} ({done.stdout}{done.stderr})")
+            equal((self.formats()[name], unmigrated(self.directory / name)), (FORMAT, []), f"the files of {name}")
+
+    def formats(self):
+        return {name: data_format(self.directory / name) for name in NODES if (self.directory / name).exists()}
+
+    def files(self, name):
+        """The time and content of each file of a stopped node."""
+        def describe(path):
+            with path.open("rb") as file:
+                return path.stat().st_mtime_ns, hashlib.file_digest(file, "sha256").hexdigest()
+
+        root = self.directory / name
+        return {str(path.relative_to(root)): path.is_file() and describe(path) for path in root.rglob("*")}
 
     def launch(self, **programs):
         for name, program in programs.items():
@@ -92,6 +122,11 @@ class ReleasedCluster:
         for process in (self.processes.pop(name) for name in names if name in self.processes):
             process.kill()
             process.wait()
+
+    def stop(self, name):
+        process = self.processes.pop(name)
+        process.terminate()
+        equal(process.wait(PATIENCE), 0, f"the exit status of {name}")
 
     def wipe(self):
         self.kill(*NODES)
@@ -119,32 +154,6 @@ class ReleasedCluster:
         until(lambda: self.run("cluster", "finalize", str(version), "--yes").returncode == 0, "the finalization")
         self.await_version(version)
 
-    # The audit log and the responses to idempotent requests
-
-    def fill_logs(self, node, count):
-        """Adds rows in the format of eaf190e and 35bd6ba."""
-        now = int((time.time() + self.shift) * 1000)
-        prefix = "".join("0123456789ABCDEFGHJKMNPQRSTVWXYZ"[now >> shift & 31] for shift in range(45, -1, -5))
-        tables = {
-            ("audit", "actions", "id, who, origin, node, action, subject, count, reason"):
-                [(f"{prefix}{row:016}", "a", "socket", node, "test", f"filler {row}", 1, "") for row in range(count)],
-            ("requests", "requests", "name, digest, answer, at"):
-                [(f"{row:064}", "filler", "[]", now) for row in range(count)],
-        }
-        for (name, table, columns), rows in tables.items():
-            with closing(sqlite3.connect(self.directory / node / f"{name}.db")) as file, file:
-                file.execute(f"CREATE TABLE IF NOT EXISTS {table} ({columns.replace(',', ' PRIMARY KEY,', 1)})")
-                file.executemany(f"INSERT INTO {table} VALUES ({', '.join('?' * len(rows[0]))})", rows)
-
-    def count_filled(self, node, name):
-        """How many rows of `fill_logs` are in the store."""
-        try:
-            with closing(sqlite3.connect(f"file:{self.directory}/{node}/{name}/store.db?mode=ro", uri=True)) as file:
-                return file.execute("SELECT count(*) FROM entries WHERE instr(value, ?)", [b"filler"]).fetchone()[0]
-        except sqlite3.OperationalError:
-            # The store is not open yet.
-            return 0
-
     # What the upstreams have received
 
     def mail(self):
@@ -168,9 +177,10 @@ class ReleasedCluster:
         wrong = {to: sizes.get(to) for to in wanted.keys() | sizes.keys() if sizes.get(to) != wanted.get(to)}
         equal(wrong, {}, "recipients who have not received their message whole and once")
 
-    def await_queue(self, count):
+    def await_queue(self, count, silent=()):
         def has_count():
-            return self.query("queue", "list").get("matched") == count and self.query("nodes").get("silent") == []
+            is_counted = self.query("queue", "list").get("matched") == count
+            return is_counted and self.query("nodes").get("silent") == list(silent)
 
         until(has_count, f"{count} messages are left in the queue", PATIENCE)
 
@@ -179,6 +189,16 @@ class ReleasedCluster:
             return next((content for recipients, content in self.mail() if recipients == [recipient]), None)
 
         return until(find, f"mail for {recipient} arrives", PATIENCE)
+
+    def submit(self, node, recipient):
+        """Submits a message by SMTP, and describes it as `expected.json` does."""
+        with smtplib.SMTP("127.0.0.1", self.base + 1 + NODES.index(node), timeout=60) as client:
+            client.ehlo()
+            client.mail("a@example.com")
+            client.rcpt(recipient)
+            code, reply = client.data("Subject: x\r\n\r\nx\r\n")
+        equal(code, 250, "the reply")
+        return {"recipients": [recipient], "id": reply.decode().split()[-1], "bytes": 3}
 
     def post(self, node, key, body, headers=()):
         """Submits a message to the node's sending API, and returns its id."""
@@ -230,6 +250,14 @@ class Features:
                 self.check_rotated_key(node, f"rotated-{name}@example.net")
                 self.check_held_sender(node, f"held-{name}@example.net")
         self.check_broadcast(NODES[self.rounds % len(NODES)])
+
+    def check_stored(self, node):
+        """A shorter check, on one node."""
+        port = self.cluster.base + 1 + NODES.index(node)
+        self.check_shown(node)
+        self.check_login(port, "login@example.net")
+        self.check_signature(port, "signed@example.net")
+        self.check_template(node, "template@example.net")
 
     def check_shown(self, node):
         # For some seconds, a restarted node can report a journal that was finished in its absence as ownerless.

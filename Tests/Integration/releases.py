@@ -4,12 +4,13 @@ A program, baton-COMMIT or baton-COMMIT.xz, is looked for in $BATON_RELEASED, in
 .build-released, where `Tests/Integration/upgrade --build` puts it. It needs the Swift libraries of its toolchain.
 """
 
+import json
 import lzma
 import os
 import shutil
 from pathlib import Path
 
-from stage import ROOT, Skipped
+from stage import ROOT, Skipped, until
 
 # The commit of each release, oldest first, and the highest cluster version that it supports.
 RELEASES = {"41a8dee": 1, "eaf190e": 1, "35bd6ba": 2, "e1fe44b": 3, "8260b65": 4, "b50e6c7": 4}
@@ -48,8 +49,19 @@ def released_program(stage, commit=LATEST):
     return target
 
 
+def launch_released(node, program):
+    node.process = node.stage.spawn([program, "serve", "--config", node.path], node.log_path)
+
+
 def start_released(nodes, program):
     for node in nodes:
-        node.process = node.stage.spawn([program, "serve", "--config", node.path], node.log_path)
+        launch_released(node, program)
     for node in nodes:
         node.await_ready()
+        # A new cluster of released nodes is ready a moment before it has finalized itself.
+        until(lambda node=node: not is_finalizing(node), f"node {node.name} has chosen its cluster version")
+
+
+def is_finalizing(node):
+    code, body = node.get("/api/v1/status?scope=local")
+    return code != 200 or json.loads(body).get("version", {}).get("automatic")

@@ -77,7 +77,6 @@ def incidents():
         # The bounds below depend on how often the nodes gossip, which is eight times per lease.
         service = Service(stage, 3, upstream=upstream, lease="2s", tracking=False, **HOLD).start()
         nodes = list(service.nodes)
-        until(lambda: service.node.status()["version"]["active"] >= 4, "the cluster is finalized")
         for number in range(100):
             if number == 10:
                 nodes.pop().kill()

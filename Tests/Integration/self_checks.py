@@ -175,7 +175,6 @@ def feedback():
         address = f"127.0.0.1:{free_port()}"
         node = stage.node([], upstreams=[quiet.settings(), full.settings()], routes=routes, delivery=OFTEN,
                           feedback={"listen": address}).start()
-        node.await_finalized()
 
         def post(recipient, secret):
             body = json.dumps([{"event": "bounced", "remoteId": "unknown", "recipient": recipient}]).encode()

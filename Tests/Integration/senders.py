@@ -37,7 +37,6 @@ def start(stage, count=1, **settings):
         node.launch()
     for node in nodes:
         node.await_ready()
-        until(Path(node.data, "requests/store.db").exists, "cluster version 3 is active", 60)
     return nodes
 
 

@@ -14,8 +14,8 @@ import uuid
 from contextlib import contextmanager
 from urllib.parse import urlencode
 
-from api_client import API
-from releases import released_program
+from api_client import API, APIClient
+from stored_nodes import StoredData
 from support import BATON, Stage, Upstream, check, command, connect, equal, free_port, main, until, write_file
 from tiers import IS_THOROUGH, declare
 
@@ -170,7 +170,13 @@ def copies():
         equal(json.loads(api.node.get("/api/v1/queue?state=scheduled")[1])["matched"], 2, "the other request's copies")
 
 
-@declare(needs="released")
+STORED_REQUEST = {
+    "from": {"email": SHOP, "name": "Shöp"}, "subject": "For -n-", "headers": {"X-Order": "42"},
+    "personalizations": [{"to": [{"email": to}], "substitutions": {"-n-": to}} for to in (ANN, BOB)],
+    "content": [{"type": "text/plain", "value": "Grüße\n-n-"}, {"type": "text/html", "value": "cid:a b"}],
+    "attachments": [{"filename": "a", "content": "eA==", "disposition": "inline", "content_id": "a b"}]}
+
+
 def released_keys():
     """a retry with an idempotency key that a released version stored gets the first response"""
     for commit in "eaf190e", "35bd6ba":
@@ -179,20 +185,15 @@ def released_keys():
 
 def retry_after_upgrade(commit):
     with Stage() as stage:
-        program = released_program(stage, commit)
-        api = Providers(stage, Upstream(stage), program=program)
-        request = {
-            "from": {"email": SHOP, "name": "Shöp"}, "subject": "For -n-", "headers": {"X-Order": "42"},
-            "personalizations": [{"to": [{"email": to}], "substitutions": {"-n-": to}} for to in (ANN, BOB)],
-            "content": [{"type": "text/plain", "value": "Grüße\n-n-"}, {"type": "text/html", "value": "cid:a b"}],
-            "attachments": [{"filename": "a", "content": "eA==", "disposition": "inline", "content_id": "a b"}]}
-        once = {"Idempotency-Key": "once"}
-        equal(everyone(api.sent(api.post("/v3/mail/send", request, once))), [ANN, BOB], "recipients")
-        api.node.stop()
+        StoredData(stage, f"sendgrid-{commit}")
+        upstream, once = Upstream(stage), {"Idempotency-Key": "once"}
+        api = APIClient(stage.node([upstream.port]))
         api.node.start()
         until(lambda: api.post("/api/v1/messages", {})[0] != 401, "the key is known")
-        equal(api.sent(api.post("/v3/mail/send", request, once)), [], "mail after the retry")
-        equal(api.post("/v3/mail/send", request | {"subject": "other"}, once)[0], 409, "other content")
+        equal(api.post("/v3/mail/send", STORED_REQUEST, once)[0], 202, "the status of the retry")
+        api.node.await_empty()
+        equal(upstream.mail, [], "mail after the retry")
+        equal(api.post("/v3/mail/send", STORED_REQUEST | {"subject": "other"}, once)[0], 409, "other content")
 
 
 def test_token():

@@ -11,7 +11,7 @@ import subprocess
 from pathlib import Path
 
 from event_support import request
-from releases import RELEASES, released_program
+from releases import released_program
 from support import (
     BATON,
     ROOT,
@@ -422,24 +422,40 @@ def many_rules():
         equal({change.split(".")[0] for change in changes(said)}, {"+ rewrite[0]", "+ delivery"}, "the changes")
 
 
+def released_setup(stage, program):
+    """The files that this program's setup writes for a member, and its invitation. record_nodes.py stores these."""
+    said = setup(stage, f"{MEMBER} --balancer 10.0.0.9 --data {stage.directory}/d", program=program)
+    text, secret = files(stage)
+    invitation = re.search(r"baton setup (ey\S+)", said)[1]
+    return {"text": text.replace(stage.directory, "DIRECTORY"), "secret": secret, "invitation": invitation}
+
+
+def check_released_setup(stage, other, written):
+    """Returns today's invitation to the same cluster."""
+    text, secret = written["text"].replace("DIRECTORY", stage.directory), written["secret"]
+    write_file(stage, "cluster.secret", secret)
+    for start in text, text.replace("smtp: {", "smtp: { maximumRecipients: 500, // ours"):
+        write_file(stage, "baton.json5", start)
+        setup(stage, "--upstream new.example:587")
+        equal(files(stage), [start.replace("old.example", "new.example"), secret], "the changed files")
+    setup(other, f"{written['invitation']} --node a.example")
+    return re.search(r"baton setup (ey\S+)", setup(other, "--hosts a.example,b.example,c.example"))[1]
+
+
 @declare(needs="released")
 def released_files():
-    """the files and invitations of released versions keep working, and these versions accept today's invitation"""
-    for commit in list(RELEASES)[1:]:
+    """the files and invitations of released versions keep working, and the latest one accepts today's invitation"""
+    for written in json.loads(Path(ROOT, "Tests/Released/setup.json").read_text()).values():
         with Stage() as stage, Stage() as other:
-            program = released_program(stage, commit)
-            words = f"{MEMBER} --balancer 10.0.0.9 --data {stage.directory}/d"
-            invitation = re.search(r"baton setup (ey\S+)", setup(stage, words, program=program))[1]
-            text, secret = files(stage)
-            for start in text, text.replace("smtp: {", "smtp: { maximumRecipients: 500, // ours"):
-                write_file(stage, "baton.json5", start)
-                setup(stage, "--upstream new.example:587")
-                equal(files(stage), [start.replace("old.example", "new.example"), secret], f"the files of {commit}")
-            setup(other, f"{invitation} --node a.example")
-            invitation = re.search(r"baton setup (ey\S+)", setup(other, "--hosts a.example,b.example,c.example"))[1]
-            Path(stage.directory, "baton.json5").unlink()
-            setup(stage, f"{invitation} --node b.example --data {stage.directory}/d", program=program)
-            equal(files(stage), [text, secret], f"what {commit} makes of the invitation")
+            check_released_setup(stage, other, written)
+    with Stage() as stage, Stage() as other:
+        program = released_program(stage)
+        written = released_setup(stage, program)
+        before = files(stage)
+        invitation = check_released_setup(stage, other, written)
+        Path(stage.directory, "baton.json5").unlink()
+        setup(stage, f"{invitation} --node b.example --data {stage.directory}/d", program=program)
+        equal(files(stage), before, "what the latest release makes of the invitation")
 
 
 @declare(needs="fixed-ports")
@@ -514,5 +530,7 @@ def calm_start():
         equal(re.findall(r"warning:|degraded|mv /|WARN +\S+ +name", said), [], f"alarming words in {said}")
 
 
-main(member, refusals, providers, hosted_relays, former_presets, invitations, deployment, renewal, joining, hand_edits,
-     released_files, forced_senders, ports, any_order, replaced_values, many_rules, one_machine, calm_start)
+if __name__ == "__main__":
+    main(member, refusals, providers, hosted_relays, former_presets, invitations, deployment, renewal, joining,
+         hand_edits, released_files, forced_senders, ports, any_order, replaced_values, many_rules, one_machine,
+         calm_start)

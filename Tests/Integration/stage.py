@@ -268,17 +268,6 @@ class Node:
 
         until(is_ready, f"node {self.name} is ready", patience)
 
-    def await_finalized(self, patience=30):
-        """Waits until a new cluster has switched to the highest version that all of its nodes support."""
-        def is_finalized():
-            code, body = self.get("/api/v1/status?scope=local")
-            if code == 200 and not json.loads(body)["version"].get("automatic"):
-                return True
-            version = (self.status() or {}).get("version", {})
-            return any(node.endswith(f"-{version['active']})") for node in version.get("keptBackBy", []))
-
-        until(is_finalized, f"node {self.name} runs the newest cluster version", patience)
-
     def run_to_end(self, patience=20):
         """For starts that must fail: the exit code and what was said."""
         done = subprocess.run(
@@ -378,12 +367,11 @@ class Cluster:
         self.ports = [node.port for node in self.nodes]
 
     def start(self, patience=30):
-        """Starts all and waits until each may accept mail and has all features."""
+        """Starts all and waits until each may accept mail."""
         for node in self.nodes:
             node.launch()
         for node in self.nodes:
             node.await_ready(patience)
-            node.await_finalized(patience)
         return self
 
     def await_empty(self, patience=60):

@@ -8,12 +8,9 @@ import os
 import runpy
 import shutil
 import subprocess
-from pathlib import Path
 
-from machines import restart_all
-from releases import NEWEST, released_program, start_released
 from support import BATON, ROOT, Stage, Upstream, check, connect, equal, main, settle, submit, until, write_file
-from tiers import IS_THOROUGH, declare
+from tiers import declare
 
 
 def run(node, *words, program=BATON):
@@ -52,89 +49,6 @@ def rcpt(node, *recipients):
         equal(client.mail("app@example.com")[0], 250, "reply to MAIL")
         client.send("".join(f"RCPT TO:<{address}>\r\n" for address in recipients))
         return [client.getreply()[0] for _ in recipients]
-
-
-def finalize(nodes):
-    until(lambda: run(nodes[0], "cluster", "finalize", str(NEWEST), "--yes").returncode == 0, "the finalization", 60)
-    for node in nodes:
-        until(lambda node=node: os.path.exists(f"{node.data}/store/store.db"), f"{node.name} opens its store", 60)
-
-
-def control_commands(node):
-    succeed(node, "queue", "suspend", "--user", "shop", "--reason", "test", "--yes")
-    succeed(node, "key", "add", "app", "--sender", "app@example.com")
-    succeed(node, "drain", node.name, "--yes", "--no-wait")
-    succeed(node, "resume", node.name)
-
-
-@declare("all", needs="released optimised", minutes=20)
-def long_list():
-    """A list that filled a released node leaves commands working, and grows beyond 100,000 after finalization"""
-    with Stage() as stage:
-        program = released_program(stage, "eaf190e")
-        node = stage.node([Upstream(stage).port])
-        start_released([node], program)
-        listed = addresses(100_000)
-        # The node has a few records of its own, so the last batch may be refused.
-        run(node, "suppressions", "import", write_file(stage, "list", "\n".join(listed)), "--yes", program=program)
-        node.stop()
-        node.launch()
-        until(lambda: node.get("/readyz")[0] == 200, "the node is ready", 120)
-        count = int(succeed(node, "suppressions", "list", "--count"))
-        import_list(node, listed[count:])
-        more = run(node, "suppressions", "add", "more@example.net")
-        check("suppression records are full" in more.stderr, f"a full list accepts more: {more.stdout}{more.stderr}")
-        control_commands(node)
-
-        finalize([node])
-        until(lambda: "suppressions-moved" in node.log(), "the records are moved", 120)
-        extra = addresses(900_000 if IS_THOROUGH else 6000, "extra")
-        import_list(node, extra)
-        equal(int(succeed(node, "suppressions", "list", "--count")), len(listed) + len(extra), "entries")
-        equal(exported(node, "--match", "user9999"), sorted(one for one in listed if "user9999" in one), "matches")
-        equal(rcpt(node, listed[-1], "ann@example.net", extra[-1]), [550, 250, 550], "replies")
-        check("records-full" not in node.problems(), "the records are still full")
-        succeed(node, "key", "add", "other", "--sender", "app@example.com")
-
-
-@declare(needs="released")
-def migration():
-    """Released nodes' suppressions move to the store despite an absent node, changes and SIGKILL during the move"""
-    with Stage() as stage:
-        faults = runpy.run_path(f"{ROOT}/Tests/Integration/disks")["Faults"](stage)
-        program = released_program(stage, "eaf190e")
-        # The finalization waits until c has been silent for a lease.
-        a, b, c = nodes = stage.cluster([Upstream(stage).port], lease="2s").nodes
-        start_released(nodes, program)
-        listed = addresses(3000)
-        import_list(a, listed, program)
-        with faults.under():
-            restart_all(nodes)
-        for node in nodes:
-            listed.append(f"from-{node.name}@example.net")
-            succeed(node, "suppressions", "add", listed[-1])
-            await_list([c], listed)
-        check(not glob.glob(f"{stage.directory}/?/store"), "a store exists before finalization")
-        until(lambda: all(node["protocols"] == f"1-{NEWEST}" for node in a.status()["nodes"]), "all are upgraded")
-        c.kill()
-        succeed(a, "suppressions", "remove", listed.pop(0))
-
-        # The store of b hangs in its first sync, so that b is killed before its move is complete.
-        faults.set(f"delay {b.data}/store/ 0 1 600000")
-        finalize([a, b])
-        equal(rcpt(b, listed[0], "user0@example.net"), [550, 250], "replies during the move")
-        b.kill()
-        faults.set()
-        b.start()
-        equal(rcpt(b, listed[0], "user0@example.net"), [550, 250], "replies right after the restart")
-        succeed(b, "suppressions", "remove", listed.pop(0))
-        c.start()
-        await_list(nodes, listed)
-        for node in nodes:
-            records = Path(node.data, "records")
-            until(lambda records=records: b"suppression/" not in records.read_bytes(), f"{node.name} drops the records")
-        restart_all(nodes)
-        await_list(nodes, listed)
 
 
 @declare("all")
@@ -236,4 +150,4 @@ def at_delivery():
 
 
 if __name__ == "__main__":
-    main(long_list, migration, replacement, bad_disks, full_disk_alone, at_delivery)
+    main(replacement, bad_disks, full_disk_alone, at_delivery)

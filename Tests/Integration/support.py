@@ -30,7 +30,6 @@ def equal(actual, expected, what):
 def settle(*nodes, patience=120):
     """Waits for the background work that these running nodes can report on. Afterwards each of them
 
-    - runs the newest cluster version, if the cluster finalizes by itself and no node prevents that;
     - reports its stores as current, and the copying of history as complete;
     - has finished every erasure that one of them knew of, in the event log too;
     - has in its history what their journals had committed, if it holds a copy, and the notes in its own event log.
@@ -47,7 +46,6 @@ def settle(*nodes, patience=120):
 
 
 def settle_node(node, ends, erasures, patience):
-    node.await_finalized(patience)
     until(lambda: has_copied(node, ends), f"{node.name} has copied journals, stores and history", patience)
     until(lambda: not any(local_answer(node, f"mail/erasures/{erasure}")["waitingFor"] for erasure in erasures),
           f"{node.name} has finished its erasures", patience)
@@ -73,7 +71,7 @@ def has_copied(node, ends):
     status = local_answer(node, "status")
     own = next(entry for entry in status["nodes"] if entry["name"] == node.name)
     return (all(journal["committed"] >= ends.get(journal["id"], 0) for journal in status["journals"])
-            and own.get("storeCurrent", status["version"]["active"] < 2)
+            and own.get("storeCurrent")
             and ("history" not in own or own["history"]["state"] == "complete"))
 
 
@@ -89,7 +87,8 @@ def preloading(stage, name, **variables):
     library, source = f"{stage.directory}/{name}.so", f"{ROOT}/Tests/Integration/{name}.c"
     if not os.path.exists(library):
         subprocess.run(["clang", "-shared", "-fPIC", "-o", library, source, "-ldl"], check=True)
-    return mock.patch.dict(os.environ, LD_PRELOAD=library, FAULTS=f"{stage.directory}/faults", **variables)
+    libraries = f"{os.environ.get('LD_PRELOAD', '')} {library}".strip()
+    return mock.patch.dict(os.environ, LD_PRELOAD=libraries, FAULTS=f"{stage.directory}/faults", **variables)
 
 
 def write_file(stage, name, text, mode=0o600):

@@ -114,7 +114,6 @@ def dry_run_with_repeats():
     """A dry run counts an address once, although it is repeated after the first sorted run"""
     with Stage() as stage:
         node = stage.node([Upstream(stage).port]).start()
-        node.await_finalized(60)
         path = write_file(stage, "list", "".join(f"a{number}@example.net\n" for number in [*range(20_500), 0]))
         for option in "--dry-run", "--yes":
             result = json.loads(command(node, "suppressions", "import", path, option, "--json").stdout)
@@ -125,7 +124,6 @@ def imported_domains():
     """An address without a name in a provider's table suppresses no domain; a plain list and an export do"""
     with Stage() as stage:
         node = stage.node([Upstream(stage).port]).start()
-        node.await_finalized(60)
 
         def load(text):
             return command(node, "suppressions", "import", write_file(stage, "list", text), "--yes")

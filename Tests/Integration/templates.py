@@ -10,9 +10,7 @@ from textwrap import dedent
 import small_disks
 from event_support import Service
 from frameworks import PYTHON, relay
-from releases import NEWEST, released_program, start_released
-from store import finalize
-from support import Stage, Upstream, check, command, equal, main, until, write_file
+from support import Stage, check, command, equal, main, until, write_file
 from tiers import declare
 
 HTML = "<p>Hello {{name}}</p>{{#each items}}<i>{{this}}</i>{{/each}}"
@@ -404,19 +402,6 @@ def machines():
         check_sends(service.nodes[1])
 
 
-@declare(needs="released")
-def upgrade():
-    """Templates can be added once a cluster of released nodes is upgraded and finalized"""
-    with Stage() as stage:
-        node = stage.node([Upstream(stage).port])
-        start_released([node], released_program(stage, "eaf190e"))
-        node.stop()
-        node.start()
-        check(f"cluster finalize {NEWEST}" in add(node, "hello", text="x").stderr, "no advice to finalize")
-        finalize([node])
-        equal(save(node, "hello", text="x")["template"]["version"], 1, "the version")
-
-
 if __name__ == "__main__":
     small_disks.isolate()
-    main(anymail, ses_calls, versions_and_owners, changes, retry_after_change, provider_requests, machines, upgrade)
+    main(anymail, ses_calls, versions_and_owners, changes, retry_after_change, provider_requests, machines)

@@ -12,12 +12,10 @@ from urllib.parse import urlencode, urlsplit
 
 import small_disks
 from erasure import occurrences
-from event_support import ANN, BOB, BUSY, GONE, KEY, Endpoint, Service, links
+from event_support import ANN, BOB, BUSY, GONE, Endpoint, Service, links
 from history_storage import complain
-from machines import DAY, Clock, restart_all
-from releases import released_program, start_released
+from machines import DAY, Clock
 from stage import send
-from store import finalize
 from support import BATON, Stage, Upstream, check, command, equal, main, submit, until
 from tiers import IS_THOROUGH, declare
 
@@ -392,32 +390,7 @@ def busy_endpoints():
         check(done.returncode == 1 and "certificate" in done.stdout and not untrusted.posts, done.stdout)
 
 
-@declare("all", needs="released")
-def upgrade():
-    """in an upgraded cluster, webhooks and unsubscribe links wait for cluster finalize"""
-    with Stage() as stage:
-        service, endpoint = Service(stage, count=3, tracking=False), Endpoint(stage)
-        start_released(service.nodes, released_program(stage, "eaf190e"))
-        service.run("key", "add", "shop", "--sender", "example.com", "--take-over", stdin=KEY)
-        for node in service.nodes:
-            node.configuration["tracking"] = {"listen": f"127.0.0.1:{node.tracking}", "url": "http://127.0.0.1:1"}
-            node.write()
-        restart_all(service.nodes)
-        await_whole(service.node)
-        for node in service.nodes:
-            done = command(node, "webhook", "add", "app", "--url", endpoint.url, "--allow-private")
-            check("cluster finalize" in done.stderr, f"before finalizing: {done.stdout}{done.stderr}")
-            service.send(node.name, node=node, trackOpens=True, tags=["spring"])
-            equal(links(service.copies(node.name)[ANN]), {}, "links before finalizing")
-        finalize(service.nodes)
-        service.await_links(service.node)
-        service.add_webhook("app", endpoint.url)
-        service.send("after", list="news")
-        equal(set(links(service.copies("after")[ANN])), {"u"}, "links after finalizing")
-        until(lambda: {event["type"] for event in endpoint.events()} == {"email.accepted", "email.delivered"}, "events")
-
-
 if __name__ == "__main__":
     small_disks.isolate()
     main(formats, echoed_headers, feeds, bad_endpoints, address_rule, failover, replacement_and_erasure, full_disk,
-         dead_endpoint_pins_nothing, size_limit, ageing, busy_endpoints, upgrade)
+         dead_endpoint_pins_nothing, size_limit, ageing, busy_endpoints)

@@ -16,6 +16,7 @@ import time
 from contextlib import closing
 from pathlib import Path
 
+import small_disks
 from api_client import APIClient
 from bounces import DAEMON, bounce
 from erasure import occurrences
@@ -50,6 +51,8 @@ Diagnostic-Code: smtp; 550 5.1.1 no such user
 --x--
 """)
 ALWAYS = f"0 {1 << 40}"
+# What a migration writes, in its order.
+STAGES = "/store/", "/audit/", "/requests/", "/history/", "/node.json", "/records"
 
 
 def standalone(stage, upstream):
@@ -143,19 +146,17 @@ def marked_first():
 
 
 def killed():
-    """Nothing is lost by SIGKILL at any stage of the migration"""
+    """Nothing is lost if successive starts are killed at each stage of the migration"""
     with Stage() as stage:
         old = OldNode(stage)
         for operation, path in (
-            ("sync", "/store/store.db"), ("sync", "/records"), ("sync", "/audit/store.db"),
-            ("sync", "/requests/store.db"), ("sync", "/history/mail"), ("sync", "/node.json"),
-            ("remove", "/audit.db"), ("remove", "/requests.db"), ("remove", "/feedback-"),
+            *(("sync", path) for path in STAGES), ("remove", "/audit.db"), ("remove", "/requests.db"),
+            ("remove", "/history/feedback-"),
         ):
-            print(f"      kill before {operation} of {path}", flush=True)
-            equal(old.start_with(f"kill-{operation} {path} {ALWAYS} 1"), -signal.SIGKILL, "the end of the start")
-            old.check_whole()
-            old.node.kill()
-            old.reset()
+            rule = f"kill-{operation} {old.node.data}{path} {ALWAYS} 1"
+            equal(old.start_with(rule), -signal.SIGKILL, f"the end of the start under {rule}")
+            check(unmigrated(old.node.data), f"the old files were all gone before {rule}")
+        old.check_whole()
 
 
 def kill_at(old, number):
@@ -220,18 +221,35 @@ def full_disk():
     """On a full disk the start fails at each stage and names the file; the next start goes on"""
     with Stage() as stage:
         old = OldNode(stage)
-        for operation, path in (
-            ("write", "/store/"), ("sync", "/records"), ("write", "/audit/"), ("write", "/requests/"),
-            ("write", "/history/"), ("sync", "/node.json"),
-        ):
-            print(f"      no space for {path}", flush=True)
-            status = old.start_with(f"{operation} {old.node.data}{path} {ALWAYS} {errno.ENOSPC}")
-            check(status is not None and status > 0, f"the start ended with {status}")
-            check(old.node.data in old.node.last_words(), f"the error names no file: {old.node.last_words()}")
+        for path in STAGES:
+            status = old.start_with(f"write {old.node.data}{path} {ALWAYS} {errno.ENOSPC}")
+            check(status is not None and status > 0, f"without space for {path}, the start ended with {status}")
+            said = old.node.last_words()
+            check(f"{old.node.data}/" in said, f"without space for {path}, the error names no file: {said}")
             equal(list(Path(old.node.data).rglob("*.damaged")), [], "files that were taken for damaged")
-            old.check_whole()
-            old.node.kill()
-            old.reset()
+        old.check_whole()
+
+
+@declare(needs="root")
+def small_disk():
+    """On a file system that is really full, the node never runs unmigrated; its reserve gives it the space it needs"""
+    with Stage() as stage:
+        disk = small_disks.SmallDisk(stage, f"{stage.directory}/a", 400 << 20)
+        old, ballast = OldNode(stage), Path(disk.path, "ballast")
+        for leaving in 0, 64 << 10, 256 << 10:
+            disk.fill(leaving)
+            status = old.start_with()
+            check(status is not None and status > 0, f"with {leaving} free bytes, the start ended with {status}")
+            check(old.node.data in old.node.last_words(), f"the error names no file: {old.node.last_words()}")
+            ballast.unlink()
+        with open(f"{disk.path}/reserve", "wb") as reserve:
+            os.posix_fallocate(reserve.fileno(), 0, 256 << 20)
+        disk.fill()
+        equal(old.start_with(), None, "the exit status with a reserve")
+        equal(unmigrated(old.node.data), [], "unmigrated files")
+        old.node.kill()
+        ballast.unlink()
+        old.check_whole()
 
 
 def damaged_files():
@@ -340,7 +358,8 @@ def as_root():
 
 
 if __name__ == "__main__":
+    small_disks.isolate()
     main(
-        by_itself, marked_first, killed, killed_anywhere, killed_at_size, full_disk, damaged_files, unreadable_file,
-        erasure, backup_with_records, diverged_members, as_root,
+        by_itself, marked_first, killed, killed_anywhere, killed_at_size, full_disk, small_disk, damaged_files,
+        unreadable_file, erasure, backup_with_records, diverged_members, as_root,
     )

@@ -40,7 +40,8 @@ def joining():
 
 def join(stage, majority, other):
     upstream = Upstream(stage)
-    a, b, c = nodes = stage.cluster([upstream.port]).nodes
+    # The replaced node is admitted once its old disk has been silent for a lease.
+    a, b, c = nodes = stage.cluster([upstream.port], lease="2s").nodes
     start(nodes, [majority, majority, other])
     succeed(a, "suppressions", "add", "gone@example.net")
     succeed(a, "upstreams", "disable", "up1")

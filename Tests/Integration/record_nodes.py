@@ -8,6 +8,7 @@ PROGRAM is that of 0.5.0, whose commands all these releases understand.
 import json
 import os
 import random
+import shutil
 import subprocess
 import sys
 import time
@@ -183,22 +184,28 @@ def mixture(stage, program, count=3000):
     bounces.bounce(node, tag, migration.REPORT)
     upstream.find(b"reported@", bounce=True)
     node.await_empty()
-    node.stop()
-
-    node.start()
-    succeed(node, "backup", f"{stage.directory}/cluster.backup")
     for name in "held", "later":
         submit(node, f"Subject: {name}\r\n\r\nHello\r\n", to=[f"{name}-later@example.net"])
     deferred = "queue", "list", "--state", "deferred"
     until(lambda: history_storage.query(node, *deferred)["matched"] == 2, "both are deferred")
     succeed(node, "queue", "hold", "--to", "held-later@example.net", "--yes")
     node.stop()
+
+    # 0.5.0 imports the feedback file at its start, so it gets a copy of the directory.
+    os.rename(node.data, f"{node.data}.kept")
+    subprocess.run(["cp", "-a", "--sparse=always", f"{node.data}.kept", node.data], check=True)
+    succeed(node.start(), "backup", f"{stage.directory}/cluster.backup")
+    node.stop()
+    shutil.rmtree(node.data)
+    os.rename(f"{node.data}.kept", node.data)
     return {"count": count, "response": response, "tag": tag}
 
 
 def full(stage, program):
     """The same with nearly as many suppressions as the records can hold."""
-    return mixture(stage, program, 99_900)
+    expected = mixture(stage, program, 99_900)
+    os.remove(f"{stage.directory}/cluster.backup")
+    return expected
 
 
 def diverged(stage, program):

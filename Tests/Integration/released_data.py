@@ -90,7 +90,8 @@ class ReleasedCluster:
             equal((self.formats()[name], unmigrated(self.directory / name)), (FORMAT, []), f"the files of {name}")
 
     def formats(self):
-        return {name: data_format(self.directory / name) for name in NODES if (self.directory / name).exists()}
+        folders = (path.parent for path in self.directory.glob("?/node.json"))
+        return {folder.name: data_format(folder) for folder in folders}
 
     def files(self, name):
         """The time and content of each file of a stopped node."""

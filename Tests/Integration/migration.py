@@ -123,6 +123,7 @@ def by_itself():
         old.check_whole()
         node = old.node
         equal((node.status()["version"]["active"], list(node.problems())), (NEWEST, []), "the version and problems")
+        check(f"version-active version={NEWEST}" in node.log(), "the migration is not logged")
         for _ in range(2):
             bounce(node, old.stored.expected["tag"], REPORT)
             node.await_empty()

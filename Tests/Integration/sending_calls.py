@@ -281,6 +281,117 @@ def cancellation():
         until(lambda: ("shop", "127.0.0.1", "queue cancel") in audited(second), "the audit log names the key")
 
 
+def cancelled_batch():
+    """every node rejects mail that joins a cancelled batch, also after a restart, but no other mail"""
+    with Stage() as stage:
+        upstream = Upstream(stage)
+        cluster, ports = stage.cluster([upstream.port]), [free_port() for _ in range(3)]
+        for node, port in zip(cluster.nodes, ports, strict=True):
+            node.configuration["api"] = {"listen": f"127.0.0.1:{port}"}
+            node.write()
+        first = cluster.start().nodes[0]
+        shop, other = Client(first, ports, "shop"), Client(first, ports, "other")
+
+        def join(client, batch, to, **fields):
+            return client.call("POST", "/v3/mail/send", {
+                "from": {"email": "shop@example.com"}, "content": [{"type": "text/plain", "value": "x"}],
+                "personalizations": [{"to": [{"email": f"{to}@example.net"}]}], "batch_id": batch, **fields})
+
+        def check_closed():
+            for shop.port in reversed(ports):
+                until(lambda: shop.call("GET", "/v3/scopes").status == 200, "the node accepts requests", 60)
+                for fields in {}, {"send_at": int(time.time()) + 3600}:
+                    response = join(shop, "sale", "late", **fields)
+                    equal((response.status, "was cancelled" in response.text), (400, True), response.text)
+
+        equal(join(shop, "sale", "early", send_at=int(time.time()) + 3600).status, 202, "mail before the cancellation")
+        cancel = {"batch_id": "sale", "status": "cancel"}
+        until(lambda: shop.call("POST", "/v3/user/scheduled_sends", cancel).status == 201, "the cancellation", 60)
+        check_closed()
+        until(lambda: admin(first, "queue?state=scheduled")["matched"] == 0, "the earlier mail is cancelled")
+        until(lambda: ("shop", "127.0.0.1", "batch cancel") in audited(first), "the audit log names the key")
+
+        entries = [{"From": "shop@example.com", "To": f"{to}@example.net", "TextBody": "x",
+                    "Headers": [{"Name": "X-SMTPAPI", "Value": json.dumps({"batch_id": batch})}]}
+                   for batch, to in (("sale", "late"), ("news", "entry"))]
+        equal([one["ErrorCode"] for one in shop.postmark("POST", "/email/batch", entries).json], [300, 0], "entries")
+        equal(join(shop, "news", "batch").status, 202, "another batch")
+        equal(join(other, "sale", "key").status, 202, "another key's batch with the same id")
+        expected = {"entry@example.net", "batch@example.net", "key@example.net"}
+        until(lambda: {to for mail in upstream.mail for to in mail.recipients} == expected, "only other mail arrives")
+
+        for node in cluster.nodes:
+            node.kill()
+        cluster.start()
+        check_closed()
+
+
+@declare("basic")
+def unsubscribes():
+    """without tracking, unsubscribes are listed and stop list mail, but no other mail"""
+    with Stage() as stage:
+        node, ports, upstream = start(stage)
+        shop, other = Client(node, ports), Client(node, ports, "other")
+        left, stream, group, stays = (f"{name}@example.net" for name in ("left", "stream", "group", "stays"))
+        for address, name in (left, "*"), (stream, "broadcast"), (group, "7"):
+            done = command(node, "unsubscribes", "add", address, "--user", "shop", "--list", name)
+            equal(done.returncode, 0, done.stderr)
+        everyone = [left, stream, group, stays]
+
+        def postmark(subject, client=shop, **fields):
+            message = {"From": "shop@example.com", "To": ",".join(everyone), "Subject": subject, "TextBody": "x"}
+            return client.postmark("POST", "/email", message | fields)
+
+        def sendgrid(subject, **fields):
+            return shop.call("POST", "/v3/mail/send", {
+                "from": {"email": "shop@example.com"}, "content": [{"type": "text/plain", "value": "x"}],
+                "personalizations": [{"to": [{"email": to} for to in everyone]}], "subject": subject, **fields})
+
+        def header(name, value):
+            return [{"Name": name, "Value": value}]
+
+        def received(subject):
+            return {to for mail in upstream.mail if mail.parsed()["Subject"] == subject for to in mail.recipients}
+
+        own_link = {"List-Unsubscribe": "<https://example.com/leave>"}
+        bypass = {"bypass_list_management": {"enable": True}}
+        cases = [
+            ("stream", postmark, {"MessageStream": "broadcast"}, {left, stream}),
+            ("stream field", postmark, {"Headers": header("X-PM-Message-Stream", "broadcast")}, {left, stream}),
+            ("list field", postmark, {"Headers": header("X-SES-List-Management-Options", "7")}, {left, group}),
+            ("group", sendgrid, {"asm": {"group_id": 7}, "headers": own_link}, {left, group}),
+            ("outbound", postmark, {"MessageStream": "outbound"}, set()),
+            ("other key", postmark, {"client": other, "MessageStream": "broadcast"}, set()),
+            ("reset", sendgrid, {}, set()),
+            ("bypass", sendgrid, {"headers": own_link, "mail_settings": bypass}, set()),
+        ]
+        for subject, call, fields, _ in cases:
+            response = call(subject, **fields)
+            check(response.status in (200, 202), f"{subject}: {response.text}")
+        for subject, _, _, stopped in cases:
+            until(lambda subject=subject: stays in received(subject), f"{subject} arrives")
+            until(lambda: admin(node, "queue")["matched"] == 0, "the queue is empty")
+            equal(received(subject), set(everyone) - stopped, f"the recipients of {subject}")
+        equal(upstream.find(b"stream field").parsed()["X-PM-Message-Stream"], "broadcast", "the field for the upstream")
+        response = sendgrid("no link", asm={"group_id": 7})
+        equal((response.status, "tracking.url" in response.text), (400, True), response.text)
+
+        path = "/v3/suppression/unsubscribes"
+        for client, suffix, expected in [
+            (shop, "", [left]), (shop, f"/{left}", [left]), (shop, f"/{group}", []), (shop, "?email=x", []),
+            (other, "", []),
+        ]:
+            equal([entry["email"] for entry in client.call("GET", path + suffix).json], expected, path + suffix)
+        equal(shop.call("DELETE", path, {"delete_all": True}).status, 400, "deleting unsubscribes")
+        equal(shop.call("DELETE", f"{path}/{left}").status, 400, "deleting an unsubscribe")
+        for name, query, expected in [
+            ("broadcast", "", [left, stream]), ("broadcast", f"?EmailAddress={left}", [left]), ("outbound", "", []),
+        ]:
+            found = shop.postmark("GET", f"/message-streams/{name}/suppressions/dump{query}").json["Suppressions"]
+            equal(sorted((entry["EmailAddress"], entry["SuppressionReason"]) for entry in found),
+                  [(address, "ManualSuppression") for address in expected], f"the dump of {name}{query}")
+
+
 def suppressions():
     """a key reads and deletes the suppressions that its mail caused, and no others"""
     with Stage() as stage:
@@ -440,4 +551,4 @@ def feedback():
 
 
 if __name__ == "__main__":
-    main(account, status, cancellation, suppressions, feedback)
+    main(account, status, cancellation, cancelled_batch, unsubscribes, suppressions, feedback)

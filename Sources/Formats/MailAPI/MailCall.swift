@@ -67,6 +67,15 @@ package struct MailCall: Sendable {
         return []
     }
 
+    /// The SendGrid batches that the messages join.
+    package var batchIDs: Set<String> {
+        var ids: Set<String> = []
+        for case .success(let mail) in messages {
+            if let id = mail.batchID { ids.insert(id) }
+        }
+        return ids
+    }
+
     package var copyCount: Int {
         messages.reduce(0) { count, message in
             guard case .success(let mail) = message, mail.trackingPlan != nil else { return count + 1 }

@@ -9,6 +9,7 @@ internal import Node
 internal import NodeServices
 internal import Primitives
 internal import QueueControl
+internal import Relay
 internal import SMTP
 internal import SQLiteDatabase
 internal import Submission
@@ -73,6 +74,11 @@ struct KeyAccount: Account, CampaignAPI {
         case .senderDomain(let domain): try await cancelAll(APIKeyMailQuery(user: key.name, senderDomain: domain))
         case .batch(let id): try await cancelAll(APIKeyMailQuery(user: key.name, batchID: id))
         }
+    }
+
+    func closeBatch(_ id: String) async throws {
+        let batches = ClosedBatches(services, for: caller("batch cancel", reason: KeyAccount.auditReason))
+        try await mappingErrorsToTransient { try await batches.add(id, of: key.name) }
     }
 
     private func cancelAll(_ query: APIKeyMailQuery) async throws {
@@ -148,18 +154,18 @@ struct KeyAccount: Account, CampaignAPI {
         try await mappingErrorsToTransient { try await services.feedPage(query, of: key.name) }
     }
 
-    func unsubscribes() async throws -> [UnsubscribedAddress] {
+    func unsubscribes(list: String?) async throws -> [UnsubscribedAddress] {
         await services.catchUpStore()
         var all: [UnsubscribedAddress] = []
-        var next: String? = key.name + "\t"
+        var next: String? = list.map { "\(key.name)\t\($0)\t" } ?? "\(key.name)\t"
         while let after = next {
             let page = try await mappingErrorsToTransient {
                 try await UnsubscribeService(services, for: caller(nil)).page(
-                    user: key.name, after: after, limit: RequestLimits.maximumPageSize)
+                    user: key.name, list: list, after: after, limit: RequestLimits.maximumPageSize)
             }
             all += page.unsubscribes.map {
                 UnsubscribedAddress(
-                    address: $0.address, list: $0.list,
+                    address: $0.address, list: $0.list, isComplaint: $0.origin == OptOut.Origin.complaint.rawValue,
                     created: WallTime(rfc3339: $0.at ?? "") ?? WallTime(milliseconds: 0))
             }
             next = page.next

@@ -20,6 +20,14 @@ package struct SendingBackend: SendingCluster {
         KeyAccount(services: services, broadcastHost: broadcastHost, key: key, clientAddress: client)
     }
 
+    package func closedBatches(among ids: Set<String>, of user: String) async throws(RequestError) -> Set<String> {
+        do throws(ServiceError) {
+            return try await ClosedBatches.find(among: ids, of: user, in: services)
+        } catch {
+            throw RequestError(.notNow, error.text)
+        }
+    }
+
     package func record(_ events: [MailEvent]) async {
         let log = await services.state.eventServices().log
         // The result can be ignored, because the store logs any failure and `status` shows it.

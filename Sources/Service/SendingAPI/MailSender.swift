@@ -198,6 +198,11 @@ struct MailSender: Sendable {
     private func submit(_ order: SendRequest, identity: String?) async throws(RequestError) -> Outcome {
         let call = order.call
         var failures = call.messages.map(\.failure)
+        var batches = call.batchIDs
+        if !batches.isEmpty {
+            let closed = try await rejectMail(ofClosed: batches, in: order, &failures)
+            batches.subtract(closed)
+        }
         var copies = try await admit(MessageCopy.all(of: order, identity: identity), of: order, &failures)
         var accepted = [Results.Element?](repeating: nil, count: copies.count)
         // Submit in rank order, because later copies store the ids that were assigned to their predecessors.
@@ -212,6 +217,7 @@ struct MailSender: Sendable {
             }
             if call.isAllOrNothing, failures.contains(where: { $0 != nil }) { break }
         }
+        if !batches.isEmpty { await cancelMail(ofClosed: batches, in: order) }
         var results: Results = failures.map { .failure($0 ?? RequestError(.notNow, "the message was not submitted")) }
         var partial: RequestError?
         var suppressed = [[String]](repeating: [], count: results.count)
@@ -239,6 +245,33 @@ struct MailSender: Sendable {
         await pipeline.reportLostResponse(for: outcome.queuedIDs)
         if !outcome.queuedIDs.isEmpty { failure.followsAcceptedCopies = true }
         throw failure
+    }
+
+    /// Fails the entries that join a cancelled batch, and returns those batches.
+    private func rejectMail(ofClosed batches: Set<String>, in order: SendRequest, _ failures: inout [RequestError?])
+        async throws(RequestError) -> Set<String>
+    {
+        let closed = try await cluster.closedBatches(among: batches, of: order.key.name)
+        for case (let index, .success(let mail)) in order.call.messages.enumerated() {
+            guard let id = mail.batchID, closed.contains(id) else { continue }
+            let error = RequestError(.refusedContent, "batch_id", "this batch was cancelled; use a new id")
+            if order.call.isAllOrNothing { throw error }
+            failures[index] = error
+        }
+        return closed
+    }
+
+    /// Repeats a cancellation that arrived during the request, because its search of the queue may have missed this mail.
+    private func cancelMail(ofClosed batches: Set<String>, in order: SendRequest) async {
+        do {
+            for id in try await cluster.closedBatches(among: batches, of: order.key.name) {
+                try await cluster.account(of: order.key, client: order.clientAddress).cancel(.batch(id))
+            }
+        } catch {
+            // The mail is queued, so an error response would be wrong.
+            let reason = "mail may have joined a cancelled batch: \(error)"
+            pipeline.log.log("request-warning", .warning, [.init("user", order.key.name), .init("reason", reason)])
+        }
     }
 
     /// Checks all-or-nothing groups of copies and counts them against the quota. A single message is checked on submission.

@@ -110,7 +110,7 @@ struct MessageCopy: Sendable {
         if request.suppressionBypass.bounces { mail.bypassedSuppressionCauses.insert(.bounce) }
         if request.suppressionBypass.complaints { mail.bypassedSuppressionCauses.insert(.complaint) }
         // Mail that names a list, even `*`, can never bypass an unsubscribe.
-        guard request.isListImplied else { return }
+        guard request.list == nil || request.isListImplied else { return }
         if request.suppressionBypass.unsubscribes { mail.bypassedConsentStates = [.given, .unsubscribed] }
         if request.suppressionBypass.complaints { mail.bypassedConsentStates.insert(.complained) }
     }

@@ -19,6 +19,8 @@ package protocol SendingCluster: Sendable {
     func record(_ events: [MailEvent]) async
     /// Nil if no node knows the message, or it belongs to another user. Throws if the history cannot be read.
     func deliveryStatus(of id: MessageID, user: String) async throws -> DeliveryStatus?
+    /// Those of the user's batches that accept no more mail.
+    func closedBatches(among ids: Set<String>, of user: String) async throws(RequestError) -> Set<String>
     /// - Parameter client: The address that the audit log records.
     func account(of key: SendingKey, client: String) -> any Account
     var requestCounts: RequestCounts { get }

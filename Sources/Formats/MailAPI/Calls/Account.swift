@@ -16,6 +16,8 @@ package protocol Account: Sendable {
     func message(_ id: ULID) async throws -> SentMessage?
     /// Cancels queued mail. Once the call returns, none of the selected mail will be sent.
     func cancel(_ selection: MailSelection) async throws
+    /// Makes every node reject further mail with this `batch_id`.
+    func closeBatch(_ id: String) async throws
 
     /// The suppressions that the key's mail caused, sorted by address.
     func suppressions() async throws -> [SuppressedAddress]
@@ -26,7 +28,9 @@ package protocol Account: Sendable {
     /// A page of the events of the key's mail.
     func events(_ query: FeedQuery) async throws -> FeedPage
     /// The addresses that have unsubscribed from the key's lists, sorted by address.
-    func unsubscribes() async throws -> [UnsubscribedAddress]
+    ///
+    /// - Parameter list: Only the entries of this list, which may be `*`; nil for all entries.
+    func unsubscribes(list: String?) async throws -> [UnsubscribedAddress]
     func remove(_ unsubscribes: [UnsubscribedAddress]) async throws
 
     /// The key's own templates and the shared ones, sorted by name.
@@ -48,10 +52,16 @@ package protocol Account: Sendable {
 package struct UnsubscribedAddress: Sendable {
     package let address: String
     package let list: String
+    let isComplaint: Bool
     let created: WallTime
 
-    package init(address: String, list: String, created: WallTime) {
-        (self.address, self.list, self.created) = (address, list, created)
+    package init(address: String, list: String, isComplaint: Bool, created: WallTime) {
+        (self.address, self.list, self.isComplaint, self.created) = (address, list, isComplaint, created)
+    }
+
+    /// For the APIs that list unsubscribes as suppressions.
+    var asSuppression: SuppressedAddress {
+        SuppressedAddress(address: address, isComplaint: isComplaint, reason: "", created: created, expires: nil)
     }
 }
 

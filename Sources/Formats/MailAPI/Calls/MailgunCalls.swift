@@ -18,7 +18,7 @@ enum MailgunCalls {
             },
             .init("GET", "/v3/*/events", MailgunEvents.page), .init("GET", "/v3/*/events/*", MailgunEvents.page),
             .init("GET", "/v3/*/unsubscribes") { call in
-                try page(describe(await call.account.unsubscribes()), call)
+                try page(describe(await call.account.unsubscribes(list: nil)), call)
             },
             .init(
                 "POST", "/v3/*/unsubscribes",
@@ -109,7 +109,7 @@ enum MailgunCalls {
         let (address, tag) = (
             canonicalAddress(call.lastPathParameter), call.queryValue("tag")
         )
-        let found = try await call.account.unsubscribes().filter { $0.address == address && $0.list == tag ?? $0.list }
+        let found = try await call.account.unsubscribes(list: tag).filter { $0.address == address }
         guard !found.isEmpty else { throw RequestError(.notFound, "Address not found in unsubscribers table") }
         return found
     }

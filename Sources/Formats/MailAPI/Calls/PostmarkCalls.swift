@@ -1,7 +1,8 @@
 internal import Primitives
 internal import SMTP
 
-/// The routes of Postmark's server API that send no mail. All message streams of an API key share its suppressions.
+/// The routes of Postmark's server API that send no mail. All message streams of an API key share its suppressions, but not
+/// its unsubscribes.
 enum PostmarkCalls {
     static var routes: [AccountCall.Route] {
         [
@@ -63,7 +64,6 @@ enum PostmarkCalls {
     // MARK: Suppressions
 
     private static func suppressions(_ call: CallContext) async throws -> MailAPIAnswer {
-        func reason(_ entry: SuppressedAddress) -> String { entry.isComplaint ? "SpamComplaint" : "HardBounce" }
         func allows(_ name: String, _ value: String) -> Bool {
             call.queryValue(name).map { $0.lowercased() == value.lowercased() } ?? true
         }
@@ -76,15 +76,38 @@ enum PostmarkCalls {
             } else {
                 try await call.account.suppressions()
             }
-        let entries = all.created(from: start, to: end)
-            .filter { allows("SuppressionReason", reason($0)) && allows("Origin", "Recipient") }
-            .map { entry -> JSON in
-                [
-                    "EmailAddress": entry.address, "SuppressionReason": reason(entry), "Origin": "Recipient",
+        let unsubscribed = try await streamUnsubscribes(call)
+        var entries: [JSON] = []
+        // Postmark has one entry for each address.
+        var listed: Set<String> = []
+        for (found, usualReason) in [(all, "HardBounce"), (unsubscribed, "ManualSuppression")] {
+            for entry in found.created(from: start, to: end) {
+                let reason = entry.isComplaint ? "SpamComplaint" : usualReason
+                guard allows("SuppressionReason", reason), allows("Origin", "Recipient"),
+                    listed.insert(entry.address).inserted
+                else { continue }
+                let item: JSON = [
+                    "EmailAddress": entry.address, "SuppressionReason": reason, "Origin": "Recipient",
                     "CreatedAt": entry.created.rfc3339,
                 ]
+                entries.append(item)
             }
+        }
         return .object(["Suppressions": entries])
+    }
+
+    /// The unsubscribes that stop the mail of the path's stream, limited to the query's `EmailAddress`.
+    private static func streamUnsubscribes(_ call: CallContext) async throws -> [SuppressedAddress] {
+        let stream = call.lastPathParameter
+        var found = try await call.account.unsubscribes(list: stream)
+        if PostmarkAPI.isBroadcast(stream: stream) {
+            found += try await call.account.unsubscribes(list: MailingList.wildcardName)
+        }
+        if let text = call.queryValue("EmailAddress") {
+            let address = canonicalAddress(text)
+            found.removeAll { $0.address != address }
+        }
+        return found.map(\.asSuppression)
     }
 
     /// Removes suppressions. As at Postmark, those caused by a complaint cannot be removed.

@@ -1,11 +1,12 @@
 internal import Primitives
+internal import SMTP
 
 /// The routes of SendGrid's v3 API that send no mail.
 enum SendGridCalls {
     static let routes: [AccountCall.Route] =
         generalRoutes + suppressionRoutes("bounces", isComplaint: false)
         + suppressionRoutes("spam_reports", isComplaint: true)
-        + ["blocks", "invalid_emails", "unsubscribes"].flatMap(emptySuppressionRoutes)
+        + unsubscribeRoutes + ["blocks", "invalid_emails"].flatMap(emptySuppressionRoutes)
 
     private static let permissionScopes = [
         "mail.send", "mail.batch.create", "mail.batch.read", "user.scheduled_sends.create", "messages.read",
@@ -19,7 +20,7 @@ enum SendGridCalls {
         [
             .init("GET", "/v3/scopes") { _ in .object(["scopes": permissionScopes]) },
             .init("GET", "/v3/messages/*") { describe(try await $0.requestedMessage(), key: $0.account.profile.name) },
-            // Baton generates batch ids but does not store them, so it accepts any text as a batch id.
+            // Baton stores a batch id only when it is cancelled, so it accepts any text as a batch id.
             .init("POST", "/v3/mail/batch") { .object(["batch_id": $0.requestID.description], status: 201) },
             .init("GET", "/v3/mail/batch/*") { .object(["batch_id": $0.lastPathParameter]) },
             .init("POST", "/v3/user/scheduled_sends", cancelBatch),
@@ -42,6 +43,8 @@ enum SendGridCalls {
         guard status == "cancel" else {
             throw RequestError(.malformed, "status", "expected cancel; pause is not supported")
         }
+        // Close the batch first, so that no mail joins it behind the search of the queue.
+        try await call.account.closeBatch(batch)
         try await call.account.cancel(.batch(batch))
         return .object(["batch_id": batch, "status": "cancel"], status: 201)
     }
@@ -84,7 +87,10 @@ enum SendGridCalls {
     private static func suppressionRoutes(_ name: String, isComplaint: Bool) -> [AccountCall.Route] {
         let path = "/v3/suppression/" + name
         return [
-            .init("GET", path) { try await suppressionPage($0, isComplaint: isComplaint) },
+            .init("GET", path) { call in
+                let all = try await call.account.suppressions().filter { $0.isComplaint == isComplaint }
+                return .list(try page(of: all, call).map { describe($0) })
+            },
             .init("DELETE", path) { try await removeSuppressions($0, isComplaint: isComplaint) },
             .init("GET", path + "/*") { call in
                 let found = try await call.account.suppressions(of: [call.lastPathParameter])
@@ -97,6 +103,46 @@ enum SendGridCalls {
         ]
     }
 
+    /// SendGrid's global unsubscribes are the addresses that have left all lists. As there, these routes cannot remove one.
+    private static var unsubscribeRoutes: [AccountCall.Route] {
+        let path = "/v3/suppression/unsubscribes"
+        return [
+            .init("GET", path) { call in
+                let all = try await globalUnsubscribes(call)
+                return .list(try page(of: all, call).map { summary(of: $0) })
+            },
+            .init("DELETE", path) { call in
+                let addresses = try addressesToRemove(call)
+                try await requireNoUnsubscribes(of: addresses, call)
+                return MailAPIAnswer(status: 204)
+            },
+            .init("GET", path + "/*") { call in
+                let found = try await globalUnsubscribes(call, of: [call.lastPathParameter])
+                return .list(found.map { summary(of: $0) })
+            },
+            .init("DELETE", path + "/*") { call in
+                try await requireNoUnsubscribes(of: [call.lastPathParameter], call)
+                throw RequestError.notSuppressed(call.lastPathParameter)
+            },
+        ]
+    }
+
+    /// - Parameter addresses: Nil for all.
+    private static func globalUnsubscribes(_ call: CallContext, of addresses: [String]? = nil) async throws
+        -> [SuppressedAddress]
+    {
+        let all = try await call.account.unsubscribes(list: MailingList.wildcardName)
+        guard let addresses else { return all.map(\.asSuppression) }
+        let wanted = Set(addresses.map { canonicalAddress($0) })
+        return all.filter { wanted.contains($0.address) }.map(\.asSuppression)
+    }
+
+    private static func requireNoUnsubscribes(of addresses: [String]?, _ call: CallContext) async throws {
+        guard let entry = try await globalUnsubscribes(call, of: addresses).first else { return }
+        throw RequestError(
+            .malformed, "this call cannot remove the unsubscribe of \(entry.address); use: baton unsubscribes remove")
+    }
+
     private static func emptySuppressionRoutes(_ name: String) -> [AccountCall.Route] {
         let path = "/v3/suppression/" + name
         return [
@@ -107,19 +153,16 @@ enum SendGridCalls {
         ]
     }
 
-    private static func suppressionPage(_ call: CallContext, isComplaint: Bool) async throws -> MailAPIAnswer {
+    private static func page(of entries: [SuppressedAddress], _ call: CallContext) throws -> [SuppressedAddress] {
         let offset = try call.integerParameter("offset", in: 0...Int(Int32.max)) ?? 0
         let limit = try call.integerParameter("limit", in: 1...500) ?? 500
         // The filter is a prefix, in which `%` matches anything.
         let filter = call.queryValue("email")?.lowercased() ?? ""
         let parts = (filter.hasPrefix(bytes: "%") ? [""] : []) + filter.split(bytes: "%")
-        let all = try await call.account.suppressions()
-            .created(
-                from: call.timeParameter("start_time"),
-                to: call.timeParameter("end_time").map { $0 + .milliseconds(999) }
-            )
-            .filter { $0.isComplaint == isComplaint && matches($0.address, parts) }
-        return .list(all.dropFirst(offset).prefix(limit).map { describe($0) })
+        let start = try call.timeParameter("start_time")
+        let end: WallTime? = try call.timeParameter("end_time").map { $0 + .milliseconds(999) }
+        let all = entries.created(from: start, to: end).filter { matches($0.address, parts) }
+        return Array(all.dropFirst(offset).prefix(limit))
     }
 
     private static func matches(_ address: String, _ parts: [String]) -> Bool {
@@ -131,20 +174,34 @@ enum SendGridCalls {
         return true
     }
 
-    private static func removeSuppressions(_ call: CallContext, isComplaint: Bool) async throws -> MailAPIAnswer {
+    /// Nil for `delete_all`.
+    private static func addressesToRemove(_ call: CallContext) throws -> [String]? {
         var body = try call.body()
         let (isAll, addresses) = (try body.boolean("delete_all") ?? false, try body.texts("emails"))
         try body.rejectUnreadFields()
         guard isAll == addresses.isEmpty else {
             throw RequestError(.malformed, "delete_all", "expected either \"delete_all\": true or emails")
         }
-        let found = isAll ? try await call.account.suppressions() : try await call.account.suppressions(of: addresses)
+        return isAll ? nil : addresses
+    }
+
+    private static func removeSuppressions(_ call: CallContext, isComplaint: Bool) async throws -> MailAPIAnswer {
+        let found: [SuppressedAddress]
+        if let addresses = try addressesToRemove(call) {
+            found = try await call.account.suppressions(of: addresses)
+        } else {
+            found = try await call.account.suppressions()
+        }
         try await call.account.remove(found.filter { $0.isComplaint == isComplaint })
         return MailAPIAnswer(status: 204)
     }
 
+    private static func summary(of entry: SuppressedAddress) -> JSON {
+        ["email": entry.address, "created": entry.created.unixSeconds]
+    }
+
     private static func describe(_ entry: SuppressedAddress) -> JSON {
-        let object: JSON = ["email": entry.address, "created": entry.created.unixSeconds]
+        let object = summary(of: entry)
         if entry.isComplaint { return object.adding("ip", "") }
         let status = entry.reason.split(bytes: " ").prefix(2).first { $0.hasPrefix(bytes: "5.") }
         return object.adding("reason", entry.reason).adding("status", status ?? "5.0.0")

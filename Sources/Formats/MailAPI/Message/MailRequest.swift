@@ -60,7 +60,7 @@ package struct MailRequest: Sendable {
     /// The name and value of each label whose value is encoded JSON.
     var jsonLabels: Set<[String]> = []
     /// SendGrid's `batch_id`, which is a label but no metadata.
-    var batchID: String?
+    package internal(set) var batchID: String?
     /// Whether the labels have filled a template.
     package internal(set) var areLabelsTemplateData = false
     /// What was ignored, although the message is sent.

@@ -26,6 +26,8 @@ struct TrackingOptions: Sendable {
     var postmarkMessageStream: String?
     var footer: UnsubscribeLinks.Footer?
 
+    var isBroadcastStream: Bool { postmarkMessageStream.map { PostmarkAPI.isBroadcast(stream: $0) } ?? false }
+
     mutating func setList(_ name: String, _ field: String) throws(RequestError) {
         guard (1...TrackingOptions.maximumListNameBytes).contains(name.utf8.count),
             name.utf8.allSatisfy({ $0 >= 0x20 && $0 != 0x7f })
@@ -70,20 +72,27 @@ extension MailRequest {
     package var isListImplied: Bool { tracking.isListImplied }
     package var namesList: Bool { tracking.list != nil }
 
-    /// Sets `plan` and `list`. While tracking is off, open and click options are ignored, and unsubscribe links are rejected.
+    /// Sets `plan` and `list`. While tracking is off, open and click options are ignored, and a message that needs
+    /// Baton's unsubscribe links is rejected.
     ///
     /// - Parameter defaults: Nil while tracking is off.
     mutating func planTracking(_ defaults: TrackingDefaults?) throws(RequestError) {
         if defaults != nil { try obeyTrackingHeaders() }
         let found = try unsubscribePlaceholdersInUse()
         guard let defaults else {
-            if let list = tracking.list {
+            if let list = tracking.list, tracking.isListImplied || !hasOwnUnsubscribeLink {
                 throw RequestError(.malformed, list.field, RequestError.noUnsubscribeLinksText)
             }
             if let first = found.first { throw first.error(RequestError.noUnsubscribeLinksText) }
+            // Unsubscribes apply to a list's mail even though Baton adds no links.
+            try readListHeaders()
+            if tracking.list == nil, tracking.isBroadcastStream, let stream = tracking.postmarkMessageStream {
+                try tracking.setList(stream, "MessageStream")
+            }
+            list = tracking.list?.name
             return
         }
-        let isBroadcast = tracking.postmarkMessageStream?.lowercased().contains(bytes: "broadcast") == true
+        let isBroadcast = tracking.isBroadcastStream
         if isBroadcast { tracking.footer = .init() }
         if tracking.list == nil, isBroadcast || !found.isEmpty {
             let tag = found.contains { $0.name == "%tag_unsubscribe_url%" } ? tags.first : nil
@@ -103,10 +112,7 @@ extension MailRequest {
         plan.unsubscribe = list.map {
             UnsubscribeLinks(list: $0, placeholders: Set(found.map(\.name)).sorted(), footer: tracking.footer)
         }
-        let own = list == nil ? [] : lowercasedHeaderValues(named: "list-unsubscribe")
-        let hasOwnLink = own.contains { value in
-            ["http://", "https://", "mailto:"].contains(where: value.contains(bytes:))
-        }
+        let hasOwnLink = list != nil && hasOwnUnsubscribeLink
         plan.unsubscribe?.replacesHeader = !hasOwnLink || found.contains { $0.field.lowercased() == "list-unsubscribe" }
         plan.unsubscribe?.isComposedByBaton = !hasRawContent
         guard !plan.isEmpty else { return }
@@ -137,11 +143,22 @@ extension MailRequest {
         if !plan.isEmpty { self.trackingPlan = plan }
     }
 
+    private var hasOwnUnsubscribeLink: Bool {
+        lowercasedHeaderValues(named: "list-unsubscribe").contains { value in
+            ["http://", "https://", "mailto:"].contains(where: value.contains(bytes:))
+        }
+    }
+
+    /// The request's and the raw message's header fields whose lower-case name passes the test.
+    func headerFields(where isWanted: (String) -> Bool) -> [NamedValue] {
+        let own: [NamedValue] = headers.filter { isWanted($0.name.lowercased()) }
+        guard let raw else { return own }
+        return own + raw.header.fields { isWanted($0) }
+    }
+
     /// The values of a header field, in lower case.
     private func lowercasedHeaderValues(named name: String) -> [String] {
-        (headers.filter { $0.name.lowercased() == name } + (raw?.header.fields { $0 == name } ?? [])).map {
-            $0.value.lowercased()
-        }
+        headerFields(where: { $0 == name }).map { $0.value.lowercased() }
     }
 
     private struct PlaceholderUse {

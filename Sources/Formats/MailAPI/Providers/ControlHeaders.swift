@@ -7,7 +7,7 @@ package enum ControlHeaders {
     package static let providerHeaderNames: Set<String> = Set(MailgunOptions.byHeader.keys).union([
         SendGridHeader.name.lowercased()
     ])
-    /// The fields that Baton obeys only while tracking is on. Otherwise they may be meant for the upstream.
+    /// The fields that Baton obeys and removes only while tracking is on. Otherwise they may be meant for the upstream.
     package static let trackingHeaderNames: Set = [
         "x-pm-trackopens", "x-pm-track-opens", "x-pm-tracklinks", "x-pm-track-links", "x-pm-message-stream",
         "x-ses-list-management-options",
@@ -41,12 +41,31 @@ extension MailRequest {
                 tracking.postmarkMessageStream = value
                 unsubscribePlaceholders.append(PostmarkAPI.unsubscribePlaceholder)
             default:
-                // The value of `X-SES-LIST-MANAGEMENT-OPTIONS` has the form `LIST; topic=TOPIC`.
-                let parts = value.split(bytes: ";").map { ($0.split(atFirst: "=")?.after ?? $0).trimmingBlanks }
-                try tracking.setList(parts.joined(separator: "/"), name)
+                try setSESList(value, name)
                 unsubscribePlaceholders.append(SESAPI.unsubscribePlaceholder)
             }
         }
+    }
+
+    /// Reads the list from the providers' fields, but leaves them in the message, so that the upstream can add its links.
+    mutating func readListHeaders() throws(RequestError) {
+        guard obeysProviderHeaders else { return }
+        let (stream, options) = ("x-pm-message-stream", "x-ses-list-management-options")
+        for (name, field) in headerFields(where: { $0 == stream || $0 == options }) {
+            let value = EncodedWordDecoder.decoded(field).trimmingBlanks
+            if value.isEmpty { continue }
+            if name.lowercased() == stream {
+                tracking.postmarkMessageStream = value
+            } else {
+                try setSESList(value, name)
+            }
+        }
+    }
+
+    /// The value of `X-SES-LIST-MANAGEMENT-OPTIONS` has the form `LIST; topic=TOPIC`.
+    private mutating func setSESList(_ value: String, _ field: String) throws(RequestError) {
+        let parts = value.split(bytes: ";").map { ($0.split(atFirst: "=")?.after ?? $0).trimmingBlanks }
+        try tracking.setList(parts.joined(separator: "/"), field)
     }
 
     private mutating func obey(own name: String, _ value: String) throws(RequestError) {

@@ -10,6 +10,9 @@ struct PostmarkAPI: MailAPI {
     static let unsubscribePlaceholder = "pm:unsubscribe"
     private static let maximumBatchSize = 500
 
+    /// Baton does not know the types of streams, so it goes by the name.
+    static func isBroadcast(stream: String) -> Bool { stream.lowercased().contains(bytes: "broadcast") }
+
     func read(_ request: MailAPIRequest) throws(RequestError) -> MailCall {
         var node = try JSONReader.read(request.body)
         guard isBatch(request) else {

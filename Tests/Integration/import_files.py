@@ -108,6 +108,40 @@ def misleading_columns():
         equal(list(origins(service)), [BOB], "on a terminal")
 
 
+def suspected_opt_outs():
+    """A suspected opt-out stops a script, even with --yes, until the named option answers it; ordinary files pass"""
+    with Stage() as stage:
+        service, carl = Service(stage, tracking=False).start(), "carl@example.net"
+
+        def form(name, headings, yes, no):
+            return write_file(stage, name, f"Email,{headings}\n{ANN},{yes}\n{BOB},{no}\n{carl},{yes}\n")
+
+        archive = f"{stage.directory}/export.zip"
+        with zipfile.ZipFile(archive, "w") as files:
+            files.writestr("contacts.csv", f"Email\n{ANN}\n{BOB}\n{carl}\n")
+            files.writestr("unsubscribed.csv", f"Email\n{BOB}\n")
+        often = "How often would you like to hear from us?"
+        for name, words, cause, option, values in (
+            ("file", [archive, "--sheet", "contacts.csv"], "unsubscribed.csv", "--other-sheets opt-out", ""),
+            ("box", [form("box.csv", "Checkboxes", "Join the mailing list", "")], "empty 1",
+             "--consent 'Checkboxes=VALUES'", "*"),
+            ("often", [form("often.csv", often, "Monthly", "Not at all")], '"Not at all" 1',
+             f"--consent '{often}=VALUES'", "Monthly"),
+            ("dates", [form("dates.csv", "Tarehe", "", "2026-01-02")], "2026-01-02", "--consent 'Tarehe=VALUES'", ""),
+            ("second", [form("second.csv", "Updates,DNC", "yes,", "yes,manual"), "--consent", "Updates=yes"],
+             '"manual" 1', "--consent 'DNC=VALUES'", ""),
+        ):
+            for blanket in [], ["--yes"], ["--json"]:
+                done = command(service.node, "list", "import", name, *words, *blanket)
+                said = done.stdout + done.stderr
+                check(done.returncode == 1 and cause in said and f"add {option}" in said, f"{name} {blanket}: {said}")
+            check(name not in [one["name"] for one in service.json("list", "show")["lists"]], f"{name} was created")
+            service.run("list", "import", name, *words, *shlex.split(option.replace("VALUES", values)))
+            equal([row["email"] for row in exported(service, name) if not row["unsubscribed"]], [ANN, carl], name)
+        plain = form("plain.csv", "Country,Company,Last login", "DE,Acme Corp,2026-01-02", "FR,,")
+        equal([row["unsubscribed"] for row in contacts(service, plain)], [False] * 3, "an ordinary file")
+
+
 @declare(needs="openpyxl")
 def containers():
     """Workbooks, archives and JSON give the same result as their CSV, in all imports"""
@@ -135,7 +169,7 @@ def containers():
                 archive.writestr(name, text)
         fails(service, "--all-agreed --sheet form.csv --column", *IMPORTS[0], path)
         fails(service, "do not want mail", *IMPORTS[0], path, "--sheet", "unsubscribed.csv")
-        equal(contacts(service, path, "--sheet", "table.csv"), expected, "the chosen file")
+        equal(contacts(service, path, "--sheet", "table.csv", "--other-sheets", "ignore"), expected, "the chosen file")
         for size, error in (2 << 30, "more than 1024 MiB"), (10, "damaged"):
             with zipfile.ZipFile(path, "w", zipfile.ZIP_DEFLATED) as archive:
                 archive.writestr("a.csv", TABLE)
@@ -179,4 +213,4 @@ def other_lists():
 
 
 if __name__ == "__main__":
-    main(questions, misleading_columns, containers, libreoffice, other_lists)
+    main(questions, misleading_columns, suspected_opt_outs, containers, libreoffice, other_lists)

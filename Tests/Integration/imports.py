@@ -121,9 +121,8 @@ def hidden_opt_outs():
         for heading in ("DNC", "Removed on", "Stop Time", "Withdrawn", "Revoked at", "Date left", "Cancel date",
                         "Archived at", "Ausgetragen am", "Gekündigt am", "Werbeverbot seit", "退会日"):
             fails(service, f"{heading}=VALUES", *IMPORTS[0], "-", stdin=f"Email,{heading}{dated}")
-        for heading, warns in ("Tarehe", True), ("Birthday", False):
-            done = command(service.node, *IMPORTS[0], "-", stdin=f"Email,{heading}{dated}")
-            equal((done.returncode, "=opt-out" in done.stderr), (0, warns), heading)
+        fails(service, "Tarehe=VALUES", *IMPORTS[0], "-", stdin=f"Email,Tarehe{dated}")
+        load(service, f"Email,Birthday{dated}")
         for text in (f"Unsubscribed contacts\nEmail,Name\n{ANN},Ann\n", f"# Opt-outs\n{ANN}\n", f"Bounced\n{ANN}\n"):
             fails(service, "unsubscribes import", *IMPORTS[0], "-", stdin=text)
             service.run(*IMPORTS[1], "-", stdin=text)

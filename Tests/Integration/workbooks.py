@@ -37,17 +37,19 @@ LEFT = {"Contacts": {"rows": NAMED}, "Unsubscribed": {"rows": [["Email"], [B.upp
 CASES = {
     "merged": ({"rows": OPTED_OUT, "merged": ["B2:B3", "B4:B5"]}, "", [C, D], ""),
     "title": ({"rows": [["Our members"], ["Member", "Name"], *NAMED[1:]], "merged": ["A1:B1"]}, "", EVERYBODY, ""),
-    "hidden": ({"rows": NAMED, "hidden": [2, 3]}, "", EVERYBODY, "2 hidden rows"),
+    "hidden": ({"rows": NAMED, "hidden": [2, 3]}, "--yes", [], "add --hidden-rows skip"),
+    "hidden-imported": ({"rows": NAMED, "hidden": [2, 3]}, "--hidden-rows import", EVERYBODY, ""),
     "hidden-skipped": ({"rows": NAMED, "hidden": [2, 3]}, "--hidden-rows skip", [C, D], ""),
     "hidden-title": ({"rows": [["Members"], *NAMED], "hidden": [1, 9]}, "", EVERYBODY, ""),
-    "other-sheet": (LEFT, "--sheet Contacts", EVERYBODY, "1 contact would get mail"),
+    "other-sheet": (LEFT, "--sheet Contacts", [], "1 contact would get mail"),
     "other-sheet-obeyed": (LEFT, "--sheet Contacts --other-sheets opt-out", [A, C, D], ""),
     "other-sheet-apart": (LEFT | {"Contacts": {"rows": NAMED[:2]}}, "--sheet Contacts", [A], ""),
     "other-list": ({"Contacts": {"rows": NAMED}, "Board": {"rows": NAMED[:2]}}, "--sheet Contacts", EVERYBODY, ""),
     "error": ({"rows": NAMED, "cells": {"B3": "#N/A"}}, "", EVERYBODY, "an error is read as empty, first B3"),
     "consent-error": ({"rows": OPTED_OUT, "cells": {"B3": "#N/A"}}, "", [C, D], "line 3"),
     "only-errors": ({"rows": [["Email", "Newsletter"], [A, "#REF!"], [B, "#REF!"]]}, "", [], "is the error #REF!"),
-    "remarks": ({"rows": NAMED, "cells": {"D2": "met at the fair", "D3": "STOP"}}, "", EVERYBODY, '"STOP" 1'),
+    "remarks": ({"rows": NAMED, "cells": {"D2": "met at the fair", "D3": "STOP"}}, "", [], '"STOP" 1'),
+    "harmless-remark": ({"rows": NAMED, "cells": {"D2": "met at the fair"}}, "", EVERYBODY, "has no heading"),
     "refusal": ({"rows": NAMED, "cells": {"D2": "no emails please"}}, "", [], "questions are open"),
     "stray": ({"rows": NAMED, "cells": {"XFD3": "q", "XFC1": "q"}}, "", EVERYBODY, "column_16384"),
     "lookup": ({"rows": LOOKUP}, "", [], "questions are open"),
@@ -94,7 +96,7 @@ def check_imports(service, folder, cases):
 
 
 def openpyxl():
-    """Merged cells, hidden rows, other sheets, errors, formulas and remarks; a terminal asks about suspicions"""
+    """Merged cells, hidden rows, other sheets, errors, formulas and remarks; a suspicion stops a script"""
     with Stage() as stage:
         service = Service(stage, tracking=False).start()
         write(stage.directory, CASES | UNCALCULATED)

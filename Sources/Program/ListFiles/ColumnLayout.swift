@@ -14,8 +14,6 @@ struct ColumnLayout {
 
     private(set) var columns: [ImportColumn]
     private(set) var questions: [ImportQuestion] = []
-    /// Questions that only a column's shape raises.
-    private(set) var suspicions: [ImportQuestion] = []
     private let content: ImportFile.RecordKind
     private let options: ImportOptions
     /// The line of the header.
@@ -206,29 +204,25 @@ struct ColumnLayout {
     private mutating func flagPossibleConsentColumns() -> [Int] {
         // A file with origins is Baton's own export. It marks contacts who never subscribed, as a status column does.
         let known = columns.compactMap { $0.field == .origin ? .status : $0.consentRule?.kind }
-        var (suspects, shaped) = ([Int](), [Int]())
+        var suspects: [Int] = []
         for (index, column) in columns.enumerated() where column.isUnassigned {
-            let advice = "if it marks an opt-out, add \(ImportOption.column(column.nameInOptions, "opt-out"))"
-            // Without a consent column, a team keeps its opt-outs as notes.
-            let hasNotes =
-                content == .contacts && known.isEmpty
-                && column.profile.sample.contains(where: YesNoAnswerDetector.isOptOutNote)
-            if hasNotes || column.profile.mayExpressConsent(beside: known) {
-                if column.profile.isBesideTable, !column.profile.hasOptOutWording {
-                    shaped.append(index)
-                } else if !options.declaresConsent {
+            if column.profile.mayExpressConsent(beside: known)
+                || content == .contacts && column.profile.mayHideOptOuts(beside: known)
+            {
+                // A `--consent` for another column says nothing about one that is headed like an opt-out.
+                let isHeadedOptOut = column.profile.heading.suggestsOptOut
+                let isAnswered = isHeadedOptOut ? options.allContactsConsented : options.declaresConsent
+                if !isAnswered {
                     suspects.append(index)
+                } else if isHeadedOptOut {
+                    columns[index].warnings.append(
+                        "\(column.heading) is not read as consent; "
+                            + "if it marks an opt-out, add \(ImportOption.column(column.nameInOptions, "opt-out"))")
                 }
-                guard column.profile.heading.suggestsOptOut else { continue }
-                columns[index].warnings.append("\(column.heading) is not read as consent; \(advice)")
             } else if column.profile.isBesideTable, column.profile.filledCount > 0 {
                 columns[index].warnings.append(
-                    "\(column.heading) has no heading, and is not read as consent: \(column.profile.valueCountsSummary); \(advice)"
+                    "\(column.heading) has no heading, and is not read as consent: \(column.profile.valueCountsSummary)"
                 )
-            } else if content == .contacts, known.isEmpty, column.profile.looksLikeFormAnswers {
-                shaped.append(index)
-            } else if content == .contacts, column.profile.mayHoldOptOutDates {
-                columns[index].warnings.append("\(column.heading): only some rows have a date; \(advice)")
             } else if known.isEmpty, !options.declaresConsent, column.profile.filledCount == 0,
                 ConsentRule(column.profile.heading)?.kind == .optIn
             {
@@ -236,7 +230,6 @@ struct ColumnLayout {
             }
         }
         questions += suspects.map { columns[$0].consentQuestion }
-        if !options.declaresConsent { suspicions = shaped.map { columns[$0].consentQuestion } }
         return suspects
     }
 

@@ -80,7 +80,7 @@ struct ColumnProfile {
     }
 
     /// Whether only some rows have a date, as with the date of an opt-out, and the heading does not explain it.
-    var mayHoldOptOutDates: Bool {
+    private var mayHoldOptOutDates: Bool {
         let values = sample.filter { !ConsentRule.normalizedValue($0).isEmpty }
         return dateOrderDetector.dateCount > 0 && dateOrderDetector.dateCount * 2 >= values.count
             && (blankCount > 0 || values.count < sample.count)
@@ -120,7 +120,7 @@ struct ColumnProfile {
     }
 
     /// Whether the values are shaped like a form's answers: a checkbox's label among blanks, or a few choices under a question.
-    var looksLikeFormAnswers: Bool {
+    private var looksLikeFormAnswers: Bool {
         guard !isBesideTable, !isUnrelatedToConsent, !isMostlyAddresses, dateOrderDetector.dateCount == 0,
             filledCount > sample.count, sample.allSatisfy({ $0.contains(where: \.isLetter) })
         else { return false }
@@ -136,12 +136,22 @@ struct ColumnProfile {
     }
 
     /// Whether some value says in words that its contact wants no mail.
-    var hasOptOutWording: Bool {
+    private var hasOptOutWording: Bool {
         let words = Array(normalizedValues)
         return WordSet.unsubscribed.hasAny(of: words) || words.contains(where: WordSet.refusalPrefixes.containsPrefixOf)
             || sample.contains {
                 ColumnHeading(String($0.prefix(200))).suggestsOptOut || YesNoAnswerDetector.isOptOutNote($0)
             }
+    }
+
+    /// Whether a column of contacts may record opt-outs informally: as remarks, dates or a form's answers.
+    ///
+    /// - Parameter known: The kinds of the file's consent columns.
+    func mayHideOptOuts(beside known: [ConsentRule.Kind]) -> Bool {
+        if isBesideTable, hasOptOutWording { return true }
+        // An opt-in column has no place for a later opt-out.
+        if known.allSatisfy({ $0 == .optIn }), mayHoldOptOutDates { return true }
+        return known.isEmpty && (looksLikeFormAnswers || sample.contains(where: YesNoAnswerDetector.isOptOutNote))
     }
 
     /// Whether a column without a `ConsentRule` might still be about consent.

@@ -119,6 +119,7 @@ extension WordSet {
     /// Heading stems of date columns that do not record opt-outs.
     static let nonOptOutDateStems: WordSet = """
         birth geburt creat added join sign regist confirm optin consent subscri updat chang modif order purchas open click
+        born anniversar seen login visit activity renew payment
         """
     /// Stems that suggest consent, in a heading.
     static let consentStems: WordSet = """

@@ -60,8 +60,6 @@ package struct ImportFile {
     /// address column, or a section title between the rows.
     private var titleSuggestingOptOuts: FileTable.Row?
     private var questions: [ImportQuestion] = []
-    /// Doubts that stop no script.
-    private var suspicions: [ImportQuestion] = []
     /// The contacts whose opt-out is on another sheet, by their ids.
     private var idsOptedOutElsewhere: Set<String> = []
     /// The hidden rows to skip. In a file of contacts, their opt-outs still count.
@@ -98,8 +96,7 @@ package struct ImportFile {
         if content == .contacts, options.obeysOtherSheets != false {
             try compare(with: sheets.filter { $0.name != sheet.name && $0.containsAtSign }, options)
         }
-        let open = questions + (options.isInteractive ? suspicions : [])
-        guard open.isEmpty else { throw UnansweredImportQuestions(tables: [(nil, "", open)]) }
+        guard questions.isEmpty else { throw UnansweredImportQuestions(tables: [(nil, "", questions)]) }
     }
 
     /// Looks for contacts who would get mail, although another sheet says that they have opted out.
@@ -114,9 +111,10 @@ package struct ImportFile {
         }
         guard options.obeysOtherSheets == nil, !ids.isEmpty else { return idsOptedOutElsewhere = ids }
         let names = Set(ids.compactMap { sheetsByID[$0] }).sorted().prefix(5).map { "\"\($0)\"" }
-        suspicions.append(
+        questions.append(
             ImportQuestion(
-                "\(countWithNoun(ids.count, "contact")) would get mail, although \(names.joinedAsList()) may list their opt-out",
+                "\(countWithNoun(ids.count, "contact")) would get mail, although \(names.joinedAsList()) may list their opt-out; "
+                    + "read that as opt-out, or ignore it",
                 .choice(["opt-out", "ignore"].map { ImportOption("other-sheets", $0) })))
     }
 
@@ -221,11 +219,10 @@ package struct ImportFile {
         questions =
             [encodingQuestion].compactMap(\.self) + columns.filter(\.hasUnknownConsentCell).map(\.consentQuestion)
             + layout.questions
-        suspicions = layout.suspicions
         if case .cells(let cells) = sheet.content, options.skipsHiddenRows == nil, let first = cells.hiddenRows.min() {
-            suspicions.append(
+            questions.append(
                 ImportQuestion(
-                    "the sheet has \(countWithNoun(cells.hiddenRows.count, "hidden row")), which would be imported, first row \(first)",
+                    "the sheet has \(countWithNoun(cells.hiddenRows.count, "hidden row")), first row \(first); skip or import hidden rows",
                     .choice(["skip", "import"].map { ImportOption("hidden-rows", $0) })))
         }
         let address = columns.filter { $0.field == .address }.map(\.profile)
@@ -278,7 +275,7 @@ package struct ImportFile {
                 "\(columns[index].heading) excludes \(countWithNoun(count, "row")) with an opt-in in another column; "
                     + "if it is not about this mail, add \(ImportOption.column(columns[index].nameInOptions, "text"))")
         }
-        return warnings + columns.flatMap(\.warnings) + suspicions.map(\.warning)
+        return warnings + columns.flatMap(\.warnings)
     }
 
     package var hasConflictingConsentColumns: Bool { !overruledOptInsByColumn.isEmpty }

@@ -42,14 +42,11 @@ package struct ImportOptions {
     private(set) var allContactsConsented = false
     /// Nil while the operator has not said it.
     private(set) var skipsHiddenRows, obeysOtherSheets: Bool?
-    /// Whether somebody is there to answer questions about mere suspicions. Otherwise those cause warnings.
-    let isInteractive: Bool
 
-    /// Whether the operator has said who wants mail, so that no column is in doubt.
+    /// Whether the operator has said who wants mail.
     var declaresConsent: Bool { allContactsConsented || !consentDeclarations.isEmpty }
 
-    package init(_ options: [ImportOption] = [], isInteractive: Bool = false) throws(CommandFailure) {
-        self.isInteractive = isInteractive
+    package init(_ options: [ImportOption] = []) throws(CommandFailure) {
         for option in options { try add(option.name, option.value ?? "") }
     }
 

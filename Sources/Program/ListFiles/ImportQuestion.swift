@@ -19,17 +19,6 @@ package struct ImportQuestion: Sendable {
         self.text = text
         self.answerKind = form
     }
-
-    /// For a suspicion that nobody can be asked about.
-    var warning: String {
-        let options =
-            switch answerKind {
-            case .consent(let column, _): [ImportOption("consent", "\(column)=VALUES"), .column(column, "text")]
-            case .choice(let choices): choices
-            case .text(let option): [option]
-            }
-        return "\(text); to decide, add " + options.map(\.description).joined(separator: " or ")
-    }
 }
 
 /// All that stops an import, so that one more run is enough.

@@ -101,22 +101,24 @@ struct ImportFileTests {
         #expect(consents == [.subscribed, .neverSubscribed])
     }
 
-    private func file(_ heading: String, _ values: [String], isInteractive: Bool) throws -> ImportFile {
+    private func file(_ heading: String, _ values: [String], _ options: [ImportOption] = []) throws -> ImportFile {
         let rows = (0..<12).map { "p\($0)@example.net;\(values[$0 % values.count])\n" }
         let sheets = try Sheet.all(in: Array(("email;\(heading)\n" + rows.joined()).utf8))
-        return try ImportFile(sheets, of: .contacts, ImportOptions(isInteractive: isInteractive))
+        return try ImportFile(sheets, of: .contacts, ImportOptions(options))
     }
 
     @Test(
-        "a column that is shaped like a form's answers is a question on a terminal, and a warning elsewhere",
+        "a column that is shaped like a form's answers or like dates of opt-outs is a question",
         arguments: [
             ("Checkboxes", ["Sign up for our newsletter", ""]), ("Options", ["Join the club", ""]),
             ("Auswahl", ["Newsletter abonnieren", ""]), ("What would you like to receive", ["News", "Nothing"]),
-            ("How often would you like to hear from us?", ["Monthly", "Not at all"]),
+            ("How often would you like to hear from us?", ["Monthly", "Not at all"]), ("Tarehe", ["2026-01-02", ""]),
         ])
     func shapes(_ heading: String, _ values: [String]) throws {
-        #expect(throws: UnansweredImportQuestions.self) { try file(heading, values, isInteractive: true) }
-        #expect(try file(heading, values, isInteractive: false).warnings.count == 1)
+        #expect(throws: UnansweredImportQuestions.self) { try file(heading, values) }
+        for answer in [ImportOption("all-agreed"), ImportOption.column(heading, "text")] {
+            #expect(try file(heading, values, [answer]).warnings == [])
+        }
     }
 
     @Test(
@@ -125,14 +127,15 @@ struct ImportFileTests {
             ("Company", ["Acme Corp", ""]), ("Tags", ["Spring fair", ""]), ("Segment", ["Retail", ""]),
             ("How did you hear of us?", ["A friend", "Radio"]), ("How many guests?", ["1", "2"]),
             ("Which country?", ["France", "Spain"]), ("archived", ["false"]), ("gift_wrap", ["FALSE"]),
+            ("Last login", ["2026-01-02", ""]), ("Born", ["1980-01-02", ""]),
         ])
     func ordinaryShapes(_ heading: String, _ values: [String]) throws {
-        #expect(try file(heading, values, isInteractive: true).warnings == [])
+        #expect(try file(heading, values).warnings == [])
     }
 
     @Test("a no in every row still stops an import if it may be about consent", arguments: ["can_email", "gdpr_ok"])
     func constantNo(_ heading: String) {
-        #expect(throws: UnansweredImportQuestions.self) { try file(heading, ["false"], isInteractive: false) }
+        #expect(throws: UnansweredImportQuestions.self) { try file(heading, ["false"]) }
     }
 
     @Test("whatever columns a file has, the suggested options leave no question open")

@@ -22,7 +22,7 @@ let contactFileOptions = [
 ]
 
 extension Arguments {
-    /// Whether a person is there to answer questions that a script does not need to answer.
+    /// Whether a person is there to answer questions.
     var isInteractive: Bool {
         isatty(STDIN_FILENO) == 1 && isatty(STDERR_FILENO) == 1 && !has("yes") && !has("json")
             && !positionals.contains("-")
@@ -59,7 +59,7 @@ extension ImportFile {
         let given = (importFileOptions + contactFileOptions).flatMap { option in
             arguments.texts(option.name).map { ImportOption(option.name, $0) }
         }
-        var options = try ImportOptions(given, isInteractive: arguments.isInteractive)
+        var options = try ImportOptions(given)
         let sheets = try Sheet.all(in: FileContent.readOrThrow(path))
         var answers: [ImportOption] = []
         while true {
@@ -71,7 +71,7 @@ extension ImportFile {
                 return file
             } catch let open as UnansweredImportQuestions where arguments.isInteractive {
                 answers += try ImportPrompter.ask(open)
-                options = try ImportOptions(given + answers, isInteractive: true)
+                options = try ImportOptions(given + answers)
             }
         }
     }

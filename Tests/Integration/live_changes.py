@@ -121,11 +121,16 @@ def failed_start():
         machine.run("systemctl start baton && baton wait")
         invitation = site.machine(HOSTS[1]).install().run(f"{GROW} --provider sendgrid --password-file - >/dev/null; "
                                                           "baton setup --print invitation").split()[-1]
+        refused(machine, f"baton setup {invitation} --start", "has suppressions, API keys and domains")
+        check_records(machine)
+        machine = site.machine(HOSTS[2]).install()
+        machine.run("baton setup --provider sendgrid --password-file - --start && baton wait")
+        identity = machine.file("/var/lib/baton/node.json").read_text()
         take_port(machine, 7400)
         status, output = machine.execute(f"baton setup {invitation} --start")
         check(status == 1 and "runs with the old files again" in output, f"joining on a taken port: {output}")
         machine.run("baton wait")
-        check_records(machine)
+        equal(machine.file("/var/lib/baton/node.json").read_text(), identity, "the data directory's identity")
 
 
 @declare(needs="root knot")

@@ -513,24 +513,49 @@ systemctl start baton
 """
 
 
+def on_packaged_machine(stage, script):
+    """Runs the script beside the node that the package has started, and returns its output."""
+    write_file(stage, "systemctl", SYSTEMCTL, 0o755)
+    Path(stage.directory, "baton").symlink_to(Path(BATON).resolve())
+    done = subprocess.run(["unshare", "--mount", "sh", "-ec", PACKAGED_MACHINE + script], input="", text=True,
+                          env=os.environ | {"PATH": f"{stage.directory}:{os.environ['PATH']}"},
+                          stdout=subprocess.PIPE, stderr=subprocess.STDOUT, check=False)
+    equal(done.returncode, 0, f"the exit status after {done.stdout}")
+    return done.stdout
+
+
 @declare(needs="root fixed-ports")
 def calm_start():
     """the package's node becomes the first of a cluster, and setup prints nothing alarming"""
     with Stage() as stage:
-        write_file(stage, "systemctl", SYSTEMCTL, 0o755)
-        Path(stage.directory, "baton").symlink_to(Path(BATON).resolve())
-        script = f"""{PACKAGED_MACHINE}
+        said = on_packaged_machine(stage, f"""
             baton setup --hosts 127.0.0.1,127.0.0.2,127.0.0.3 --upstream 127.0.0.1:{Upstream(stage).port} --port 25
-            baton setup --relay-from 10.0.0.20 --start"""
-        done = subprocess.run(["unshare", "--mount", "sh", "-ec", script], input="", text=True, check=False,
-                              env=os.environ | {"PATH": f"{stage.directory}:{os.environ['PATH']}"},
-                              stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
-        said = done.stdout
-        check(done.returncode == 0 and "had no mail" in said and "started the node" in said, said)
+            baton setup --relay-from 10.0.0.20 --start""")
+        check("had no mail" in said and "started the node" in said, said)
         equal(re.findall(r"warning:|degraded|mv /|WARN +\S+ +name", said), [], f"alarming words in {said}")
+
+
+@declare(needs="root fixed-ports")
+def packaged_data():
+    """the package's node keeps its opt-outs and keys when it founds a cluster, and setup never leaves them behind"""
+    with Stage() as stage, Stage() as other:
+        cluster = f"--hosts 127.0.0.1,127.0.0.2,127.0.0.3 --upstream 127.0.0.1:{Upstream(stage).port}"
+        invitation = re.search(r"baton setup (ey\S+)", setup(other, f"{cluster} --node 127.0.0.2"))[1]
+        said = on_packaged_machine(stage, f"""
+            until baton key add shop --sender example.com >/dev/null; do sleep 0.1; done
+            baton suppressions add objected@example.net
+            for words in '{invitation}' '{invitation} --start' '{cluster} --data /var/lib/other --start'; do
+                if baton setup $words --node 127.0.0.1; then exit 1; fi
+                cmp '{ROOT}/ops/packaging/baton.json5' /etc/baton/baton.json5
+            done
+            baton setup {cluster} --node 127.0.0.1 --start
+            echo stored:; baton key list; baton suppressions list""")
+        before, _, stored = said.rpartition("stored:")
+        equal([before.count(text) for text in ("has suppressions and API keys", "restore FILE --merge")], [3, 3], said)
+        check("keeps its name and data" in before and "shop" in stored and "objected@example.net" in stored, said)
 
 
 if __name__ == "__main__":
     main(member, refusals, providers, hosted_relays, former_presets, invitations, deployment, renewal, joining,
          hand_edits, released_files, forced_senders, ports, any_order, replaced_values, many_rules, one_machine,
-         calm_start)
+         calm_start, packaged_data)

@@ -21,7 +21,9 @@ struct SetupAdvice {
     }
 
     private var needsInvitation: Bool {
-        plan.ownHost != nil && (dataDirectoryNodeName == nil || replacedNodeName != nil || arguments.has("hosts"))
+        guard plan.ownHost != nil else { return false }
+        return dataDirectoryNodeName == nil || replacedNodeName != nil || draft.growsStandaloneNode
+            || arguments.has("hosts")
     }
 
     /// Whether `config apply` brings the whole change to the other hosts. It keeps their certificates and addresses.

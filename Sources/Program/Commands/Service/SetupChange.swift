@@ -25,7 +25,7 @@ struct SetupChange {
         let file = draft.options.file
         (self.draft, self.files) = (draft, files)
         data = DataDirectoryFiles(of: file, in: files.directory)
-        formerData = draft.previousConfiguration.flatMap { DataDirectoryFiles(of: $0, in: files.directory) }
+        formerData = draft.formerNodeConfiguration.flatMap { DataDirectoryFiles(of: $0, in: files.directory) }
         formerRecord = RollbackRecord(beside: files.configurationPath)
         dataOwner = data?.owner
         let configuration = Configuration.read(file.bytes, directory: files.directory).configuration
@@ -45,6 +45,10 @@ struct SetupChange {
             if changesLogin, let answer = submitToNode(isDryRun: true), answer.loginRejected == true {
                 throw refusal(answer)
             }
+            // Refuse now, while the running node still has its own file. Its queue may yet empty before the start.
+            if let replacedNodeName, let data, files.isUsedBySystemdService, AdminClient.local(data.path).isAnswering {
+                try requireNoStoredData(at: replacedNodeName, in: data.path)
+            }
             // A later `--start` no longer knows the former directory.
             if replacedNodeName == nil, let (directory, _) = abandonedData {
                 Output.writeError(
@@ -55,6 +59,7 @@ struct SetupChange {
         }
         if let (directory, owner) = abandonedData {
             try requireNoMail(at: owner, in: directory)
+            try requireNoStoredData(at: owner, in: directory)
             return try files.installForService(text, files: named)
         }
         let isChanged = files.differs(text, files: named)
@@ -89,14 +94,14 @@ struct SetupChange {
 
     private func restart() throws {
         if replacedNodeName == nil, let (directory, _) = abandonedData {
-            Output.writeError("note: the node starts empty; its keys, users and history stay in \(directory)")
+            Output.writeError("note: the node starts empty; its history and audit log stay in \(directory)")
         }
         var keptData: String?
         if let replacedNodeName, let data {
             guard systemctl("stop") else { throw startFailure(action: "stop") }
             let kept = try data.setAside(as: "before")
             Output.writeLine(
-                "the former node \(replacedNodeName) had no mail; its data, with any keys, users and history, is kept in \(kept)"
+                "the former node \(replacedNodeName) had no mail, keys or opt-outs; its history and audit log are kept in \(kept)"
             )
             keptData = kept
         }
@@ -131,9 +136,24 @@ struct SetupChange {
         guard let obstacle = AdminClient.local(data).waitForEmptyQueue() else { return }
         throw CommandFailure(
             "nothing was changed, because the former node \(former) may still have mail (\(obstacle)). Try "
-                + "again when its queue is empty, or give up that mail: systemctl stop baton; mv \(data) \(data).before"
+                + "again when it runs with an empty queue, or give up its mail, keys and opt-outs: \(discardCommand(data))"
         )
     }
+
+    private func requireNoStoredData(at former: String, in data: String) throws {
+        let kinds = try AdminClient.local(data).storedDataKinds()
+        guard !kinds.isEmpty else { return }
+        throw CommandFailure(
+            """
+            nothing was changed, because the former node \(former) has \(formatList(kinds)), which the new node would lack
+              1. save them: baton backup FILE --queue
+              2. empty this host: \(discardCommand(data))
+              3. repeat this command
+              4. once all nodes run, add them: baton restore FILE --merge
+            """)
+    }
+
+    private func discardCommand(_ data: String) -> String { "systemctl stop baton; mv \(data) \(data).before" }
 
     /// The rollback record, if this change has written it.
     private var newRecord: RollbackRecord? { RollbackRecord(beside: path).flatMap { $0 == formerRecord ? nil : $0 } }

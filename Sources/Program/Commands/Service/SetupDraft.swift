@@ -8,6 +8,8 @@ internal import Primitives
 struct SetupDraft {
     /// The existing file, unless it is a placeholder or is replaced.
     let previousConfiguration: ConfigurationEditor?
+    /// The existing file even if it is replaced, because it names the node and its data. Nil for the package's node without data.
+    let formerNodeConfiguration: ConfigurationEditor?
     /// Whether a single node that has run becomes the first host of a cluster. It keeps its name, and so its data.
     private(set) var growsStandaloneNode = false
     private(set) var options: SetupOptionApplier
@@ -23,6 +25,7 @@ struct SetupDraft {
     init(_ arguments: Arguments, _ invitation: Invitation?, in files: SetupFiles) async throws {
         let existing = arguments.has("replace") ? nil : try files.existingConfiguration()
         previousConfiguration = existing?.isPlaceholder == false ? existing?.file : nil
+        formerNodeConfiguration = Self.findFormerNode(in: files)
         let postfix = arguments.text("from-postfix")
         let isAsking =
             previousConfiguration == nil && invitation == nil
@@ -37,10 +40,7 @@ struct SetupDraft {
             arguments: arguments, directory: files.directory, promptsForMissingOptions: isAsking, file: start)
         try plan.write(to: &options.file, directory: files.directory)
         try applyHostOptions()
-        // `--replace` may be the way out of a file that cannot be read.
-        if let former = try? files.existingConfiguration(), !former.isPlaceholder {
-            try keepNodeName(of: former.file, plan, isJoining: invitation != nil)
-        }
+        if let former = formerNodeConfiguration { try keepNodeName(of: former, plan, isJoining: invitation != nil) }
         if plan.ownHost != nil { try chooseClusterSecret(invitation?.secret) }
         if let invitation { try await applyInvitation(invitation) } else { try options.apply() }
         if let postfix { try importPostfixConfiguration(postfix) }
@@ -52,6 +52,13 @@ struct SetupDraft {
                     + "your own (\(printable(formatList(lost)))). To give them up, add --replace")
         }
         try existing.copyComments(to: &options.file)
+    }
+
+    private static func findFormerNode(in files: SetupFiles) -> ConfigurationEditor? {
+        // `--replace` may be the way out of a file that cannot be read.
+        guard let former = try? files.existingConfiguration() else { return nil }
+        guard former.isPlaceholder else { return former.file }
+        return DataDirectoryFiles(of: former.file, in: files.directory)?.mayHaveData == true ? former.file : nil
     }
 
     private static let leavingClusterError = CommandFailure(

@@ -9,7 +9,7 @@ from broadcasts import await_sent, start
 from event_support import ANN, BOB, Service, links
 from history_storage import complain
 from lists import load
-from support import Stage, check, equal, main, until
+from support import Stage, check, equal, main, submit, until
 from templates import save
 from tracking import SENDER, message, wire
 
@@ -51,6 +51,60 @@ def scope():
             expected |= {(subject, address) for address in (ANN, BOB) if address not in skipped}
         service.node.await_empty()
         equal({(mail.parsed()["Subject"], mail.recipients[0]) for mail in service.upstream.mail[2:]}, expected, "mail")
+
+
+def own_unsubscribe_field():
+    """A complaint about mail with List-Unsubscribe stops only such mail, also after the message's journal is gone"""
+    with Stage() as stage:
+        service = Service(stage, feedback=True, tracking=False).start()
+        eve, field = "eve@example.net", "List-Unsubscribe: <https://shop.example/leave>\r\n"
+
+        def send(subject, to, fields):
+            header = f"Subject: {subject}\r\nMessage-ID: <{subject}@example.com>\r\nPrecedence: bulk\r\n{fields}"
+            submit(service.node, f"{header}\r\nHello\r\n".encode(), to=to)
+
+        def report(subject, address, kind="complained"):
+            until(lambda: complain(service.feedback[0], f"<{subject}@example.com>", address, kind), f"{kind}: {address}")
+
+        sent = [("first", ANN, field), ("second", BOB, field), ("plain", eve, "")]
+        for subject, address, fields in sent:
+            send(subject, [address], fields)
+            service.copies(subject)
+            report(subject, address, "delivered")
+        report("first", ANN)
+        journals = {entry["id"] for entry in service.json("journals")["journals"]}
+        service.node.stop()
+        service.node.start()
+        until(lambda: journals.isdisjoint(e["id"] for e in service.json("journals")["journals"]), "the journal is gone")
+        report("second", BOB)
+        report("plain", eve)
+        equal(left(service), [(ANN, "*"), (BOB, "*")], "unsubscribes")
+        entries = service.json("suppressions", "list")["suppressions"]
+        equal([(entry["address"], entry.get("until")) for entry in entries], [(eve, None)], "suppressions")
+        send("news", [ANN, BOB, "new@example.net"], field)
+        send("reset", [ANN, BOB], "")
+        service.node.await_empty()
+        mailed = {mail.parsed()["Subject"]: mail.recipients for mail in service.upstream.mail[3:]}
+        equal(mailed, {"news": ["new@example.net"], "reset": [ANN, BOB]}, "mail")
+
+
+def complaint_bypass():
+    """Mail that bypasses its own key's complaint is sent, while the key's other queued mail is stopped"""
+    with Stage() as stage:
+        service = Service(stage, feedback=True, tracking=False).start()
+        sent = service.send("first")["messageId"]
+        service.copies("first")
+        service.run("upstreams", "disable", "up1")
+        service.send("queued")
+        until(lambda: complain(service.feedback[0], sent, ANN), "the complaint")
+        response = service.call("POST", "/v3/mail/send", {
+            "from": {"email": SENDER}, "personalizations": [{"to": [{"email": ANN}]}], "subject": "bypass",
+            "content": [{"type": "text/plain", "value": "Hello"}],
+            "mail_settings": {"bypass_spam_management": {"enable": True}}})
+        equal(response.status, 202, response.body)
+        service.run("upstreams", "enable", "up1")
+        service.node.await_empty()
+        equal([mail.parsed()["Subject"] for mail in service.upstream.mail if mail.sender], ["first", "bypass"], "mail")
 
 
 def page():
@@ -127,4 +181,4 @@ def any_content():
 
 
 if __name__ == "__main__":
-    main(scope, page, any_content)
+    main(scope, own_unsubscribe_field, complaint_bypass, page, any_content)

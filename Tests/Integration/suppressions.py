@@ -110,6 +110,40 @@ def overlapping_import():
             check(response.status == 400 and text in response.body.decode(), f"{field}: {response.body}")
 
 
+@declare("basic")
+def queued_mail():
+    """Adding an entry stops and counts the queued mail on every node, and never shortens an entry"""
+    with Stage() as stage:
+        upstream = Upstream(stage)
+        first, second, _ = nodes = stage.cluster([upstream.port]).nodes
+        for node in nodes:
+            node.launch()
+        for node in nodes:
+            node.await_ready()
+        command(first, "upstreams", "disable", "up1").check_returncode()
+        until(lambda: "disabled" in command(second, "upstreams", "--json").stdout, "the upstream is disabled")
+        for node in first, second:
+            for to in [GONE.upper(), ANN], ["eve@closed.example.net"], ["eve@sub.closed.example.net"]:
+                submit(node, b"Subject: queued\r\n\r\nHello\r\n", to=to)
+
+        def add(*words):
+            return json.loads(command(first, "suppressions", "add", *words, "--json").stdout)
+
+        equal(add(GONE, "@closed.example.net", "other@example.net")["stoppedMessages"], 4, "stopped messages")
+        command(first, "upstreams", "enable", "up1").check_returncode()
+        for node in first, second:
+            node.await_empty()
+        mailed = sorted(address for mail in upstream.mail if mail.sender for address in mail.recipients)
+        equal(mailed, [ANN] * 2 + ["eve@sub.closed.example.net"] * 2, "recipients")
+
+        equal(add(GONE, "--until", "90d").get("kept"), 1, "kept entries")
+        path = write_file(stage, "list.csv", f"address,cause,until\n{GONE},bounce,\n{ANN},hand,\n{ANN},hand,1d\n")
+        command(first, "suppressions", "import", path, "--yes").check_returncode()
+        for address in GONE, ANN:
+            entry = json.loads(command(first, "suppressions", "list", address, "--json").stdout)
+            equal((entry["cause"], entry.get("until")), ("hand", None), address)
+
+
 def dry_run_with_repeats():
     """A dry run counts an address once, although it is repeated after the first sorted run"""
     with Stage() as stage:
@@ -142,4 +176,4 @@ def imported_domains():
 
 
 if __name__ == "__main__":
-    main(smtp_and_http, released_takeover, overlapping_import, dry_run_with_repeats, imported_domains)
+    main(smtp_and_http, released_takeover, overlapping_import, queued_mail, dry_run_with_repeats, imported_domains)

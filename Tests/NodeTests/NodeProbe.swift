@@ -252,7 +252,11 @@ final class NodeProbe {
     // MARK: The suppression store
 
     /// Writes to the store, as the operator or another node does.
-    func store(_ writes: RecordWrite...) { feed(write(toStore: writes)) }
+    func store(_ writes: RecordWrite...) {
+        feed(write(toStore: writes))
+        let optOuts = writes.map(\.key).filter { suppression(key: $0)?.isOptOut == true }
+        if !optOuts.isEmpty { feed(.suppressions(.optedOut(optOuts.map(KeyFilter.Hash.init)))) }
+    }
 
     func suppression(of address: Address) -> Suppression? {
         Suppression.keys(address.description).compactMap(suppression(key:)).first

@@ -16,6 +16,10 @@ package enum StoredField: String, Sendable {
     /// A group of messages that are cancelled together.
     case batch
     case list
+    /// The header has `List-Unsubscribe`, and the sender does not bypass unsubscribes.
+    case unsubscribable
+    /// The sender bypasses the suppressions that complaints about its own mail have caused.
+    case bypass
     /// Marks bulk mail. The value is the identifier in its `List-Id` field, or empty.
     case bulk
     /// The sender gets no bounce messages or delay warnings. Unlike `NOTIFY=NEVER`, it leaves upstreams' reports to Baton on.
@@ -75,6 +79,12 @@ extension AcceptRecord {
     /// The number of recipients without the archive copies, which come last and are hidden from the sender.
     package var nonArchiveRecipientCount: Int {
         StoredField.archive.values(in: headerFields).first.flatMap { Int($0) }.map { max(0, $0) } ?? recipients.count
+    }
+
+    /// The list whose unsubscribes stop the message; `*` if only those from all lists do, and nil if none do.
+    package var unsubscribeScope: String? {
+        StoredField.list.values(in: headerFields).first
+            ?? (StoredField.unsubscribable.occurs(in: headerFields) ? "*" : nil)
     }
 
     package var categoryNames: [MailCategories.Name] {

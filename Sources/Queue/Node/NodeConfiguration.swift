@@ -94,13 +94,6 @@ package struct NodeConfiguration: Hashable, Sendable {
         suppressions.check == .auto || suppressions.check == .rcpt
     }
 
-    /// Whether to check suppressions before each try. That includes resends, which may come hours after the check at submission,
-    /// and Baton's own reports, which have had no such check.
-    func checksSuppressionsAtTry(_ key: MessageKey, _ queue: borrowing MessageQueue) -> Bool {
-        suppressions.check == .routing
-            || (queue[key].wasResent || queue[key].isOwnReport) && suppressions.check != .off
-    }
-
     func routeMatch(_ route: Int, _ router: Router) -> RouteExplanation.RouteMatch {
         guard let position = router.configurationIndex(ofRoute: route) else { return .none }
         let first = bounces.upstreams.isEmpty ? 0 : 1

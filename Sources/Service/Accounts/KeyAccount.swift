@@ -203,6 +203,6 @@ extension SuppressedAddress {
     fileprivate init(_ entry: Suppression) {
         self.init(
             address: entry.address, isComplaint: entry.cause == .complaint, reason: entry.reason, created: entry.at,
-            expires: entry.until)
+            expires: entry.expiresAt)
     }
 }

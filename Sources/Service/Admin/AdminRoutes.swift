@@ -116,6 +116,7 @@ extension AdminAPI {
         .bind(Endpoints.suppressions) { try await $0.listSuppressions($1, $2) },
         .bind(Endpoints.suppression) { try await $0.suppressions($1).find($1.pathParameter) },
         .bind(Endpoints.addSuppressions) { try await $0.suppressions($1).add($2) },
+        .bind(Endpoints.suppressedMail) { try await $0.suppressions($1).countQueuedMail($2, reach: $0.queryScope($1)) },
         .bind(Endpoints.removeSuppressions) { try await $0.suppressions($1).remove($2) },
     ]
 

@@ -129,7 +129,7 @@ extension LogEvent {
                 "suppressed",
                 [
                     .init("to", entry.address), .init("cause", entry.cause.rawValue), .init("upstream", entry.upstream),
-                    .init("reason", entry.reason), .init("until", entry.until?.rfc3339 ?? "-"),
+                    .init("reason", entry.reason), .init("until", entry.expiresAt?.rfc3339 ?? "-"),
                 ]
             )
         case .suppressionsChanged(let added, let removed, let address, let by):

@@ -28,6 +28,8 @@ extension Endpoints {
         .get("suppressions/{address}", .read, "baton suppressions list ADDRESS")
     package static let addSuppressions = Endpoint<SuppressionsRequest, SuppressionsChangeAnswer>
         .post("suppressions", .operate, audit: "suppressions add", dryRun: .supported)
+    package static let suppressedMail = Endpoint<Query<SuppressedMailParameter>, SuppressedMailAnswer>
+        .get("suppressed-mail", .read, "the number of queued `messages` that entries for these addresses stop")
     package static let removeSuppressions = Endpoint<SuppressionsRequest, SuppressionsChangeAnswer>
         .post("suppressions/remove", .operate, audit: "suppressions remove", dryRun: .supported)
         .acceptingFields(.suppressions).acceptingNestedFields([SuppressionsRequest.Entry.CodingKeys.address])
@@ -59,5 +61,7 @@ extension SuppressionsRequest: MultiEndpointRequest {
 package enum QueueParameter: String, QueryParameter {
     case to, from, user, client, provider, messageId, upstream, state, olderThan, uncertain, id, limit, after, by
 }
+
+package enum SuppressedMailParameter: String, QueryParameter { case address }
 
 package enum SuppressionsParameter: String, QueryParameter { case match, cause, olderThan, after, limit, count }

@@ -24,7 +24,7 @@ package struct SuppressionAnswer: Codable, Hashable, Sendable {
         upstream = entry.upstream.isEmpty ? nil : entry.upstream
         user = entry.user.isEmpty ? nil : entry.user
         at = entry.at.rfc3339
-        until = entry.until?.rfc3339
+        until = entry.expiresAt?.rfc3339
     }
 }
 
@@ -86,4 +86,14 @@ package struct SuppressionsChangeAnswer: Codable, Hashable, Sendable {
     package var changed: Int
     package var removed: Int
     package var refused: [RefusedEntry]
+    /// The number of entries that stay as they are, because they are stricter than the new ones; nil if there are none.
+    package var kept: Int?
+}
+
+/// `GET /api/v1/suppressed-mail`.
+package struct SuppressedMailAnswer: Codable, Hashable, Sendable {
+    /// The number of queued messages that still have one of the addresses as a recipient.
+    package var messages: Int
+    /// The nodes whose messages are missing from the count.
+    package var silent: [String]
 }

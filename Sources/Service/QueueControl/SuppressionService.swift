@@ -1,7 +1,9 @@
 internal import Cluster
+internal import Configuration
 package import Node
 package import NodeServices
 package import Primitives
+internal import Routing
 internal import SMTP
 
 /// Reads and changes the suppression list. Every node has the whole list, so no peer is queried.
@@ -74,7 +76,8 @@ package struct SuppressionService: Service {
         for (index, entry) in asked.suppressions.enumerated() {
             do throws(ServiceError) {
                 let new = try suppression(entry, asked, until: end, now)
-                entries[Suppression.key(new.address)] = new
+                let key = Suppression.key(new.address)
+                entries[key] = entries[key].map(new.merged) ?? new
             } catch {
                 change.refused.append(.init(index: index, address: entry.address, text: error.text))
             }
@@ -86,10 +89,18 @@ package struct SuppressionService: Service {
         let replaced = existing.filter { entries[$0.key] == nil }.map { RecordWrite(key: $0.key, value: nil) }
         change.added =
             entries.count - Set(existing.compactMap { Suppression($0) }.map { Suppression.key($0.address) }).count
-        for record in EnsureMode.isRequested && isCurrent ? existing : [] {
-            guard let old = Suppression(record), var new = entries[record.key] else { continue }
-            (new.address, new.by, new.at, new.user) = (old.address, old.by, old.at, old.user)
-            if new.write == old.write { entries[record.key] = nil }
+        for record in existing {
+            guard let old = Suppression(record), let asked = entries[Suppression.key(old.address)] else { continue }
+            var new = asked.merged(with: old)
+            entries[Suppression.key(old.address)] = new
+            guard entries[record.key] != nil else { continue }
+            if new == old, asked != old {
+                entries[record.key] = nil
+                change.kept = (change.kept ?? 0) + 1
+            } else if EnsureMode.isRequested, isCurrent {
+                (new.address, new.by, new.at, new.user) = (old.address, old.by, old.at, old.user)
+                if new.write == old.write { entries[record.key] = nil }
+            }
         }
         change.changed = entries.count - change.added
         guard !change.dryRun, !entries.isEmpty else { return change }
@@ -98,6 +109,24 @@ package struct SuppressionService: Service {
             source.write(sorted + replaced, by: caller.name),
             as: .init(listing: Self.addresses(of: sorted)))
         return change
+    }
+
+    /// Counts the queued messages that entries for these addresses stop.
+    package func countQueuedMail(_ query: Query<SuppressedMailParameter>, reach: QueryScope) async throws(ServiceError)
+        -> SuppressedMailAnswer
+    {
+        let addresses = try query.validated().map(\.value)
+        var answer = SuppressedMailAnswer(messages: 0, silent: [])
+        if services.process.currentConfiguration.suppressions.check != .off {
+            var filter = QueueFilter()
+            (filter.toAnyOf, filter.unfinishedOnly) = (Set(addresses.map { canonicalAddress($0) }), true)
+            answer.messages = await services.queue.list(filter, limit: 0).matched
+        }
+        guard reach == .cluster else { return answer }
+        let peers = await services.gatherFromPeers(Endpoints.suppressedMail.query(query), timeout: PeerTimeout.listing)
+        answer.messages += peers.responses.reduce(0) { $0 + $1.answer.messages }
+        answer.silent = peers.silent
+        return answer
     }
 
     package func remove(_ asked: SuppressionsRequest) async throws(ServiceError) -> SuppressionsChangeAnswer {

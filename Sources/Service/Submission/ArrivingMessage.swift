@@ -181,10 +181,10 @@ package final class ArrivingMessage {
         if purpose != .imported { fingerprint = fingerprinter.finish(&piece, envelope, &summary, user: user) }
         if hasHeader { try processHeader(in: &piece, isWhole: true, user: user, senders) }
         processLastPiece(&piece)
-        let bulk = pipeline.bulkMailDetector.extractBulkMarker(
+        let markers = pipeline.bulkMailDetector.extractMarkers(
             from: &summary.headerFields, recipients: envelope.recipients.count)
         // An import brings its own stored fields.
-        if let bulk, purpose != .imported { summary.headerFields.append(bulk) }
+        if purpose != .imported { summary.headerFields += markers }
         guard stream != nil || piece.count > Node.maximumInlineContentBytes && !staysInMemory else {
             return .inline(piece)
         }

@@ -1,7 +1,7 @@
 internal import Journal
 internal import Primitives
 
-/// Recognises bulk mail, so that a hold for a bad list can spare its sender's other mail.
+/// Recognises bulk mail, so that a hold for a bad list can spare its sender's other mail, and so that unsubscribes apply.
 package struct BulkMailDetector: Sendable {
     /// A message or a request with this many recipients is bulk mail, whatever its header says.
     package static let bulkRecipientThreshold = 20
@@ -13,10 +13,11 @@ package struct BulkMailDetector: Sendable {
     /// - Parameter routed: The names of the fields that stay, because routes match on them.
     init(keeping routed: [[UInt8]] = []) { self.routingFieldNames = routed }
 
-    /// Removes these fields from the collected ones. Returns the `StoredField.bulk` of the message, if it is bulk mail.
-    func extractBulkMarker(from fields: inout [[UInt8]], recipients: Int) -> [UInt8]? {
+    /// Removes these fields from the collected ones. Returns `StoredField.bulk` and `.unsubscribable`, where they apply.
+    func extractMarkers(from fields: inout [[UInt8]], recipients: Int) -> [[UInt8]] {
         var isBulk = recipients >= Self.bulkRecipientThreshold
         var list = ""
+        var hasUnsubscribeField = false
         fields.removeAll { field in
             let name = Array(field.prefix { $0 != 0x3a })
             guard Self.bulkHeaderNames.contains(name) else { return false }
@@ -24,11 +25,14 @@ package struct BulkMailDetector: Sendable {
             if name.elementsEqual("list-id".utf8) {
                 list = (value.split(atLast: "<")?.after ?? value).trimmingScalars { $0 == ">" || $0 == " " }
             }
+            if name.elementsEqual("list-unsubscribe".utf8) { hasUnsubscribeField = true }
             if !name.elementsEqual("precedence".utf8) || ["bulk", "list"].contains(where: { value.hasPrefix($0) }) {
                 isBulk = true
             }
             return !routingFieldNames.contains(name)
         }
-        return isBulk ? StoredField.bulk.encodedField(list) : nil
+        guard isBulk else { return [] }
+        return [StoredField.bulk.encodedField(list)]
+            + (hasUnsubscribeField ? [StoredField.unsubscribable.encodedField("")] : [])
     }
 }

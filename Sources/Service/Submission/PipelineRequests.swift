@@ -147,7 +147,9 @@ extension Pipeline {
             result.refusal = result.suppressedRecipients.first?.reply
         }
         // A producer has checked its recipients' consent already.
-        guard !mail.isFromProducer, let list = mail.storedFields.first(where: { $0.field == .list })?.value else {
+        guard !mail.isFromProducer else { return result }
+        guard let list = mail.storedFields.first(where: { $0.field == .list })?.value else {
+            result.bypassesListUnsubscribes = await bypassesUnsubscribesOfAllRecipients(mail)
             return result
         }
         let suppressed = Set(result.suppressedRecipients.map(\.address))
@@ -160,6 +162,16 @@ extension Pipeline {
             }
         }
         return result
+    }
+
+    /// For mail without a list, to which unsubscribes apply if its header turns out to have `List-Unsubscribe`.
+    private func bypassesUnsubscribesOfAllRecipients(_ mail: RequestedMail) async -> Bool {
+        guard !mail.bypassedConsentStates.isEmpty else { return false }
+        for address in mail.envelope.recipients {
+            let consent = await node.consent(of: address, toList: MailingList.wildcardName, user: mail.key.name)
+            guard consent == .given || mail.bypassedConsentStates.contains(consent) else { return false }
+        }
+        return true
     }
 
     private func refusal(of mail: RequestedMail) -> Reply? {
@@ -224,7 +236,11 @@ extension Pipeline {
     private func receive(_ mail: RequestedMail, startingWith first: [UInt8]) async -> RequestedMailAnswer {
         var mail = await markingRetry(mail)
         let checked = await check(mail)
-        if checked.bypassesListUnsubscribes { mail.storedFields.removeAll { $0.field == .list } }
+        if checked.bypassesListUnsubscribes {
+            mail.storedFields.removeAll { $0.field == .list }
+            mail.isExemptFromUnsubscribes = true
+        }
+        if mail.bypassedSuppressionCauses.contains(.complaint) { mail.storedFields.append((.bypass, "")) }
         // Do not bounce unsubscribed recipients yet: each delivery attempt checks the unsubscribes again.
         let bounced = checked.suppressedRecipients.filter { $0.reply != Unsubscription.refusal }
         var answer =
@@ -295,6 +311,9 @@ extension Pipeline {
             trace = session
         }
         if let rewrittenSender { envelope.reversePath = envelope.reversePath.map(rewrittenSender.completed) }
+        if mail.isExemptFromUnsubscribes {
+            summary.headerFields.removeAll { StoredField.unsubscribable.occurs(in: [$0]) }
+        }
         summary.headerFields += mail.storedFields.map {
             $0.field.encodedField($0.value)
         }
@@ -339,12 +358,6 @@ extension Pipeline {
     }
 }
 
-extension Suppression {
-    /// The rejection to show to this user. It omits the reason, if that may be another user's bounce or an operator's note.
-    func refusal(for user: String) -> Reply { user.isEmpty || isCaused(by: user) ? refusal : .suppressed }
-}
-
 extension Reply {
-    fileprivate static let suppressed = Reply(550, 5, 1, 1, "This address is on the suppression list")
     package static let clientGone = Reply(421, 4, 4, 2, "The client disconnected")
 }

@@ -57,7 +57,7 @@ extension Pipeline {
         let stored = keys.isEmpty ? SuppressionLookupResult() : await node.lookUpSuppressions(keys)
         let isAlert = envelope.reversePath != nil && submission.clientAddress == Node.systemActorName
         for address in unchecked {
-            guard let entry = node.suppression(of: address, stored: stored), !(isAlert && entry.sparesAlerts) else {
+            guard let entry = node.suppression(of: address, stored: stored), entry.isOptOut || !isAlert else {
                 continue
             }
             suppressed[address] = entry.refusal(for: submission.user)

@@ -36,6 +36,8 @@ package struct RequestedMail: Sendable {
     package var bypassedSuppressionCauses: Set<Suppression.Cause> = []
     /// If a recipient has one of these states, the message is queued without its list, so that unsubscribes do not block it.
     package var bypassedConsentStates: Set<ListConsent> = []
+    /// Whether the pipeline has found that `bypassedConsentStates` applies.
+    var isExemptFromUnsubscribes = false
     /// Rejects the message if all recipients are suppressed. Otherwise it is accepted, and they bounce.
     package var needsUnsuppressedRecipient = false
     /// For mail that arrived over SMTP: the session's `Received` field.

@@ -15,6 +15,7 @@ struct SuppressionTotals: Codable {
     var changed = 0
     var removed = 0
     var refused: [RejectedRow] = []
+    var kept: Int?
     /// Only for imports: the number of rows skipped for lack of an opt-out, and how the file was interpreted.
     var leftOut: Int?
     var columns: [ImportFile.ColumnInterpretation]?
@@ -60,7 +61,7 @@ struct SuppressionBatchSender: Sendable {
         while begin < entries.count {
             let (request, body) = encode(Array(entries.dropFirst(begin).prefix(SuppressionText.maximumBatchSize)))
             let addresses = request.canonicalAddresses
-            // The first request goes alone, so that nothing is changed if it fails. Of a repeated address, the last entry wins.
+            // The first request goes alone, so that nothing is changed if it fails. The entries of a repeated address go in order.
             while inFlight.count >= (sentCount == 0 ? 1 : Self.maximumInFlight)
                 || inFlight.contains(where: { !$0.addresses.isDisjoint(with: addresses) })
             {
@@ -93,6 +94,7 @@ struct SuppressionBatchSender: Sendable {
             result.added += change.added
             result.changed += change.changed
             result.removed += change.removed
+            if let kept = change.kept { result.kept = (result.kept ?? 0) + kept }
             for refused in change.refused {
                 let line = lines.map { $0[begin + refused.index] } ?? sentCount + refused.index + 1
                 result.refused.append(.init(line: line, address: refused.address, text: refused.text))
@@ -116,7 +118,7 @@ struct SuppressionBatchSender: Sendable {
                 Output.writeError("\(place)\(name)\(refused.text)")
             }
             let totals = SuppressionText.changeSummary(
-                result.added, result.changed, result.removed, result.refused.count)
+                result.added, result.changed, result.removed, result.refused.count, kept: result.kept)
             Output.writeLine(result.dryRun ? "dry run, nothing was changed; the result would be: \(totals)" : totals)
         }
         return result.refused.isEmpty ? 0 : 1

@@ -128,17 +128,58 @@ private func export(_ arguments: Arguments) async throws -> Int32 {
 
 // MARK: Changing
 
+private struct AddedSuppressions: Encodable {
+    private enum CodingKeys: CodingKey { case stoppedMessages }
+
+    let change: SuppressionsChangeAnswer
+    let stoppedMessages: Int?
+
+    func encode(to encoder: any Encoder) throws {
+        try change.encode(to: encoder)
+        var container = encoder.container(keyedBy: CodingKeys.self)
+        try container.encodeIfPresent(stoppedMessages, forKey: .stoppedMessages)
+    }
+}
+
+/// The entries are already in force, so a failure is only a warning.
+private func countStoppedMail(to addresses: [String], _ client: AdminClient) -> Int? {
+    // The addresses must fit into a URL.
+    let batchSize = 50
+    var (count, silent) = (0, Set<String>())
+    do {
+        for start in stride(from: 0, to: addresses.count, by: batchSize) {
+            var query = Query<SuppressedMailParameter>(items: [])
+            query[all: .address] = Array(addresses[start...].prefix(batchSize))
+            let answer = try client.call(Endpoints.suppressedMail.query(query))
+            count += answer.messages
+            silent.formUnion(answer.silent)
+        }
+        for node in silent.sorted() { Output.writeError("warning: the queued mail of \(node) was not counted") }
+        return count
+    } catch {
+        Output.writeError("warning: the queued mail was not counted: \((error as? CommandFailure)?.text ?? "\(error)")")
+        return nil
+    }
+}
+
 private func add(_ arguments: Arguments) async throws -> Int32 {
     let addresses = try arguments.positionals(1...SuppressionText.maximumBatchSize, "addresses")
     var request = SuppressionsRequest(addresses.map { .init(address: $0) })
     request.reason = arguments.text("reason")
     request.until = arguments.text("until")
     request.by = operatorName
-    let change = try AdminClient(arguments).call(Endpoints.addSuppressions, request)
-    try arguments.printResult(change) {
+    let client = try AdminClient(arguments)
+    let change = try client.call(Endpoints.addSuppressions, request)
+    let refused = Set(change.refused.map(\.index))
+    let stopped = countStoppedMail(to: addresses.indices.filter { !refused.contains($0) }.map { addresses[$0] }, client)
+    try arguments.printResult(AddedSuppressions(change: change, stoppedMessages: stopped)) {
         for refused in change.refused { Output.writeError(refused.text) }
         Output.writeLine(
-            SuppressionText.changeSummary(change.added, change.changed, change.removed, change.refused.count))
+            SuppressionText.changeSummary(
+                change.added, change.changed, change.removed, change.refused.count, kept: change.kept))
+        if let stopped, stopped > 0 {
+            Output.writeLine("this stops \(countWithNoun(stopped, "queued message", "queued messages"))")
+        }
     }
     return change.refused.isEmpty ? 0 : 1
 }
@@ -283,9 +324,11 @@ enum SuppressionText {
         ].map(CSV.encodeField).joined(separator: ",")
     }
 
-    static func changeSummary(_ added: Int, _ changed: Int, _ removed: Int, _ refused: Int) -> String {
+    static func changeSummary(_ added: Int, _ changed: Int, _ removed: Int, _ refused: Int, kept: Int? = nil) -> String
+    {
         let parts = [
-            (added, "added"), (changed, "replaced"), (removed, "removed"), (refused, "skipped"),
+            (added, "added"), (changed, "replaced"), (kept ?? 0, "kept, as the existing entry is stricter"),
+            (removed, "removed"), (refused, "skipped"),
         ]
         let said = parts.filter { $0.0 > 0 }.map { "\(groupedDigits($0.0)) \($0.1)" }
         return said.isEmpty ? "nothing to do" : said.joined(separator: " · ")

@@ -19,12 +19,12 @@ extension Node {
         return nil
     }
 
-    /// Whether a new rule or an unsubscription may apply to the job, or its journal is paused.
+    /// Whether a new rule or an opt-out may apply to the job, or its journal is paused.
     private mutating func mayRuleApply(to key: JobKey, at lane: UpstreamID) -> Bool {
         guard
             waits.isAffectedByNewRule(key, jobs, queue, rules)
                 || transfers.waitsForJournal(key, at: lane, jobs, queue, journals)
-                || suppressions.mayHaveUnsubscribed(key, jobs, queue)
+                || suppressions.mayHaveOptedOut(key, jobs, queue)
         else { return false }
         return queue[jobs.message(of: key)].pendingCommand == nil
     }

@@ -15,6 +15,7 @@ struct Message: ~Copyable, Sendable {
         static let authenticated = Traits(rawValue: 4)
         static let restored = Traits(rawValue: 8)
         static let noSenderReports = Traits(rawValue: 16)
+        static let bypassesComplaints = Traits(rawValue: 32)
     }
 
     // The properties are ordered to avoid padding: a queue can have a million messages.
@@ -122,12 +123,13 @@ struct Message: ~Copyable, Sendable {
                 traits.insert(.noSenderReports)
                 isDelayWarningDone = true
             }
+            if StoredField.bypass.occurs(in: accept.headerFields) { traits.insert(.bypassesComplaints) }
             if case let categories = accept.categories, !categories.isEmpty {
                 ensureRareState().categories = categories
             }
         }
         if isScheduled { scheduleAtSendTime(now) }
-        if !accept.headerFields.isEmpty, let list = StoredField.list.values(in: accept.headerFields).first {
+        if !accept.headerFields.isEmpty, let list = accept.unsubscribeScope {
             if rareState == nil { rareState = RareState() }
             rareState?.mailingList = list
         }
@@ -139,6 +141,8 @@ struct Message: ~Copyable, Sendable {
     var isRestored: Bool { traits.contains(.restored) }
     /// See `StoredField.silent`.
     var suppressesSenderReports: Bool { traits.contains(.noSenderReports) }
+    /// See `StoredField.bypass`.
+    var bypassesComplaints: Bool { traits.contains(.bypassesComplaints) }
     /// Whether Baton has written this bounce or warning itself.
     var isOwnReport: Bool { reversePath == nil && (originalMessageID != nil || clientAddress == Node.systemActorName) }
     var isAlert: Bool { reversePath != nil && clientAddress == Node.systemActorName }
@@ -153,6 +157,7 @@ struct Message: ~Copyable, Sendable {
     /// A position in the journal that orders messages as their accept frames are ordered.
     var offset: UInt64 { firstByteRange.offset }
 
+    /// See `AcceptRecord.unsubscribeScope`.
     var mailingList: String? { rareState?.mailingList }
     var categories: MailCategories { rareState?.categories ?? MailCategories() }
 

@@ -40,8 +40,6 @@ extension Node {
 
     /// Holds the due recipients that a rule suspends, and fails those that are suppressed or unsubscribed.
     mutating func applyRules(to key: MessageKey, stored: SuppressionLookupResult = SuppressionLookupResult()) {
-        let looksForSuppressions =
-            configuration.checksSuppressionsAtTry(key, queue) && !stored.isEmpty
         let isRestricted = configuration.recipients.isRestricted
         guard !rules.isEmpty || !stored.isEmpty || isRestricted else { return }
         var held: [(reason: String, recipients: [Int])] = []
@@ -55,11 +53,10 @@ extension Node {
                 } else {
                     held.append((reason, [position]))
                 }
-            } else if looksForSuppressions,
-                let entry = suppressions.suppression(
-                    of: recipient.address, for: key, stored, at: now, queue, configuration)
+            } else if let entry = suppressions.suppression(
+                of: recipient.address, for: queue[key], stored, at: now, configuration)
             {
-                suppressed.append((UInt32(position), .suppressed(entry.refusal)))
+                suppressed.append((UInt32(position), .suppressed(entry.refusal(for: queue[key].userName))))
             } else if suppressions.isUnsubscribed(position, key, stored, queue, now) {
                 suppressed.append((UInt32(position), .suppressed(Unsubscription.refusal)))
             }
@@ -69,7 +66,7 @@ extension Node {
         statistics.count(\.suppressed, suppressed.count)
         let job = Job(
             message: key, recipients: suppressed.map(\.recipient), route: 0, provider: .other, isRetry: false,
-            tryStartedAt: now.wall, queued: now.instant, fairKey: queue[key].fairKey(to: 0))
+            tryStartedAt: now.wall, createdAt: now.instant, queued: now.instant, fairKey: queue[key].fairKey(to: 0))
         var settlement = Settlement(message: key, job: jobs.create(job, &queue), verdicts: suppressed)
         finishSettlement(&settlement)
     }

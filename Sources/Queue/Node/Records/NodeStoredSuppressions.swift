@@ -20,8 +20,8 @@ package enum SuppressionEvent: Sendable {
     case keysLoaded
     /// Whether other nodes may have keys that this node's store lacks. Every address then needs a lookup.
     case storeBehind(Bool)
-    /// Some keys in the preceding `.keysStored` event belong to unsubscriptions.
-    case unsubscribed
+    /// These keys of the preceding `.keysStored` event are new unsubscriptions, or suppressions that stop queued mail.
+    case optedOut([KeyFilter.Hash])
     case lookupCompleted(Ticket, SuppressionLookupResult)
 }
 
@@ -40,7 +40,7 @@ extension Node {
         case .keysStored(let hashes): for hash in hashes { suppressions.index.insert(hash) }
         case .keysLoaded: suppressions.index.endLoading()
         case .storeBehind(let isBehind): suppressions.index.setBehind(isBehind)
-        case .unsubscribed: suppressions.index.recordUnsubscription(at: now.instant)
+        case .optedOut(let hashes): suppressions.index.recordOptOuts(hashes, at: now.instant)
         case .lookupCompleted(let ticket, let stored):
             guard let (key, forced) = suppressions.index.resumeTry(ticket), queue.contains(key)
             else { return }

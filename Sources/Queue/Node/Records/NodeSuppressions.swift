@@ -18,7 +18,7 @@ extension Node {
 
     /// Adds an address to the suppression list, unless it is already suppressed for longer.
     ///
-    /// - Parameter expiry: How long the address is suppressed; nil for `suppressions.expiry`.
+    /// - Parameter expiry: How long a bounce suppresses the address; nil for `suppressions.expiry`. A complaint never expires.
     mutating func suppress(
         _ address: Address, cause: Suppression.Cause = .bounce, reason: String, upstream: String = "", user: String,
         expiry: Duration? = nil
@@ -27,7 +27,7 @@ extension Node {
             canonicalAddress(address.bytes).utf8.count <= Suppression.maximumAddressBytes,
             !address.domain.isEmpty
         else { return }
-        let until = now.wall + (expiry ?? configuration.suppressions.expiry)
+        let until = cause == .complaint ? Suppression.never : now.wall + (expiry ?? configuration.suppressions.expiry)
         var entry = Suppression(
             address: address.description, cause: cause, reason: reason, by: Node.systemActorName, upstream: upstream,
             at: now.wall, until: until)
@@ -98,7 +98,7 @@ extension Node {
             var reply = submission.suppressedRecipients?[address]
             if submission.suppressedRecipients == nil,
                 let entry = stored.entry(named: address.description, at: now), entry.isAutomatic,
-                !(queue[key].isAlert && entry.sparesAlerts)
+                entry.isOptOut || !queue[key].isAlert
             {
                 reply = entry.refusal
             }

@@ -2,7 +2,7 @@ package import Cluster
 package import Primitives
 package import SMTP
 
-/// An address or a whole domain that gets no mail. It is kept in the store  (`store.md`, 'Suppressions').
+/// An address or a whole domain that gets no mail. It is kept in the store (`store.md`, 'Suppressions').
 package struct Suppression: Hashable, Sendable {
     package enum Cause: String, Hashable, Sendable, CaseIterable {
         /// Added through the API, by an operator or a program.
@@ -18,6 +18,10 @@ package struct Suppression: Hashable, Sendable {
     /// The longest address, in bytes, that fits into a record's key.
     package static let maximumAddressBytes = ClusterRecords.maximumKeyBytes - prefix.utf8.count
 
+    /// The `until` of an automatic entry that never expires: 9999-01-01. Such an entry needs a date, because that marks it as
+    /// automatic, and because the entries of a key are found through the store's index of expiries.
+    package static let never = WallTime(milliseconds: 253_370_764_800_000)
+
     /// The address in its original case, or `@example.com` for a whole domain.
     package var address: String
     package var cause: Cause
@@ -27,7 +31,7 @@ package struct Suppression: Hashable, Sendable {
     /// The SMTP user or API key whose mail caused the entry; empty if there is none or it is unknown.
     package var user = ""
     package var at: WallTime
-    /// When the entry expires; nil if it never does.
+    /// The expiry in the store; see `expiresAt`.
     package var until: WallTime?
 
     package init(
@@ -51,9 +55,13 @@ package struct Suppression: Hashable, Sendable {
 
     /// Nil for a record that this version does not understand.
     package init?(_ record: ClusterRecord) {
-        guard let key = record.key.removing(prefix: Suppression.prefix), let texts = RecordFields(record.value) else {
-            return nil
-        }
+        guard let key = record.key.removing(prefix: Suppression.prefix) else { return nil }
+        self.init(key: key, value: record.value, until: record.expiry)
+    }
+
+    /// - Parameter key: Without `prefix`.
+    package init?(key: String, value: [UInt8], until: WallTime?) {
+        guard let texts = RecordFields(value) else { return nil }
         let spelled = texts[.address]
         address = spelled.isEmpty ? key : spelled
         cause = Cause(rawValue: texts[.cause]) ?? .manual
@@ -62,7 +70,7 @@ package struct Suppression: Hashable, Sendable {
         upstream = texts[.upstream]
         user = texts[.user]
         at = texts.at
-        until = record.expiry
+        self.until = until
     }
 
     package var write: RecordWrite {
@@ -84,14 +92,34 @@ package struct Suppression: Hashable, Sendable {
 
     var isBrief: Bool { isAutomatic && until.map { $0 - at <= KnownRecipients.briefSuppression } == true }
 
-    /// Whether Baton's own alerts ignore the entry. The fault that caused it may be what they are about.
-    package var sparesAlerts: Bool { isAutomatic && cause == .bounce }
+    /// When the entry expires; nil if it never does.
+    package var expiresAt: WallTime? { until == Suppression.never ? nil : until }
+
+    /// Whether somebody has decided that the address gets no mail. The other entries come from bounces, which may be mistakes or
+    /// the subject of an alert, so they spare queued mail and Baton's alerts.
+    package var isOptOut: Bool { !isAutomatic || cause != .bounce }
+
+    /// The entry to store when this one is added to `old`. It lasts as long as the longer of the two. An opt-out keeps its cause
+    /// and reason against an entry that is shorter, automatic or about a bounce.
+    package func merged(with old: Suppression) -> Suppression {
+        let (end, oldEnd) = (until ?? Suppression.never, old.until ?? Suppression.never)
+        let isWeaker = end < oldEnd || isAutomatic && !old.isAutomatic || cause == .bounce && old.cause != .bounce
+        var merged = old.isOptOut && isWeaker ? old : self
+        merged.until = max(end, oldEnd)
+        if !merged.isAutomatic { merged.until = merged.expiresAt }
+        return merged
+    }
 
     /// Whether this user's mail caused the entry. An API key can see, delete and bypass only such entries.
     package func isCaused(by user: String) -> Bool { isAutomatic && !user.isEmpty && self.user == user }
 
     /// The longest reason that is stored, in characters.
     package static let maximumReasonLength = 400
+
+    /// The rejection to show to this user. It omits the reason, if that may be another user's bounce or an operator's note.
+    package func refusal(for user: String) -> Reply {
+        user.isEmpty || isCaused(by: user) ? refusal : Reply(550, 5, 1, 1, "This address is on the suppression list")
+    }
 
     /// The reply to RCPT, or the reason in the bounce, for a suppressed recipient.
     package var refusal: Reply {

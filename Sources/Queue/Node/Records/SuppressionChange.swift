@@ -1,8 +1,8 @@
 package import Cluster
 internal import Primitives
 
-/// A change that Baton itself makes to the suppression list. Its effect depends on the existing entries, so it is evaluated
-/// wherever the list is kept: in the cluster records, or in the store.
+/// A change that Baton itself makes to the suppression list. Its effect depends on the existing entries, so the store
+/// evaluates it.
 package enum SuppressionChange: Sendable {
     /// Adds the entry, unless the address is already suppressed for about as long.
     case add(Suppression)
@@ -22,14 +22,10 @@ package enum SuppressionChange: Sendable {
         case .add(var entry):
             if let old = keys.compactMap(existing).first {
                 // Extending the entry by a day or less is not worth a write to every disk of the cluster.
-                guard let end = old.until, let until = entry.until,
+                guard let end = old.expiresAt, let until = entry.until,
                     end + .days(1) < until || old.isBrief && !entry.isBrief
                 else { return nil }
-                // Extend an operator's entry instead of making it automatic, so that the address is still rejected at RCPT.
-                if !old.isAutomatic {
-                    entry = old
-                    entry.until = until
-                }
+                entry = entry.merged(with: old)
             }
             return ([entry.write], .suppressed(entry))
         case .withdraw(let keys):

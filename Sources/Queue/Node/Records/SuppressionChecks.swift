@@ -4,18 +4,22 @@ internal import SMTP
 
 /// Looks addresses up in the suppression list, and among those who have unsubscribed.
 extension SuppressionList {
-    /// The entry that stops a try. Someone who wants no mail still learns of their own bounces, if their address exists.
+    /// The entry that stops a try.
     func suppression(
-        of address: Address, for key: MessageKey, _ stored: SuppressionLookupResult, at now: Now,
-        _ queue: borrowing MessageQueue, _ configuration: NodeConfiguration
+        of address: Address, for message: borrowing Message, _ stored: SuppressionLookupResult, at now: Now,
+        _ configuration: NodeConfiguration
     ) -> Suppression? {
-        guard queue[key].isOwnReport, configuration.suppressions.check != .routing else {
-            let entry = stored.suppression(of: address, at: now)
-            return queue[key].isAlert && entry?.sparesAlerts == true ? nil : entry
+        let check = configuration.suppressions.check
+        guard check != .off, !stored.isEmpty, !configuration.recipients.isArchive(address) else { return nil }
+        if message.isOwnReport, check != .routing {
+            // Someone who wants no mail still learns of their own bounces, if their address exists.
+            return stored.entry(named: address.description, at: now).flatMap { $0.cause == .bounce ? $0 : nil }
         }
-        return stored.entry(named: address.description, at: now).flatMap {
-            $0.cause == .bounce ? $0 : nil
-        }
+        guard let entry = stored.suppression(of: address, at: now) else { return nil }
+        // A resend is new mail for its upstream, so it is checked like a submission.
+        if check == .routing || message.wasResent { return entry.isOptOut || !message.isAlert ? entry : nil }
+        if message.bypassesComplaints, entry.isCaused(by: message.userName) { return nil }
+        return entry.isOptOut ? entry : nil
     }
 
     /// Whether new messages have to be checked for suppressed recipients.
@@ -36,11 +40,8 @@ extension SuppressionList {
         _ key: MessageKey, forcing forced: [Int], _ queue: borrowing MessageQueue, _ configuration: NodeConfiguration,
         _ turn: inout Turn
     ) -> Bool {
-        let checksList = configuration.checksSuppressionsAtTry(key, queue)
-        guard checksList || queue[key].mailingList != nil, index.mayHaveEntries else {
-            return false
-        }
-        let keys = index.keys(forTryOf: queue[key], checksList: checksList)
+        guard index.mayHaveEntries else { return false }
+        let keys = index.keys(forTryOf: queue[key], checksList: configuration.suppressions.check != .off)
         guard !keys.isEmpty else { return false }
         let ticket = turn.makeTicket()
         index.suspendTry(of: key, forced: forced, until: ticket)
@@ -58,12 +59,10 @@ extension SuppressionList {
             }
     }
 
-    /// Whether a recipient may have unsubscribed while the job waited for a connection.
-    func mayHaveUnsubscribed(_ key: JobKey, _ jobs: borrowing JobTable, _ queue: borrowing MessageQueue) -> Bool {
-        let (message, queued) = jobs.read(key) { ($0.message, $0.queued) }
-        guard queue[message].mailingList != nil, index.lastUnsubscriptionAt >= queued else { return false }
-        return jobs.job(key).recipients.contains {
-            !index.unsubscriptionKeys(of: Int($0), queue[message], includingErased: false).isEmpty
-        }
+    /// Whether a recipient may have opted out since the job's try looked the addresses up.
+    func mayHaveOptedOut(_ key: JobKey, _ jobs: borrowing JobTable, _ queue: borrowing MessageQueue) -> Bool {
+        let (message, createdAt) = jobs.read(key) { ($0.message, $0.createdAt) }
+        guard index.lastOptOutAt >= createdAt else { return false }
+        return jobs.job(key).recipients.contains { index.isRecentOptOut(Int($0), of: queue[message]) }
     }
 }

@@ -7,7 +7,9 @@ struct SuppressionIndex: Sendable {
     private var isLoading = false
     private var isStoreBehindPeers = false
     private var filter = KeyFilter()
-    private(set) var lastUnsubscriptionAt = Instant(nanoseconds: .min)
+    /// The opt-outs that were stored while this process ran. Only these can be newer than a job.
+    private var recentOptOuts = KeyFilter()
+    private(set) var lastOptOutAt = Instant(nanoseconds: .min)
     /// Tries that wait for a lookup.
     private var triesAwaitingLookup: [Ticket: (message: MessageKey, forced: [Int])] = [:]
 
@@ -21,7 +23,16 @@ struct SuppressionIndex: Sendable {
     mutating func endLoading() { isLoading = false }
     mutating func setBehind(_ isBehind: Bool) { self.isStoreBehindPeers = isBehind }
     mutating func insert(_ hash: KeyFilter.Hash) { filter.insert(hash) }
-    mutating func recordUnsubscription(at now: Instant) { lastUnsubscriptionAt = now }
+
+    mutating func recordOptOuts(_ hashes: [KeyFilter.Hash], at now: Instant) {
+        for hash in hashes { recentOptOuts.insert(hash) }
+        lastOptOutAt = now
+    }
+
+    func isRecentOptOut(_ position: Int, of message: borrowing Message) -> Bool {
+        (storedKeys(of: message.recipients[position].address) + unsubscriptionKeys(of: position, message))
+            .contains { recentOptOuts.mayContain(KeyFilter.Hash($0)) }
+    }
 
     mutating func suspendTry(of key: MessageKey, forced: [Int], until ticket: Ticket) {
         assert(triesAwaitingLookup[ticket] == nil)
@@ -50,15 +61,15 @@ struct SuppressionIndex: Sendable {
     }
 
     /// The keys to look up before list mail goes to this recipient; nearly always none.
-    func unsubscriptionKeys(of position: Int, _ message: borrowing Message, includingErased: Bool = true) -> [String] {
+    func unsubscriptionKeys(of position: Int, _ message: borrowing Message) -> [String] {
         guard let list = message.mailingList, mayHaveEntries else { return [] }
         // Unsubscribe links name the recipient as it was submitted, which an alias may have replaced.
         let original = message.options.recipient(position).originalAddress
         let addresses = [message.recipients[position].address, original].compactMap { $0?.description }
-        return unsubscriptionKeys(of: addresses, list: list, user: message.userName, includingErased: includingErased)
+        return unsubscriptionKeys(of: addresses, list: list, user: message.userName)
     }
 
-    func unsubscriptionKeys(of addresses: [String], list: String, user: String, includingErased: Bool) -> [String] {
+    func unsubscriptionKeys(of addresses: [String], list: String, user: String) -> [String] {
         [list, MailingList.wildcardName]
             .flatMap { list in
                 addresses.flatMap { address in
@@ -68,7 +79,7 @@ struct SuppressionIndex: Sendable {
             }
             .filter {
                 mayContain(Unsubscription.prefix + $0.key)
-                    || includingErased && mayContain(Unsubscription.prefix + $0.listKey)
+                    || mayContain(Unsubscription.prefix + $0.listKey)
             }
             .map { Unsubscription.prefix + $0.key }
     }

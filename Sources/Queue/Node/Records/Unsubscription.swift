@@ -2,7 +2,7 @@ internal import Cluster
 internal import Primitives
 package import SMTP
 
-/// A recipient who has left one list of one user. Mail that belongs to no list is not affected.
+/// A recipient who has left one list of one user. Mail without a list is affected only by the list `*`, and only if it has `List-Unsubscribe`.
 package struct Unsubscription: Hashable, Sendable {
     /// Distinguishes the keys of unsubscriptions from those of suppressions in lookups.
     package static let prefix = "unsubscribe/"
@@ -45,9 +45,9 @@ extension SuppressionLookupResult {
 
 extension Node {
     package mutating func unsubscriptionKeys(
-        of addresses: [String], list: String, user: String, includingErased: Bool = true
+        of addresses: [String], list: String, user: String
     ) -> [String] {
-        suppressions.index.unsubscriptionKeys(of: addresses, list: list, user: user, includingErased: includingErased)
+        suppressions.index.unsubscriptionKeys(of: addresses, list: list, user: user)
     }
 
 }

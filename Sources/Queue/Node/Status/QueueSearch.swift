@@ -6,6 +6,8 @@ internal import SMTP
 package struct QueueFilter: Sendable {
     /// Address patterns (`SearchPattern`).
     package var to: String?
+    /// Addresses and `@domain`s in canonical form.
+    package var toAnyOf: Set<String>?
     package var from: String?
     /// The authenticated user's exact name.
     package var user: String?
@@ -158,6 +160,11 @@ package struct QueueSearch: Sendable {
         if state == nil, filter.unfinishedOnly { return false }
         return message.recipients.read(position) { recipient in
             if let to, !to.matches(recipient.address.bytes) { return false }
+            if let names = filter.toAnyOf, !names.contains(canonicalAddress(recipient.address.bytes)),
+                !names.contains(canonicalAddress("@" + recipient.address.domainKey))
+            {
+                return false
+            }
             if let scope = filter.sender, !scope.selects(message, to: recipient.address) { return false }
             if let provider = filter.provider, !matchesDomainOrProvider(provider, recipient.address, providers) {
                 return false

@@ -80,7 +80,7 @@ extension Setting {
                 "suppresses an address that bounces as a bad recipient"),
             Setting(
                 "expiry", \.suppressions.expiry, .duration(from: .hours(1), to: .days(3650)),
-                "how long an automatic suppression lasts"),
+                "how long a bounce suppresses an address"),
             Setting(
                 "outageDeferral", \.suppressions.outageDeferral, .duration(from: .seconds(10), to: .days(3)),
                 "how long mail is deferred in [a provider's outage](delivery.md#provider-outages)"),

@@ -254,6 +254,9 @@ package final class HistoryWriter {
         let messageID = String(decoding: accept.messageIDField.prefix(255), as: UTF8.self)
         // An archive copy belongs to no user, so that API keys do not see it.
         let ownCount = accept.nonArchiveRecipientCount
+        let needsListNote =
+            StoredField.unsubscribable.occurs(in: accept.headerFields)
+            && !StoredField.list.occurs(in: accept.headerFields)
         for (index, recipient) in accept.recipients.enumerated() {
             // A message that was moved out of a damaged journal was already counted under that journal.
             if try day.row(accept.id, UInt32(index)) != nil {
@@ -271,6 +274,7 @@ package final class HistoryWriter {
                     || accept.reversePath == nil && accept.clientAddress == "baton")
             erasures.redact(&row)
             day.add(row)
+            if needsListNote, !row.isErased { try day.add(.unsubscribeField(at: row.acceptedAt), on: row.recipientKey) }
             // A message that was queued from a backup is already counted in the totals that were restored with it.
             if !row.isGeneratedDSN, accept.clientAddress != AcceptRecord.restoreClientAddress {
                 day.updateSums(classifier.key(of: row)) { $0.accepted += 1 }

@@ -208,3 +208,20 @@ extension Erasures {
         return note
     }
 }
+
+extension MailNote {
+    private static let unsubscribeFieldText = "unsubscribe-field"
+
+    /// Marks mail that has its own `List-Unsubscribe`, for a complaint that arrives after its journal is gone.
+    static func unsubscribeField(at time: WallTime) -> MailNote {
+        var note = MailNote(.tracked, at: time)
+        // The serial keeps it apart from the note that the event log may add.
+        (note.text, note.serial) = (unsubscribeFieldText, 1)
+        return note
+    }
+
+    /// Whether the note shows that unsubscribes apply to its message.
+    package var marksListMail: Bool {
+        kind == .tracked && (text.contains(bytes: "list") || text == MailNote.unsubscribeFieldText)
+    }
+}

@@ -33,7 +33,6 @@ extension FeedbackRecorder {
 }
 
 extension MailNote {
-    var marksListMail: Bool { kind == .tracked && text.contains(bytes: "list") }
 
     /// Whether this bounce had a cause other than the address, such as a block or a full mailbox.
     fileprivate var isUnrelatedToAddress: Bool {

@@ -131,7 +131,7 @@ extension SentMailReader.Envelope {
         messageIDField = record.messageIDField
         options = record.options
         user = record.user
-        isListMail = !StoredField.list.values(in: record.headerFields).isEmpty
+        isListMail = record.unsubscribeScope != nil
         suppressesBounces = StoredField.silent.occurs(in: record.headerFields)
         recipientIndices = Dictionary(recipients.enumerated().map { (canonicalAddress($1), $0) }, uniquingKeysWith: min)
     }

@@ -10,7 +10,7 @@ package import Submission
 
 extension MatchedReport {
     /// Why the report unsubscribes the recipient from all lists of the sender; nil if it does not. Unlike a suppression, the
-    /// unsubscribe never expires, and does not affect mail that belongs to no list.
+    /// unsubscribe does not affect mail that has neither a list nor `List-Unsubscribe`.
     var optOutOrigin: OptOut.Origin? {
         guard isRecipientVerified else { return nil }
         if record.kind == .unsubscribed || record.cause == .earlierUnsubscribe { return .recipient }

@@ -25,10 +25,12 @@ final class StoreHost {
         store =
             StoreLink(.store, host) { [weak host] entries in
                 let hashes = entries.compactMap { SuppressionStore.filterHash(of: $0.key, in: $0.collection) }
+                let optOuts = entries.filter(SuppressionStore.isOptOut)
+                    .compactMap { SuppressionStore.filterHash(of: $0.key, in: $0.collection) }
                 let collections = Set(entries.lazy.map(\.collection))
                 loop.post { [weak host] _ in
                     host?.feed(.suppressions(.keysStored(hashes)))
-                    if collections.contains(Unsubscriptions.collection) { host?.feed(.suppressions(.unsubscribed)) }
+                    if !optOuts.isEmpty { host?.feed(.suppressions(.optedOut(optOuts))) }
                     if collections.contains(TrackingKeyStore.collection) { host?.storeHost.trackingKeys.load() }
                 }
             }.store

@@ -33,6 +33,13 @@ package struct SuppressionStore: Sendable {
         return Unsubscription(key: key).map { KeyFilter.Hash(Unsubscription.prefix + $0.listKey) }
     }
 
+    /// Whether the entry stops mail that is already queued.
+    static func isOptOut(_ entry: StoreEntry) -> Bool {
+        guard !entry.value.isEmpty else { return false }
+        guard entry.collection == collection else { return entry.collection == Unsubscriptions.collection }
+        return Suppression(key: entry.key, value: entry.value, until: entry.expiry)?.isOptOut == true
+    }
+
     /// Returns the entries for these keys as cluster records, including removed and expired entries.
     package func records(_ keys: [String]) async -> Result<[ClusterRecord], DatabaseError> {
         await store.read { [self] file throws(DatabaseError) in try records(keys, in: file) }

@@ -2,6 +2,8 @@
 package struct Release: Hashable, Comparable, Sendable, CustomStringConvertible {
     /// The oldest release that runs in a cluster with this one.
     package static let oldestPeer = Release(numbers: [0, 5, 0])
+    /// For messages: `oldestPeer` in turn refuses the releases before 0.3.0.
+    package static let intermediateStep = "from 0.1.0 or 0.2.0 by way of 0.3.0"
 
     private let numbers: [UInt16]
 

@@ -175,7 +175,10 @@ extension Configuration.Cluster {
             // Suggest a new secret only if the file is missing or empty: replacing an unreadable one would isolate the node.
             var status = stat()
             guard stat(file, &status) == 0 ? status.st_size == 0 : errno == ENOENT else { throw error }
-            throw SecretFile.Refusal(text: "\(error.text); to create a new secret: \(SecretFile.creationCommand(file))")
+            throw SecretFile.Refusal(
+                text:
+                    "\(error.text); in an existing cluster, copy it from another node; to create a new secret: \(SecretFile.creationCommand(file))"
+            )
         }
         guard secret.count >= minimumSecretBytes else {
             throw SecretFile.Refusal(

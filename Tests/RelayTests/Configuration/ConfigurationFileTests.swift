@@ -120,7 +120,7 @@ struct ClusterSecretTests {
                     "cluster.secretFiles[1]: \(directory)/open is readable or writable by every user of this machine; "
                         + "try: chmod o= \(directory)/open",
                     "cluster.secretFiles[2]: \(directory)/none cannot be read: No such file or directory"
-                        + recipe("none"),
+                        + "; in an existing cluster, copy it from another node" + recipe("none"),
                 ])
         }
     }

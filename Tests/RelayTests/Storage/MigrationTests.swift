@@ -98,10 +98,10 @@ struct MigrationTests {
         #expect(report.formerVersion == nil && directory.migratedAt == migratedAt)
     }
 
-    @Test("a member changes nothing and names both ways on, of which the offline way works")
-    func member() throws {
+    @Test("a member changes nothing and names both ways on, of which the offline way works", arguments: [true, false])
+    func member(hasClusterSection: Bool) throws {
         var old = try OldDirectory(peers: ["b", "c"])
-        old.configuration.cluster.listen = HostPort(host: "127.0.0.1", port: 0)
+        if hasClusterSection { old.configuration.cluster.listen = HostPort(host: "127.0.0.1", port: 0) }
         let before = try old.files()
         let error = #expect(throws: DataDirectoryError.self) { try old.start() }
         #expect(error?.isConfigurationError == true)

@@ -206,7 +206,13 @@ private func finalizeUpgrade(_ arguments: Arguments) async throws -> Int32 {
     let client = try AdminClient(arguments)
     try confirm("switch to version \(version)? Older binaries will no longer start on this data", arguments)
     let request = FinalizeVersionRequest(version: version, by: operatorName, reason: arguments.text("reason"))
-    return try performAndReport(client, Endpoints.finalize, request, arguments)
+    do {
+        return try performAndReport(client, Endpoints.finalize, request, arguments)
+    } catch let failure as CommandFailure where failure.text.hasSuffix("upgrade it first") {
+        throw CommandFailure(
+            "\(failure.text); or, to migrate offline, stop all nodes and repeat this command",
+            exitStatus: failure.exitStatus)
+    }
 }
 
 private func showVersion(_ client: AdminClient, _ arguments: Arguments) throws -> Int32 {

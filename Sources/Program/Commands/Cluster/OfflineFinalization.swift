@@ -19,9 +19,13 @@ struct OfflineFinalization {
         guard let path = arguments.text("config") ?? DefaultConfiguration.findPath() else { return nil }
         let reading = Configuration.load(path: path, readsNamedFiles: false)
         // A running node is reached as by any other command, which reports an invalid file.
-        guard let configuration = reading.configuration, AdminClient(.unix(configuration.adminSocketPath)).isAbsent,
-            access(configuration.node.dataDirectory + "/node.json", F_OK) == 0
+        guard let configuration = reading.configuration, AdminClient(.unix(configuration.adminSocketPath)).isAbsent
         else { return nil }
+        let data = configuration.node.dataDirectory
+        guard access(data + "/node.json", F_OK) == 0 || errno != ENOENT else {
+            throw CommandFailure(
+                "no node runs, and \(data) has no data to migrate; check the path and its volume", exitStatus: 3)
+        }
         self.configuration = configuration
     }
 
@@ -45,7 +49,7 @@ struct OfflineFinalization {
                 ?? "\(path) needs no migration"
         ]
         if case let members = migration.members, members.count > 1 {
-            lines.append("do the same on the other hosts before you start any node")
+            lines.append("do the same on each host that still has old data, before you start any node there")
             lines.append(
                 "the members are \(formatList(members)); mail is accepted once \(members.count / 2 + 1) of them run")
             lines.append("remove a member that no longer exists with: baton node forget NODE")

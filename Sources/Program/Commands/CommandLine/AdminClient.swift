@@ -85,7 +85,9 @@ struct AdminClient: Sendable {
         do {
             return try JSONDecoder().decode(Answer.self, from: Data(bytes))
         } catch {
-            throw CommandFailure("\(targetDescription) sent a response that this version of baton cannot read")
+            throw CommandFailure(
+                "\(targetDescription) sent a response that this version of baton cannot read; use the same release as the node"
+            )
         }
     }
 

@@ -70,7 +70,7 @@ struct UpgradeAnswer: Codable, Equatable {
             addFinding(
                 "protocol", .fail,
                 "this version cannot run beside \(formatList(releases.tooOld)); either upgrade all nodes to "
-                    + "\(Release.oldestPeer) and run \(finalize) first, \(offlineWay)")
+                    + "\(Release.oldestPeer) (\(Release.intermediateStep)) and run \(finalize) first, \(offlineWay)")
         } else if hasPeers, let unfinalized {
             addFinding(
                 "protocol", .fail,

@@ -43,17 +43,21 @@ package struct Migration {
 
     /// Refuses to migrate a member of a cluster, because its running peers would adopt the version permanently.
     func runAtStart() throws -> Report {
-        if let identity = directory.identity, isVersionTooLow, configuration.cluster.listen != nil,
-            try DataDirectory.loadKnownPeers(in: directory.path)?.isEmpty != true
-        {
+        if let identity = directory.identity, isVersionTooLow, try isMember() {
             let command = "baton cluster finalize \(Migration.version)"
             throw DataDirectoryError(
                 "data directory \(directory.path) is at cluster version \(identity.version), but this release needs "
-                    + "\(Migration.version); nothing was changed. Either install \(Release.oldestPeer) on all nodes, "
-                    + "run \(command), and upgrade then; or stop all nodes, install this release, and run \(command) "
+                    + "\(Migration.version); nothing was changed. Either install \(Release.oldestPeer) on all nodes "
+                    + "(\(Release.intermediateStep)), run \(command), and upgrade then; or stop all nodes, install this release, and run \(command) "
                     + "on each host before you start them", isConfigurationError: true)
         }
         return try DataDirectory.tryWriting(in: directory.path) == nil ? run() : Report()
+    }
+
+    /// The stored peers decide, because a member may be started once without its `cluster` section.
+    private func isMember() throws -> Bool {
+        try DataDirectory.loadKnownPeers(in: directory.path).map { !$0.isEmpty }
+            ?? (configuration.cluster.listen != nil)
     }
 
     /// A nearly full disk gives up its reserve, so that the node can start and drain its queue. The node refills it.

@@ -40,9 +40,10 @@ package struct OfflineMigration {
     ///
     /// - Returns: The addresses that gave no sign at all.
     package func requireStoppedPeers() async throws -> [String] {
-        guard let secrets = try clusterSecrets(configuration), let identity = directory.identity else { return [] }
+        guard let identity = directory.identity else { return [] }
         let probe = PeerProbe(
-            as: ReplicaID(node: identity.node, disk: identity.diskID), of: identity.cluster, secrets: secrets)
+            as: ReplicaID(node: identity.node, disk: identity.diskID), of: identity.cluster,
+            secrets: try clusterSecrets(configuration))
         let addresses = Set(peers.compactMap { HostPort(text: $0.address) } + configuration.cluster.peers)
         var unreachable: [String] = []
         for address in addresses.sorted(by: { $0.description < $1.description }) {

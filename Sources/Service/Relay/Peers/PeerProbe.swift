@@ -16,9 +16,9 @@ struct PeerProbe: Sendable {
     private static let timeout = Duration.seconds(3)
 
     private let hello: Hello
-    private let secrets: ClusterSecrets
+    private let secrets: ClusterSecrets?
 
-    init(as me: ReplicaID, of cluster: String, secrets: ClusterSecrets) {
+    init(as me: ReplicaID, of cluster: String, secrets: ClusterSecrets?) {
         // No node is at version 0. Each replies with its own version, and closes the connection without a warning.
         hello = Hello(
             cluster: cluster, from: me, toNode: "", toDisk: nil, incarnation: 0, previousIncarnation: 0, address: "",
@@ -44,13 +44,16 @@ struct PeerProbe: Sendable {
                     continue
                 }
                 defer { connection.close() }
-                do { return try await greet(connection) } catch { return .unknown("\(error)") }
+                do { return try await greet(connection) } catch PresharedTLSError.noSharedKey {
+                    return .unknown("the cluster secrets do not match")
+                } catch { return .unknown("\(error)") }
             }
             return answer
         }
     }
 
     private func greet(_ connection: Connection) async throws -> Answer {
+        guard let secrets else { return .unknown("this configuration has no cluster section") }
         let deadline = Clock.instant() + Self.timeout
         _ = try await connection.startTLS(preshared: secrets.tls, as: .client, deadline: deadline)
         connection.write(Wire.encode(hello))

@@ -208,7 +208,7 @@ let service: [Target] = [
         name: "QueueControl",
         dependencies: [
             "Primitives", "SMTP", "HTTP", "SQLiteDatabase", "MailHistory", "Cluster", "Node", "Submission", "Relay",
-            "NodeServices", "MailAPI",
+            "NodeServices", "MailAPI", "Configuration", "Routing",
         ], path: "Sources/Service/QueueControl", swiftSettings: strict),
     .target(
         name: "History",

@@ -33,7 +33,7 @@ struct JobTableTests: ComponentTests {
             let message = addMessage(to: &queue)
             let job = Job(
                 message: message, recipients: [0, 1], route: 0, provider: .other, isRetry: false,
-                tryStartedAt: now.wall, createdAt: start, queued: start, fairKey: queue[message].fairKey(to: 0))
+                tryStartedAt: now.wall, optOutGeneration: 0, queued: start, fairKey: queue[message].fairKey(to: 0))
             key = jobs.create(job, &queue)
             jobs.enqueue(key, at: 0, &queue, &router, now)
         }

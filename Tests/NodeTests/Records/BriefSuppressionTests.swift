@@ -82,9 +82,10 @@ struct BriefSuppressionTests {
         try send(isRejected: false)
         try send(isRejected: true)
         probe.call {
-            $0.suppress(Self.address, cause: .complaint, reason: "", upstream: "up", user: "", expiry: .hours(2))
+            $0.suppress(Self.address, cause: .complaint, reason: "", upstream: "up", user: "")
         }
-        #expect(timeLeft == .hours(2))
+        let entry = try #require(probe.suppression(of: Self.address))
+        #expect(entry.cause == .complaint && entry.expiresAt == nil)
     }
 
     @Test(

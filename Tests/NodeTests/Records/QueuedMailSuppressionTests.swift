@@ -68,12 +68,12 @@ struct QueuedMailSuppressionTests {
 
     @Test("a complaint replaces a bounce's entry, and neither time nor a later bounce ends it")
     func complaint() throws {
-        let probe = NodeProbe("up").started()
+        let probe = NodeProbe("up") { $0.suppressions.expiry = .hours(1) }.started()
         let ann = Address(parsed: Array("ann@b.example".utf8))
         for cause in [Suppression.Cause.bounce, .complaint, .bounce] {
             probe.call { $0.suppress(ann, cause: cause, reason: "", upstream: "up", user: "shop") }
         }
-        probe.advance(.days(100))
+        probe.advance(.hours(2))
         let entry = try #require(probe.suppression(of: ann))
         #expect(entry.cause == .complaint && entry.expiresAt == nil && entry.isCaused(by: "shop"))
     }

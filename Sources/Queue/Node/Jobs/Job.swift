@@ -40,8 +40,8 @@ struct Job: Sendable {
     private(set) var isRetry: Bool
     /// When the try began.
     let tryStartedAt: WallTime
-    /// When the try's checks had passed. Unlike `queued`, it stays the same for the remainder of a transaction.
-    let createdAt: Instant
+    /// `SuppressionIndex.optOutGeneration` when the try's checks had passed.
+    let optOutGeneration: UInt32
     private(set) var queued: Instant
     /// The job's groups in the fair queue. The destination is the domain of its first recipient.
     private(set) var fairKey: FairKey

@@ -93,7 +93,7 @@ extension Node {
         let job = Job(
             message: key, recipients: recipients, route: grouping.route, routingGeneration: waits.review.generation,
             provider: grouping.provider, tried: grouping.failedUpstreams, isRetry: isRetry,
-            tryStartedAt: begun, createdAt: now.instant, queued: now.instant,
+            tryStartedAt: begun, optOutGeneration: suppressions.index.optOutGeneration, queued: now.instant,
             fairKey: queue[key].fairKey(to: destination),
             priority: router.priority(route: grouping.route) ?? queue[key].priority ?? 0,
             backedOffDestination: grouping.backedOffDestination,

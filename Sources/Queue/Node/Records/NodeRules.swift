@@ -66,7 +66,8 @@ extension Node {
         statistics.count(\.suppressed, suppressed.count)
         let job = Job(
             message: key, recipients: suppressed.map(\.recipient), route: 0, provider: .other, isRetry: false,
-            tryStartedAt: now.wall, createdAt: now.instant, queued: now.instant, fairKey: queue[key].fairKey(to: 0))
+            tryStartedAt: now.wall, optOutGeneration: suppressions.index.optOutGeneration, queued: now.instant,
+            fairKey: queue[key].fairKey(to: 0))
         var settlement = Settlement(message: key, job: jobs.create(job, &queue), verdicts: suppressed)
         finishSettlement(&settlement)
     }

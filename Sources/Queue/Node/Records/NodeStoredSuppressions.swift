@@ -40,7 +40,7 @@ extension Node {
         case .keysStored(let hashes): for hash in hashes { suppressions.index.insert(hash) }
         case .keysLoaded: suppressions.index.endLoading()
         case .storeBehind(let isBehind): suppressions.index.setBehind(isBehind)
-        case .optedOut(let hashes): suppressions.index.recordOptOuts(hashes, at: now.instant)
+        case .optedOut(let hashes): suppressions.index.recordOptOuts(hashes)
         case .lookupCompleted(let ticket, let stored):
             guard let (key, forced) = suppressions.index.resumeTry(ticket), queue.contains(key)
             else { return }

@@ -61,8 +61,8 @@ extension SuppressionList {
 
     /// Whether a recipient may have opted out since the job's try looked the addresses up.
     func mayHaveOptedOut(_ key: JobKey, _ jobs: borrowing JobTable, _ queue: borrowing MessageQueue) -> Bool {
-        let (message, createdAt) = jobs.read(key) { ($0.message, $0.createdAt) }
-        guard index.lastOptOutAt >= createdAt else { return false }
+        let (message, generation) = jobs.read(key) { ($0.message, $0.optOutGeneration) }
+        guard generation != index.optOutGeneration else { return false }
         return jobs.job(key).recipients.contains { index.isRecentOptOut(Int($0), of: queue[message]) }
     }
 }

@@ -9,7 +9,8 @@ struct SuppressionIndex: Sendable {
     private var filter = KeyFilter()
     /// The opt-outs that were stored while this process ran. Only these can be newer than a job.
     private var recentOptOuts = KeyFilter()
-    private(set) var lastOptOutAt = Instant(nanoseconds: .min)
+    /// Changes whenever `recentOptOuts` does.
+    private(set) var optOutGeneration: UInt32 = 0
     /// Tries that wait for a lookup.
     private var triesAwaitingLookup: [Ticket: (message: MessageKey, forced: [Int])] = [:]
 
@@ -24,9 +25,9 @@ struct SuppressionIndex: Sendable {
     mutating func setBehind(_ isBehind: Bool) { self.isStoreBehindPeers = isBehind }
     mutating func insert(_ hash: KeyFilter.Hash) { filter.insert(hash) }
 
-    mutating func recordOptOuts(_ hashes: [KeyFilter.Hash], at now: Instant) {
+    mutating func recordOptOuts(_ hashes: [KeyFilter.Hash]) {
         for hash in hashes { recentOptOuts.insert(hash) }
-        lastOptOutAt = now
+        optOutGeneration &+= 1
     }
 
     func isRecentOptOut(_ position: Int, of message: borrowing Message) -> Bool {

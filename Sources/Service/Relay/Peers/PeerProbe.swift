@@ -53,7 +53,7 @@ struct PeerProbe: Sendable {
     }
 
     private func greet(_ connection: Connection) async throws -> Answer {
-        guard let secrets else { return .unknown("this configuration has no cluster section") }
+        guard let secrets else { return .unknown("this configuration has no cluster.listen") }
         let deadline = Clock.instant() + Self.timeout
         _ = try await connection.startTLS(preshared: secrets.tls, as: .client, deadline: deadline)
         connection.write(Wire.encode(hello))

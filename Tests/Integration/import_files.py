@@ -138,6 +138,9 @@ def suspected_opt_outs():
             check(name not in [one["name"] for one in service.json("list", "show")["lists"]], f"{name} was created")
             service.run("list", "import", name, *words, *shlex.split(option.replace("VALUES", values)))
             equal([row["email"] for row in exported(service, name) if not row["unsubscribed"]], [ANN, carl], name)
+        for comment, status in ("# Unsubscribed", 1), ("# Customers", 0), (f"# {carl} unsubscribed", 0):
+            path = write_file(stage, "lines.txt", f"{ANN}\n{comment}\n{BOB}\n")
+            equal(command(service.node, "list", "import", "lines", path, "--yes").returncode, status, comment)
         plain = form("plain.csv", "Country,Company,Last login", "DE,Acme Corp,2026-01-02", "FR,,")
         equal([row["unsubscribed"] for row in contacts(service, plain)], [False] * 3, "an ordinary file")
 

@@ -23,6 +23,8 @@ package struct FileTable {
 
         func type(at index: Int) -> SheetCells.CellType { index < types.count ? types[index] : .text }
 
+        /// Only in a file without a header.
+        var isComment: Bool { fields[0].hasPrefix(bytes: "#") }
         fileprivate var filledFieldCount: Int { fields.count { !$0.isEmpty } }
     }
 
@@ -90,7 +92,7 @@ package struct FileTable {
         } else {
             var start = cursor
             preambleRows = source.rows(from: &start, limit: Self.headerSearchRowLimit).rows
-                .prefix { $0.fields[0].hasPrefix(bytes: "#") }.filter { !$0.fields[0].contains(bytes: "@") }
+                .prefix(while: \.isComment).filter { !$0.fields[0].contains(bytes: "@") }
         }
         try readNextBatch()
     }
@@ -163,6 +165,17 @@ package struct FileTable {
         }
     }
 
+    /// Like `forEachRow`, but in a file without a header it also visits the comments that have no address, which may be titles.
+    func forEachRowAndTitle(_ visit: (Row) throws -> Void) throws {
+        guard normalizedHeader == nil else { return try forEachRow(visit) }
+        var position: RowCursor = (0, 1)
+        repeat {
+            let (rows, unfinished) = source.rows(from: &position, limit: batchSize)
+            if let unfinished { throw FileTable.unclosedQuote(unfinished) }
+            for row in rows where !row.isComment || !row.fields[0].contains(bytes: "@") { try visit(row) }
+        } while position.index < source.endIndex
+    }
+
     /// Whether a cell looks like one address or `@domain`. The node validates it.
     static func isAddress(_ cell: String) -> Bool {
         cell.utf8.drop { $0 != 0x40 }.contains(0x2e)
@@ -174,7 +187,7 @@ package struct FileTable {
         let (all, unfinished) = source.rows(from: &cursor, limit: batchSize)
         if let unfinished { throw FileTable.unclosedQuote(unfinished) }
         guard let width = normalizedHeader?.fields.count else {
-            batchRows = all.filter { !$0.fields[0].hasPrefix(bytes: "#") }
+            batchRows = all.filter { !$0.isComment }
             return
         }
         batchRows = all.map { row in

@@ -194,14 +194,16 @@ package struct ImportFile {
         }
         // A line of text is a section's title if an address follows it; otherwise it is a footer.
         var (lastText, section) = (nil as FileTable.Row?, nil as FileTable.Row?)
-        try table.forEachRow { row in
+        // A list of opt-outs may have comments about them, but above contacts such a comment is a warning.
+        let forEachRow = content == .contacts ? table.forEachRowAndTitle : table.forEachRow
+        try forEachRow { row in
             let hasAddress = row.fields.contains { $0.contains(bytes: "@") }
             if hasAddress {
                 section = section ?? lastText
             } else if lastText == nil, row.fields.dropFirst().allSatisfy(\.isEmpty), row.suggestsOptOuts {
                 lastText = row
             }
-            guard row.fields.count <= surveys.count else { return }
+            guard row.fields.count <= surveys.count, table.normalizedHeader != nil || !row.isComment else { return }
             for (index, cell) in row.fields.enumerated() {
                 // A total below the table needs no result.
                 let isTotal =

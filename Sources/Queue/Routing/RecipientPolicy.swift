@@ -35,6 +35,11 @@ package struct RecipientPolicy: Hashable, Sendable {
 
     package func isArchive(_ address: Address) -> Bool { archive.contains { $0.lookupKey == address.lookupKey } }
 
+    /// Whether mail for `alias` goes to `address`.
+    package func forwards(_ alias: Address, to address: Address) -> Bool {
+        (try? destinations(of: alias))?.contains(address) == true
+    }
+
     package func destinations(of recipient: Address) throws(Refusal) -> [Address] {
         let targets: [Address]
         do {

@@ -115,11 +115,21 @@ package struct SuppressionService: Service {
     package func countQueuedMail(_ query: Query<SuppressedMailParameter>, reach: QueryScope) async throws(ServiceError)
         -> SuppressedMailAnswer
     {
-        let addresses = try query.validated().map(\.value)
+        let names = Set(try query.validated().map { canonicalAddress($0.value) })
+        let configuration = services.process.currentConfiguration
         var answer = SuppressedMailAnswer(messages: 0, silent: [])
-        if services.process.currentConfiguration.suppressions.check != .off {
+        if configuration.suppressions.check != .off {
+            @Sendable func isNamed(_ address: Address) -> Bool {
+                names.contains(canonicalAddress(address.bytes))
+                    || names.contains(canonicalAddress("@" + address.domainKey))
+            }
             var filter = QueueFilter()
-            (filter.toAnyOf, filter.unfinishedOnly) = (Set(addresses.map { canonicalAddress($0) }), true)
+            filter.unfinishedOnly = true
+            filter.recipient = { [policy = configuration.recipients] address, original in
+                let isListed =
+                    isNamed(address) || original.map { isNamed($0) && policy.forwards($0, to: address) } == true
+                return isListed && !policy.isArchive(address)
+            }
             answer.messages = await services.queue.list(filter, limit: 0).matched
         }
         guard reach == .cluster else { return answer }

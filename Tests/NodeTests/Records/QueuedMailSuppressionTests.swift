@@ -66,6 +66,20 @@ struct QueuedMailSuppressionTests {
         #expect(try mailed(by: probe) == ["ann@b.example"])
     }
 
+    @Test(
+        "an entry for an alias stops its queued mail, but one for a client's ORCPT does not", arguments: [true, false])
+    func alias(isOurs: Bool) throws {
+        let (alias, target) = (
+            Address(parsed: Array("ann@b.example".utf8)), Address(parsed: Array("bob@c.example".utf8))
+        )
+        let probe = NodeProbe("up") { if isOurs { $0.recipients.aliases[alias] = [target] } }.started()
+        var options = RecipientOptions()
+        options.originalRecipient = alias.asOriginalRecipient
+        _ = probe.submit(to: "bob@c.example") { $0.envelope.options.set(options, of: 0) }
+        probe.store(Self.entry(.address, at: probe.now.wall).write)
+        #expect(try mailed(by: probe).contains("bob@c.example") != isOurs)
+    }
+
     @Test("a complaint replaces a bounce's entry, and neither time nor a later bounce ends it")
     func complaint() throws {
         let probe = NodeProbe("up") { $0.suppressions.expiry = .hours(1) }.started()

@@ -54,7 +54,7 @@ extension Node {
                     held.append((reason, [position]))
                 }
             } else if let entry = suppressions.suppression(
-                of: recipient.address, for: queue[key], stored, at: now, configuration)
+                of: position, queue[key], stored, at: now, configuration)
             {
                 suppressed.append((UInt32(position), .suppressed(entry.refusal(for: queue[key].userName))))
             } else if suppressions.isUnsubscribed(position, key, stored, queue, now) {

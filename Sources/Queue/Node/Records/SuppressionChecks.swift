@@ -6,14 +6,21 @@ internal import SMTP
 extension SuppressionList {
     /// The entry that stops a try.
     func suppression(
-        of address: Address, for message: borrowing Message, _ stored: SuppressionLookupResult, at now: Now,
+        of position: Int, _ message: borrowing Message, _ stored: SuppressionLookupResult, at now: Now,
         _ configuration: NodeConfiguration
     ) -> Suppression? {
-        let check = configuration.suppressions.check
+        let (address, check) = (message.recipients[position].address, configuration.suppressions.check)
         guard check != .off, !stored.isEmpty, !configuration.recipients.isArchive(address) else { return nil }
         if message.isOwnReport, check != .routing {
             // Someone who wants no mail still learns of their own bounces, if their address exists.
             return stored.entry(named: address.description, at: now).flatMap { $0.cause == .bounce ? $0 : nil }
+        }
+        // An operator's entry for an alias applies to its targets. A client's ORCPT is no alias of ours.
+        if let alias = message.options.recipient(position).originalAddress,
+            let entry = stored.suppression(of: alias, at: now), !entry.isAutomatic,
+            configuration.recipients.forwards(alias, to: address)
+        {
+            return entry
         }
         guard let entry = stored.suppression(of: address, at: now) else { return nil }
         // A resend is new mail for its upstream, so it is checked like a submission.

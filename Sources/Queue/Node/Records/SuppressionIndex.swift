@@ -31,7 +31,7 @@ struct SuppressionIndex: Sendable {
     }
 
     func isRecentOptOut(_ position: Int, of message: borrowing Message) -> Bool {
-        (storedKeys(of: message.recipients[position].address) + unsubscriptionKeys(of: position, message))
+        (storedKeys(of: position, message) + unsubscriptionKeys(of: position, message))
             .contains { recentOptOuts.mayContain(KeyFilter.Hash($0)) }
     }
 
@@ -50,10 +50,14 @@ struct SuppressionIndex: Sendable {
         var keys: [String] = []
         // Look up all unfinished recipients, because more may be due by the time the result arrives.
         for position in message.recipients.indices where !message.recipients[position].isFinished {
-            let address = message.recipients[position].address
-            keys += (checksList ? storedKeys(of: address) : []) + unsubscriptionKeys(of: position, message)
+            keys += (checksList ? storedKeys(of: position, message) : []) + unsubscriptionKeys(of: position, message)
         }
         return keys
+    }
+
+    private func storedKeys(of position: Int, _ message: borrowing Message) -> [String] {
+        let keys = storedKeys(of: message.recipients[position].address)
+        return message.options.recipient(position).originalAddress.map { keys + storedKeys(of: $0) } ?? keys
     }
 
     func storedKeys(of address: Address) -> [String] {

@@ -1,13 +1,13 @@
 package import Primitives
 internal import Routing
-internal import SMTP
+package import SMTP
 
 /// Selects queued mail. All conditions must match. One recipient must match `to`, `sender`, `provider`, `upstream` and `state`.
 package struct QueueFilter: Sendable {
     /// Address patterns (`SearchPattern`).
     package var to: String?
-    /// Addresses and `@domain`s in canonical form.
-    package var toAnyOf: Set<String>?
+    /// Selects a recipient by its address and, if an alias has replaced it, the one that was submitted.
+    package var recipient: (@Sendable (_ address: Address, _ original: Address?) -> Bool)?
     package var from: String?
     /// The authenticated user's exact name.
     package var user: String?
@@ -158,13 +158,13 @@ package struct QueueSearch: Sendable {
         if state == .cancelled, filter.state == nil, filter.ids.isEmpty { return false }
         if state == .scheduled, filter.withoutScheduled { return false }
         if state == nil, filter.unfinishedOnly { return false }
+        if let isSelected = filter.recipient,
+            !isSelected(message.recipients[position].address, message.options.recipient(position).originalAddress)
+        {
+            return false
+        }
         return message.recipients.read(position) { recipient in
             if let to, !to.matches(recipient.address.bytes) { return false }
-            if let names = filter.toAnyOf, !names.contains(canonicalAddress(recipient.address.bytes)),
-                !names.contains(canonicalAddress("@" + recipient.address.domainKey))
-            {
-                return false
-            }
             if let scope = filter.sender, !scope.selects(message, to: recipient.address) { return false }
             if let provider = filter.provider, !matchesDomainOrProvider(provider, recipient.address, providers) {
                 return false

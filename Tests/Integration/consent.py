@@ -64,7 +64,7 @@ def own_unsubscribe_field():
             submit(service.node, f"{header}\r\nHello\r\n".encode(), to=to)
 
         def report(subject, address, kind="complained"):
-            until(lambda: complain(service.feedback[0], f"<{subject}@example.com>", address, kind), f"{kind}: {address}")
+            until(lambda: complain(service.feedback[0], f"<{subject}@example.com>", address, kind), kind)
 
         sent = [("first", ANN, field), ("second", BOB, field), ("plain", eve, "")]
         for subject, address, fields in sent:

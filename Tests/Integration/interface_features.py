@@ -277,7 +277,8 @@ class Features:
 
     def suppress(self):
         """Bounces and a complaint about the key's own mail, and a webhook that fails."""
-        to = ["angry@good.example", *BOUNCED]
+        # A complaint has no `until`, so a bounce must come first in the listings.
+        to = ["angry@good.example", "absent@bad.example", *BOUNCED]
         mail = {**MAIL, "to": to, "tags": ["sale"], "headers": {"Message-ID": "<angry@example.com>"}}
         self.names["delivered"] = self.client.call("POST", "/api/v1/messages", mail).json["id"]
         complaint = {"event": "complained", "messageId": "angry@example.com", "recipient": to[0], "id": "2"}

@@ -1,31 +1,56 @@
 # Alerts for conditions that need an operator. Check: promtool check rules ops/prometheus/baton.rules.yml
-# Scrape /metrics of health.listen (or of admin.listen) under the job name `baton`.
+# Scrape /metrics of health.listen (or of admin.listen) on all nodes of one cluster, under the job name `baton`.
 groups:
   - name: baton
     rules:
+      # The nodes in maintenance: all nodes know of the drain, and another node accepts the mail.
+      - record: peer:baton_drained:planned
+        expr: min by (peer) (baton_drained) == 1 and on () max(baton_ready) == 1
+      # The same nodes by instance, also after they have stopped.
+      - record: instance:baton_drained:planned
+        expr: max by (instance) (last_over_time(baton_node_info[1d]) and on (peer) peer:baton_drained:planned)
+      - alert: BatonDrainForgotten
+        expr: max by (peer) (baton_drained) == 1
+        for: 4h
+        labels: { severity: page }
+        annotations:
+          summary: "{{ $labels.peer }} has been drained for four hours"
+          description: "If its maintenance is finished, start it and run: baton resume {{ $labels.peer }}"
+      - alert: BatonDrainStuck
+        expr: baton_handing_over == 1
+        for: 15m
+        labels: { severity: page }
+        annotations:
+          summary: "{{ $labels.instance }} does not finish its drain"
+          description: "It has not handed over its journals, so their mail may wait. Check: baton status; baton journals"
       - alert: BatonDown
-        expr: up{job="baton"} == 0
+        expr: up{job="baton"} == 0 unless on (instance) instance:baton_drained:planned
         for: 1m
         labels: { severity: page }
         annotations:
           summary: "{{ $labels.instance }} is not responding"
           description: "The process has exited or hangs; its queue remains on disk. Check: systemctl status baton; journalctl -u baton -n 50"
       - alert: BatonNotReady
-        expr: baton_ready == 0
+        expr: baton_ready == 0 unless on (instance) instance:baton_drained:planned
         for: 2m
         labels: { severity: page }
         annotations:
           summary: "{{ $labels.instance }} is not accepting mail"
           description: "baton status shows the cause and the remedy."
       - alert: BatonNotDelivering
-        expr: min(baton_delivering) == 0 and sum(baton_recent_messages{outcome=~"in_time|late"}) == 0
+        expr: >-
+          min(baton_delivering unless on (instance) instance:baton_drained:planned) == 0
+          and sum(baton_recent_messages{outcome=~"in_time|late"}) == 0
         for: 1m
         labels: { severity: page }
         annotations:
           summary: "no mail is being delivered"
           description: "baton status shows the cause, or else the commonest reply."
+      # Maintenance excuses only the lost redundancy. If another node fails meanwhile, BatonNodeDown pages.
       - alert: BatonDegraded
-        expr: max(baton_degraded) == 1
+        expr: >-
+          (max(baton_degraded) == 1 unless on () peer:baton_drained:planned)
+          or max(baton_problem_degraded{name!~"node-down|none-may-fail"} unless on (instance) instance:baton_drained:planned)
         for: 5m
         labels: { severity: page }
         annotations:
@@ -38,14 +63,16 @@ groups:
           summary: "a node has crashed"
           description: "For details, run: baton quarantine list"
       - alert: BatonProblem
-        expr: baton_problem == 1
+        expr: >-
+          max by (name) (baton_problem{name!="node-drained"})
+          unless (max by (name) (baton_problem{name=~"node-down|none-may-fail"}) and on () peer:baton_drained:planned)
         for: 5m
         labels: { severity: ticket }
         annotations:
-          summary: "{{ $labels.instance }}: {{ $labels.name }}"
+          summary: "baton status shows {{ $labels.name }}"
           description: "For details, run: baton explain {{ $labels.name }}"
       - alert: BatonNodeDown
-        expr: max by (peer) (baton_peer_up) == 0
+        expr: max by (peer) (baton_peer_up) == 0 unless on (peer) peer:baton_drained:planned
         for: 1m
         labels: { severity: page }
         annotations:
@@ -59,14 +86,16 @@ groups:
           summary: "only some nodes can reach {{ $labels.peer }}"
           description: "The network between the nodes has a partial or one-way failure. Check: baton nodes; baton doctor"
       - alert: BatonNoneMayFail
-        expr: min by (instance) (baton_nodes_may_fail) == 0 and count by (instance) (baton_peer_up) > 1
+        expr: >-
+          min by (instance) (baton_nodes_may_fail) == 0 and count by (instance) (baton_peer_up) > 1
+          unless on () peer:baton_drained:planned
         for: 5m
         labels: { severity: ticket }
         annotations:
           summary: "{{ $labels.instance }}: no mail will be accepted if one more node fails"
           description: "baton status shows what is missing. Before stopping another node, run: baton wait --for can-lose-one"
       - alert: BatonCopyLags
-        expr: sum by (peer) (baton_copy_lag_bytes) > 64 * 1024 * 1024
+        expr: sum by (peer) (baton_copy_lag_bytes) > 64 * 1024 * 1024 unless on (peer) peer:baton_drained:planned
         for: 5m
         labels: { severity: ticket }
         annotations:
@@ -93,7 +122,7 @@ groups:
           summary: "{{ $labels.instance }}: upstream {{ $labels.upstream }} is not accepting mail"
           description: "Check: baton upstreams show {{ $labels.upstream }}"
       - alert: BatonNoUpstream
-        expr: max by (instance) (baton_upstream_up) == 0
+        expr: max by (instance) (baton_upstream_up) == 0 unless on (instance) instance:baton_drained:planned
         for: 2m
         labels: { severity: page }
         annotations:

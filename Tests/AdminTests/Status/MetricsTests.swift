@@ -50,6 +50,22 @@ struct MetricsTests {
         }
     }
 
+    @Test("every node reports a drain, and the draining node its handover", arguments: [false, true])
+    func drain(isFinished: Bool) async {
+        let cluster = FixedCluster()
+        for node in cluster.nodes.values { node.state.withLock { $0.status.drainedNodes = ["b"] } }
+        cluster["b"].state.withLock { $0.status.state = isFinished ? .drained : .draining }
+        for name in ["a", "b"] {
+            let text = await rendered(cluster[name])
+            for line in [
+                "baton_node_info{peer=\"\(name)\"} 1", "baton_drained{peer=\"a\"} 0", "baton_drained{peer=\"b\"} 1",
+                "baton_handing_over \(name == "b" && !isFinished ? 1 : 0)",
+            ] {
+                #expect(text.contains("\n\(line)\n"), "\(line) is missing on \(name)")
+            }
+        }
+    }
+
     @Test("promtool finds nothing to complain about", .needs("promtool"))
     func promtool() async throws {
         let text = await rendered(FixedCluster()["a"])

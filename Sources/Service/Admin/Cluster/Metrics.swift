@@ -25,7 +25,9 @@ struct Metrics {
         metrics.addUpstreams(status)
         metrics.addCanaries(status.upstreams)
         metrics.addCluster(status, facts, view, clocks)
+        metrics.addDrains(status, facts, view)
         metrics.addMachine(status, facts, view)
+        metrics.addProblems(view.allProblems)
         return metrics.text
     }
 
@@ -309,6 +311,18 @@ struct Metrics {
         addSample("baton_copies_wanted", [], Double(view.copies.wanted))
     }
 
+    /// Every node reports every drain, because a drained node may be stopped before its next scrape.
+    private mutating func addDrains(_ status: NodeStatus, _ facts: NodeProcessFacts, _ view: StatusAnswer) {
+        addHeader("baton_node_info", "gauge", "Always 1; the label is this node's name, as its peers report it.")
+        addSample("baton_node_info", [("peer", facts.name)], 1)
+        addHeader("baton_drained", "gauge", "1 from baton drain until baton resume, for each node including this one.")
+        for node in view.nodes {
+            addSample("baton_drained", [("peer", node.name)], view.drainedNodes.contains(node.name) ? 1 : 0)
+        }
+        addHeader("baton_handing_over", "gauge", "1 while this node drains and no longer waits for clients.")
+        addSample("baton_handing_over", [], status.state == .draining && facts.drain == nil ? 1 : 0)
+    }
+
     private mutating func addMachine(_ status: NodeStatus, _ facts: NodeProcessFacts, _ view: StatusAnswer) {
         addHeader("baton_ready", "gauge", "Whether the node can accept mail.")
         addSample("baton_ready", [], status.isReady ? 1 : 0)
@@ -339,13 +353,21 @@ struct Metrics {
                 addSample("baton_tls_handshakes_total", [("result", result)], Double(count))
             }
         }
-        addHeader("baton_problem", "gauge", "1 for each problem that baton status shows, also as part of another.")
-        // Two problems may share a name (two upstreams down), but a sample must not appear twice.
-        for name in Set(view.allProblems.map(\.name)).sorted() { addSample("baton_problem", [("name", name)], 1) }
         addHeader("baton_build_info", "gauge", "Always 1; the version is the label.")
         addSample("baton_build_info", [("version", BatonVersion.current)], 1)
         addHeader("baton_uptime_seconds", "gauge", "Seconds since the process started.")
         addSample("baton_uptime_seconds", [], facts.uptime.inSeconds)
+    }
+
+    private mutating func addProblems(_ problems: [ProblemAnswer]) {
+        for (metric, help, problems) in [
+            ("baton_problem", "1 for each problem that baton status shows, also as part of another.", problems),
+            ("baton_problem_degraded", "1 for each problem whose severity is degraded.", problems.filter(\.isDegraded)),
+        ] {
+            addHeader(metric, "gauge", help)
+            // Two problems may share a name (two upstreams down), but a sample must not appear twice.
+            for name in Set(problems.map(\.name)).sorted() { addSample(metric, [("name", name)], 1) }
+        }
     }
 
     // MARK: The format

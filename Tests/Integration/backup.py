@@ -332,7 +332,7 @@ def interrupted():
 
 @declare("basic")
 def not_empty():
-    """a cluster with data needs --merge, which brings back nothing that was erased, removed or revoked there"""
+    """a cluster with data needs --merge, which brings back nothing that was cancelled, erased or removed there"""
     with Stage() as stage:
         api = API(stage, upstream(stage), **SETTINGS)
         a, path = api.node, f"{stage.directory}/baton.backup"
@@ -352,8 +352,8 @@ def not_empty():
         for options in ([], ["--dry-run"]):
             refused(a, "use --merge", "restore", path, *options)
         counts = query(a, "restore", path, "--merge")["counts"]
-        equal((counts["held"], counts["repeated"], counts["erased"]), (1, 1, 1), "held, still queued and erased")
-        equal(sorted(one["address"] for message in queue(a) for one in message["recipients"]), [BOB, BUSY], "queue")
+        equal([counts[key] for key in ("held", "repeated", "erased", "finished")], [0, 1, 1, 1], f"counts ({counts})")
+        equal([one["address"] for message in queue(a) for one in message["recipients"]], [BUSY], "queue")
         settle(a)
         equal((query(a, "find", "--to", ANN)["mail"], suppressed(a)), ([], ["kept@example.net"]), "rows and list")
         equal(query(a, "key", "list")["keys"], [], "keys")

@@ -11,9 +11,13 @@ package struct ImportRequest: Codable, Hashable, Sendable {
     package var user: String?
     /// The `.eml` file.
     package var content: Data
-    /// If set, the message is held with this reason until `baton queue release`. Otherwise it is delivered at once.
+    /// Holds the recipients for which `stored` has no holds, with this reason, until `baton queue release`.
     package var hold: String?
-    /// The options, list, tags and labels that the message had.
+    /// Limits `hold` to these recipients. A node that does not know this field or the next one holds them all, which is safe.
+    package var selection: [String]?
+    /// The message may have been delivered, so the recipients without another hold are held as uncertain.
+    package var uncertain: Bool?
+    /// The options, holds, list, tags and labels that the message had.
     package var stored: BackupMessage?
 
     package init(id: String, sender: String, recipients: [String], content: Data) {

@@ -15,6 +15,7 @@ package enum BackupSources {
     package static let store = BackupSource<BackupStorePage>(name: "store")
     package static let queue = BackupSource<BackupQueuePage>(name: "queue")
     package static let messages = BackupSource<BackupMessagePage>(name: "messages")
+    static let finished = BackupSource<[String: Set<String>]>(name: "finished")
     package static let auditedMessages = BackupSource<[AuditedMessages]>(name: "audited-messages")
     static let committedOffsets = BackupSource<[String: UInt64]>(name: "committed")
     package static let erasures = BackupSource<[Erasures.Entry]>(name: "erasures")

@@ -1,7 +1,7 @@
 internal import Cluster
 package import FoundationEssentials
-package import Node
-package import Primitives
+internal import Node
+internal import Primitives
 
 /// Describes a backup. It is stored in the file, and printed by `--json`.
 package struct BackupManifest: Codable, Hashable, Sendable {
@@ -64,78 +64,15 @@ package struct BackupRecord: Codable, Hashable, Sendable {
     /// A backup from cluster version 1 has the suppression list among its records.
     package var isSuppression: Bool { key.hasPrefix(bytes: Suppression.prefix) }
 
-    func record(writer: ReplicaID) -> ClusterRecord {
-        ClusterRecord(
-            key: key, value: Array(value), version: RecordVersion(wall: WallTime(milliseconds: time), node: writer),
+    /// Whether this is a rule that makes the node reject new mail.
+    package var isRejectingRule: Bool { MailRule(record)?.action == .reject }
+
+    /// The record, as written by no node.
+    var record: ClusterRecord {
+        let nobody = ReplicaID(node: "", disk: DiskID(.zero))
+        return ClusterRecord(
+            key: key, value: Array(value), version: RecordVersion(wall: WallTime(milliseconds: time), node: nobody),
             expiry: expiry.map { WallTime(milliseconds: $0) })
-    }
-}
-
-/// A queued message with its unfinished recipients.
-package struct BackupMessage: Codable, Hashable, Sendable {
-    struct Recipient: Codable, Hashable, Sendable {
-        var address: String
-        var notify: UInt8?
-        var originalRecipient: Data?
-    }
-
-    package var id: String
-    /// Empty for the null reverse-path.
-    var sender: String
-    var user: String
-    var recipients: [Recipient]
-    var wasHeld: Bool
-    // This field and the next three have the same meaning as in `EnvelopeOptions`.
-    var returned: UInt8?
-    var envelopeId: Data?
-    var tls: UInt8?
-    var priority: Int8?
-    package var sendAt: Int64?
-    /// The list, tags, labels and other stored fields (`StoredField.encodeForExport`).
-    var fields: [String]?
-    var content: Data
-
-    package init(_ message: MessageStatus, _ options: EnvelopeOptions, fields: [String], content: [UInt8] = []) {
-        self.fields = fields.isEmpty ? nil : fields
-        id = message.id.description
-        sender = message.sender == "<>" ? "" : message.sender
-        user = message.user
-        recipients = message.pendingRecipientIndices.map { index in
-            let asked = options.recipient(index)
-            return Recipient(
-                address: message.recipients[index].address, notify: asked.notify?.rawValue,
-                originalRecipient: asked.originalRecipient.isEmpty ? nil : Data(asked.originalRecipient))
-        }
-        wasHeld = message.recipients.contains { $0.state == MessageStatus.State.held.rawValue }
-        returned = options.returnedContent?.rawValue
-        envelopeId = options.envelopeID.isEmpty ? nil : Data(options.envelopeID)
-        tls = options.tls?.rawValue
-        priority = options.priority
-        sendAt = options.releaseTime(accepted: message.accepted)?.milliseconds
-        self.content = Data(content)
-    }
-
-    var options: EnvelopeOptions {
-        var options = EnvelopeOptions()
-        options.returnedContent = returned.flatMap(EnvelopeOptions.ReturnedContent.init)
-        options.envelopeID = Array(envelopeId ?? Data())
-        options.tls = tls.flatMap(EnvelopeOptions.TLSRequirement.init)
-        options.priority = priority
-        options.hold = sendAt.map { .until(WallTime(milliseconds: $0)) }
-        for (index, recipient) in recipients.enumerated() {
-            options.set(
-                RecipientOptions(
-                    notify: recipient.notify.map(RecipientOptions.Notify.init),
-                    originalRecipient: Array(recipient.originalRecipient ?? Data())), of: index)
-        }
-        return options
-    }
-}
-
-extension MessageStatus {
-    /// The positions of the recipients that are neither finished nor cancelled.
-    var pendingRecipientIndices: [Int] {
-        recipients.indices.filter { !["delivered", "failed", "cancelled", "expired"].contains(recipients[$0].state) }
     }
 }
 
@@ -232,12 +169,15 @@ package struct RestorePartRequest: Codable, Sendable {
 package struct RestoreCounts: Codable, Hashable, Sendable {
     /// Messages that were queued and held.
     package var held = 0
-    /// The messages in `held` that were already held when the backup was made.
+    /// The messages in `held` with a recipient that was already held when the backup was made.
     package var heldBefore = 0
     /// Messages that were restored before, or are still queued.
     package var repeated = 0
     /// Recipients of queued messages that were skipped, because they or the sender were erased.
     package var erased = 0
+    /// Recipients of queued messages that were skipped, because the cluster has since delivered, failed or cancelled their mail.
+    /// Nil from a node that does not check this.
+    package var finished: Int? = 0
     /// History rows beyond the retention period, or for which the disk has no room.
     package var skippedRows = 0
 
@@ -248,6 +188,7 @@ package struct RestoreCounts: Codable, Hashable, Sendable {
         heldBefore += other.heldBefore
         repeated += other.repeated
         erased += other.erased
+        finished = finished.flatMap { sum in other.finished.map { sum + $0 } }
         skippedRows += other.skippedRows
     }
 }

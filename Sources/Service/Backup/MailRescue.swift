@@ -6,7 +6,6 @@ package import Node
 package import NodeServices
 internal import Platform
 internal import Primitives
-internal import QueueControl
 internal import Relay
 internal import Synchronization
 
@@ -88,9 +87,7 @@ package final class MailRescue: ProblemSource {
             let queued = try await restore.queuedIDs(among: batch.map(\.status.id.description))
             var messages: [BackupMessage] = []
             for entry in batch where !queued.contains(entry.status.id.description) {
-                guard var message = entry.backupMessage, !message.recipients.isEmpty,
-                    await QueueService(services).trace(entry.status.id).trace?.finished != true
-                else { continue }
+                guard var message = entry.backupMessage, !message.recipients.isEmpty else { continue }
                 guard let content = try await thread.run({ Result { try queue.content(of: entry) } }).get() else {
                     isComplete = false
                     continue

@@ -4,7 +4,7 @@ internal import Primitives
 internal import QueueControl
 package import Submission
 
-// An export carries a message's options and stored fields in the form of a backup, but without the content.
+// An export carries a message's options, holds and stored fields in the form of a backup, but without the content.
 
 extension NodeServices {
     /// `GET /api/v1/queue/ID/stored`. Any node with a copy of the message can respond.
@@ -30,10 +30,10 @@ extension BackupMessage {
 
 extension ImportedMessage {
     /// Recipients are matched by address, because the operator may have edited them in the exported file.
-    package mutating func copyOptionsAndFields(_ exported: BackupMessage) {
+    package mutating func copyStoredState(_ exported: BackupMessage) throws(ServiceError) {
         var stored = exported
         let known = Dictionary(stored.recipients.map { ($0.address, $0) }) { first, _ in first }
         stored.recipients = recipients.map { known[$0] ?? .init(address: $0) }
-        (options, storedFields) = (stored.options, stored.fields ?? [])
+        (options, storedFields, holds) = (stored.options, stored.fields ?? [], try stored.holds())
     }
 }

@@ -10,7 +10,7 @@ internal import SMTP
 internal import SQLiteDatabase
 internal import Submission
 
-/// Queues the messages of a backup under new ids and holds them. Each message is queued at most once.
+/// Queues the messages of a backup under new ids, with every recipient held. Each message is queued at most once.
 ///
 /// Before a message is submitted, a note in the store records its new id; afterwards the note changes to `doneMarker`. After
 /// a crash between these steps, looking up the new id in the queue shows whether the message was accepted.
@@ -20,7 +20,7 @@ struct MessageRestore: Sendable {
 
     let services: NodeServices
     let store: BackupStore
-    /// Where the messages come from. The reason for each hold begins with this text.
+    /// Where the messages come from. The reason for each new hold begins with this text.
     var holdReasonPrefix = "restored from a backup"
 
     func restore(_ messages: [BackupMessage]) async throws(ServiceError) -> RestorePartAnswer {
@@ -51,10 +51,12 @@ struct MessageRestore: Sendable {
                 missing.append(message)
             }
         }
-        let kept = try await withoutErased(missing)
+        let unerased = try await withoutErased(missing)
+        let unfinished = try await FinishedMail(services: services).removed(from: unerased)
         answer.counts.repeated = messages.count - missing.count
-        answer.counts.erased = missing.flatMap(\.recipients).count - kept.flatMap(\.recipients).count
-        let due = zip(kept, await services.backup.allotMessageIDs(kept.count)).map {
+        answer.counts.erased = missing.recipientCount - unerased.recipientCount
+        answer.counts.finished = unerased.recipientCount - unfinished.recipientCount
+        let due = zip(unfinished, await services.backup.allotMessageIDs(unfinished.count)).map {
             (message: $0, id: $1)
         }
         if !due.isEmpty {
@@ -63,12 +65,12 @@ struct MessageRestore: Sendable {
         }
         try await reassignCrashRecords(to: due)
         var delay: Reply?
-        for (message, outcome) in await submit(due) {
+        for (message, outcome) in try await submit(due) {
             switch outcome {
             case .queued(_, isRepeat: true): answer.counts.repeated += 1
             case .queued:
                 answer.counts.held += 1
-                answer.counts.heldBefore += message.wasHeld ? 1 : 0
+                answer.counts.heldBefore += message.lacksHolds || !message.heldAddresses.isEmpty ? 1 : 0
             case .refused(let reply):
                 if reply.isTransient { delay = reply } else { answer.rejected[message.id] = "\(reply)" }
                 continue
@@ -121,30 +123,38 @@ struct MessageRestore: Sendable {
     }
 
     /// Submits the messages in parallel, so that they share disk syncs.
-    private func submit(_ due: [(message: BackupMessage, id: MessageID)]) async -> [(BackupMessage, ImportOutcome)] {
-        await withTaskGroup(of: (BackupMessage, ImportOutcome).self) { group in
-            for (message, id) in due {
-                group.addTask {
-                    (message, await services.queue.submit(message.importedMessage(as: id, holdReasonPrefix)))
-                }
+    private func submit(_ due: [(message: BackupMessage, id: MessageID)]) async throws(ServiceError)
+        -> [(BackupMessage, ImportOutcome)]
+    {
+        let imports = try due.map { one throws(ServiceError) in
+            (one.message, try one.message.importedMessage(as: one.id, holdReasonPrefix))
+        }
+        return await withTaskGroup(of: (BackupMessage, ImportOutcome).self) { group in
+            for (message, imported) in imports {
+                group.addTask { (message, await services.queue.submit(imported)) }
             }
             return await group.reduce(into: []) { $0.append($1) }
         }
     }
 }
 
+extension [BackupMessage] {
+    fileprivate var recipientCount: Int { reduce(0) { $0 + $1.recipients.count } }
+}
+
 extension BackupMessage {
     fileprivate var progressKey: String { "message/\(id)" }
 
-    /// Marks a message as uncertain only if it was not held, so that `queue release --uncertain` leaves earlier holds in place.
-    fileprivate func importedMessage(as newID: MessageID, _ source: String) -> ImportedMessage {
+    /// A recipient keeps its holds. One without a hold of its own is held as uncertain, which
+    /// is all that `queue release --uncertain` ends.
+    fileprivate func importedMessage(as newID: MessageID, _ source: String) throws(ServiceError) -> ImportedMessage {
         var message = ImportedMessage(
-            sourceID: id, sender: sender, recipients: recipients.map(\.address), user: user, content: Array(content),
-            holdReason: "\(source), where it was \(wasHeld ? "held" : "queued") as \(id)")
-        message.isPossiblyDelivered = !wasHeld
-        (message.options, message.storedFields) = (options, fields ?? [])
+            sourceID: id, sender: sender, recipients: recipients.map(\.address), user: user, content: Array(content))
+        (message.options, message.storedFields, message.holds) = (options, fields ?? [], try holds())
         message.client = AcceptRecord.restoreClientAddress
         message.newID = newID
+        let reason = "\(source), where it was \(lacksHolds ? "held" : "queued") as \(id)"
+        message.holdRemainingRecipients(for: lacksHolds ? .message : .uncertain, reason: reason)
         return message
     }
 }

@@ -1,5 +1,5 @@
-internal import Journal
 internal import EventLoop
+package import Journal
 internal import Node
 package import Primitives
 package import SMTP
@@ -14,10 +14,8 @@ package struct ImportedMessage: Sendable {
     package var user: String
     /// The whole message including its header, as in an `.eml` file.
     package var content: [UInt8]
-    /// The reason for putting the message on hold; nil to deliver it at once.
-    package var holdReason: String?
-    /// Marks a held message as possibly delivered.
-    package var isPossiblyDelivered = false
+    /// The holds of each recipient. One without any is delivered at once.
+    package var holds: [[Hold]]
     package var options = EnvelopeOptions()
     /// The list, tags and other stored fields, as `StoredField.encodeForExport` returns them.
     package var storedFields: [String] = []
@@ -27,14 +25,24 @@ package struct ImportedMessage: Sendable {
     package var newID: MessageID?
 
     package init(
-        sourceID: String, sender: String, recipients: [String], user: String, content: [UInt8], holdReason: String?
+        sourceID: String, sender: String, recipients: [String], user: String, content: [UInt8]
     ) {
         self.sourceID = sourceID
         self.sender = sender
         self.recipients = recipients
         self.user = user
         self.content = content
-        self.holdReason = holdReason
+        holds = recipients.map { _ in [] }
+    }
+
+    /// Holds the selected recipients that have no hold of their own. A rule's hold does not count: it ends for much mail at once.
+    package mutating func holdRemainingRecipients(
+        for cause: HoldCause, reason: String, where isSelected: (_ address: String) -> Bool = { _ in true }
+    ) {
+        let added = Hold(cause, by: client, reason: reason)
+        holds = zip(recipients, holds).map { address, existing in
+            existing.allSatisfy(\.cause.isRule) && isSelected(address) ? existing + [added] : existing
+        }
     }
 }
 
@@ -73,7 +81,8 @@ extension Pipeline {
             fingerprint: MessageFingerprint(
                 envelope, key: Array("import \(imported.sourceID)".utf8), user: imported.user),
             client: imported.client, user: imported.user,
-            hold: imported.holdReason.map { Submission.Hold(reason: $0, isUncertain: imported.isPossiblyDelivered) },
+            holds: Submission.Holds(
+                imported.holds, isUncertain: imported.holds.joined().contains { $0.cause == .uncertain }),
             origin: .import)
         switch await incoming.submit(to: self, at: Clock.wall()) {
         case .queued(let queued): return .queued(queued, isRepeat: queued != id)

@@ -88,7 +88,7 @@ private func restore(_ arguments: Arguments) async throws -> Int32 {
             (result.counts, result.failed) = (run.counts, run.rejectedMessageCount)
         }
     }
-    try arguments.printResult(result) { print(result) }
+    try arguments.printResult(result) { print(result, isMerged: request.merge == true) }
     return result.failed == 0 ? 0 : 1
 }
 
@@ -108,7 +108,7 @@ private func printContents(of manifest: BackupManifest) {
     for line in joinedAndWrapped(parts, lead: "  ", indent: "  ") { Output.writeLine(line) }
 }
 
-private func print(_ result: RestoreResult) {
+private func print(_ result: RestoreResult, isMerged: Bool) {
     let (manifest, counts) = (result.manifest, result.counts)
     Output.writeLine(
         "\(result.dryRun ? "would restore" : "restored") the backup of \(manifest.cluster) taken \(manifest.created)")
@@ -119,8 +119,9 @@ private func print(_ result: RestoreResult) {
     }
     let remarks = [
         (counts.held, "message", "queued and held"),
-        (counts.heldBefore, "message", "held before the backup too, which release --uncertain leaves held"),
+        (counts.heldBefore, "message", "with holds from before the backup, which are kept"),
         (counts.repeated, "message", "skipped as already restored or still queued"),
+        (counts.finished ?? 0, "queued recipient", "skipped as delivered, failed or cancelled since the backup"),
         (counts.erased, "queued recipient", "skipped as erased"),
         (result.failed, "message", "rejected; correct the cause and run the command again"),
         (counts.skippedRows, "history row", "skipped as older than history.retention, or for lack of disk space"),
@@ -128,6 +129,11 @@ private func print(_ result: RestoreResult) {
     for (count, noun, text) in remarks where count > 0 { Output.writeLine("\(countWithNoun(count, noun)) \(text)") }
     if counts.held + counts.repeated > 0 {
         Output.writeLine("restored messages are held, because they may have been delivered since the backup")
+        if counts.finished == nil {
+            Output.writeLine("  the node's release does not skip the mail that this cluster has delivered or cancelled")
+        } else if isMerged {
+            Output.writeLine("  this cluster remembers finished mail only as long as its history or its traces have it")
+        }
         Output.writeLine("  review them: baton queue list --state held")
         Output.writeLine("  send them:   baton queue release --uncertain")
     }

@@ -1,18 +1,11 @@
 internal import Backup
 internal import FoundationEssentials
 internal import MailHistory
-internal import Node
 internal import NodeServices
 internal import Primitives
 
 /// Sends the parts of a backup to one node.
 struct RestoreRun {
-    /// Erasures come first, because they apply to all later parts. Messages precede the rules, which could reject them.
-    /// They also precede the history, because the restore omits the unfinished history rows of requeued messages.
-    private static let partOrder: [[BackupPartKind]] = [
-        [.erasures], [.messages], [.store, .records], [.rows, .totals], [.audit, .auditedMessages],
-    ]
-
     private let client: AdminClient
     private let file: BackupReader
     private(set) var counts = RestoreCounts()
@@ -20,6 +13,7 @@ struct RestoreRun {
     private(set) var rejectedMessageCount = 0
     /// The ids that the restored messages had in the backup. The queue's size limit bounds this set.
     private var requeuedIDs: Set<ULID> = []
+    private var restoredPartCount = 0
     private var daysLackingHistoryRows: Set<Int?> = []
 
     init(_ file: BackupReader, _ client: AdminClient) {
@@ -27,27 +21,36 @@ struct RestoreRun {
         self.file = file
     }
 
+    /// Erasures come first, because they apply to all later parts. Opt-outs, rules and the quarantine precede the messages, which
+    /// may be released at any moment; only the rules that would reject the messages follow them. The messages precede the history,
+    /// because the restore omits the unfinished history rows of requeued messages.
     mutating func run() throws {
+        try restoreParts([.erasures])
+        try restoreParts([.store])
+        try restoreRecords { !$0.isRejectingRule }
+        try restoreParts([.messages])
+        try restoreRecords(where: \.isRejectingRule)
+        try restoreParts([.rows, .totals])
+        try restoreParts([.audit, .auditedMessages])
+        Output.showProgress(file.partCount, of: file.partCount)
+    }
+
+    private mutating func restoreParts(_ kinds: [BackupPartKind]) throws {
         let file = file
-        var done = 0
-        try file.forEach([.records]) { try restoreCrashRecords(in: $0) }
-        for kinds in RestoreRun.partOrder {
-            try file.forEach(kinds) { part in
-                try restore(part)
-                done += 1
-                Output.showProgress(done, of: file.partCount)
-            }
+        try file.forEach(kinds) { part in
+            try restore(part)
+            restoredPartCount += 1
+            if restoredPartCount < file.partCount { Output.showProgress(restoredPartCount, of: file.partCount) }
         }
     }
 
-    /// Restores crash records before any message, so that the node can quarantine the affected messages under their new ids.
-    private func restoreCrashRecords(in part: BackupFile.Part) throws {
-        let crashes = try JSONDecoder().decode([BackupRecord].self, from: Data(part.body))
-            .filter { $0.key.hasPrefix(bytes: Quarantine.prefix) }
-        guard !crashes.isEmpty else { return }
-        let request = RestorePartRequest(
-            backup: file.manifest.id, kind: .records, day: part.day, body: Data(try JSONText.bytes(crashes)))
-        let _: RestorePartAnswer = try repeatingAfterTimeout { try client.call(Endpoints.restorePart, request) }
+    private mutating func restoreRecords(where isSelected: (BackupRecord) -> Bool) throws {
+        let file = file
+        try file.forEach([.records]) { part in
+            let records = try JSONDecoder().decode([BackupRecord].self, from: Data(part.body)).filter(isSelected)
+            guard !records.isEmpty else { return }
+            try restore(BackupFile.Part(kind: .records, body: try JSONText.bytes(records)))
+        }
     }
 
     private mutating func restore(_ part: BackupFile.Part) throws {

@@ -86,12 +86,16 @@ private func importRequest(_ path: String) throws -> ImportRequest? {
         id: message.id, sender: message.sender, recipients: recipients.map(\.address),
         content: Data(FileContent.withCRLF(content)))
     (request.user, request.stored) = (message.user, file.stored)
-    if message.uncertain {
-        request.hold = "it may have been delivered before it was imported"
-    } else if recipients.contains(where: { $0.state == "held" }) {
-        request.hold = "it was held when it was exported"
-    } else if message.state == "scheduled", file.stored?.sendAt ?? 0 <= 0 {
+    // An export of 0.5.0 or earlier shows a hold only in the recipient's state.
+    let withHolds = file.stored?.heldAddresses ?? []
+    let lackingHolds = recipients.filter { $0.state == "held" && !withHolds.contains($0.address) }.map(\.address)
+    if message.state == "scheduled", file.stored?.sendAt ?? 0 <= 0 {
         request.hold = "it was scheduled, but the export lacks its send time"
+    } else if message.uncertain || !lackingHolds.isEmpty
+        || recipients.map(\.address).contains(where: withHolds.contains)
+    {
+        request.hold = "it was held or uncertain when it was exported"
+        (request.selection, request.uncertain) = (lackingHolds, message.uncertain)
     }
     return request
 }

@@ -9,8 +9,17 @@ extension AdminAPI {
         guard !body.recipients.isEmpty else { throw ServiceError("recipients: expected at least one") }
         var message = ImportedMessage(
             sourceID: body.id, sender: body.sender, recipients: body.recipients, user: body.user ?? "",
-            content: Array(body.content), holdReason: body.hold)
-        if let stored = body.stored { message.copyOptionsAndFields(stored) }
+            content: Array(body.content))
+        if let stored = body.stored { try message.copyStoredState(stored) }
+        if let reason = body.hold {
+            try RequestLimits.check(reason, "hold", atMost: RequestLimits.maximumReasonBytes)
+            let selected = Set(body.selection ?? body.recipients)
+            message.holdRemainingRecipients(for: .message, reason: reason, where: selected.contains)
+        }
+        if body.uncertain == true {
+            message.holdRemainingRecipients(
+                for: .uncertain, reason: "it may have been delivered before it was imported")
+        }
         try message.checkEnvelope()
         switch await services.queue.submit(message) {
         case .queued(let id, let isRepeat):

@@ -29,6 +29,11 @@ package struct BackupAccess: Sendable {
         return await relay.onLoopAsync { await $0.storedFields(at: offset, of: message.content) }
     }
 
+    /// The addresses whose mail this node's journals and traces show as delivered, failed or cancelled.
+    package func finishedAddresses(of ids: Set<MessageID>) async throws -> [MessageID: Set<String>] {
+        try await relay.finishedAddresses(of: ids)
+    }
+
     /// Returns the status and options of each message, or nil for one that is not queued.
     package func queuedMessages(_ ids: [MessageID]) async -> [(status: MessageStatus, options: EnvelopeOptions)?] {
         await relay.read { node, now in
@@ -82,7 +87,8 @@ package struct BackupStore: Sendable {
         }
     }
 
-    /// Merges an exported page into the store. Entries keep their timestamps, so they replace only older ones.
+    /// Merges an exported page into the store. Entries keep their timestamps, so they replace only older ones. Of two
+    /// suppressions of one address, the longer one lasts.
     package func merge(page: [UInt8]) async throws(MalformedBytes) -> Result<Void, DatabaseError> {
         await merge(try StoreExport.decode(page))
     }
@@ -93,7 +99,19 @@ package struct BackupStore: Sendable {
     }
 
     private func merge(_ entries: [StoreEntry]) async -> Result<Void, DatabaseError> {
-        do { return .success(try await store.merge(entries)) } catch { return .failure(error) }
+        do throws(DatabaseError) {
+            let combined = try await store.read { file throws(DatabaseError) in
+                try entries.map { entry throws(DatabaseError) -> StoreEntry in
+                    guard entry.collection == SuppressionStore.collection,
+                        let existing = try file.entry(entry.key, in: entry.collection)
+                    else { return entry }
+                    return entry.combined(withSuppression: existing, at: Clock.wall()) ?? entry
+                }
+            }.get()
+            return .success(try await store.merge(combined))
+        } catch {
+            return .failure(error)
+        }
     }
 
     package func progressMarkers(_ keys: [String]) async -> Result<[String: String], DatabaseError> {
@@ -115,5 +133,20 @@ package struct BackupStore: Sendable {
                 StoreEntry(collection: BackupStore.progressCollection, key: $0.key, value: Array($0.value.utf8))
             },
             within: RelayHandle.majorityWriteTimeout)
+    }
+}
+
+extension StoreEntry {
+    /// An entry that replaces two suppressions that are in force; nil if the later one is enough.
+    fileprivate func combined(withSuppression other: StoreEntry, at now: WallTime) -> StoreEntry? {
+        let (later, earlier) = supersedes(other) ? (self, other) : (other, self)
+        guard later.isVisible(at: now), earlier.isVisible(at: now),
+            let new = Suppression(key: key, value: later.value, until: later.expiry),
+            let old = Suppression(key: key, value: earlier.value, until: earlier.expiry),
+            case let merged = new.merged(with: old), merged != new
+        else { return nil }
+        return StoreEntry(
+            collection: collection, key: key, value: merged.write.value, expiry: merged.until,
+            writtenAt: later.writtenAt + .milliseconds(1))
     }
 }

@@ -197,6 +197,11 @@ package final class TraceFiles: Sendable {
         return builder.finish()
     }
 
+    /// See `FinishedRecipients`. It blocks.
+    func finishedAddresses(of ids: Set<MessageID>, until end: Instant) throws -> [MessageID: Set<String>] {
+        try FinishedRecipients(of: ids, in: directory, until: end).addresses
+    }
+
     /// The files that hold each journal's frames, oldest first: any `TracePart`s, then the journal or its final trace file.
     static func files(in directory: DataDirectory) throws -> [(journal: JournalID, paths: [String])] {
         // List the journals first, so that one deleted meanwhile appears among the trace files.

@@ -55,4 +55,4 @@ extension DomainRequest: MultiEndpointRequest {
     }
 }
 
-package enum KeyMailParameter: String, QueryParameter { case user, senderDomain, batch, limit }
+package enum KeyMailParameter: String, QueryParameter { case user, senderDomain, batch, sent, limit }

@@ -73,6 +73,12 @@ struct KeyAccount: Account, CampaignAPI {
             guard outcomes["done"] == 1 || outcomes["nothingToDo"] == 1 else { throw RequestError.tooLateToCancel }
         case .senderDomain(let domain): try await cancelAll(APIKeyMailQuery(user: key.name, senderDomain: domain))
         case .batch(let id): try await cancelAll(APIKeyMailQuery(user: key.name, batchID: id))
+        case .keptCopies(let id, let batches):
+            let state = MessageStatus.State.unconfirmed
+            try await cancelSent(ids: [id.description], state: state)
+            for batch in batches {
+                try await cancelAllSent(APIKeyMailQuery(user: key.name, batchID: batch), state: state)
+            }
         }
     }
 
@@ -87,7 +93,7 @@ struct KeyAccount: Account, CampaignAPI {
             if !found.ids.isEmpty {
                 _ = try await cancel(ids: found.ids)
             } else if await !QueueService(services).mayMissMessages(silent: found.silent) {
-                return
+                return try await cancelAllSent(query)
             } else {
                 throw KeyAccount.incompleteCancellationError(PeerAnswers.errorSuffix(silent: found.silent))
             }
@@ -107,9 +113,36 @@ struct KeyAccount: Account, CampaignAPI {
             guard error.kind == .notFound else { throw RequestError(.notNow, error.text) }
             return [:]
         }
-        let settled: Set = ["done", "sent", "unanswered", "notFound", "nothingToDo"]
-        guard settled.isSuperset(of: answer.outcomes.keys) else { throw KeyAccount.incompleteCancellationError() }
+        guard answer.isSettled else { throw KeyAccount.incompleteCancellationError() }
         return answer.outcomes
+    }
+
+    /// Cancels the mail that a provider's late report could resend. It does not wait for an empty list, which new mail can prevent.
+    private func cancelAllSent(_ query: APIKeyMailQuery, state: MessageStatus.State? = nil) async throws {
+        var query = query
+        query.sentOnly = true
+        for _ in 0..<KeyAccount.maximumCancellationPasses {
+            let found = await services.queuedMail(query, limit: KeyAccount.cancellationsPerPass)
+            if !found.ids.isEmpty { try await cancelSent(ids: found.ids, state: state) }
+            guard found.ids.count < KeyAccount.cancellationsPerPass else { continue }
+            guard await QueueService(services).mayMissMessages(silent: found.silent) else { return }
+            throw KeyAccount.incompleteCancellationError(PeerAnswers.errorSuffix(silent: found.silent))
+        }
+        throw KeyAccount.incompleteCancellationError()
+    }
+
+    /// Skips the ids that no node has: confirmations remove kept mail all the time.
+    private func cancelSent(ids: [String], state: MessageStatus.State?) async throws {
+        var (action, filter) = (QueueActionRequest(verb: Command.Verb.cancel.rawValue), MailFilter())
+        filter.state = state?.rawValue
+        (action.ids, action.filter, action.reason) = (ids, filter, KeyAccount.auditReason)
+        let answer = try await mappingErrorsToTransient {
+            try await QueueService(services).performAction(
+                action, for: caller("queue", reason: KeyAccount.auditReason), requiresEachID: false)
+        }
+        guard await QueueService(services).hasReachedAllMail(answer) else {
+            throw KeyAccount.incompleteCancellationError(PeerAnswers.errorSuffix(silent: answer.silent))
+        }
     }
 
     private static func incompleteCancellationError(_ detail: String = "") -> RequestError {

@@ -12,13 +12,15 @@ struct APIKeyMailQuery {
     var user: String?
     var senderDomain: String?
     var batchID: String?
+    /// Selects the sent mail that may be resent instead.
+    var sentOnly = false
 }
 
 extension NodeServices {
     /// Returns the ids of up to `limit` messages that are not cancelled yet, and the nodes that did not respond.
     func queuedMail(_ query: APIKeyMailQuery, limit: Int) async -> (ids: [String], silent: [String]) {
         let endpoint = Endpoints.queuedMailOfKey.query(.user, query.user).query(.senderDomain, query.senderDomain)
-            .query(.batch, query.batchID).query(.limit, "\(limit)")
+            .query(.batch, query.batchID).query(.sent, query.sentOnly ? "1" : nil).query(.limit, "\(limit)")
         let peers = await gatherFromPeers(endpoint, timeout: PeerTimeout.listing)
         let ids = await localQueuedMail(query, limit: limit) + peers.responses.flatMap(\.answer)
         return (Array(Set(ids).sorted().prefix(limit)), peers.silent)
@@ -26,7 +28,8 @@ extension NodeServices {
 
     package func localQueuedMail(_ parameters: Query<KeyMailParameter>) async -> [String] {
         let query = APIKeyMailQuery(
-            user: parameters[.user], senderDomain: parameters[.senderDomain], batchID: parameters[.batch])
+            user: parameters[.user], senderDomain: parameters[.senderDomain], batchID: parameters[.batch],
+            sentOnly: parameters[.sent] != nil)
         let limit = parameters[.limit].flatMap { UInt16($0) }.map(Int.init) ?? RequestLimits.maximumPageSize
         return await localQueuedMail(query, limit: limit)
     }
@@ -36,7 +39,7 @@ extension NodeServices {
         filter.user = query.user
         filter.from = query.senderDomain.map { "@" + $0 }
         filter.batch = query.batchID
-        filter.unfinishedOnly = true
+        (filter.unfinishedOnly, filter.sentOnly) = (true, query.sentOnly)
         return await queue.list(filter, limit: limit).messages.map(\.id.description)
     }
 }

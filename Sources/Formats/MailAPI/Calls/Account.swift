@@ -14,7 +14,7 @@ package protocol Account: Sendable {
 
     /// Nil if the message is unknown or another key sent it.
     func message(_ id: ULID) async throws -> SentMessage?
-    /// Cancels queued mail. Once the call returns, none of the selected mail will be sent.
+    /// Cancels queued and kept mail. Once the call returns, none of the selected mail will be sent or resent.
     func cancel(_ selection: MailSelection) async throws
     /// Makes every node reject further mail with this `batch_id`.
     func closeBatch(_ id: String) async throws
@@ -100,6 +100,8 @@ package enum MailSelection: Sendable {
     case senderDomain(String)
     /// The scheduled mail with this value of the label `batch_id`.
     case batch(String)
+    /// Only what is kept for resending, of a message and of the batches of its copies.
+    case keptCopies(ULID, batches: [String])
 }
 
 /// An address that is on the suppression list after a bounce or a complaint.

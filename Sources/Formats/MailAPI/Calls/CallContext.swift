@@ -73,6 +73,7 @@ struct CallContext: Sendable {
         let states = message.recipients.map(\.state)
         let hasPending = states.contains { !$0.isFinal }
         guard !states.contains(.delivered), hasPending || states.contains(.cancelled) else {
+            try await account.cancel(.keptCopies(message.id, batches: message.copyBatchIDs))
             throw RequestError.tooLateToCancel
         }
         let batches = message.copyBatchIDs

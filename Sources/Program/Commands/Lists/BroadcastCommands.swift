@@ -68,7 +68,7 @@ let broadcastCommands = [
         "pause", Endpoints.pauseBroadcast, "stops a broadcast and its queued messages until it is resumed"),
     broadcastActionCommand("resume", Endpoints.resumeBroadcast, "continues a paused broadcast"),
     broadcastActionCommand(
-        "cancel", Endpoints.cancelBroadcast, "ends a broadcast permanently, and drops its queued messages"),
+        "cancel", Endpoints.cancelBroadcast, "ends a broadcast, and drops its queued and kept messages"),
 ]
 
 private let exampleID = "01KDG5W1QZ3N8B7X2M4C6V9T0R"

@@ -50,6 +50,7 @@ enum BroadcastText {
                     + (one.inQueue > 0 ? "; \(groupedDigits(one.inQueue)) still in the queue" : "")
             ),
             ("skipped", skipped.isEmpty ? nil : skipped.joined(separator: " · ")),
+            ("too late", one.notResent.map { "\(countWithNoun($0, "sent message")), which will not be resent" }),
         ]
         return labelledLines(
             rows + (one.failures ?? []).map { ("failed", "\($0.email ?? "a removed contact"): \($0.reason)") })

@@ -27,7 +27,10 @@ extension Node {
         for index in outcome.results.indices where outcome.results[index].status == .delivered {
             let position = Int(outcome.results[index].recipientIndex)
             queue[key].recordDelivery(of: position, by: outcome.upstream)
-            guard router.hasOtherUpstream(for: position, of: key, queue, rules, now) else { continue }
+            // A former owner's late outcome can deliver a recipient that has been cancelled since.
+            guard !queue[key].recipients[position].holds.contains(.cancelled),
+                router.hasOtherUpstream(for: position, of: key, queue, rules, now)
+            else { continue }
             outcome.results[index].isKeptForResend = true
             keepDeliveredRecipient(position, of: key, for: outcome.upstream, since: outcome.time)
         }

@@ -39,7 +39,7 @@ package enum KeptVerdict: Hashable, Sendable {
         case .notFound: self = .notKept
         case .tryAgain, .undecided: self = .tryAgain
         case .sent: self = .stands
-        case .unanswered, .nothingToDo, .scheduled, .quarantined: self = .finished
+        case .unanswered, .nothingToDo, .stopped, .scheduled, .quarantined: self = .finished
         }
     }
 }
@@ -151,20 +151,13 @@ extension Node {
         }
     }
 
-    /// Discards the kept copy, so that it is never resent. Returns false unless the command selects only kept recipients.
-    mutating func cancelKept(_ key: MessageKey, _ ticket: Ticket, _ command: Command) -> Bool {
-        let positions = queue[key].recipients.indices.filter {
-            command.recipients?.contains($0) == true && queue[key].recipients[$0].keptSince != nil
-        }
-        guard !positions.isEmpty, positions.count == command.recipients?.count else { return false }
-        guard mayChangeKeptMail(in: queue[key].journal) else {
-            turn.emit(.commandAnswer(ticket, .tryAgain))
-            return true
-        }
+    /// Discards kept copies for a command, so that no report resends them.
+    mutating func discardCopies(
+        _ positions: [Int], of key: MessageKey, _ command: Command, _ answer: PendingCommandAnswer? = nil
+    ) {
+        guard !positions.isEmpty else { return }
         kept.append(
-            Record.discard, positions, of: key, by: command.by, reason: "cancelled",
-            PendingCommandAnswer(ticket: ticket, answer: .done), &queue, &journals, now)
-        return true
+            Record.discard, positions, of: key, by: command.by, reason: "cancelled", answer, &queue, &journals, now)
     }
 
     mutating func keptCommitted(_ key: MessageKey, _ record: Record, _ pendingAnswer: PendingCommandAnswer?) {
@@ -178,5 +171,13 @@ extension Node {
             queue.scheduleAfterJob(key, at: now.instant)
         }
         removeIfFinished(key)
+    }
+}
+
+extension Message {
+    /// The selected recipients whose kept copies the command discards.
+    func keptRecipients(coveredBy command: Command) -> [Int] {
+        guard command.discardsKeptCopies, keptRecipientCount > 0 else { return [] }
+        return recipients.indices.filter { recipients[$0].keptSince != nil && command.recipients?.contains($0) != false }
     }
 }

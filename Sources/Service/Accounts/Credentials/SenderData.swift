@@ -26,7 +26,7 @@ extension CredentialService {
     /// Warns about existing mail and data that a new credential with this name inherits. The warning is only advisory, so
     /// unreadable sources are skipped.
     func inheritedDataWarnings(of name: String) async -> [String] {
-        var (mail, removals, queued) = (MailQuery(), AuditLog.Query(), QueueActionRequest.Filter())
+        var (mail, removals, queued) = (MailQuery(), AuditLog.Query(), MailFilter())
         (mail.user, mail.limit, queued.user) = (name, 1, name)
         (removals.text, removals.since) = (name, await services.state.time() + .days(-30))
         let wasRemoved = try? await services.audit.find(removals).get().contains {
@@ -60,6 +60,7 @@ extension CredentialService {
         var (answer, action) = (RemovedCredential(text: text), QueueActionRequest(verb: "hold"))
         (action.filter, action.dryRun, action.reason) = (.init(), !hold, "\(name) was removed")
         action.filter?.user = name
+        action.discardsKeptMail = hold ? true : nil
         let selection = "--user \(name.shellQuoted)"
         let live = await services.otherNodes().filter(\.status.isAlive).map(\.name)
         do throws(ServiceError) {
@@ -74,21 +75,12 @@ extension CredentialService {
                 answer.text +=
                     (hold ? "; the hold is incomplete" : "; messages still queued: \(answer.queued)")
                     + "\(PeerAnswers.errorSuffix(silent: missing)); to keep its mail from being sent: baton queue hold \(selection)"
+                    + (hold ? ", and baton queue cancel --state unconfirmed \(selection)" : "")
             } else if answer.held > 0 {
                 answer.text +=
                     "; queued messages now held: \(answer.held) (baton queue cancel \(selection), or release)"
             }
-            if hold, let scope = SenderScope(user: name) {
-                let kept = try await QueueService(services, reach: .cluster).cancelUnconfirmedMail(
-                    of: scope, for: caller)
-                if kept.outcomes["done", default: 0] < kept.matched {
-                    answer.done = false
-                    answer.text +=
-                        "; sent mail may still be resent: baton queue cancel --state unconfirmed \(selection)"
-                } else if kept.matched > 0 {
-                    answer.text += "; sent messages that will not be resent: \(kept.matched)"
-                }
-            }
+            if let count = result.notResent { answer.text += "; sent messages that will not be resent: \(count)" }
             answer.broadcasts = credential is SendingKey ? try await unfinishedBroadcasts(of: name) : []
             for id in answer.broadcasts where hold { _ = try await campaignService.pauseBroadcast(id, isPaused: true) }
         } catch {

@@ -59,6 +59,8 @@ package struct BroadcastAnswer: Codable, Sendable {
     package var unsubscribedElsewhere: Int?
     /// The template variables for which some contacts have no value.
     package var missing: [String]?
+    /// After a cancellation: the number of sent messages whose kept copies it has discarded.
+    package var notResent: Int?
     /// Likely mistakes in the filter, the content and the schedule. In a report, why its figures may be too low.
     package var warnings: [String]?
 }

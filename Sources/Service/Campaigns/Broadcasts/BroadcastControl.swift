@@ -43,26 +43,18 @@ extension CampaignService {
         }
     }
 
-    func cancelBroadcast(_ id: String) async throws(ServiceError) -> BroadcastAnswer {
-        try await changeBroadcast(id) { broadcast, store throws(ServiceError) in
-            guard broadcast.isCancelled || !broadcast.isFinished else { throw Self.alreadyEndedError(broadcast) }
-            return try await store.cancel(broadcast.id)
-        }
-    }
-
-    private func changeBroadcast(
+    func changeBroadcast(
         _ id: String, _ change: (Broadcast, BroadcastStore) async throws(ServiceError) -> RecordOutcome
     ) async throws(ServiceError) -> BroadcastAnswer {
         await services.catchUpStore()
         let store = broadcastStore
         let broadcast = try await find(id, store)
-        let subject = "\(broadcast.id) to \(broadcast.definition.list.auditSubject)"
-        try await auditAndRequireMajority(try await change(broadcast, store), as: .init(subject))
+        try await auditAndRequireMajority(try await change(broadcast, store), as: .init(broadcast.auditSubject))
         broadcastHost.wake()
         return try await describe(find(id, store), store)
     }
 
-    private static func alreadyEndedError(_ broadcast: Broadcast) -> ServiceError {
+    static func alreadyEndedError(_ broadcast: Broadcast) -> ServiceError {
         ServiceError("the broadcast \(broadcast.id) is already \(broadcast.state.rawValue)", .conflict)
     }
 
@@ -80,8 +72,7 @@ extension CampaignService {
         return found
     }
 
-    private func describe(_ broadcast: Broadcast, _ store: BroadcastStore) async throws(ServiceError) -> BroadcastAnswer
-    {
+    func describe(_ broadcast: Broadcast, _ store: BroadcastStore) async throws(ServiceError) -> BroadcastAnswer {
         let failures = broadcast.progress.failures
         let contacts = try await ListStore(store: store.store).contacts(
             failures.map(\.contact), in: broadcast.definition.list)

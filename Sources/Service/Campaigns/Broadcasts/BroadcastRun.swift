@@ -10,6 +10,7 @@ internal import SendingAPI
 
 /// Sends one broadcast while this node owns its journal. The state that a new owner needs is in the journal and the store.
 struct BroadcastRun {
+    static let cancellationReason = "the broadcast was cancelled"
     /// The maximum number of messages whose first delivery attempt has not finished.
     private static let maximumMessagesInFlight = 500
     private static let batchSize = 100
@@ -69,11 +70,15 @@ struct BroadcastRun {
         if isAllTried, status.areEventsCollected, !broadcast.isCancelled {
             progress.sent = progress.sent ?? now.rfc3339
         }
-        if status.unfinished == 0, progress.sent != nil || broadcast.isCancelled {
+        if broadcast.isCancelled ? status.retained == 0 : status.unfinished == 0 && progress.sent != nil {
             return try await finish(broadcast, progress, status)
         }
         var hasChanged = false
-        if status.cursor.isPaused != (broadcast.isPaused || broadcast.isCancelled) {
+        // The store may have lost a pause or a cancellation too.
+        if !broadcast.isCancelled, let awaited = await unreadableStops() {
+            (progress.waitingFor, progress.isBlocked) = (awaited, false)
+            idleUntil = Clock.instant() + .seconds(1)
+        } else if status.cursor.isPaused != (broadcast.isPaused || broadcast.isCancelled) {
             hasChanged = await advanceCursor(
                 status, to: ProducerCursorRecord(status.cursor.value, isPaused: !status.cursor.isPaused))
         } else if broadcast.isCancelled {
@@ -94,6 +99,11 @@ struct BroadcastRun {
             try await store.publish(progress, of: broadcast.id)
         }
         return hasChanged
+    }
+
+    /// What the broadcast waits for while the node cannot tell who may get mail.
+    private func unreadableStops() async -> String? {
+        await host.services.storage.unreadableStopSources().first.map { "the node's \($0.name); see baton status" }
     }
 
     /// Returns false if no majority responded; the next step then continues.
@@ -123,9 +133,9 @@ struct BroadcastRun {
     private mutating func abandon(_ status: ProducerStatus, at now: WallTime) async -> Bool {
         let since = missingFromStoreSince ?? now
         missingFromStoreSince = since
-        guard now - since > BroadcastRun.missingFromStoreTimeout, await host.services.storage.isStoreCaughtUp() else {
-            return false
-        }
+        guard now - since > BroadcastRun.missingFromStoreTimeout, await host.services.storage.isStoreCaughtUp(),
+            await unreadableStops() == nil
+        else { return false }
         let reason = "\(status.journal) is not in the store, so its remaining contacts get no mail"
         host.services.process.log.log("broadcast-failed", .error, [.init("reason", reason)])
         return await advanceCursor(status, to: ProducerCursorRecord())
@@ -150,15 +160,15 @@ struct BroadcastRun {
     }
 
     private func cancelMessages(of broadcast: Broadcast) async -> Bool {
-        let ids = await host.services.producers.unfinishedMessages(
+        let ids = await host.services.producers.retainedMessages(
             in: broadcast.id, limit: BroadcastRun.maximumMessagesInFlight)
         return await withTaskGroup(of: CommandAnswer.self) { [queue = host.services.queue] group in
             for id in ids {
                 group.addTask {
-                    await queue.perform(Command(.cancel, id, by: "broadcast", reason: "the broadcast was cancelled"))
+                    await queue.perform(Command(.cancel, id, by: "broadcast", reason: BroadcastRun.cancellationReason))
                 }
             }
-            return await group.reduce(false) { $0 || $1 == .done }
+            return await group.reduce(false) { $0 || $1 == .done || $1 == .sent }
         }
     }
 
@@ -218,6 +228,8 @@ struct BroadcastRun {
             }
         }
         var outcomes = try await prepare(ids.compactMap { due[$0] }, of: broadcast)[...]
+        // The store may have been replaced while the batch was read.
+        if let awaited = await unreadableStops() { throw ServiceError(awaited, .unavailable) }
         var messages: [ProducedMessage] = []
         var failures: [(id: String, address: String, reason: String)] = []
         batch: for (index, id) in zip(start..., ids) {

@@ -2,14 +2,26 @@ package import Node
 package import NodeServices
 internal import Primitives
 
+/// Stops the broadcasts that a sender's holds cover, which would otherwise resume when the holds end.
 extension CampaignService {
-    /// Cancels the broadcasts that a sender's holds cover, which would otherwise resume when the holds end. Returns their ids.
+    /// Returns the ids of the cancelled broadcasts. The caller cancels their kept mail with the rest of the holds' mail.
     package func cancelBroadcasts(in scopes: [SenderScope], isDryRun: Bool) async throws(ServiceError) -> [String] {
+        let ids = try await broadcasts(in: scopes)
+        for id in ids where !isDryRun { _ = try await markCancelled(id) }
+        return ids
+    }
+
+    /// Returns the ids of the paused broadcasts.
+    package func pauseBroadcasts(in scopes: [SenderScope]) async throws(ServiceError) -> [String] {
+        let ids = try await broadcasts(in: scopes)
+        for id in ids { _ = try await pauseBroadcast(id, isPaused: true) }
+        return ids
+    }
+
+    private func broadcasts(in scopes: [SenderScope]) async throws(ServiceError) -> [String] {
         guard let key = scopes.first?.user else { return [] }
-        let ids = try await broadcastStore.unfinished(at: services.state.time())
+        return try await broadcastStore.unfinished(at: services.state.time())
             .filter { $0.definition.list.key == key && !$0.isFinished && !$0.isCancelled }
             .filter { $0.matchingHold(among: scopes) != nil }.map(\.id.description)
-        for id in ids where !isDryRun { _ = try await cancelBroadcast(id) }
-        return ids
     }
 }

@@ -69,6 +69,8 @@ package struct ClusterRecords: Sendable {
         durableTable = currentTable
     }
 
+    package static var emptyFile: [UInt8] { RecordsTable().encoded() }
+
     // MARK: Queries
 
     /// The value, unless the record was removed or has expired.
@@ -212,9 +214,11 @@ package struct ClusterRecords: Sendable {
         writeInFlight = (lastMark, changed, currentTable.versionVector)
         unwrittenKeys = []
         hasUnwrittenChanges = false
+        // Damage to an appended part can pass for a torn write, so rules are only ever in the snapshot.
+        let hasRule = changed.contains { $0.key.hasPrefix(bytes: "rule/") }
         // Append until the changes are as large as the snapshot. Then rewrite the file, which makes it shorter and
         // faster to load.
-        if fileEnd > 0, fileEnd - snapshotEnd < max(snapshotEnd, ClusterRecords.minimumBytesBeforeRewrite) {
+        if !hasRule, fileEnd > 0, fileEnd - snapshotEnd < max(snapshotEnd, ClusterRecords.minimumBytesBeforeRewrite) {
             let part = RecordsTable.encodePart(currentTable.digest.heads, changed)
             defer { fileEnd += UInt64(part.count) }
             return RecordsFileWrite(mark: lastMark, offset: fileEnd, bytes: part)
@@ -224,6 +228,8 @@ package struct ClusterRecords: Sendable {
         snapshotEnd = fileEnd
         return RecordsFileWrite(mark: lastMark, offset: 0, bytes: whole)
     }
+
+    package var isSynced: Bool { !hasUnwrittenChanges && writeInFlight == nil }
 
     /// Completes the write in flight. Its records may now be announced and sent to peers.
     package mutating func markStored(through mark: DiskWriteSequence) {
@@ -260,12 +266,7 @@ package struct ClusterRecords: Sendable {
     }
 
     package mutating func merge(_ delta: RecordsDelta, from peer: ReplicaID) -> MergeResult {
-        var results: Set<RecordsTable.MergeResult> = []
-        for record in delta.records where record.version.wall <= ClusterRecords.maximumWallTime {
-            let taken = currentTable.merge(record)
-            if taken == .new { unwrittenKeys.insert(record.key) }
-            results.insert(taken)
-        }
+        let results = take(delta.records)
         let wasChanged = hasUnwrittenChanges
         if results.contains(.new) { hasUnwrittenChanges = true }
         let taken: MergeResult = results.contains(.new) ? .changed : .nothing
@@ -296,6 +297,23 @@ package struct ClusterRecords: Sendable {
         guard isMore else { return taken }
         hasUnwrittenChanges = true
         return .changed
+    }
+
+    /// Merges records without the version vector of their sender. Returns whether any was new.
+    package mutating func adopt(_ records: [ClusterRecord]) -> Bool {
+        guard take(records).contains(.new) else { return false }
+        hasUnwrittenChanges = true
+        return true
+    }
+
+    private mutating func take(_ records: [ClusterRecord]) -> Set<RecordsTable.MergeResult> {
+        var results: Set<RecordsTable.MergeResult> = []
+        for record in records where record.version.wall <= ClusterRecords.maximumWallTime {
+            let taken = currentTable.merge(record)
+            if taken == .new { unwrittenKeys.insert(record.key) }
+            results.insert(taken)
+        }
+        return results
     }
 
     /// Records a peer's digest, which reports what is on its disk.

@@ -74,14 +74,14 @@ extension RecordsDigest {
 }
 
 extension RecordsDelta {
-    func write(to writer: inout ByteWriter) {
+    package func write(to writer: inout ByteWriter) {
         writer.write(senderHeads)
         writer.write(place: afterKeyHash)
         writer.write(place: upToKeyHash)
         writer.write(records)
     }
 
-    init(from reader: inout ByteReader) throws(MalformedBytes) {
+    package init(from reader: inout ByteReader) throws(MalformedBytes) {
         senderHeads = try reader.readHeads()
         afterKeyHash = try reader.readKeyHash()
         upToKeyHash = try reader.readKeyHash()

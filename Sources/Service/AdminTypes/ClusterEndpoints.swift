@@ -40,6 +40,8 @@ extension Endpoints {
         .acceptingFields(.reason)
     package static let finalize = Endpoint<FinalizeVersionRequest, DoneAnswer>
         .post("cluster/finalize", .administer, audit: "cluster finalize")
+    package static let acceptLoss = Endpoint<Attribution, DoneAnswer>
+        .post("cluster/accept-loss", .administer, audit: "cluster accept-loss")
     package static let audit = Endpoint<Query<AuditParameter>, AuditAnswer>
         .get("audit", .read, "baton audit")
 }

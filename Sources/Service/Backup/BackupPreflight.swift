@@ -15,6 +15,8 @@ struct BackupPreflight: Sendable {
         var history: BackupHistoryDays
         /// Names of the kinds of data that the node has, such as "queued mail".
         var contents: [String]
+        /// Nil from a node of 0.5.0.
+        var lacksStops: Bool?
     }
 
     /// The sum of these two timeouts stays below the client's timeout.
@@ -57,6 +59,7 @@ struct BackupPreflight: Sendable {
             + overviews.sorted { $0.key < $1.key }.flatMap { node, overview in
                 overview.history.gaps
                     + (overview.store.isSalvaging ? ["\(node) is recovering its damaged store"] : [])
+                    + (overview.lacksStops == true ? [node + BackupManifest.lostStopsGapSuffix] : [])
             }
     }
 
@@ -90,7 +93,7 @@ extension NodeServices {
         ]
         return BackupPreflight.NodeOverview(
             nextMessageId: await backup.allotMessageIDs(1)[0].description, store: store, history: history,
-            contents: contents.filter(\.1).map(\.0))
+            contents: contents.filter(\.1).map(\.0), lacksStops: await !storage.unreadableStopSources().isEmpty)
     }
 
     func historyDays() async throws(ServiceError) -> BackupHistoryDays {

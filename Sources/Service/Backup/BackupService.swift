@@ -49,6 +49,11 @@ package struct BackupService: Service {
 }
 
 extension BackupManifest {
+    static let lostStopsGapSuffix = " lacks its opt-outs or rules"
+
+    /// Whether the backup was taken after a loss of opt-outs or rules, so that it cannot bring them back.
+    var lacksStops: Bool { gaps.contains { $0.hasSuffix(BackupManifest.lostStopsGapSuffix) } }
+
     package static func incompleteBackupMessage(of gaps: [String]) -> String {
         "the backup could be incomplete: \(gaps.joined(separator: "; ")). See baton status, or add --allow-incomplete"
     }
@@ -83,6 +88,7 @@ extension NodeServices {
             PageReader(BackupSources.store) { try await storePage(after: after) },
             PageReader(BackupSources.queue) { try await queuePage(after: after, through: query[.through] ?? "") },
             PageReader(BackupSources.messages) { try await messagePage(query[.ids] ?? "") },
+            PageReader(BackupSources.finished) { try await finishedAddresses(of: query[.ids] ?? "").get() },
             PageReader(BackupSources.auditedMessages) { try await auditedMessagesPage(after: after) },
             PageReader(BackupSources.committedOffsets) { await journalMaintenance.committedOffsets(ownedOnly: false) },
             PageReader(BackupSources.erasures) { try await erasurePage(after: after) },

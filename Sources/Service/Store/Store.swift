@@ -62,6 +62,8 @@ package final class Store: @unchecked Sendable {
     private static let fileName = "store.db"
     private static let backlogReportDelay = Duration.seconds(10)
 
+    /// Nil for a store whose loss stops no mail.
+    package let completeness: CompletenessMark?
     private let directory: String
     private let usesSecureDelete: Bool
     private let pageSize: Int
@@ -86,8 +88,9 @@ package final class Store: @unchecked Sendable {
     /// - Parameter pageSize: The size in bytes of the pages of a new file.
     package init(
         directory: String, peers: Set<String>, usesSecureDelete: Bool = false, pageSize: Int = 4096,
-        _ environment: Environment
+        completeness: CompletenessMark? = nil, _ environment: Environment
     ) {
+        self.completeness = completeness
         self.pageSize = pageSize
         self.usesSecureDelete = usesSecureDelete
         self.directory = directory
@@ -363,9 +366,14 @@ package final class Store: @unchecked Sendable {
     private func open() throws(DatabaseError) -> StoreReplica {
         try mappingFileErrors { () throws(FileError) in try makeDirectory(directory) }
         let session = Int64(truncatingIfNeeded: randomBits()) | 1
-        var replica = StoreReplica(
-            try StoreFile(directory + "/" + Store.fileName, overwrites: usesSecureDelete, pageSize: pageSize),
-            session: session)
+        var isNew = false
+        let file = try StoreFile(directory + "/" + Store.fileName, overwrites: usesSecureDelete, pageSize: pageSize) {
+            () throws(DatabaseError) in
+            isNew = true
+            try mappingFileErrors { () throws(FileError) in try completeness?.recordMissingFile() }
+        }
+        do { try completeness?.recordOpenFile(isNew: isNew) } catch { reportFailure(error.description) }
+        var replica = StoreReplica(file, session: session)
         let now = environment.now()
         try replica.tick(peers: peers, at: now)
         try runMaintenance(replica, at: now)
@@ -421,6 +429,16 @@ package final class Store: @unchecked Sendable {
 
     // MARK: Damage
 
+    /// Treats the file as damaged, although its reads fail for another reason.
+    package func giveUpFile() async { await thread.run { [self] in setDamagedFileAside() } }
+
+    /// Opens the file, and waits until the intact entries of a damaged one are in it, or cannot be read.
+    package func finishSalvage() async throws(DatabaseError) {
+        try await read { _ throws(DatabaseError) in }.get()
+        // Each check queues behind a step of the salvage.
+        while await thread.run({ [self] in salvageReader != nil }) {}
+    }
+
     /// Renames the damaged file. The next operation creates an empty one, which is filled from the peers and from the
     /// damaged file's intact rows.
     private func setDamagedFileAside() {
@@ -428,7 +446,8 @@ package final class Store: @unchecked Sendable {
         revisions.withLock { $0 = $0.mapValues { $0 + 1 } }
         abandonWaiters()
         publishedStatus.withLock { $0.caughtUpPeers = [] }
-        environment.onDataLoss()
+        defer { environment.onDataLoss() }
+        do { try completeness?.recordLoss() } catch { return reportFailure(error.description) }
         let path = directory + "/" + Store.fileName
         let aside = "\(directory)/\(environment.now().wall.milliseconds).salvage"
         // Rename the database file last, so that a new database can never be opened with the old write-ahead log.

@@ -28,7 +28,11 @@ package final class StoreFile {
 
     /// - Parameter overwrites: Whether deleted content is overwritten in the file.
     /// - Parameter pageSize: In bytes. An existing file keeps its own.
-    init(_ path: String, overwrites: Bool = false, pageSize: Int = 4096) throws(DatabaseError) {
+    /// - Parameter willCreate: Called before the schema is written to a file that was missing or empty.
+    init(
+        _ path: String, overwrites: Bool = false, pageSize: Int = 4096,
+        willCreate: () throws(DatabaseError) -> Void = {}
+    ) throws(DatabaseError) {
         self.path = path
         database = try Database(path, .create)
         try database.execute(
@@ -38,7 +42,7 @@ package final class StoreFile {
             PRAGMA journal_size_limit = 16777216; PRAGMA cell_size_check = ON;
             \(overwrites ? "PRAGMA secure_delete = ON;" : "")
             """)
-        try migrate()
+        try migrate(willCreate)
         try database.run("SELECT session, position FROM sessions ORDER BY position") { row in
             logState.head = ChangeLogCursor(session: row.integer(0), position: row.integer(1))
             logState.lastPositionBySession[logState.head.session] = logState.head.position
@@ -49,7 +53,7 @@ package final class StoreFile {
         savedPeerCursors = logState.cursorsByPeer
     }
 
-    private func migrate() throws(DatabaseError) {
+    private func migrate(_ willCreate: () throws(DatabaseError) -> Void) throws(DatabaseError) {
         var version = 0
         try database.run("PRAGMA user_version") { version = Int($0.integer(0)) }
         let latest = StoreFile.migrations.count
@@ -57,6 +61,7 @@ package final class StoreFile {
             throw .invalid("\(path) has schema \(version), but this version supports up to \(latest); upgrade Baton")
         }
         guard version < latest else { return }
+        if version == 0 { try willCreate() }
         try database.transaction { () throws(DatabaseError) in
             try database.execute(StoreFile.migrations[version...].joined() + "PRAGMA user_version = \(latest);")
         }

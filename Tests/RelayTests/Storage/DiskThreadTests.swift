@@ -220,7 +220,7 @@ struct DiskThreadTests {
         disk.thread.enqueue(&jobs)
         try await disk.until("a part is appended") { $0.recordsStored == [2, 3] }
         disk.thread.stop()
-        #expect(try disk.directory.loadRecords() == [2, 3, 4])
+        #expect(try DataDirectory.loadRecords(in: disk.directory.path) == [2, 3, 4])
         #expect(try DataDirectory.loadKnownPeers(in: disk.directory.path)?.map(\.address) == ["x:1"])
         let names = try FileManager.default.contentsOfDirectory(atPath: disk.directory.journalsPath)
         #expect(names.filter { !$0.hasPrefix("spare") } == ["\(journal).journal.damaged"])

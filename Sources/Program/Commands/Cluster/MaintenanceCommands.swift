@@ -41,6 +41,11 @@ let maintenanceCommands = [
         ["cluster", "finalize"], "completes an upgrade by enabling newer data formats",
         arguments: "[VERSION]", options: [OptionSpec("yes", nil, "skips the confirmation")] + AdminClient.options,
         examples: ["baton cluster finalize", "baton cluster finalize 4"], run: finalizeUpgrade),
+    CommandSpec(
+        ["cluster", "accept-loss"], "sends waiting mail although opt-outs or rules are lost",
+        options: [OptionSpec("yes", nil, "skips the confirmation on a terminal"), changeReasonOption]
+            + AdminClient.options,
+        examples: ["baton cluster accept-loss --reason 'imported the latest export'"], run: acceptLoss),
 ]
 
 /// The node given as an argument, or else the responding node.
@@ -213,6 +218,16 @@ private func finalizeUpgrade(_ arguments: Arguments) async throws -> Int32 {
             "\(failure.text); or, to migrate offline, stop all nodes and repeat this command",
             exitStatus: failure.exitStatus)
     }
+}
+
+private func acceptLoss(_ arguments: Arguments) async throws -> Int32 {
+    _ = try arguments.positionals(0...0, "no arguments")
+    let client = try AdminClient(arguments)
+    if arguments.isInteractive {
+        try confirm("send the waiting mail, even if a lost opt-out or rule would have stopped it?", arguments)
+    }
+    let request = Attribution(by: operatorName, reason: arguments.text("reason"))
+    return try performAndReport(client, Endpoints.acceptLoss, request, arguments)
 }
 
 private func showVersion(_ client: AdminClient, _ arguments: Arguments) throws -> Int32 {

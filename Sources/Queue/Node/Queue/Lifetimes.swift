@@ -10,6 +10,8 @@ struct Lifetimes: Sendable {
     private var delayWarning: Duration?
     /// The minimum of all configured lifetimes and `delayWarning`.
     private var shortestAgeLimit: Duration
+    /// Set while the node may not try mail. What waits for an upstream or a destination would otherwise expire meanwhile.
+    var isExpirySuspended = false
 
     init(_ configuration: NodeConfiguration) {
         lifetime = configuration.lifetime
@@ -34,6 +36,7 @@ struct Lifetimes: Sendable {
     func isExpired(_ message: borrowing Message, route: Duration?, begun: WallTime, _ clock: ClockState, _ now: Now)
         -> Bool
     {
+        if isExpirySuspended { return false }
         let limit = lifetime(of: message, route: route)
         // Use the earlier time, because the wall clock may have been wrong when the try began.
         return min(begun, now.wall) - message.earliestSendTime >= limit && clock.mayEnforceAgeLimit(limit, now)

@@ -26,6 +26,15 @@ extension Node {
 
     package func hasStoredRecords(in digest: RecordsDigest) -> Bool { records.hasStored(digest) }
 
+    package func recordsDelta(for digest: RecordsDigest) -> RecordsDelta? { records.delta(for: digest) }
+
+    /// Whether this node has each of these records, or a later version.
+    package func hasRecords(_ copied: [ClusterRecord]) -> Bool {
+        copied.allSatisfy { one in records.record(one.key).map { $0.version >= one.version } ?? false }
+    }
+
+    package var areRecordsSynced: Bool { records.isSynced }
+
     /// Once per heartbeat: expires and applies records, and sends each peer a digest of those on this disk.
     mutating func exchangeRecords() {
         guard recordsExchange.beginRound(every: cluster.settings.heartbeatInterval, at: now.instant) else { return }
@@ -48,6 +57,10 @@ extension Node {
             turn.send(.recordsDigest(records.digest(for: peer)), to: peer)
             recordsChanged()
         }
+    }
+
+    mutating func recordsCopied(_ copied: [ClusterRecord]) {
+        if records.adopt(copied) { recordsChanged() }
     }
 
     // MARK: Applying records

@@ -26,6 +26,7 @@ extension Problem {
         case databaseFailed = "database-failed"
         case storeBehind = "store-behind"
         case storeDamaged = "store-damaged"
+        case stopsUnreadable = "stops-unreadable"
         case historyBehind = "history-behind"
         case historyTrimmed = "history-trimmed"
         case historyDamaged = "history-damaged"
@@ -117,6 +118,7 @@ extension Problem.Kind {
                 explains: [.init(Self.delays, if: .noUpstream), .init([.submissionsDeferred, .noneMayFail])])
         case .diskLow: Traits(rank: 6, explains: [.init([.submissionsDeferred, .noneMayFail])])
         case .queueFull: Traits(rank: 7, explains: [.init([.submissionsDeferred])], pages: [.queuedMail])
+        case .stopsUnreadable: Traits(rank: 8, explains: [.init(Self.delays)], pages: [.queuedMail])
         case .oauthFailed:
             Self.outage(
                 rank: 10, above: [.upstreamLoginFailed, .upstreamDown, .upstreamRefusing, .upstreamFailing], action: nil

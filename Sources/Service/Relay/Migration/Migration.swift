@@ -75,7 +75,7 @@ package struct Migration {
     private func convert() throws -> Report {
         guard let identity = directory.identity else { return Report() }
         var report = Report()
-        let records = try step(DataDirectory.recordsFileName) { try mergeSuppressions(from: $0, &report) }
+        let records = try step(DataDirectory.recordsFileName) { _ in try mergeSuppressions(&report) }
         var oldFiles: [String] = []
         for database in ReplacedDatabase.allCases {
             oldFiles += try step(database.rawValue) { try merge(database, at: $0, &report) }
@@ -108,9 +108,9 @@ package struct Migration {
     }
 
     /// Returns the file's content without its suppressions; nil if it has none.
-    private func mergeSuppressions(from path: String, _ report: inout Report) throws -> [UInt8]? {
+    private func mergeSuppressions(_ report: inout Report) throws -> [UInt8]? {
         // `JournalRecovery` reports a damaged file, and sets it aside.
-        guard let bytes = try readFile(path),
+        guard let bytes = try DataDirectory.loadRecords(in: directory.path),
             let (records, rest) = try? ClusterRecords.extract(kind: Suppression.kind, fromFile: bytes)
         else { return nil }
         let store = OfflineStore(.store, in: directory.path)

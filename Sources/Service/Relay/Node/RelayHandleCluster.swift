@@ -4,6 +4,7 @@ internal import EventLoop
 package import HTTP
 package import Node
 package import Primitives
+package import SQLiteDatabase
 internal import Synchronization
 
 extension RelayHandle {
@@ -73,6 +74,21 @@ extension RelayHandle {
     package func release(_ claim: RequestClaim) { host.loop.post { [host] _ in host.requestClaims.release(claim) } }
 
     package func isStoreCaughtUp() async -> Bool { await onLoop { [host] in host.storeHost.isCaughtUp } }
+
+    package func unreadableStopSources() async -> [StopSource] {
+        await onLoop { [host] in
+            host.stopSources.update()
+            return host.stopSources.unreadable
+        }
+    }
+
+    package func endWaitForStopSources() async -> Result<Void, DatabaseError> {
+        await onLoopAsync { host in
+            do throws(DatabaseError) { return .success(try await host.stopSources.endWait()) } catch {
+                return .failure(error)
+            }
+        }
+    }
 
     package func catchUpRecords() async -> Bool { await onLoopAsync { await RecordsBarrier($0).wait() } }
 

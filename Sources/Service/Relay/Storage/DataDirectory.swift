@@ -3,6 +3,7 @@ internal import EventLoop
 internal import Glibc
 package import Platform
 package import Primitives
+internal import Store
 
 /// Why a node cannot use its data directory, as one line that includes the remedy.
 package struct DataDirectoryError: Error, Hashable, Sendable, CustomStringConvertible {
@@ -44,6 +45,7 @@ package struct DataDirectoryError: Error, Hashable, Sendable, CustomStringConver
 ///     journals/spare          a zero-filled file that becomes the next journal
 ///     history/                traces of finished messages, and the message history (`MailHistory`)
 ///     store/                  suppressions, unsubscribes and tracking keys (`Store`)
+///     store.*, records.*      whether these two are complete (`CompletenessMark`)
 ///     events/                 recent events and webhooks' backlogs, and their index (`EventLog`)
 ///     audit/, requests/       the audit log, and responses to idempotent requests
 ///     admin.sock              the admin API
@@ -226,7 +228,15 @@ package final class DataDirectory: Sendable {
         try file.synchronize()
     }
 
-    func loadRecords() throws(FileError) -> [UInt8]? { try readFile(path + "/" + DataDirectory.recordsFileName) }
+    /// A file with bad blocks reads as empty, which is damage.
+    static func loadRecords(in path: String) throws(FileError) -> [UInt8]? {
+        do { return try readFile(path + "/" + recordsFileName) } catch {
+            guard error.code == EIO else { throw error }
+            return []
+        }
+    }
+
+    static func recordsMark(in path: String) -> CompletenessMark { CompletenessMark(of: recordsFileName, in: path) }
 
     /// Renames an unreadable file to `NAME.damaged`, for the operator to inspect.
     func setAside(_ name: String) { rename("\(path)/\(name)", "\(path)/\(name).damaged") }

@@ -5,6 +5,7 @@ internal import Journal
 internal import Node
 internal import Platform
 internal import Primitives
+internal import Store
 
 /// Restores the node's state from the data directory at start-up. Each journal is synced and then read from the disk,
 /// not from the page cache that a killed process left (architecture.md, 'Storage rules').
@@ -58,13 +59,22 @@ struct JournalRecovery {
     }
 
     private func recoverRecords(into node: inout Node) throws {
-        do {
-            try node.recover(records: try directory.loadRecords())
-        } catch let error as RecordsError {
+        let mark = DataDirectory.recordsMark(in: directory.path)
+        var file = try DataDirectory.loadRecords(in: directory.path)
+        do throws(RecordsError) { try node.recover(records: file) } catch {
+            try mark.recordLoss()
             directory.setAside(DataDirectory.recordsFileName)
-            warn(
-                "\(DataDirectory.recordsFileName): \(error); the file was set aside, and "
-                    + "this node will fetch the records from its peers")
+            warn("\(DataDirectory.recordsFileName): \(error); the file was set aside")
+            file = nil
+        }
+        if file == nil { try mark.recordMissingFile() }
+        do throws(FileError) {
+            // With a file from the first start on, a missing one is a loss.
+            if file == nil { try directory.storeRecords(ClusterRecords.emptyFile, at: 0) }
+            try mark.recordOpenFile(isNew: file == nil)
+        } catch {
+            guard error.isDiskFull else { throw error }
+            warn("\(error); a loss of the rules may go unnoticed until the next start")
         }
     }
 

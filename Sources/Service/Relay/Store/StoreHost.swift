@@ -39,11 +39,14 @@ final class StoreHost {
     }
 
     func start() {
+        host.stopSources.update()
         suppressions.start()
         let (host, store) = (host, store)
         host.loop.spawnLocal {
             repeat {
                 await store.tick(peers: host.peerNames)
+                await self.suppressions.repeatFailedRead()
+                host.stopSources.update()
                 await self.loadOrCreateTrackingKeys()
             } while await host.sleepWhileRunning(StoreHost.tickInterval)
         }
@@ -104,6 +107,7 @@ final class StoreHost {
         }
         if let failure = stored.readFailure ?? stored.writeFailure { status.problems.append(failureProblem(failure)) }
         status.problems += stored.damagedFiles.map(Problem.storeDamaged)
+        if let problem = host.stopSources.problem { status.problems.append(problem) }
     }
 
     private func behindProblem(changes: Int) -> Problem {
@@ -129,8 +133,11 @@ final class StoreHost {
             failure,
             effect: store.status.readFailure == nil
                 ? "this node cannot store changes to the suppression list"
-                : "this node cannot check the suppression list, and sends mail to addresses on it")
-        if host.sendingKeys.isCatchingUp {
+                : "this node cannot check the suppression list")
+        if suppressions.readFailure != nil {
+            problem.automaticAction =
+                host.sendingKeys.isCatchingUp ? "leaves new mail to the other nodes, and keeps trying" : "keeps trying"
+        } else if host.sendingKeys.isCatchingUp {
             problem.automaticAction = "leaves new mail to the other nodes, delivers its queue, and keeps trying"
         }
         return problem

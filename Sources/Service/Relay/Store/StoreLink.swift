@@ -14,7 +14,9 @@ enum StoreChannel: UInt8, CaseIterable {
     private var pageSize: Int { self == .events || self == .requests ? 1024 : 4096 }
 
     func makeStore(in dataPath: String, peers: Set<String>, _ environment: Store.Environment) -> Store {
-        Store(directory: "\(dataPath)/\(self)", peers: peers, usesSecureDelete: true, pageSize: pageSize, environment)
+        Store(
+            directory: "\(dataPath)/\(self)", peers: peers, usesSecureDelete: true, pageSize: pageSize,
+            completeness: self == .store ? CompletenessMark(of: "\(self)", in: dataPath) : nil, environment)
     }
 }
 
@@ -39,7 +41,12 @@ final class StoreLink {
             },
             onChange: changed, onFailure: { log.log(failureEvent, .error, [.init("reason", $0)]) })
         if channel == .store {
-            environment.onDataLoss = { [weak host] in loop.post { [weak host] _ in host?.readLeases.storeWasLost() } }
+            environment.onDataLoss = { [weak host] in
+                loop.post { [weak host] _ in
+                    host?.stopSources.update()
+                    host?.readLeases.storeWasLost()
+                }
+            }
             environment.confirm = { [weak host] timeout in
                 await loop.perform { [host] in
                     await host?.readLeases.confirmChange(of: .store, within: timeout) ?? false

@@ -23,6 +23,8 @@ final class SuppressionHost: @unchecked Sendable {
     private var isWriting = false
     /// Each waits until so many more of `pendingChanges` are written.
     private var flushWaiters: [(count: Int, continuation: CheckedContinuation<Bool, Never>)] = []
+    /// The last read that failed, until it succeeds. Other reads may succeed meanwhile, because they need other pages.
+    private var failedRead: (keys: [String], error: DatabaseError)?
     /// Whether the store may lack confirmed changes, so that lookups must wait.
     var isBehind = false {
         didSet { if isBehind != oldValue, !host.isStopped { host.feed(.suppressions(.storeBehind(isBehind))) } }
@@ -53,7 +55,7 @@ final class SuppressionHost: @unchecked Sendable {
                 let keys = try file.keys(in: collection, after: after, limit: SuppressionStore.batchSize)
                 return (keys.compactMap { SuppressionStore.filterHash(of: $0, in: collection) }, keys.last)
             }
-            if case .success(let (hashes, last)) = result {
+            if let (hashes, last) = checkRead(result, of: []) {
                 host.feed(.suppressions(.keysStored(hashes)))
                 next = last
             } else if await !host.sleepWhileRunning(SuppressionHost.retryInterval) {
@@ -62,11 +64,30 @@ final class SuppressionHost: @unchecked Sendable {
         }
     }
 
-    /// Returns no entries if the store is unreadable, so that mail still flows. The store logs the failure, and `status` shows it.
+    /// If the store is lost or unreadable, the result lacks entries. Mail is then accepted, and the node knows that it must wait.
     func lookUp(_ keys: [String]) async -> SuppressionLookupResult {
         let host = host
         while mustAwaitChanges, await host.sleepWhileRunning(SuppressionHost.catchUpPollInterval) {}
-        return SuppressionLookupResult((try? await list.records(keys).get()) ?? [])
+        return SuppressionLookupResult(checkRead(await list.records(keys), of: keys) ?? [])
+    }
+
+    var readFailure: DatabaseError? { failedRead?.error }
+
+    func repeatFailedRead() async {
+        guard let keys = failedRead?.keys, case .success = await list.records(keys) else { return }
+        if failedRead?.keys == keys { failedRead = nil }
+    }
+
+    /// Tells the node of a failure or a loss before it gets the read's result.
+    private func checkRead<Value>(_ result: Result<Value, DatabaseError>, of keys: [String]) -> Value? {
+        defer { host.stopSources.update() }
+        switch result {
+        case .success(let value): return value
+        case .failure(let error):
+            // The store replaces a damaged file, and its mark shows that.
+            if !error.isDamaged || store.completeness?.reading.state != .lost { failedRead = (keys, error) }
+            return nil
+        }
     }
 
     /// Queued mail waits for the missing changes too, if they can arrive.

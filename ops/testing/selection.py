@@ -12,7 +12,7 @@ PARTS = {
     "simulations": ["simulations"],
     "stale-nodes": ["simulations/stale_nodes"],
     "incidents": ["simulations/incidents", "simulations/restraint", "simulations/rejected_senders"],
-    "status": ["simulations/status", "simulations/membership", "simulations/direct"],
+    "status": ["simulations/status", "simulations/membership", "simulations/stops", "simulations/direct"],
     "limits": ["admin_limits", "boundaries", "large_envelopes", "large_mail"],
     "races": ["races"],
     "mutants": ["mutants"],

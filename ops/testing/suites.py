@@ -169,6 +169,7 @@ def simulations() -> Iterator[Test]:
         "producers": (["--producers", "--events"], 0, 5, 1000),
         "stale_nodes": (["--stale"], 0, 3, 5000),
         "membership": (["--membership"], 2, 30, 5000),
+        "stops": (["--stops"], 1, 3, 1000),
         "late_reports": (["--reports"], 0, 3, 1000),
         "incidents": (["--incidents", replies], 0, 8, 2000),
         "restraint": (["--restraint"], 1, 10, 2000),
@@ -184,6 +185,11 @@ def simulations() -> Iterator[Test]:
         yield Test(
             "simulations", name, Tier.FULL, [*command, str(full)], Product.SIMULATE, frozenset({"optimised"}), 120,
             Kind.COMPUTE, thorough=[*command, str(most)])
+    # Each of these mutants stops mail as 0.5.0 did. The test passes when a seed detects it.
+    for mutant in ("release-ends-all", "stops-checked-once", "cancel-leaves-kept"):
+        yield Test(
+            "simulations", mutant.replace("-", "_"), Tier.FULL, ["--stops", "--mutant", mutant, "--seeds", "1"],
+            Product.SIMULATE, frozenset({"optimised"}), kind=Kind.COMPUTE)
     for line in Path(__file__).with_name("seeds.tsv").read_text().splitlines()[1:]:
         name, words, seeds = line.split("\t")
         yield Test(

@@ -124,4 +124,12 @@ package enum Mutation: String, Hashable, Sendable, CaseIterable {
     case cursorForgotten = "cursor-forgotten"
     /// A producer's batch is appended although its cursor has moved since the batch was read.
     case cursorUnchecked = "cursor-unchecked"
+
+    // Stops, as in 0.5.0.
+    /// A release ends all holds, and overrides all earlier rules.
+    case releaseEndsAll = "release-ends-all"
+    /// Stops are checked when a try begins, but not again before its transactions.
+    case stopsCheckedOnce = "stops-checked-once"
+    /// A cancellation leaves the copies that are kept for resending.
+    case cancelLeavesKept = "cancel-leaves-kept"
 }

@@ -12,6 +12,10 @@ final class ClientMessage {
     let isEightBit: Bool
     var triesLeft: Int
     var options = EnvelopeOptions()
+    var user = ""
+    var storedFields: [[UInt8]] = []
+    /// The holds with which each recipient is accepted.
+    var holds: [[Hold]]?
     /// Whether the client resends the message after its connection broke following the final dot.
     var resendsAfterDisconnect = false
     /// Whether the message has a Message-ID and a Date, by which nodes recognise a repeat.
@@ -152,9 +156,10 @@ extension Simulation {
         let submission = Submission(
             id: id, envelope: envelope, addedHeaders: prefix, content: .inline(content), size: size,
             hasEightBit: letter.isEightBit,
-            headerFields: plan.collectsEvents ? [StoredField.events.encodedField("")] : [],
+            headerFields: letter.storedFields + (plan.collectsEvents ? [StoredField.events.encodedField("")] : []),
             fingerprint: fingerprint, clientAddress: "192.0.2.7",
-            helo: letter.isRequest ? [] : Array("client.example".utf8))
+            helo: letter.isRequest ? [] : Array("client.example".utf8), user: letter.user,
+            holds: letter.holds.map { Submission.Holds($0) })
         if letter.assignedIDs.isEmpty { submittedMessages.append(letter) }
         letter.assignedIDs.append(id)
         oracle.add(

@@ -13,6 +13,7 @@ extension Simulation {
             StartedTransaction(
                 messageStatus: transaction.message, upstream: settings.name, recipientCount: count, at: scheduler.now,
                 attempt: transaction.attempt))
+        onTransactionBegun?(transaction, link.machine)
         if count == 0 || count > settings.maximumRecipients { fail("\(name) with \(count) recipients") }
         if link.transactions.count >= 2 { fail("\(name) behind two others") }
         if transaction.request.reversePath == nil, !settings.nullSender {

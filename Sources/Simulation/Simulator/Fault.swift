@@ -128,6 +128,7 @@ package struct RunStatistics: Sendable {
     /// The nodes that were removed or forgotten.
     package var forgottenNodes = 0
     var worlds = WorldStatistics()
+    package var stops = StopStatistics()
 
     package init() {}
 
@@ -170,6 +171,7 @@ package struct RunStatistics: Sendable {
         faultToleranceChecks += other.faultToleranceChecks
         forgottenNodes += other.forgottenNodes
         worlds.add(other.worlds)
+        stops.add(other.stops)
     }
 
     /// A human-readable summary of several lines.
@@ -190,7 +192,7 @@ package struct RunStatistics: Sendable {
             "compaction: \(compactions) copies compacted, \(compactionGapsReceived) gaps sent to other nodes",
             "status: read \(statusReadsDuringDelays) times while mail suffered, \(faultToleranceChecks) claims that nodes may fail tested",
         ]
-        lines += worlds.lines + ["faults:"]
+        lines += worlds.lines + stops.lines + ["faults:"]
         for fault in Fault.allCases {
             if let count = faults[fault] { lines.append("  \(fault.rawValue): \(count)") }
         }

@@ -1,6 +1,7 @@
 import Journal
 import Node
 import Primitives
+import SMTP
 
 /// Checks each newly written frame against what the clients sent and the upstreams saw.
 extension Simulation {
@@ -57,12 +58,14 @@ extension Simulation {
                     expected.relayedRecipients.append(recipient.address)
                 }
             case .failed:
-                if message.options.recipient(index).wantsNotification(.failure) {
+                let hasUnsubscribed = result.isSuppressed && result.reply == Unsubscription.refusal.text
+                if message.options.recipient(index).wantsNotification(.failure), !hasUnsubscribed {
                     expected.failedRecipients.append(recipient.address)
                 }
-                let isSuppressed =
-                    result.isSuppressed && upstreams.contains { $0.rejectedAddresses.contains(recipient.address) }
-                if !isSuppressed, !isFailureJustified(message, recipient, machine) {
+                let maySuppress =
+                    optedOutAddresses.contains(recipient.address)
+                    || upstreams.contains { $0.rejectedAddresses.contains(recipient.address) }
+                if !(result.isSuppressed && maySuppress), !isFailureJustified(message, recipient, machine) {
                     fail("\(name) failed, and no upstream refused it: \(text(result.reply))")
                 }
             case .expired:

@@ -51,6 +51,7 @@ final class JournalOracle {
     /// The number of committed messages from the journal's producer; nil if it has no producer.
     var producedMessageCount: UInt8?
     var isProducing = false
+    var isProducerPaused = false
     var checkpointOffset: UInt64 = 0
     /// Whether the journal's only copy was damaged, which voids the guarantees for its frames.
     var isDamaged = false

@@ -344,6 +344,7 @@ extension Record {
         case .outcome(let outcome): outcome.summary
         case .hold(let command):
             "hold \(command.message.abbreviation) \(command.recipientIndices) by \(command.issuedBy)"
+                + (command.holdChange?.added.map { " for \($0.rawValue)" } ?? "")
         case .release(let command):
             "release \(command.message.abbreviation) \(command.recipientIndices) by \(command.issuedBy)"
         case .cancel(let command):

@@ -34,6 +34,8 @@ extension Simulation {
         case .minorityAccepts, .minorityForgets, .forgottenAwaited, .zonesUnbalanced, .unansweredUnlisted:
             (1...200).lazy.map { MembershipRun.run(seed: $0, nodes: $0 % 2 == 0 ? 3 : 5, mutant: mutant) }
                 .first { $0.violation != nil }
+        case .releaseEndsAll, .stopsCheckedOnce, .cancelLeavesKept:
+            (1...100).lazy.map { StopRun.run(seed: $0, mutant: mutant) }.first { $0.violation != nil }
         case .twinUnlisted: lostReplyScenario(retryAt: 1, [.twinUnlisted])
         case .versionUnready:
             (1...40).lazy.map { slowDiskFinalizeScenario([.versionUnready], seed: $0) }.first { $0.violation != nil }

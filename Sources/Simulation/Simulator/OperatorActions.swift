@@ -15,7 +15,8 @@ extension Simulation {
         issue(command, to: isAside ? random.pick(candidates) : owner ?? random.pick(candidates))
     }
 
-    private func issue(_ command: Command, to machine: Machine) {
+    @discardableResult
+    func issue(_ command: Command, to machine: Machine) -> Ticket {
         countFault(.command)
         let ticket = makeTicket()
         var command = command
@@ -35,6 +36,7 @@ extension Simulation {
         case .hold, .redirect, .resend: break
         }
         enqueueEvent(machine, .command(ticket, command))
+        return ticket
     }
 
     private func recipientIndices(of command: Command) -> [Int] {
@@ -48,8 +50,9 @@ extension Simulation {
             return fail("a command is answered twice")
         }
         totals.operatorCommands += 1
+        onCommandAnswer?(ticket, answer)
         // Only these answers guarantee that the command had no effect.
-        if [.tryAgain, .nothingToDo, .scheduled, .quarantined, .notFound].contains(answer) {
+        if [.tryAgain, .nothingToDo, .stopped, .scheduled, .quarantined, .notFound].contains(answer) {
             oracle.refusedCommands.insert(command.reason)
         }
         guard let message = oracle.messages[command.message] else { return }

@@ -91,8 +91,20 @@ extension Simulation {
             let isRight = cursor.value.isEmpty ? last == Simulation.messagesPerProducer : cursor.value == [last]
             if !isRight { fail("I14: \(name) has the cursor \(cursor.value) after message \(last)") }
             (chronicle.producedMessageCount, chronicle.isProducing) = (last, !cursor.value.isEmpty)
+            chronicle.isProducerPaused = cursor.isPaused
         case .retire where chronicle.isProducing: fail("I14: \(name) is retired after message \(last)")
         default: break
+        }
+    }
+
+    /// Whether the producer's pause is committed, and no owner has written its end.
+    func isProducerPaused(_ id: JournalID) -> Bool {
+        guard let journal = journalOracles[id], journal.isProducerPaused else { return false }
+        return !journal.writtenFrames.contains { position, frame in
+            guard position.offset >= journal.committedEndOffset, case .cursor(let cursor) = frame.record else {
+                return false
+            }
+            return !cursor.isPaused
         }
     }
 

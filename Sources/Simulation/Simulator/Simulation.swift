@@ -77,6 +77,11 @@ package final class Simulation {
     package var onConnect: ((String, Instant) -> Void)?
     /// For scenarios: called for every new transaction.
     package var onTransaction: ((StartedTransaction) -> Void)?
+    /// For `StopRun`, which needs more of a transaction than scenarios do, and the answers to its commands.
+    var onTransactionBegun: ((Transaction, Machine) -> Void)?
+    var onCommandAnswer: ((Ticket, CommandAnswer) -> Void)?
+    /// The addresses whose mail may fail without an upstream's rejection.
+    var optedOutAddresses: Set<[UInt8]> = []
 
     package init(_ plan: Plan) {
         var plan = plan
@@ -208,6 +213,10 @@ package final class Simulation {
     /// The live machine that is the journal's active owner.
     func owner(of journal: JournalID) -> Machine? {
         machines.first { $0.isRunningUnpaused && $0.node?.owner(of: journal)?.phase == .active }
+    }
+
+    var haveAllJournalsOwners: Bool {
+        journalOracles.values.allSatisfy { $0.isRetired || $0.committedFrames.isEmpty || owner(of: $0.id) != nil }
     }
 
     /// A message's status according to its owner, or else to any node that knows it.

@@ -52,7 +52,8 @@ extension Simulation {
         guard !newer.isEmpty else { return }
         for record in newer { machine.disk.suppressions[record.key] = record }
         enqueueEvent(machine, .suppressions(.keysStored(newer.map { KeyFilter.Hash($0.key) })))
-        let optOuts = newer.filter { Suppression($0)?.isOptOut == true }.map { KeyFilter.Hash($0.key) }
+        let optOuts = newer.filter { $0.key.hasPrefix(Unsubscription.prefix) || Suppression($0)?.isOptOut == true }
+            .map { KeyFilter.Hash($0.key) }
         if !optOuts.isEmpty { enqueueEvent(machine, .suppressions(.optedOut(optOuts))) }
     }
 

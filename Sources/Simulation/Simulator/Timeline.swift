@@ -69,6 +69,8 @@ extension NodeEvent {
         case .drainTimedOut: "drain timed out"
         case .resume: "resume"
         case .timeAgreed(let isAgreed): isAgreed ? "the time is agreed" : "the time is not agreed"
+        case .recordsCopied(let records): "\(records.count) records copied"
+        case .stopSourcesUnreadable(let sources): "unreadable: \(sources.map(\.name))"
         case .tick: "tick"
         }
     }

@@ -32,6 +32,7 @@ struct Options: Sendable {
     var checksFailoverSafety = false
     var deliversDirectly = false
     var changesMembership = false
+    var drawsStops = false
     var collectsEvents = false
     var hasProducers = false
     var usesIdempotencyKeys = false
@@ -46,6 +47,7 @@ struct Options: Sendable {
 
     func nodes(of seed: UInt64) -> Int {
         switch nodes {
+        case _ where drawsStops: 3
         case .fixed(let count): count
         case .variedBySeed where changesMembership: [3, 5][Int(seed % 2)]
         case .variedBySeed: [3, 1, 3, 5][Int(seed % 4)]
@@ -84,6 +86,7 @@ struct Options: Sendable {
               --restraint   verdicts stay final, a slow upstream keeps its mail, and new mail leaves soon after an outage
               --direct      MX sites misbehave under every kind of limit; healthy sites are not delayed
               --membership  nodes are drained, removed and forgotten, and zones fail; what Baton allows strands no mail
+              --stops       operators set and end overlapping stops; stopped mail stays, and the rest is delivered
               --mutant NAME disables this safety check and runs until a seed detects it ('--mutants' lists them)
               --scaling     prints the traffic between 3, 9 and 27 nodes, per message and per idle second
             """)
@@ -128,6 +131,7 @@ struct Options: Sendable {
             case "--restraint": options.checksFailoverSafety = true
             case "--direct": options.deliversDirectly = true
             case "--membership": options.changesMembership = true
+            case "--stops": options.drawsStops = true
             case "--stale": options.hasStaleNodes = true
             case "--keys": options.usesIdempotencyKeys = true
             case "--producers": options.hasProducers = true

@@ -67,6 +67,9 @@ enum SeedRunner {
         if options.deliversDirectly {
             return DirectDeliveryRun.run(seed: seed, trace: options.printsTrace ? { printAndFlush($0) } : nil)
         }
+        if options.drawsStops {
+            return StopRun.run(seed: seed, mutant: mutant, trace: options.printsTrace ? { printAndFlush($0) } : nil)
+        }
         if options.changesMembership {
             return MembershipRun.run(
                 seed: seed, nodes: max(3, nodes), mutant: mutant,
@@ -170,6 +173,7 @@ enum SeedRunner {
                         (options.usesIdempotencyKeys, " --keys"), (options.hasStaleNodes, " --stale"),
                         (options.hasUpstreamFeedback, " --reports"), (options.checksFailoverSafety, " --restraint"),
                         (options.changesMembership, " --membership"), (options.deliversDirectly, " --direct"),
+                        (options.drawsStops, " --stops"),
                     ]
                     let kind =
                         options.refusals.isEmpty ? "--nodes \(nodes)" + modes.filter(\.0).map(\.1).joined() : table

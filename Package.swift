@@ -208,7 +208,7 @@ let service: [Target] = [
         name: "QueueControl",
         dependencies: [
             "Primitives", "SMTP", "HTTP", "SQLiteDatabase", "MailHistory", "Cluster", "Node", "Submission", "Relay",
-            "NodeServices", "MailAPI", "Configuration", "Routing",
+            "NodeServices", "MailAPI", "Configuration", "Routing", "Journal", "EventLoop",
         ], path: "Sources/Service/QueueControl", swiftSettings: strict),
     .target(
         name: "History",
@@ -221,7 +221,7 @@ let service: [Target] = [
         dependencies: [
             "Primitives", "Crashes", "Platform", "EventLoop", "HTTP", "SQLiteDatabase", "Journal", "MailEvents",
             "Templates", "Contacts", "MailAPI", "Node", "Store", "MailHistory", "EventStore", "Submission",
-            "SendingAPI", "Relay", "NodeServices", "History", "Configuration", "Coordination",
+            "SendingAPI", "Relay", "NodeServices", "History", "Configuration", "Coordination", "QueueControl",
         ], path: "Sources/Service/Campaigns", swiftSettings: strict),
     .target(
         name: "Events",
@@ -266,7 +266,7 @@ let service: [Target] = [
         name: "AdminTypes",
         dependencies: [
             "Primitives", "SMTP", "Routing", "Node", "MailHistory", "Configuration", "Relay", "Backup", "ClusterStatus",
-            "HTTP", "MailAPI", "NodeServices",
+            "HTTP", "MailAPI", "NodeServices", "QueueControl",
         ], path: "Sources/Service/AdminTypes", swiftSettings: unoptimised),
     .target(
         name: "SenderDomains", dependencies: ["Primitives", "EventLoop", "DNS", "SMTP", "Relay", "AdminTypes"],

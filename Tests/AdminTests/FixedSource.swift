@@ -21,6 +21,8 @@ final class FixedSource: NodeState, NodeQueue, NodeOperations, RecordService, Pe
         var status = FixedSource.healthy
         var facts: NodeProcessFacts
         var messages: [MessageStatus] = []
+        /// A nil value stands for a journal that cannot be read.
+        var details: [MessageID: MessageDetails?] = [:]
         var commands: [Command] = []
         var records: [String: [UInt8]] = [:]
         var recorded: RecordOutcome = .done
@@ -78,9 +80,11 @@ final class FixedSource: NodeState, NodeQueue, NodeOperations, RecordService, Pe
     func processFacts() async -> NodeProcessFacts { state.withLock { $0.facts } }
 
     func list(_ filter: QueueFilter, limit: Int) async -> (messages: [MessageStatus], matched: Int) {
+        guard !filter.sentOnly else { return ([], 0) }
         let all = state.withLock { $0.messages }.filter { message in
             (filter.ids.isEmpty || filter.ids.contains { $0.contains(message.id.ulid) })
                 && (filter.to.map { to in message.recipients.contains { $0.address.contains(to) } } ?? true)
+                && (filter.afterInJournal[message.journal].map { $0 < message.id.ulid } ?? true)
                 && (filter.state.map { $0 == message.state } ?? true)
         }
         return (Array(all.prefix(limit)), all.count)
@@ -88,7 +92,13 @@ final class FixedSource: NodeState, NodeQueue, NodeOperations, RecordService, Pe
 
     func message(_ id: MessageID) async -> MessageStatus? { state.withLock { $0.messages }.first { $0.id == id } }
 
+    func messageWithOptOuts(_ id: MessageID) async -> MessageStatus? { await message(id) }
+
     func content(of message: MessageStatus) async -> [UInt8]? { Array("Subject: \(name)\r\n\r\n.dot\r\n".utf8) }
+
+    func details(of messages: [MessageStatus], withAuthors: Bool) async -> [MessageDetails?] {
+        state.withLock { state in messages.map { state.details[$0.id] ?? MessageDetails(client: "10.0.0.9") } }
+    }
 
     func perform(_ command: Command) async -> CommandAnswer {
         state.withLock {

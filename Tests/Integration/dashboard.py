@@ -23,11 +23,12 @@ from browser import isolate
 from canary_support import reload
 from dashboard_support import ANN, BLOCK, BUSY, FORMULA, GONE, MARKUP, QUOTED, REPLIES, TOKENS, Dashboard
 from event_support import Endpoint, request
+from flowing_mail import Flow, expect_only
 from selenium.common.exceptions import WebDriverException
 from selenium.webdriver import Keys
 from selenium.webdriver.common.by import By
 from stage import Failed
-from support import Stage, Upstream, check, command, equal, free_port, main, until, write_file
+from support import Stage, Upstream, check, command, equal, free_port, main, succeed, until, write_file
 from tiers import declare
 
 NEEDS = "browser knot"
@@ -274,6 +275,7 @@ def bulk_actions(page):
     page.click("#select-all")
     page.click(".action", "Redirect")
     page.expect(lambda: page.texts("dialog select, #confirm"), ["up1\nup2", "Redirect 5 messages"], "a redirection")
+    equal(page.texts("#groups-by-client"), ["5 messages: 127.0.0.1"], "the groups")
     page.click("#dismiss")
     page.click("#scope option", "all that match the filter")
     page.act("Cancel")
@@ -536,6 +538,53 @@ def held_sender(page):
         page.inspect("held-sender")
         page.confirm()
         page.expect_text("#notice.good", result)
+
+
+@browser_test
+def incidents(page):
+    """wrong invoices beside a pause, and a leaked key, are sorted out while mail flows"""
+    def post(key, message):
+        headers = {"Authorization": f"Bearer {key}", "Content-Type": "application/json"}
+        return request(page.api_port, "POST", "/api/v1/messages", json.dumps(message), headers).status < 300
+
+    def act_on_all(verb, fragment):
+        page.open(f"queue?{fragment}")
+        page.click("#scope option", "all that match the filter")
+        page.act(verb)
+        page.expect_text("#notice.good", f"{verb}:")
+
+    def key(verb, *options):
+        return succeed(page.node, "key", verb, "till", *options).strip()
+
+    old = key("add", "--sender", "example.com")
+    page.run("queue", "hold", "--to-domain", "paused.flow.example", "--yes")
+    page.run("reputation", "hold", "--user", "till", "--tag", "invoice")
+    wrong, receipts = (Flow(post, old, tag, "paused.flow.example") for tag in ("invoice", "receipt"))
+    page.open("queue")
+    page.click(".action", "Release the hold on mail to paused.flow.example")
+    page.expect_text("dialog", "stay stopped")
+    page.confirm()
+    page.expect_text("#notice.good", "no longer held")
+    wrong.stop()
+    page.act("Remove the rule to hold mail from user till with the tag invoice")
+    page.expect_text("#notice.good", "stays held")
+    act_on_all("Cancel", "user=till&state=held")
+
+    page.run("reputation", "hold", "--user", "till")
+    spam = Flow(post, old, "prize", "flow.example")
+    receipts.await_more()
+    receipts.key = key("rotate", "--keep", "0")
+    page.open("queue")
+    page.act("Remove the rule to hold mail from user till")
+    page.expect_text("#notice.good", "stays held")
+    act_on_all("Release", "user=till&state=held&tag=receipt")
+    act_on_all("Cancel", "user=till&state=held")
+    spam.stop()
+    expect_only([receipts],
+                lambda: [to for up in page.upstreams for mail in up.mail for to in mail.recipients if "flow." in to],
+                lambda: page.api("queue?user=till")["matched"])
+    page.run("queue", "cancel", "--user", "till", "--state", "cancelled", "--now", "--yes")
+    key("remove")
 
 
 @browser_test
@@ -1041,4 +1090,4 @@ if __name__ == "__main__":
              suppressions, users, sender, domains, webhooks, alerts_and_unsubscribes, broadcasts, template_preview,
              template_data, connect, content, awkward_content, export_audit, nested_content, large_content,
              suppressed_message, drained_node,
-             roles, layout, canaries, held_sender, silent_upstream, quarantined_message, outage)
+             roles, layout, canaries, held_sender, incidents, silent_upstream, quarantined_message, outage)

@@ -10,6 +10,7 @@ import dkim
 from dovecot import Dovecot
 from event_shapes import SHAPES, Event
 from event_support import Endpoint
+from flowing_mail import Flow, expect_only
 from pages import Page
 from postfix import Postfix
 from support import ROOT, Upstream, check, equal, main, until
@@ -379,18 +380,35 @@ def operation():
         machine.run('curl -H "Authorization: Bearer $(cat /etc/baton/admin.token)" http://127.0.0.1:7480/api/v1/me')
 
 
-@declare("all")
+@declare("full")
 def stopping_mail():
-    """Held mail leaves only after its release"""
+    """Under flowing mail, the recipes for wrong invoices and a leaked key lose no good message, and send no bad one"""
     with Site() as site, Page("operate/stopping-mail.md", site) as page:
         machine = relay(site, "--services api")
-        key = machine.run("baton key add shop --sender example.com").strip()
-        page.follow("queue list")
-        mail = json.dumps({"from": "shop@example.com", "to": "ann@example.net", "subject": "x", "text": "wrong prices"})
-        machine.run(f"curl -H 'Authorization: Bearer {key}' http://127.0.0.1:8025/api/v1/messages -d '{mail}'")
-        until(lambda: "ann@example.net" in machine.run("baton queue list --state held"), "the message is held")
+        billing, shop = (machine.run(f"baton key add {name} --sender example.com").strip() for name in ("billing", "shop"))
+
+        def post(key, message):
+            return machine.execute(f"curl -H 'Authorization: Bearer {key}' -d '{json.dumps(message)}' "
+                                   "http://127.0.0.1:8025/api/v1/messages")[0] == 0
+
+        machine.run("baton queue hold --to-domain paused.example.net --yes")
+        page.follow("rule list")
+        wrong = [Flow(post, billing, "invoice", domain) for domain in ("example.net", "paused.example.net")]
+        receipts = Flow(post, billing, "receipt", "paused.example.net")
+        page.follow("reputation cancel")
+        check("stay stopped" in machine.run("baton queue release --to-domain paused.example.net --yes"), "the colleague")
+        for flow in wrong:
+            flow.stop()
+
+        page.follow("key rotate")
+        spam, resets = Flow(post, shop, "prize"), Flow(post, shop, "reset")
+        page.follow("queue release")
+        resets.key = page.values["KEY"]
+        resets.await_more()
         page.follow()
-        site.sendgrid.find(b"wrong prices")
+        spam.stop()
+        expect_only([receipts, resets], site.sendgrid.recipients,
+                    lambda: json.loads(machine.run("baton queue list --json"))["matched"])
 
 
 @declare("all")

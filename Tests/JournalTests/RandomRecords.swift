@@ -42,8 +42,8 @@ struct RandomRecords {
                 results: many(4) { $0.result() })
             if random.chance(0.3) { outcome.notice = accept() }
             return .outcome(outcome)
-        case .hold: return .hold(command())
-        case .release: return .release(command())
+        case .hold: return .hold(holdCommand())
+        case .release: return .release(holdCommand())
         case .cancel: return .cancel(command())
         case .discard: return .discard(command())
         case .answered: return .answered(upTo: random.next() >> 2)
@@ -113,6 +113,15 @@ struct RandomRecords {
     private mutating func command() -> CommandRecord {
         CommandRecord(
             message: id(), recipientIndices: many(4) { $0.number32() }, time: time(), issuedBy: text(), reason: text())
+    }
+
+    private mutating func holdCommand() -> CommandRecord {
+        var command = command()
+        guard random.chance(0.5) else { return command }
+        command.holdChange = HoldChange(
+            adding: random.chance(0.5) ? .uncertain : nil, ending: many(3) { HoldCause(rawValue: $0.text()) },
+            exemptions: many(3) { HoldChange.Exemption(rule: HoldCause(rawValue: $0.text()), createdAt: $0.time()) })
+        return command
     }
 
     private mutating func replica() -> ReplicaID {

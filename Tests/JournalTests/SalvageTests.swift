@@ -93,13 +93,15 @@ struct SalvageTests {
             accept(1, recipients: 3), attempt(1, 1, [0, 1, 2]), outcome(1, 1, .deferred, [0, 2]),
             outcome(1, 1, .delivered, [1]), .hold(command(1, [2])), .redirect(command(1, [0]), upstream: "other"),
         ]
+        var holds = RecipientHolds()
+        holds.add(Hold(.message, by: command(1).issuedBy, reason: command(1).reason))
         let report = try salvage(records)
         #expect(
             report.messages.map(\.recipients) == [
                 [
                     SalvagedRecipient(
                         index: 0, attemptCount: 1, retryAt: wall + .minutes(5), redirectUpstream: "other"),
-                    SalvagedRecipient(index: 2, attemptCount: 1, retryAt: wall + .minutes(5), isHeld: true),
+                    SalvagedRecipient(index: 2, attemptCount: 1, retryAt: wall + .minutes(5), holds: holds),
                 ]
             ])
         #expect(

@@ -186,12 +186,14 @@ final class NodeProbe {
     func beginStream() -> StreamID? { node.beginStream(at: now) }
 
     func command(
-        _ verb: Command.Verb, _ id: MessageID, only: Set<Int>? = nil, reason: String = "", keptFor: Duration? = nil
+        _ verb: Command.Verb, _ id: MessageID, only: Set<Int>? = nil, reason: String = "", keptFor: Duration? = nil,
+        scope: ReleaseScope = .everything
     ) {
         nextTicket += 1
         var command = Command(verb, id, by: "me", reason: reason)
         command.restorableFor = keptFor
         command.recipients = only
+        command.scope = scope
         feed(.command(Ticket(nextTicket), command))
     }
 
@@ -654,13 +656,17 @@ struct Draft {
     var clientAddress = ""
     var user = ""
     var author: UInt32 = 0
-    var hold: Submission.Hold?
+    var holds: Submission.Holds?
+
+    mutating func hold(reason: String) {
+        holds = Submission.Holds(envelope.recipients.map { _ in [Hold(.message, by: "me", reason: reason)] })
+    }
 
     var submission: Submission {
         Submission(
             id: id, envelope: envelope, addedHeaders: prefix, content: content, size: size, hasEightBit: hasEightBit,
             messageIDField: messageIDField,
             headerFields: headerFields, fingerprint: fingerprint, clientAddress: clientAddress, user: user,
-            fromAddressHash: author, hold: hold)
+            fromAddressHash: author, holds: holds)
     }
 }

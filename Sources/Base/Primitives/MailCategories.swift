@@ -51,6 +51,12 @@ package struct MailCategories: RawRepresentable, Hashable, Sendable {
         }
     }
 
+    /// False only if the message certainly lacks the name. Hashes can collide, and later tags have none.
+    package func mayContain(_ hash: UInt32) -> Bool {
+        let hashes = nameHashes
+        return hashes.count == Self.maximumCategories || hashes.contains(hash)
+    }
+
     package func isSubset(of other: MailCategories) -> Bool {
         isEmpty || (!isBulk || other.isBulk) && nameHashes.allSatisfy(other.nameHashes.contains)
     }

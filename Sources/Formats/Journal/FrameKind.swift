@@ -143,6 +143,7 @@ enum CommandTag {
     static let removal: UInt64 = 1
     /// Used in place of `removal` when other recipients remain.
     static let partialRemoval: UInt64 = 2
+    static let holdChange: UInt64 = 3
 }
 
 enum OutcomeTag {

@@ -313,6 +313,11 @@ package struct CommandRecord: Hashable, Sendable {
     package var restorableUntil: WallTime?
     /// Only used with `restorableUntil`: whether the message has unfinished recipients besides the cancelled ones.
     package var isPartialRemoval = false
+    /// In a hold or release; nil in the frames of 0.5.0 and earlier.
+    package var holdChange: HoldChange?
+
+    /// The `issuedBy` of the node's own commands.
+    package static let systemIssuer = "baton"
 
     package init(
         message: MessageID, recipientIndices: [UInt32] = [], time: WallTime, issuedBy: String, reason: String = ""

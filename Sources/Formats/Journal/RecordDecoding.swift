@@ -300,12 +300,28 @@ private struct RecordReader {
         while !bodyReader.isAtEnd {
             let tag = try bodyReader.readVarint()
             let range = try bodyReader.readStringRange()
+            if tag == CommandTag.holdChange { record.holdChange = try readHoldChange(range) }
             guard tag == CommandTag.removal || tag == CommandTag.partialRemoval else { continue }
             record.isPartialRemoval = tag == CommandTag.partialRemoval
             var value = ByteReader(bodyReader.bytes, in: range)
             record.restorableUntil = WallTime(milliseconds: Int64(bitPattern: try value.read(UInt64.self)))
         }
         return record
+    }
+
+    private func readHoldChange(_ range: Range<Int>) throws(MalformedBytes) -> HoldChange {
+        var value = ByteReader(bodyReader.bytes, in: range)
+        let added = try value.readText()
+        var change = HoldChange(adding: added.isEmpty ? nil : HoldCause(rawValue: added))
+        for _ in 0..<(try validatedCount(try value.readVarint(), in: value, each: 1)) {
+            change.ended.append(HoldCause(rawValue: try value.readText()))
+        }
+        for _ in 0..<(try validatedCount(try value.readVarint(), in: value, each: 9)) {
+            let rule = HoldCause(rawValue: try value.readText())
+            let time = WallTime(milliseconds: Int64(bitPattern: try value.read(UInt64.self)))
+            change.exemptions.append(HoldChange.Exemption(rule: rule, createdAt: time))
+        }
+        return change
     }
 
     private mutating func readCommandFields() throws(MalformedBytes) -> CommandRecord {

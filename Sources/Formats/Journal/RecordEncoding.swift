@@ -215,6 +215,26 @@ extension CommandRecord {
             sink.writeVarint(8)
             sink.writeTime(restorableUntil)
         }
+        if let holdChange {
+            var length = CountingSink()
+            holdChange.write(to: &length)
+            sink.writeVarint(CommandTag.holdChange)
+            sink.writeVarint(UInt64(length.count))
+            holdChange.write(to: &sink)
+        }
+    }
+}
+
+extension HoldChange {
+    fileprivate func write<Sink: FieldSink>(to sink: inout Sink) {
+        sink.writeString(added?.rawValue ?? "")
+        sink.writeVarint(UInt64(ended.count))
+        for cause in ended { sink.writeString(cause.rawValue) }
+        sink.writeVarint(UInt64(exemptions.count))
+        for exemption in exemptions {
+            sink.writeString(exemption.rule.rawValue)
+            sink.writeTime(exemption.createdAt)
+        }
     }
 }
 

@@ -22,7 +22,9 @@ package struct SalvagedRecipient: Hashable, Sendable {
     /// The retry state from the last outcome.
     package var attemptCount: UInt32 = 0
     package var retryAt: WallTime?
-    package var isHeld = false
+    package var holds = RecipientHolds()
+    /// When a cancelled recipient is removed.
+    package var restorableUntil: WallTime?
     /// The upstream that the operator chose in place of the configured route.
     package var redirectUpstream: String?
     /// Whether the recipient may already have received the message.
@@ -95,8 +97,16 @@ package struct Salvage: Sendable {
         case .outcome(let outcome):
             endAttempt(outcome, at: frame.offset)
             if let notice = outcome.notice { begin(notice, at: frame.offset) }
-        case .hold(let command): applyCommand(command, frame.offset) { $0?.isHeld = true }
-        case .release(let command): applyCommand(command, frame.offset) { $0?.isHeld = false }
+        case .hold(let command):
+            applyCommand(command, frame.offset) {
+                $0?.holds.apply(hold: command)
+                $0?.restorableUntil = command.restorableUntil
+            }
+        case .release(let command):
+            applyCommand(command, frame.offset) {
+                $0?.holds.apply(release: command)
+                $0?.restorableUntil = nil
+            }
         case .redirect(let command, let upstream):
             applyCommand(command, frame.offset) { $0?.redirectUpstream = upstream }
         case .cancel(let command): applyCommand(command, frame.offset) { $0 = nil }
@@ -166,7 +176,11 @@ package struct Salvage: Sendable {
         }
         messages[attempt.message]?.attempts.append(
             Attempt(number: attempt.number, offset: offset, recipients: attempt.recipientIndices))
-        update(attempt.message, attempt.recipientIndices, offset) { $0?.isHeld = false }
+        // An attempt proves a release, even if that frame is lost.
+        update(attempt.message, attempt.recipientIndices, offset) {
+            $0?.holds.endAll()
+            $0?.restorableUntil = nil
+        }
     }
 
     private mutating func endAttempt(_ outcome: OutcomeRecord, at offset: UInt64) {
@@ -191,7 +205,7 @@ package struct Salvage: Sendable {
                 guard !result.status.isFinal else { return recipient = nil }
                 recipient?.attemptCount = result.attemptCount
                 recipient?.retryAt = result.retryAt
-                recipient?.isHeld = result.isHeld
+                if result.isHeld { recipient?.holds.add(Hold(after: result)) }
                 recipient?.redirectUpstream = nil
             }
         }

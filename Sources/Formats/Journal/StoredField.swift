@@ -57,25 +57,24 @@ extension StoredField {
     package static func decodeFromExport(_ fields: [String]) -> [[UInt8]] {
         fields.map { [0x20] + $0.utf8 }.filter { archive.values(in: [$0]).isEmpty }
     }
+}
 
-    /// The exported fields of the accept frame at this offset; nil if the frame is damaged.
+extension AcceptRecord {
+    /// Reads the accept frame at this offset, without its content; nil if the frame is damaged.
     package static func read(
         at offset: UInt64, of journal: JournalID, _ read: (_ offset: UInt64, _ count: Int) throws -> [UInt8]
-    ) throws -> [String]? {
+    ) throws -> AcceptRecord? {
         let head = try read(offset, FrameHeader.size)
         guard head.count == FrameHeader.size,
             case .header(let header) = FrameHeader.parse(head, journal: journal, offset: offset)
         else { return nil }
-        var fields: [String]?
+        var record: AcceptRecord?
         _ = try scanJournal(
             journal, from: offset, epoch: header.epoch, length: offset + UInt64(header.frameLength), afterDamage: .stop,
-            read: read,
-            frame: { if case .accept(let accept) = $0.record { fields = encodeForExport(accept.headerFields) } })
-        return fields
+            read: read, frame: { if case .accept(let accept) = $0.record { record = accept } })
+        return record
     }
-}
 
-extension AcceptRecord {
     /// The number of recipients without the archive copies, which come last and are hidden from the sender.
     package var nonArchiveRecipientCount: Int {
         StoredField.archive.values(in: headerFields).first.flatMap { Int($0) }.map { max(0, $0) } ?? recipients.count
@@ -87,11 +86,14 @@ extension AcceptRecord {
             ?? (StoredField.unsubscribable.occurs(in: headerFields) ? "*" : nil)
     }
 
-    package var categoryNames: [MailCategories.Name] {
-        let list =
-            StoredField.list.values(in: headerFields).first
+    /// The name of the message's list, or else the identifier in its `List-Id` field.
+    package var listName: String? {
+        StoredField.list.values(in: headerFields).first
             ?? StoredField.bulk.values(in: headerFields).first { !$0.isEmpty }
-        return MailCategories.names(list: list, tags: StoredField.tag.values(in: headerFields))
+    }
+
+    package var categoryNames: [MailCategories.Name] {
+        MailCategories.names(list: listName, tags: StoredField.tag.values(in: headerFields))
     }
 
     package var categories: MailCategories {

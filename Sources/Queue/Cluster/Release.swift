@@ -5,6 +5,9 @@ package struct Release: Hashable, Comparable, Sendable, CustomStringConvertible 
     /// For messages: `oldestPeer` in turn refuses the releases before 0.3.0.
     package static let intermediateStep = "from 0.1.0 or 0.2.0 by way of 0.3.0"
 
+    /// The first release that selects queued mail by tag, list, broadcast, subject and time.
+    package static let firstWithSelections = Release(numbers: [0, 6, 0])
+
     private let numbers: [UInt16]
 
     private init(numbers: [UInt16]) { self.numbers = numbers }

@@ -11,9 +11,10 @@ struct ActiveRuleReminders {
     init(_ rules: [RuleAnswer]) { self.rules = rules }
 
     var problems: [ProblemAnswer] {
-        // List the newest holds first, so that each new hold is within the limit and causes an alert.
-        var problems = Array(
-            rules.sorted { $0.at > $1.at }.compactMap(heldSenderProblem).prefix(5 * ActiveRuleReminders.maximumListed))
+        // The gravest and newest holds come first, so that the limit hides neither from the verdict or the alerts.
+        let holds = rules.sorted { $0.at > $1.at }.compactMap(heldSenderProblem)
+        let ranked = holds.filter(\.isDegraded) + holds.filter { !$0.isDegraded }
+        var problems = Array(ranked.prefix(5 * ActiveRuleReminders.maximumListed))
         problems += rules.filter { $0.sender == nil }.prefix(ActiveRuleReminders.maximumListed).map(problemForRule)
         let rest = rules.count - problems.count
         if rest > 0 {
@@ -27,8 +28,11 @@ struct ActiveRuleReminders {
 
     private func heldSenderProblem(_ rule: RuleAnswer) -> ProblemAnswer? {
         guard let scope = rule.sender else { return nil }
+        // Nobody has decided that this sender's urgent mail, such as password resets, may wait.
+        let needsOperator = rule.automatic == true && scope == scope.wholeSenderScope
         var held = problem(
-            .senderHeld, "\(rule.subject) is held \(origin(of: rule))",
+            .senderHeld, severity: needsOperator ? .degraded : .warning,
+            "\(rule.subject) is held \(origin(of: rule))",
             effect: "its queued and new mail is kept, but not delivered",
             remedy: [
                 .step("see a sample and send it", run: "baton reputation release \(scope.commandLineOptions)"),
@@ -74,10 +78,10 @@ struct ActiveRuleReminders {
                 effect: "the mail is accepted and held for an operator; it is neither delivered nor bounced",
                 remedy: rule.provider != nil
                     ? [
-                        .step("list it", run: "baton queue list --state held \(commandLineOption(rule))"),
+                        .step("list it", run: "baton queue list --state held \(rule.commandLineOptions)"),
                         .step(
                             "remove the rule and release the held mail",
-                            run: "baton queue release \(commandLineOption(rule))"),
+                            run: "baton queue release \(rule.commandLineOptions)"),
                     ]
                     : rule.mail == "toDomain"
                         ? [
@@ -87,34 +91,25 @@ struct ActiveRuleReminders {
                         ]
                         : [
                             .step("list it", run: "baton queue list --state held"),
-                            .step("remove the rule", run: "baton queue resume \(commandLineOption(rule))"),
+                            .step("remove the rule", run: "baton queue resume \(rule.commandLineOptions)"),
                         ])
         default:
             return problem(
                 .suspended, "\(rule.subject) is rejected \(who)",
                 effect: rule.until == nil
                     ? "clients get 550 5.7.1 and bounce the mail" : "clients get 450 4.7.1 and try again later",
-                remedy: [.step("remove the rule", run: "baton queue resume \(commandLineOption(rule))")])
+                remedy: [.step("remove the rule", run: "baton queue resume \(rule.commandLineOptions)")])
         }
     }
 
-    private func problem(_ kind: Problem.Kind, _ summary: String, effect: String, remedy: [Problem.Step])
-        -> ProblemAnswer
-    {
+    private func problem(
+        _ kind: Problem.Kind, severity: Problem.Severity = .warning, _ summary: String, effect: String,
+        remedy: [Problem.Step]
+    ) -> ProblemAnswer {
         ProblemAnswer(
             Problem(
-                kind, severity: .warning, summary: summary, effect: effect,
+                kind, severity: severity, summary: summary, effect: effect,
                 automaticAction: "applies the rule on all nodes, even after a restart", remedy: remedy), nodes: [])
-    }
-
-    private func commandLineOption(_ rule: RuleAnswer) -> String {
-        switch rule.mail {
-        case "user" where rule.provider != nil, "client":
-            "--\(rule.mail) \(rule.value.shellQuoted) --at \((rule.provider ?? "").shellQuoted)"
-        case "user": "--user \(rule.value.shellQuoted)"
-        case "from": "--from \(rule.value.shellQuoted)"
-        default: "--to-domain \(rule.value.shellQuoted)"
-        }
     }
 
     /// Shortens an RFC 3339 time to the minute: `2026-11-24T12:04Z`.

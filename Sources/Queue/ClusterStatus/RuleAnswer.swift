@@ -14,6 +14,8 @@ package struct RuleAnswer: Codable, Hashable, Sendable {
     package var action: String
     package var upstream: String?
     package var by: String
+    /// True if Baton set the rule by itself; otherwise absent.
+    package var automatic: Bool?
     package var reason: String
     package var at: String
     /// Nil if it never expires.
@@ -25,9 +27,23 @@ package struct RuleAnswer: Codable, Hashable, Sendable {
         if case .redirect(let name) = rule.action { upstream = name }
         if case .sender(let scope) = rule.subject { sender = scope }
         by = rule.by
+        automatic = rule.isAutomatic ? true : nil
         reason = rule.reason
         at = rule.at.rfc3339
         until = rule.until?.rfc3339
+    }
+
+    /// The command that ends the rule. For a hold, it also releases the mail, unless only `resume` can name the rule.
+    package var endCommand: String {
+        if let sender { return "baton reputation release \(sender.commandLineOptions)" }
+        if action == "redirect" { return "baton queue redirect \(commandLineOptions) --off" }
+        let releases = action == "hold" && (provider != nil || mail == "toDomain")
+        return "baton queue \(releases ? "release" : "resume") \(commandLineOptions)"
+    }
+
+    var commandLineOptions: String {
+        "--\(mail == "toDomain" ? "to-domain" : mail) \(value.shellQuoted)"
+            + (provider.map { " --at \($0.shellQuoted)" } ?? "")
     }
 
     /// The affected mail in words, such as `mail of user shop`.

@@ -219,6 +219,8 @@ package struct Node: ~Copyable, Sendable {
         case .drainTimedOut: drainTimedOut()
         case .resume: cancelDrain()
         case .timeAgreed(let isAgreed): clock.setAgreed(isAgreed)
+        case .recordsCopied(let copied): recordsCopied(copied)
+        case .stopSourcesUnreadable(let sources): setUnreadable(sources)
         case .tick: tick()
         }
         if !waits.destinations.isEmpty || !waits.destinations.failedProbes.isEmpty { processParkedMail() }
@@ -276,6 +278,7 @@ package struct Node: ~Copyable, Sendable {
         reviewStalls()
         moveCongestedJobs()
         waits.review.recomputeDueTimes(in: &queue, clock, now)
+        waits.review.continueScheduling(in: &queue)
         reviewKeptMail()
         waits.upstreams.tick(&queue, now)
         reviewStalledMessages()

@@ -160,6 +160,10 @@ package enum NodeEvent: Sendable {
     case resume
     /// Whether the wall time is one that a majority of the nodes has agreed on.
     case timeAgreed(Bool)
+    /// A part of all the records of a peer, for a node whose own may be incomplete.
+    case recordsCopied([ClusterRecord])
+    /// All sources that are lost or cannot be read now; empty when they are back.
+    case stopSourcesUnreadable([StopSource])
     case tick
 }
 
@@ -172,14 +176,15 @@ package final class Submission: Sendable {
         case streamed(StreamID)
     }
 
-    /// A hold that is committed together with the acceptance.
-    package struct Hold: Sendable {
-        package var reason: String
+    /// Holds that are committed together with the acceptance.
+    package struct Holds: Sendable {
+        /// In the order of the envelope. A recipient without any is delivered at once.
+        package var byRecipient: [[Hold]]
         /// The message may have been delivered already.
         package var isUncertain: Bool
 
-        package init(reason: String, isUncertain: Bool = false) {
-            self.reason = reason
+        package init(_ byRecipient: [[Hold]], isUncertain: Bool = false) {
+            self.byRecipient = byRecipient
             self.isUncertain = isUncertain
         }
     }
@@ -207,7 +212,7 @@ package final class Submission: Sendable {
     package let suppressions: SuppressionLookupResult
     /// The recipients to bounce at acceptance, if the submitter has checked the suppression list itself.
     package let suppressedRecipients: [Address: Reply]?
-    package let hold: Hold?
+    package let holds: Holds?
     package let requestPart: LoopDetectionContext?
 
     package init(
@@ -216,7 +221,7 @@ package final class Submission: Sendable {
         clientAddress: String = "", helo: [UInt8] = [], user: String = "",
         tls: String = "", fromAddressHash: UInt32 = 0,
         suppressions: SuppressionLookupResult = SuppressionLookupResult(),
-        suppressedRecipients: [Address: Reply]? = nil, hold: Hold? = nil, requestPart: LoopDetectionContext? = nil
+        suppressedRecipients: [Address: Reply]? = nil, holds: Holds? = nil, requestPart: LoopDetectionContext? = nil
     ) {
         self.id = id
         self.envelope = envelope
@@ -234,7 +239,7 @@ package final class Submission: Sendable {
         self.fromAddressHash = fromAddressHash
         self.suppressions = suppressions
         self.suppressedRecipients = suppressedRecipients
-        self.hold = hold
+        self.holds = holds
         self.requestPart = requestPart
     }
 
@@ -247,7 +252,7 @@ package final class Submission: Sendable {
             hasEightBit: hasEightBit,
             messageIDField: messageIDField, headerFields: headerFields, fingerprint: fingerprint,
             clientAddress: clientAddress, helo: helo, user: user, tls: tls, fromAddressHash: fromAddressHash,
-            suppressions: suppressions ?? self.suppressions, suppressedRecipients: suppressedRecipients, hold: hold,
+            suppressions: suppressions ?? self.suppressions, suppressedRecipients: suppressedRecipients, holds: holds,
             requestPart: requestPart)
     }
 }
@@ -268,10 +273,19 @@ package struct Command: Sendable {
     package var restorableFor: Duration?
     /// The envelope positions of the recipients to act on; nil means all.
     package var recipients: Set<Int>?
+    /// Whether the command also discards the copies that are kept for resending. `cancel` does, and `hold` can.
+    package var discardsKeptCopies: Bool
+    /// For `hold`: what the recipients are held for.
+    package var cause = HoldCause.message
+    /// For `hold`: applies it only to the mail of the rules in this scope, and replaces their holds.
+    package var replacedHolds: ReleaseScope?
+    /// For `release`: the stops that it ends.
+    package var scope = ReleaseScope.everything
 
     package init(_ verb: Verb, _ message: MessageID, by: String, reason: String = "", upstream: String = "") {
         self.upstream = upstream
         self.verb = verb
+        discardsKeptCopies = verb == .cancel
         self.message = message
         self.by = by
         self.reason = reason
@@ -289,6 +303,8 @@ package enum CommandAnswer: String, Hashable, Sendable {
     case notFound
     /// The command does not apply in the message's state, such as `release` when not held or `retry` when held.
     case nothingToDo
+    /// Nothing was done: the message has no stop that this release ends, but it has another.
+    case stopped
     /// Nothing was done: a scheduled message has one send time, so it cannot go early to only some recipients.
     case scheduled
     /// Nothing was done: the message is quarantined, so it can only be held or cancelled.

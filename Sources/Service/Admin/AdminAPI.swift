@@ -83,7 +83,8 @@ package struct AdminAPI: HTTPService {
                 response = await respond()
             } else {
                 let route = try AdminAPI.routes.route(for: request, from: principal).route
-                let isRemoval = ["/remove", "/lift", "/forget"].contains(where: route.endpoint.path.hasSuffix)
+                let isRemoval = ["/remove", "/lift", "/forget", "rules/release"].contains(
+                    where: route.endpoint.path.hasSuffix)
                 response = await services.respondIdempotently(isRemoval: isRemoval, isCurrent: isCurrent, respond)
             }
             guard response.status == 404, !isPeer else { return response }

@@ -49,6 +49,7 @@ extension AdminAPI {
         .bind(Endpoints.applyConfiguration) { try await $0.changeConfiguration(.apply, $1, $2) },
         .bind(Endpoints.rollBackConfiguration) { try await $0.changeConfiguration(.rollback, $1, $2) },
         .bind(Endpoints.finalize) { try await $0.finalizeClusterVersion($1, $2) },
+        .bind(Endpoints.acceptLoss) { try await $0.acceptLossOfStops($1) },
     ]
 
     private static let upstreamRoutes: Routes = [
@@ -66,9 +67,7 @@ extension AdminAPI {
 
     private static let queueRoutes: Routes = [
         .bind(Endpoints.queue) { try await $0.listQueue($1, $2) },
-        .bind(Endpoints.queueSummary) {
-            try await $0.queue($1).summary(.init(query: $2), by: $2[.by] ?? "to")
-        },
+        .bind(Endpoints.queueSummary) { try await $0.summarizeQueue($1, $2) },
         .bind(Endpoints.message) { try await $0.queue($1).message($1.pathParameter) },
         .bindRaw(Endpoints.messageContent) { api, request, _ in try await api.messageContent(request) },
         .bind(Endpoints.storedMessage) { try await $0.storedMessage($1) },
@@ -108,6 +107,7 @@ extension AdminAPI {
         .bind(Endpoints.rules) { api, _ in await api.rules() },
         .bind(Endpoints.setRule) { try await $0.setRule($1, $2) },
         .bind(Endpoints.removeRule) { try await $0.removeRule($1, $2) },
+        .bind(Endpoints.releaseRule) { try await $0.releaseRule($1, $2) },
         .bind(Endpoints.holdSender) { try await $0.holdSender($1, $2) },
         .bind(Endpoints.releaseSender) { try await $0.endSenderHolds(.release, $1, $2) },
         .bind(Endpoints.cancelSender) { try await $0.endSenderHolds(.cancel, $1, $2) },

@@ -1,3 +1,5 @@
+package import QueueControl
+
 /// The response to `POST /api/v1/reputation/release` and `cancel`. The keys are stable.
 package struct EndSenderHoldsAnswer: Codable, Sendable {
     package var done = false
@@ -5,10 +7,14 @@ package struct EndSenderHoldsAnswer: Codable, Sendable {
     /// Why the mail is held, one line for each rule.
     package var holds: [String]
     package var matched = 0
-    /// The number of messages beyond the limit of one request. Repeat the request to act on them.
+    /// The number of messages for which the request had no time left. Repeat the request to act on them.
     package var remaining = 0
     /// In a dry run: the id, sender, recipient and subject of a few messages.
     package var samples: [String] = []
+    /// Set for a dry run.
+    package var groups: MailGroups?
+    /// Set for a release.
+    package var stops: StopReport?
 
     package init(holds: [String]) { self.holds = holds }
 }

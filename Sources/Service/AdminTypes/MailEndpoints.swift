@@ -1,3 +1,4 @@
+package import QueueControl
 package import MailAPI
 internal import FoundationEssentials
 internal import HTTP
@@ -16,9 +17,13 @@ extension Endpoints {
     package static let rules = QueryEndpoint<RulesAnswer>.get("rules", .read, "baton queue suspend --list")
     package static let setRule = Endpoint<RuleRequest, DoneAnswer>
         .post("rules", .operate, "baton queue suspend", audit: "queue")
+        .acceptingFields(.mail, .value, .action, .provider, .upstream, .until, .by, .reason)
     package static let removeRule = Endpoint<RuleRequest, DoneAnswer>
         .post("rules/remove", .operate, audit: "queue resume")
-        .acceptingFields(.mail, .value, .action, .provider)
+        .acceptingFields(.mail, .value, .action, .provider, .sender)
+    package static let releaseRule = Endpoint<RuleRequest, QueueActionAnswer>
+        .post("rules/release", .operate, "baton queue release --to-domain", audit: "queue resume", dryRun: .supported)
+        .acceptingFields(.mail, .value, .action, .provider, .sender, .dryRun)
     package static let holdSender = Endpoint<SenderHoldRequest, DoneAnswer>
         .post("reputation/hold", .operate, audit: "reputation hold")
     package static let releaseSender = Endpoint<SenderHoldRequest, EndSenderHoldsAnswer>

@@ -10,18 +10,24 @@ package struct RulesAnswer: Codable, Hashable, Sendable {
 
 /// The body of `POST /api/v1/rules`. `POST /api/v1/rules/remove` needs only `mail`, `value` and `action`.
 package struct RuleRequest: Codable, Hashable, Sendable {
-    package enum CodingKeys: CodingKey { case mail, value, action, provider, upstream, until, by, reason }
+    package enum CodingKeys: CodingKey {
+        case mail, value, action, provider, sender, upstream, until, by, reason, dryRun
+    }
 
     package var mail: String
     package var value: String
     package var action: String
     /// Limits a user or client rule to mail for this mailbox provider or domain. Such mail can be held, but not rejected.
     package var provider: String?
+    /// With the `mail` "sender", to end a rule: its `sender`, as the list of rules has it.
+    package var sender: SenderScope?
     package var upstream: String?
     /// When the rule expires: a duration, date or time. Nil means never.
     package var until: String?
     package var by: String?
     package var reason: String?
+    /// Only for `POST /api/v1/rules/release`.
+    package var dryRun: Bool?
 
     package init(mail: String, value: String, action: String) {
         self.mail = mail

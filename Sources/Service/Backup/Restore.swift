@@ -99,6 +99,7 @@ extension BackupService {
     {
         // The empty write waits until a majority has stored the restored pages.
         try await requireRestoreStore(of: manifest.id).recordProgress([:])
+        if !manifest.lacksStops { try await services.storage.endWaitForStopSources().unwrapStoreResult() }
         // Make `wait --for can-lose-one` wait until the other nodes have copied the restored history.
         replicator.invalidateComparisons()
         let compare = Endpoints.compareHistory.request()
@@ -109,8 +110,7 @@ extension BackupService {
 
     /// Restores cluster records, except those that were written or removed here more recently than in the backup.
     private func restore(records: [BackupRecord], _ store: BackupStore) async throws(ServiceError) {
-        let nobody = ReplicaID(node: "", disk: DiskID(.zero))
-        let suppressions = records.filter(\.isSuppression).map { $0.record(writer: nobody) }
+        let suppressions = records.filter(\.isSuppression).map(\.record)
         try await store.merge(suppressions: suppressions).unwrapStoreResult()
         var existing: [String: ClusterRecord] = [:]
         for kind in BackupRecord.backedUpKinds {
@@ -118,7 +118,7 @@ extension BackupService {
         }
         let now = await services.state.time()
         var writes: [RecordWrite] = []
-        for record in records.filter({ !$0.isSuppression }).map({ $0.record(writer: nobody) }) {
+        for record in records.filter({ !$0.isSuppression }).map(\.record) {
             guard BackupRecord.backedUpKinds.contains(where: { record.key.hasPrefix(bytes: $0 + "/") }) else {
                 throw ServiceError("\(record.key) is not a record that can be restored")
             }

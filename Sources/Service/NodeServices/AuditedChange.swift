@@ -79,3 +79,16 @@ private final class AtomicFlag: Sendable {
     var isSet: Bool { value.load(ordering: .relaxed) }
     func set() { value.store(true, ordering: .relaxed) }
 }
+
+extension NodeServices {
+    /// - Parameter form: The form in which the content was revealed, if not as the message itself.
+    package func auditContentAccess(of ids: [String], as form: String?, by caller: Caller) async {
+        var view = AuditedChange(listing: ids)
+        if let form { view.subject += " (\(form))" }
+        if ids.count > AuditedChange.maximumListedNames { view.messageIDs = ids }
+        let viewer = Caller(
+            name: caller.name, reason: caller.reason, clientAddress: caller.clientAddress, auditAction: "queue view")
+        // An export must stay fast in a cluster that has lost its majority.
+        await audit(view, by: viewer, waitsForMajority: false)
+    }
+}

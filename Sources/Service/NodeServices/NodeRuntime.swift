@@ -35,6 +35,9 @@ package protocol NodeStorage: Sendable {
     var backup: BackupAccess { get }
 
     func isStoreCaughtUp() async -> Bool
+    func unreadableStopSources() async -> [StopSource]
+    /// Lets the node deliver with the opt-outs and rules that it has, after a restore or when the operator accepts their loss.
+    func endWaitForStopSources() async -> Result<Void, DatabaseError>
     /// Commits the response as a `note` frame. Returns false if it must be written to the store instead.
     func note(_ response: StoredResponse) async -> Bool
     /// A response that is in a journal, but may not be in the store yet.
@@ -59,7 +62,7 @@ package protocol MailProducers: Sendable {
     func allotJournalID() async -> (id: JournalID, time: WallTime)
     func performProducerRequest(_ request: ProducerRequest) async -> RecordOutcome
     func producerStatuses() async -> [ProducerStatus]
-    func unfinishedMessages(in journal: JournalID, limit: Int) async -> [MessageID]
+    func retainedMessages(in journal: JournalID, limit: Int) async -> [MessageID]
     func rulesInForce() async -> [MailRule]
 }
 
@@ -80,8 +83,8 @@ extension RelayHandle: NodeRuntime {
 
     package func producerStatuses() async -> [ProducerStatus] { await read { $0.producers(at: $1) } }
 
-    package func unfinishedMessages(in journal: JournalID, limit: Int) async -> [MessageID] {
-        await read { node, _ in Array(node.unfinishedMessages(in: journal).prefix(limit)) }
+    package func retainedMessages(in journal: JournalID, limit: Int) async -> [MessageID] {
+        await read { node, _ in Array(node.retainedMessages(in: journal).prefix(limit)) }
     }
 
     package func rulesInForce() async -> [MailRule] { await read { $0.rulesInForce(at: $1) } }

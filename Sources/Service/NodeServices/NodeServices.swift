@@ -61,8 +61,12 @@ package protocol NodeQueue: Sendable {
     /// Oldest first. `matched` includes those beyond the limit.
     func list(_ filter: QueueFilter, limit: Int) async -> (messages: [MessageStatus], matched: Int)
     func message(_ id: MessageID) async -> MessageStatus?
+    /// Like `message`, but also looks up the opt-outs that stop its recipients.
+    func messageWithOptOuts(_ id: MessageID) async -> MessageStatus?
     /// The message as recipients get it; nil if it cannot be read.
     func content(of message: MessageStatus) async -> [UInt8]?
+    /// Reads what the index omits. The result has nil for each message that cannot be read.
+    func details(of messages: [MessageStatus], withAuthors: Bool) async -> [MessageDetails?]
     /// A message's events, also after it has finished.
     func trace(_ id: MessageID) async -> Trace?
     /// What upstreams reported about a message after they had accepted it.

@@ -6,6 +6,8 @@ package enum RequestLimits {
     package static let maximumReasonBytes = 1000
     package static let maximumNameBytes = 255
     package static let maximumFilterBytes = 1000
+    /// SQLite limits the conditions in a query, and only 255 bytes of a subject are stored.
+    package static let maximumSubjectFilterBytes = 500
     /// Sized for the longest query parameter, the filter of a contact segment.
     static let maximumParameterBytes = 4096
     /// How often a query parameter may be repeated. Each repeated filter is applied to every entry of a listing.
@@ -16,7 +18,7 @@ package enum RequestLimits {
     package static let maximumPageSize = 10_000
     /// A page of the queue also ends once its messages have this many recipients.
     package static let maximumRecipientsPerPage = 50_000
-    /// The most messages that one bulk action changes; the rest is reported as `remaining`.
+    /// The most ids in one request for an action.
     package static let messagesPerAction = 100_000
 
     package static func check(_ text: String?, _ field: String, atMost limit: Int) throws(ServiceError) {

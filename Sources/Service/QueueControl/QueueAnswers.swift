@@ -1,3 +1,4 @@
+package import Journal
 package import Node
 package import Primitives
 internal import Relay
@@ -11,6 +12,8 @@ package struct MessageAnswer: Codable, Hashable, Sendable {
         package var due: String?
         package var lastReply: String
         package var upstream: String
+        /// What stops the recipient; nil if nothing does. Only the response about a single message has opt-outs.
+        package var stops: [StopAnswer]?
     }
 
     package var id: String
@@ -46,7 +49,8 @@ package struct MessageAnswer: Codable, Hashable, Sendable {
         recipients = message.recipients.map {
             Recipient(
                 address: $0.address, state: $0.state, tries: $0.tries, due: $0.due?.rfc3339, lastReply: $0.lastReply,
-                upstream: $0.upstream)
+                upstream: $0.upstream,
+                stops: $0.stops.isEmpty ? nil : $0.stops.map { StopAnswer($0, of: message.id.description) })
         }
         bytes = message.size.bytes
         messageId = message.messageIDField
@@ -65,6 +69,10 @@ package struct QueueListAnswer: Codable, Hashable, Sendable {
     package var silent: [String]
     /// The `after` parameter for the next page; nil on the last page.
     package var next: String?
+    /// How many of `matched` may not match, because no time was left to read them; nil if none.
+    package var remaining: Int?
+    /// How many messages are left out because the filter could not be checked for them; nil if none.
+    package var unchecked: Int?
 }
 
 package struct QueueSummaryAnswer: Codable, Hashable, Sendable {
@@ -80,39 +88,31 @@ package struct QueueSummaryAnswer: Codable, Hashable, Sendable {
 
     package var by: String
     package var matched: Int
-    /// The number of messages that the rows cover: fewer than `matched` if the queue is very long.
+    /// The number of messages that the rows cover: fewer than `matched` if the time ran out.
     package var counted: Int
     package var rows: [Row]
     package var silent: [String]
+    /// How many messages are left out because the filter could not be checked for them; nil if none.
+    package var unchecked: Int?
+}
+
+extension Int? {
+    /// Adds to a count that JSON omits while it is 0.
+    mutating func addCount(_ count: Int?) {
+        if let count, count > 0 { self = (self ?? 0) + count }
+    }
 }
 
 /// The body of `POST /api/v1/queue/actions`.
 package struct QueueActionRequest: Codable, Hashable, Sendable {
-    private enum CodingKeys: CodingKey { case verb, ids, filter, all, reason, by, dryRun, upstream, now }
-
-    package struct Filter: Codable, Hashable, Sendable {
-        package var to: String?
-        package var from: String?
-        package var user: String?
-        package var client: String?
-        package var provider: String?
-        package var messageId: String?
-        package var upstream: String?
-        package var state: String?
-        package var olderThan: String?
-        package var uncertain: Bool?
-        /// Selects the mail of a held sender for a bulk action. Used only in requests between nodes.
-        package var sender: SenderScope?
-
-        package init() {}
-
-        package var isEmpty: Bool { self == Filter() }
+    private enum CodingKeys: CodingKey {
+        case verb, ids, filter, all, reason, by, dryRun, upstream, now, after, rules, cause, discardsKeptMail
     }
 
     package var verb: String
     /// Complete ids or unambiguous prefixes.
     package var ids: [String]?
-    package var filter: Filter?
+    package var filter: MailFilter?
     package var all: Bool?
     package var reason: String?
     package var by: String?
@@ -121,6 +121,14 @@ package struct QueueActionRequest: Codable, Hashable, Sendable {
     package var upstream: String?
     /// Makes `cancel` permanent.
     package var now: Bool?
+    /// The `next` of the previous response, to continue that action.
+    package var after: [String: String]?
+    /// Limits a release to the holds of these rules, and makes a hold replace those. Used only between nodes.
+    package var rules: [MailRule.Subject]?
+    /// Limits a release to this hold. Used only between nodes.
+    package var cause: HoldCause?
+    /// Makes a hold also discard the kept copies of the selected mail, as a cancellation does. Used only between nodes.
+    package var discardsKeptMail: Bool?
     /// The keys of `filter` as the client wrote them. Set only on the node that received the request.
     package internal(set) var filterKeys: [String] = []
 
@@ -139,13 +147,26 @@ package struct QueueActionAnswer: Codable, Hashable, Sendable {
     package var matched: Int
     package var samples: [MessageAnswer]
     /// The number of messages by outcome: `done`, `sent`, `unanswered`, `notFound`, `nothingToDo`, `tryAgain`, `undecided`
-    /// (it may still be carried out), `scheduled`, and `noAnswer` if the owner did not respond.
+    /// (it may still be carried out), `scheduled`, `stopped`, and `noAnswer` if the owner did not respond.
     package var outcomes: [String: Int]
     /// The outcomes of the first thousand messages.
     package var messages: [Outcome]
-    /// The number of matching messages beyond the limit of one request. Repeat the request to act on them.
+    /// The number of matching messages for which the request had no time left.
     package var remaining: Int
     package var silent: [String]
+    /// The `after` that continues the action: the last message that it has reached in each journal.
+    package var next: [String: String]?
+    /// The number of sent messages whose kept copies are discarded; nil if there are none.
+    package var notResent: Int?
+    /// How many messages are left out because the filter could not be checked for them; nil if none.
+    package var unchecked: Int?
+    /// Set for a dry run.
+    package var groups: MailGroups?
+    /// Set for a release.
+    package var stops: StopReport?
+    /// Set if the action also ends a rule: whether it has, and a sentence that says so.
+    package var done: Bool?
+    package var text: String?
     /// The ids of all messages that were or may have been changed. Sent only between nodes, for the audit log.
     package var affected: [String]?
 }

@@ -36,18 +36,15 @@ extension Endpoints {
 }
 
 extension QueueActionRequest: EndpointRequest {
-    package static let fields = BodyField.all(in: Self(verb: "")).filter { $0.name != "filterKeys" }
+    package static let fields = BodyField.all(in: Self(verb: "")).filter {
+        !["filterKeys", "rules", "cause", "discardsKeptMail"].contains($0.name)
+    }
 
     package init(body: JSONBody) throws(ServiceError) {
         self = try body.decode(like: #"{"verb": "retry", "ids": ["01J…"]}"#)
         struct Keys: Decodable { let filter: [String: IgnoredValue] }
         filterKeys = body.decodeIfValid(Keys.self)?.filter.keys.sorted() ?? []
     }
-}
-
-extension QueueActionRequest.Filter {
-    /// The keys that users may give. Only nodes send `sender`.
-    package static let userFilterKeys = BodyField.all(in: Self()).map(\.name).filter { $0 != "sender" }
 }
 
 extension SuppressionsRequest: MultiEndpointRequest {
@@ -59,7 +56,8 @@ extension SuppressionsRequest: MultiEndpointRequest {
 }
 
 package enum QueueParameter: String, QueryParameter {
-    case to, from, user, client, provider, messageId, upstream, state, olderThan, uncertain, id, limit, after, by
+    case to, from, user, client, provider, messageId, upstream, state, olderThan, since, tag, list, broadcast, subject
+    case uncertain, id, limit, after, by
 }
 
 package enum SuppressedMailParameter: String, QueryParameter { case address }

@@ -1,3 +1,4 @@
+internal import EventLoop
 internal import HTTP
 internal import Node
 package import NodeServices
@@ -39,6 +40,9 @@ struct JournalOwners {
 
 /// Lists, traces and changes queued messages, and merges the results of all nodes.
 package struct QueueService: Sendable {
+    /// After this time a listing reads no further page from the journals.
+    private static let timePerListing = Duration.seconds(2)
+
     let services: NodeServices
     let reach: QueryScope
 
@@ -47,47 +51,47 @@ package struct QueueService: Sendable {
     }
 
     private func listLocally(
-        _ given: QueueActionRequest.Filter, ids: [String], after: ULID?, limit: Int
+        _ selection: MailFilter, ids: [String], after: ULID?, limit: Int
     ) async throws(ServiceError) -> QueueListAnswer {
-        var filter = try given.queueFilter(ids: ids)
-        filter.after = after
-        let status = await services.state.status()
-        let owners = JournalOwners(status, me: await services.state.processFacts().name)
-        let (messages, matched) = await find(filter, isOnlyIDs: given.isEmpty, limit: limit)
+        var walk = try await QueueWalk(selection, ids: ids, services)
+        walk.filter.after = after
+        let deadline = Clock.instant() + Self.timePerListing
+        var answer = QueueListAnswer(matched: 0, messages: [], silent: [])
         var room = RequestLimits.maximumRecipientsPerPage
-        let page = messages.prefix(limit).prefix { message in
-            defer { room -= message.recipients.count }
-            return room > 0
+        repeat {
+            let page = await walk.nextPage(size: walk.isDecidedByIndex ? limit : QueueWalk.usualPageSize)
+            answer.matched += page.messages.count
+            answer.unchecked.addCount(page.unchecked)
+            let isSingle = ids.count == 1 && selection.isEmpty && page.messages.count + walk.remaining == 1
+            for var message in page.messages.prefix(limit - answer.messages.count) where room > 0 {
+                if isSingle, let whole = await services.queue.messageWithOptOuts(message.id) { message = whole }
+                room -= message.recipients.count
+                answer.messages.append(
+                    MessageAnswer(message, at: page.status.time, owner: page.owners.owner(of: message)))
+            }
+        } while !walk.isDecidedByIndex && walk.continues(before: deadline)
+        if answer.messages.count < answer.matched {
+            answer.next = answer.messages.last?.id
+        } else if walk.remaining > 0 {
+            answer.next = walk.filter.afterInJournal.values.max()?.description
         }
-        let isCut = matched > limit || page.count < messages.count
-        return QueueListAnswer(
-            matched: matched, messages: page.map { MessageAnswer($0, at: status.time, owner: owners.owner(of: $0)) },
-            silent: [], next: isCut ? page.last?.id.description : nil)
-    }
-
-    /// Searches this node's queue. Complete ids are looked up directly, without scanning the queue on the event loop.
-    func find(
-        _ filter: QueueFilter, isOnlyIDs: Bool, limit: Int
-    ) async -> (messages: [MessageStatus], matched: Int) {
-        guard isOnlyIDs, !filter.ids.isEmpty, filter.ids.allSatisfy({ $0.lowerBound == $0.upperBound }) else {
-            return await services.queue.list(filter, limit: limit)
-        }
-        var messages: [MessageStatus] = []
-        for id in Set(filter.ids.map(\.lowerBound)).sorted() where filter.after.map({ $0 < id }) ?? true {
-            if let message = await services.queue.message(MessageID(id)) { messages.append(message) }
-        }
-        return (messages, messages.count)
+        answer.matched += walk.remaining
+        if !walk.isDecidedByIndex { answer.remaining.addCount(walk.remaining) }
+        return answer
     }
 
     /// A page of unfinished messages, oldest first. Each appears once, as its owner reports it.
     package func list(
-        _ filter: QueueActionRequest.Filter, ids: [String], after: ULID? = nil, limit: Int
+        _ filter: MailFilter, ids: [String], after: ULID? = nil, limit: Int
     ) async throws(ServiceError) -> QueueListAnswer {
+        if reach == .cluster { try await services.requireSupport(of: filter) }
         let own = try await listLocally(filter, ids: ids, after: after, limit: limit)
         guard reach == .cluster else { return own }
         let me = await services.state.processFacts().name
-        let peers = await services.gatherFromPeers(
-            filter.listEndpoint(ids: ids, after: after, limit: limit), timeout: PeerTimeout.listing)
+        var query = filter.query
+        (query[all: .id], query[.limit], query[.after]) = (ids, "\(limit)", after?.description)
+        let timeout = try DetailConditions(filter).isEmpty ? PeerTimeout.listing : PeerTimeout.command
+        let peers = await services.gatherFromPeers(Endpoints.queue.query(query), timeout: timeout)
         let others = peers.responses
         var merged: [String: MessageAnswer] = [:]
         for (node, answer) in [(node: me, answer: own)] + others {
@@ -100,13 +104,18 @@ package struct QueueService: Sendable {
         // End the merged page at the earliest end of any node's page, because that node's later messages are not known yet.
         let end = all.compactMap(\.next).min()
         let messages = merged.values.filter { $0.id <= end ?? $0.id }.sorted { $0.id < $1.id }
-        return QueueListAnswer(
+        var answer = QueueListAnswer(
             matched: all.reduce(0) { $0 + $1.matched } - doubles, messages: Array(messages.prefix(limit)),
             silent: peers.silent, next: messages.count > limit ? messages[limit - 1].id : end)
+        for part in all {
+            answer.remaining.addCount(part.remaining)
+            answer.unchecked.addCount(part.unchecked)
+        }
+        return answer
     }
 
     /// All pages for these ids. Stops early if there are more messages than ids, which means that a prefix is ambiguous.
-    package func listAll(_ filter: QueueActionRequest.Filter, ids: [String]) async throws(ServiceError)
+    package func listAll(_ filter: MailFilter, ids: [String]) async throws(ServiceError)
         -> QueueListAnswer
     {
         var all = try await list(filter, ids: ids, limit: RequestLimits.maximumPageSize)
@@ -129,30 +138,6 @@ package struct QueueService: Sendable {
             throw ServiceError("\(prefix) matches \(answer.matched) message ids; give more characters", .conflict)
         }
         return message
-    }
-
-    package func summary(_ given: QueueActionRequest.Filter, by: String) async throws(ServiceError)
-        -> QueueSummaryAnswer
-    {
-        guard let key = QueueSummaryAnswer.Grouping(rawValue: by) else {
-            let names = QueueSummaryAnswer.Grouping.allCases.map(\.rawValue).joined(separator: ", ")
-            throw ServiceError("by: expected one of \(names), got \(by)")
-        }
-        let filter = try given.queueFilter(ids: [])
-        let (messages, matched) = await services.queue.list(filter, limit: RequestLimits.messagesPerAction)
-        let status = await services.state.status()
-        let owners = JournalOwners(status, me: await services.state.processFacts().name)
-        let counted = messages.filter(owners.isCountedLocally)
-        var answer = QueueSummaryAnswer(
-            counted, by: key, matched: matched - (messages.count - counted.count),
-            deferring: status.backedOffDestinations,
-            at: status.time)
-        guard reach == .cluster else { return answer }
-        let peers = await services.gatherFromPeers(
-            Endpoints.queueSummary.query(given.query).query(.by, by), timeout: PeerTimeout.listing)
-        for (_, other) in peers.responses { answer.add(other) }
-        answer.silent = peers.silent
-        return answer
     }
 
     /// Reads the whole message into memory. `smtp.maximumMessageSize` bounds its size.

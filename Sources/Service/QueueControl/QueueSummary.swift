@@ -1,14 +1,50 @@
+internal import EventLoop
 internal import Node
+package import NodeServices
 internal import Primitives
+
+extension QueueService {
+    /// Each page costs a scan of the queue, so a summary uses larger ones than an action.
+    private static let messagesPerSummaryPage = 50_000
+    /// After this time a summary starts no further page, so that it is answered within `PeerTimeout.command`.
+    private static let timePerSummary = Duration.seconds(18)
+
+    package func summary(_ selection: MailFilter, by: String) async throws(ServiceError) -> QueueSummaryAnswer {
+        guard let key = QueueSummaryAnswer.Grouping(rawValue: by) else {
+            let names = QueueSummaryAnswer.Grouping.allCases.map(\.rawValue).joined(separator: ", ")
+            throw ServiceError("by: expected one of \(names), got \(by)")
+        }
+        let walk = try await QueueWalk(selection, services)
+        guard reach == .cluster else { return await summarize(walk, by: key) }
+        try await services.requireSupport(of: selection)
+        async let asking = services.gatherFromPeers(
+            Endpoints.queueSummary.query(selection.query).query(.by, by), timeout: PeerTimeout.command)
+        var answer = await summarize(walk, by: key)
+        let peers = await asking
+        for (_, other) in peers.responses { answer.add(other) }
+        answer.silent = peers.silent
+        return answer
+    }
+
+    private func summarize(_ start: QueueWalk, by key: QueueSummaryAnswer.Grouping) async -> QueueSummaryAnswer {
+        var walk = start
+        var answer = QueueSummaryAnswer(by: key.rawValue, matched: 0, counted: 0, rows: [], silent: [])
+        let size = walk.isDecidedByIndex ? Self.messagesPerSummaryPage : QueueWalk.usualPageSize
+        let deadline = Clock.instant() + Self.timePerSummary
+        repeat {
+            answer.add(QueueSummaryAnswer(await walk.nextPage(size: size), by: key))
+        } while walk.continues(before: deadline)
+        answer.matched += walk.remaining
+        return answer
+    }
+}
 
 extension QueueSummaryAnswer {
     /// What a summary groups by.
     package enum Grouping: String, CaseIterable, Sendable { case to, destination, domain, from, upstream, state, reply }
 
-    init(
-        _ messages: [MessageStatus], by key: Grouping, matched: Int, deferring: [NodeStatus.DestinationStatus] = [],
-        at now: WallTime
-    ) {
+    fileprivate init(_ page: QueueWalk.Page, by key: Grouping) {
+        let (messages, now) = (page.counted, page.status.time)
         var rows: [String: Row] = [:]
         for message in messages {
             let age = (now - message.accepted).inSeconds
@@ -27,13 +63,16 @@ extension QueueSummaryAnswer {
             }
         }
         if key == .destination || key == .domain {
-            for destination in deferring { rows[destination.domain]?.state = destination.displayText }
+            for destination in page.status.backedOffDestinations {
+                rows[destination.domain]?.state = destination.displayText
+            }
         }
         by = key.rawValue
-        self.matched = matched
+        matched = messages.count
         counted = messages.count
-        self.rows = QueueSummaryAnswer.sorted(rows)
+        self.rows = Array(rows.values)
         silent = []
+        unchecked.addCount(page.unchecked)
     }
 }
 
@@ -75,24 +114,32 @@ extension QueueSummaryAnswer.Grouping {
 }
 
 extension QueueSummaryAnswer {
-    mutating func add(_ other: QueueSummaryAnswer) {
-        var rows: [String: Row] = [:]
-        for row in self.rows + other.rows {
-            var sum = rows[row.key] ?? Row(key: row.key, messages: 0, recipients: 0, bytes: 0, oldestSeconds: 0)
-            sum.messages += row.messages
-            sum.recipients += row.recipients
-            sum.bytes += row.bytes
-            sum.oldestSeconds = max(sum.oldestSeconds, row.oldestSeconds)
-            // Each node has its own back-off state, so show that of the first node that has one.
-            sum.state = sum.state ?? row.state
-            rows[row.key] = sum
-        }
+    /// Smaller groups are summed up in one row, which bounds the memory.
+    private static let maximumRows = 100_000
+    private static let otherGroupsKey = "(others)"
+
+    fileprivate mutating func add(_ other: QueueSummaryAnswer) {
         matched += other.matched
         counted += other.counted
-        self.rows = QueueSummaryAnswer.sorted(rows)
+        unchecked.addCount(other.unchecked)
+        rows = Self.merged(rows + other.rows)
+        guard rows.count > Self.maximumRows else { return }
+        for index in rows.indices.dropFirst(Self.maximumRows - 1) {
+            (rows[index].key, rows[index].state) = (Self.otherGroupsKey, nil)
+        }
+        rows = Self.merged(rows)
     }
 
-    static func sorted(_ rows: [String: Row]) -> [Row] {
-        rows.values.sorted { $0.messages == $1.messages ? $0.key < $1.key : $0.messages > $1.messages }
+    /// Sums up the rows of the same key, and returns the largest first.
+    private static func merged(_ rows: [Row]) -> [Row] {
+        let sums = Dictionary(rows.map { ($0.key, $0) }) { first, second in
+            // Each node has its own back-off state, so show that of the first node that has one.
+            Row(
+                key: first.key, messages: first.messages + second.messages,
+                recipients: first.recipients + second.recipients,
+                bytes: first.bytes + second.bytes, oldestSeconds: max(first.oldestSeconds, second.oldestSeconds),
+                state: first.state ?? second.state)
+        }
+        return sums.values.sorted { ($1.messages, $0.key) < ($0.messages, $1.key) }
     }
 }

@@ -26,14 +26,14 @@ package struct PendingSubmission {
         summary: borrowing ContentSummary,
         digest: DKIMSigningInput? = nil, fingerprint: MessageFingerprint? = nil, client: String, helo: [UInt8] = [],
         tls: String = "", user: String = "", quota: Quota? = nil, suppressedRecipients: [Address: Reply]? = nil,
-        hold: Submission.Hold? = nil, requestPart: LoopDetectionContext? = nil, origin: Origin = .client
+        holds: Submission.Holds? = nil, requestPart: LoopDetectionContext? = nil, origin: Origin = .client
     ) {
         submission = Submission(
             id: id, envelope: envelope, addedHeaders: prefix, content: content, size: summary.size,
             hasEightBit: summary.hasEightBit,
             messageIDField: summary.messageID, headerFields: summary.headerFields, fingerprint: fingerprint,
             clientAddress: client, helo: helo, user: user, tls: tls, fromAddressHash: summary.authorHash,
-            suppressedRecipients: suppressedRecipients, hold: hold, requestPart: requestPart)
+            suppressedRecipients: suppressedRecipients, holds: holds, requestPart: requestPart)
         self.quota = quota
         self.origin = origin
         _dkimDigest = BoxedOptional(wrappedValue: digest)

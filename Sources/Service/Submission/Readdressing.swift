@@ -92,6 +92,6 @@ extension Submission {
             hasEightBit: hasEightBit,
             messageIDField: messageIDField, headerFields: fields, fingerprint: fingerprint,
             clientAddress: clientAddress, helo: helo, user: user, tls: tls, fromAddressHash: fromAddressHash,
-            suppressedRecipients: suppressed, hold: hold, requestPart: requestPart)
+            suppressedRecipients: suppressed, holds: holds, requestPart: requestPart)
     }
 }

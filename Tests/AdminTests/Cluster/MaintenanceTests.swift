@@ -126,7 +126,7 @@ struct MaintenanceTests {
         let answer: ImportAnswer = try await post("/api/v1/queue/import", body, cluster.api("a")).decoded()
         #expect(answer.id == MessageID(ULID(high: 9, low: 1)).description)
         let taken = try #require(cluster["a"].state.withLock { $0.imported.first })
-        #expect(taken.recipients == ["a@example.net"] && taken.holdReason == request.hold)
+        #expect(taken.recipients == ["a@example.net"] && taken.holds.joined().map(\.reason) == [request.hold])
         #expect(taken.content == Array("Subject: x\r\n\r\n.\r\n".utf8))
         #expect(await post("/api/v1/queue/import", "{}", cluster.api("a")).status == 400)
     }

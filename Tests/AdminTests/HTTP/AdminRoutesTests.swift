@@ -21,7 +21,7 @@ struct AdminRoutesTests {
             names { $0.access == .role(.administer) } == [
                 "POST alerts", "POST alerts/{name}/remove",
                 "POST nodes/{name}/forget", "POST nodes/{name}/remove",
-                "POST salvage", "POST reload", "POST cluster/finalize", "POST queue/import",
+                "POST salvage", "POST reload", "POST cluster/finalize", "POST cluster/accept-loss", "POST queue/import",
                 "POST config/apply", "POST config/rollback", "POST config/reload",
                 "POST keys/rotate", "POST users/rotate",
                 "POST mail/erase", "POST keys", "POST keys/remove", "POST backup", "GET backup/{part}", "POST restore",
@@ -38,7 +38,7 @@ struct AdminRoutesTests {
         #expect(
             names { $0.dryRun == .supported } == [
                 "POST config/apply", "POST config/rollback", "POST config/reload",
-                "POST reputation/release", "POST reputation/cancel",
+                "POST reputation/release", "POST reputation/cancel", "POST rules/release",
                 "POST queue/actions", "POST queue/exact-actions", "POST suppressions", "POST suppressions/remove",
                 "POST restore", "POST unsubscribes", "POST unsubscribes/remove", "POST broadcasts",
             ])

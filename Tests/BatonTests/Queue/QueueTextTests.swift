@@ -44,15 +44,31 @@ struct QueueTextTests {
         #expect(text.hasSuffix("\nbob@example.org: 451 4.7.1 greylisted\n"))
     }
 
-    @Test("a bulk action shows the count and samples, then how each ended")
+    @Test("a bulk action lists few messages and groups many, then shows how each ended")
     func actions() throws {
         var answer: QueueActionAnswer = try decode(
-            "{\"verb\":\"hold\",\"dryRun\":true,\"matched\":1204,\"samples\":[\(message)],\"outcomes\":{},"
+            "{\"verb\":\"hold\",\"dryRun\":true,\"matched\":1,\"samples\":[\(message)],\"outcomes\":{},"
                 + "\"messages\":[],\"remaining\":0,\"silent\":[]}")
         #expect(
             QueueText.bulkActionPreview(answer) == """
-                hold: 1,204 messages, such as
+                hold: 1 message
                   01JD9Q4X7M2TAAAAAAAAAAAAAA  1m 15s old, waiting, <> to ann@gmail.com +1
+
+                """)
+        answer.matched = 1204
+        answer.groups = try decode(
+            """
+            {"counted":1200,"client":[{"name":"10.0.0.9","messages":1200}],"author":[{"name":"","messages":1200}],
+            "tag":[{"name":"","messages":1000},{"name":"reset","messages":200}]}
+            """)
+        #expect(
+            QueueText.bulkActionPreview(answer) == """
+                hold: 1,204 messages
+                BY      MESSAGES  GROUP
+                client     1,200  10.0.0.9
+                tag        1,000  (none)
+                             200  reset
+                the groups cover only 1,200 of 1,204 messages
 
                 """)
         answer.outcomes = ["done": 1200, "sent": 4]

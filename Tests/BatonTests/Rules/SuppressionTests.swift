@@ -87,6 +87,10 @@ struct SuppressionTests {
                 of user shop  reject           2026-11-24T12:04Z  -                  ann  stolen
                 to x.example  redirect to own  2026-11-24T12:04Z  2026-12-01T12:04Z  bob  -
 
+                to end one:
+                  baton queue resume --user shop
+                  baton queue redirect --to-domain x.example --off
+
                 """)
         #expect(try RuleText.list(RulesAnswer.empty) == "no mail is suspended, held or redirected\n")
     }

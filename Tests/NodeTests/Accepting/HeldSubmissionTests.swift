@@ -11,7 +11,8 @@ struct HeldSubmissionTests {
         let first = NodeProbe("up").started()
         first.diskAnswers = .onDemand
         let (id, ticket) = first.submit(to: "a@b.example", "c@d.example") {
-            $0.hold = Submission.Hold(reason: "restored", isUncertain: isUncertain)
+            let hold = Hold(.message, by: "restore", reason: "restored")
+            $0.holds = Submission.Holds([[hold], [hold]], isUncertain: isUncertain)
             // A client's message would be a possible duplicate after such a crash in any case.
             $0.clientAddress = AcceptRecord.restoreClientAddress
         }

@@ -141,7 +141,7 @@ struct SizeTests {
         let first = probe { $0.upstreams[0].maximumRecipients = 50_000 }
         let journal = try #require(first.files.keys.first)
         let damagedAt = try #require(first.files[journal]?.count) + FrameHeader.size
-        first.submit { $0.hold = Submission.Hold(reason: "to be damaged") }
+        first.submit { $0.hold(reason: "to be damaged") }
         let id = first.submit { $0.envelope.recipients = addresses(50_000, length: 18) }.id
         try first.connect("up")
         first.end(try first.transaction(), .unanswered, usable: false)

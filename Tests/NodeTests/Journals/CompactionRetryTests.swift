@@ -8,7 +8,7 @@ struct CompactionRetryTests {
     @Test("after a failure, the next checkpoint omits what has finished since")
     func newerCheckpoint() throws {
         let probe = NodeProbe("up").started()
-        let ids = (0..<3).map { _ in probe.submit { $0.hold = Submission.Hold(reason: "test", isUncertain: false) }.id }
+        let ids = (0..<3).map { _ in probe.submit { $0.hold(reason: "test") }.id }
         probe.isFull = true
         probe.reportDiskSpace()
         probe.command(.cancel, ids[0])

@@ -70,7 +70,7 @@ struct Watches {
         for node in nodes.indices {
             while let (scope, reason) = nodes[node].takeHold(at: now) {
                 holds.add(
-                    MailRule(.sender(scope), .hold, by: Node.systemActorName, reason: reason, at: now.wall), for: scope)
+                    MailRule(automaticHoldOn: .sender(scope), reason: reason, at: now.wall), for: scope)
                 for other in nodes.indices { nodes[other].updateHolds(holds, at: now) }
             }
         }

@@ -46,6 +46,9 @@ static const struct {
     {"/forms.js", (const unsigned char[]){
 #embed "../../../Service/Admin/Dashboard/Web/forms.js" suffix(, 0)
     }},
+    {"/groups.js", (const unsigned char[]){
+#embed "../../../Service/Admin/Dashboard/Web/groups.js" suffix(, 0)
+    }},
     {"/history.js", (const unsigned char[]){
 #embed "../../../Service/Admin/Dashboard/Web/history.js" suffix(, 0)
     }},
@@ -70,11 +73,17 @@ static const struct {
     {"/queue-actions.js", (const unsigned char[]){
 #embed "../../../Service/Admin/Dashboard/Web/queue-actions.js" suffix(, 0)
     }},
+    {"/rules.js", (const unsigned char[]){
+#embed "../../../Service/Admin/Dashboard/Web/rules.js" suffix(, 0)
+    }},
     {"/states.js", (const unsigned char[]){
 #embed "../../../Service/Admin/Dashboard/Web/states.js" suffix(, 0)
     }},
     {"/status.js", (const unsigned char[]){
 #embed "../../../Service/Admin/Dashboard/Web/status.js" suffix(, 0)
+    }},
+    {"/stops.js", (const unsigned char[]){
+#embed "../../../Service/Admin/Dashboard/Web/stops.js" suffix(, 0)
     }},
     {"/table.js", (const unsigned char[]){
 #embed "../../../Service/Admin/Dashboard/Web/table.js" suffix(, 0)

@@ -23,6 +23,11 @@ package enum MailboxList {
         entries(in: Array(value)[...]).map { String(decoding: $0.address, as: UTF8.self) }
     }
 
+    /// The first address in the `From` field of the message that begins with these bytes; nil if it has none.
+    package static func author(of message: [UInt8]) -> String? {
+        HeaderFields(message, in: 0..<message.count).value("from").flatMap { addresses(in: $0.utf8).first }
+    }
+
     static func entries(in value: ArraySlice<UInt8>) -> [Entry] {
         var reader = Reader()
         for index in value.indices { reader.consume(value[index], at: index) }

@@ -4,6 +4,7 @@ internal import Glibc
 internal import History
 internal import NodeServices
 internal import Primitives
+internal import QueueControl
 
 let findCommands = [
     CommandSpec(
@@ -16,6 +17,7 @@ let findCommands = [
             OptionSpec("queue-id", "ID", "by the id in the 250 reply of Baton or the upstream"),
             OptionSpec("user", "NAME", "submitted by this user"),
             OptionSpec("tag", "TAG", "with this tag"),
+            OptionSpec("broadcast", "ID", "of this broadcast"),
             OptionSpec("upstream", "NAME", "last attempted through this upstream"),
             OptionSpec(
                 "state", "STATE", "in this state, such as bounced or refused (see below)"
@@ -26,6 +28,7 @@ let findCommands = [
             OptionSpec("late", "1h", "delivery or final failure took longer than this"),
             OptionSpec("since", "2d", "accepted since then: a duration, yesterday, a date or a time"),
             OptionSpec("until", "1d", "accepted before then, in the same formats as --since"),
+            OptionSpec("older-than", "2h", "accepted more than this long ago"),
             OptionSpec("limit", "100", "the maximum number of lines to print (up to 10000)"),
             OptionSpec("csv", nil, "prints CSV, with the JSON keys as columns"),
         ] + AdminClient.options,
@@ -42,12 +45,13 @@ private func find(_ arguments: Arguments) async throws -> Int32 {
     let limit = try arguments.integer("limit", in: 1...10_000) ?? 100
     if arguments.has("csv"), arguments.has("json") { throw UsageError("--csv cannot be combined with --json") }
     let client = try AdminClient(arguments)
-    var query: Query<MailParameter> = arguments.query(
-        .to, .from, .subject, .user, .upstream, .reply, .late, .since, .until, .limit, .messageId, .queueId,
-        .tag)
+    var selection = try MailFilter(arguments, stateName: MailStateNames.historyFilter)
+    // The history compares one whole tag.
+    selection.tag = arguments.text("tag")
+    let historyOnly: Query<MailParameter> = arguments.query(.reply, .late, .until, .limit, .queueId)
+    var query = Query<MailParameter>(items: selection.query.items + historyOnly.items)
     query[.text] = text
-    query[.state] = try arguments.text("state").map(MailStateNames.historyFilter)
-    for flag in [MailParameter.complained, .uncertain] where arguments.has(flag.rawValue) { query[flag] = "1" }
+    query[.complained] = arguments.has("complained") ? "1" : nil
     return try client.show(Endpoints.findMail.query(query), arguments) { found in
         let (answer, refusals) = (found.accepted, found.refusals)
         defer {

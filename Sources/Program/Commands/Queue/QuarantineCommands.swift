@@ -105,7 +105,7 @@ private func export(_ arguments: Arguments) async throws -> Int32 {
 }
 
 extension AdminClient {
-    /// Prints how to release a message or broadcast, if it is quarantined.
+    /// Prints how to release a broadcast, if it is quarantined.
     func printQuarantineHint(of id: String) {
         // The route returns 404 if the item is not quarantined.
         guard let item = try? call(Endpoints.quarantinedItem[id]), !item.cancelled else {

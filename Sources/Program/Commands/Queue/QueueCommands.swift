@@ -4,24 +4,11 @@ internal import Glibc
 internal import NodeServices
 internal import QueueControl
 
-private let filterOptions = [
-    OptionSpec("to", "TEXT", "by recipient: an exact address, an exact @domain, or a substring"),
-    OptionSpec("from", "TEXT", "by sender, matched like --to; '<>' selects bounces"),
-    OptionSpec("user", "NAME", "submitted by this user"),
-    OptionSpec("client", "ADDRESS", "submitted from this IP address without a login"),
-    OptionSpec("at", "PROVIDER", "with a recipient at this mailbox provider (such as google) or domain"),
-    OptionSpec("message-id", "TEXT", "with this text in the Message-ID header"),
-    OptionSpec("upstream", "NAME", "last attempted through this upstream"),
-    OptionSpec("state", "STATE", "due, sending, deferred, waiting, held, scheduled, cancelled, unconfirmed"),
-    OptionSpec("older-than", "2h", "accepted more than this long ago"),
-    OptionSpec("uncertain", nil, "only messages that may have been delivered already"),
-]
-
 let queueCommands =
     [
         CommandSpec(
             ["queue", "list"], "lists queued messages, oldest first", arguments: "[ID…]",
-            options: filterOptions + [
+            options: selectionOptions + [
                 OptionSpec("limit", "100", "the maximum number of messages to list (up to 10000)"),
                 OptionSpec("after", "ID", "starts after this message"),
             ]
@@ -38,19 +25,19 @@ let queueCommands =
             options: [
                 OptionSpec("by", "to", "group by: to, destination (domain and state), from, upstream, state or reply"),
                 OptionSpec("limit", "20", "the maximum number of rows"),
-            ] + filterOptions + AdminClient.options,
+            ] + selectionOptions + AdminClient.options,
             examples: ["baton queue summary --by reply --to @gmail.com"], run: summary),
         CommandSpec(
             ["queue", "export"], "writes queued messages to a directory, as JSON and .eml",
             arguments: "DIR [ID…]",
-            options: filterOptions + [OptionSpec("all", nil, "selects every message")] + AdminClient.options,
+            options: selectionOptions + [OptionSpec("all", nil, "selects every message")] + AdminClient.options,
             examples: ["baton queue export /tmp/out --to @example.net"], run: export),
     ] + actionCommands + ruleCommands
 
 private let actionCommands = [
     queueActionCommand("retry", "attempts delivery now; held messages stay held"),
     queueActionCommand("hold", "keeps messages from being sent until they are released"),
-    queueActionCommand("release", "releases held messages for immediate delivery"),
+    queueActionCommand("release", "ends holds; a message leaves when nothing else stops it"),
     queueActionCommand("cancel", "removes messages without notifying the sender"),
     queueActionCommand("restore", "restores messages cancelled in the last 24 hours"),
     queueActionCommand("bounce", "fails messages and sends the sender a bounce"),
@@ -74,7 +61,7 @@ private func queueActionCommand(_ verb: String, _ summary: String, example: Stri
     }
     if isRedirect { own.append(OptionSpec("off", nil, "with --to-domain: removes the redirect rule")) }
     // For `redirect`, `--upstream` names the target and is not a filter.
-    let chosen = filterOptions.map { option in
+    let chosen = selectionOptions.map { option in
         guard isRedirect, option.name == "upstream" else { return option }
         return OptionSpec("upstream", "NAME", "the upstream to send the messages through")
     }
@@ -94,12 +81,7 @@ private func queueActionCommand(_ verb: String, _ summary: String, example: Stri
 }
 
 private func query(_ arguments: Arguments, ids: [String] = []) throws -> Query<QueueParameter> {
-    _ = try arguments.duration("older-than")
-    var query: Query<QueueParameter> = arguments.query(
-        .to, .from, .user, .client, .messageId, .upstream, .olderThan)
-    query[.state] = try arguments.text("state").map(MailStateNames.queueFilter)
-    query[.provider] = arguments.text("at")
-    query[.uncertain] = arguments.has("uncertain") ? "1" : nil
+    var query = try MailFilter(arguments).query
     query[all: .id] = ids
     return query
 }
@@ -120,10 +102,7 @@ private func show(_ arguments: Arguments) async throws -> Int32 {
                 from: Endpoints.messageContent[id].appending([ContentAuditParameter.by: operatorName])))
         return 0
     }
-    return try client.show(Endpoints.message[id], arguments) { message in
-        Output.write(QueueText.message(message))
-        client.printQuarantineHint(of: message.id)
-    }
+    return try client.show(Endpoints.message[id], arguments) { Output.write(QueueText.message($0)) }
 }
 
 private func summary(_ arguments: Arguments) async throws -> Int32 {
@@ -151,16 +130,33 @@ private func performQueueAction(_ verb: String, _ arguments: Arguments) async th
     }
     if arguments.has("dry-run") || mustAsk {
         request.dryRun = true
-        let answer = try client.call(Endpoints.queueAction, request)
+        let answer = try client.performToEnd(request)
         if arguments.has("dry-run") { return try report(answer, arguments, QueueText.bulkActionPreview(answer)) }
         Output.writeError(QueueText.bulkActionPreview(answer) + "")
-        guard answer.matched > 0 else { return 1 }
-        guard Output.confirmChange("\(verb) \(countWithNoun(answer.matched, "message"))?") else { return 1 }
+        guard answer.hasMatches else { return 1 }
+        let sent = answer.notResent.map { ", and the resending of \(groupedDigits($0))" } ?? ""
+        guard Output.confirmChange("\(verb) \(countWithNoun(answer.matched, "message"))\(sent)?") else { return 1 }
         request.dryRun = false
     }
-    let answer = try client.call(Endpoints.queueAction, request)
+    let answer = try client.performToEnd(request)
     if ["hold", "cancel"].contains(verb), let user = request.filter?.user { warnOfBroadcasts(of: user, client) }
     return try report(answer, arguments, QueueText.outcomes(answer))
+}
+
+extension AdminClient {
+    /// Continues a bulk action for as long as it makes progress, and returns the sum of the responses.
+    fileprivate func performToEnd(_ request: QueueActionRequest) throws -> QueueActionAnswer {
+        var (request, answer, left) = (request, try call(Endpoints.queueAction, request), Int.max)
+        while (1..<left).contains(answer.remaining) {
+            Output.showProgress(
+                "\(groupedDigits(answer.matched - answer.remaining)) of \(groupedDigits(answer.matched))")
+            (left, request.after) = (answer.remaining, answer.next)
+            answer.append(following: try call(Endpoints.queueAction, request))
+        }
+        if left != .max { Output.showProgress("") }
+        if answer.remaining == 0 { answer.next = nil }
+        return answer
+    }
 }
 
 private func warnOfBroadcasts(of user: String, _ client: AdminClient) {
@@ -175,31 +171,24 @@ private func warnOfBroadcasts(of user: String, _ client: AdminClient) {
 
 private func report(_ answer: QueueActionAnswer, _ arguments: Arguments, _ text: String) throws -> Int32 {
     try arguments.printResult(answer) { Output.write(text) }
-    return answer.matched > 0 && answer.outcomes.keys.allSatisfy { $0 == "done" } ? 0 : 1
+    let isComplete = answer.outcomes.keys.allSatisfy { $0 == "done" } && (answer.dryRun || answer.remaining == 0)
+    return answer.hasMatches && isComplete && answer.unchecked == nil ? 0 : 1
+}
+
+extension QueueActionAnswer {
+    fileprivate var hasMatches: Bool { matched > 0 || notResent != nil }
 }
 
 private func actionRequest(_ verb: String, _ arguments: Arguments) throws -> QueueActionRequest {
     var request = QueueActionRequest(verb: verb)
-    var filter = QueueActionRequest.Filter()
-    filter.to = arguments.text("to")
-    filter.from = arguments.text("from")
-    filter.messageId = arguments.text("message-id")
-    filter.user = arguments.text("user")
-    filter.client = arguments.text("client")
-    filter.provider = arguments.text("at")
+    var filter = try MailFilter(arguments)
     if verb == "redirect" {
-        guard let upstream = arguments.text("upstream") else { throw UsageError("expected --upstream NAME") }
-        request.upstream = upstream
-    } else {
-        filter.upstream = arguments.text("upstream")
+        guard let upstream = filter.upstream else { throw UsageError("expected --upstream NAME") }
+        (request.upstream, filter.upstream) = (upstream, nil)
     }
-    filter.state = try arguments.text("state").map(MailStateNames.queueFilter)
     if verb == "resend", arguments.positionals.isEmpty, !arguments.has("unconfirmed") || filter.upstream == nil {
         throw UsageError("expected --unconfirmed --upstream NAME, or message ids")
     }
-    filter.olderThan = arguments.text("older-than")
-    if arguments.has("uncertain") { filter.uncertain = true }
-    _ = try arguments.duration("older-than")
     if !filter.isEmpty { request.filter = filter }
     if !arguments.positionals.isEmpty { request.ids = arguments.positionals }
     if arguments.has("all") { request.all = true }
@@ -221,7 +210,10 @@ private func export(_ arguments: Arguments) async throws -> Int32 {
     let endpoint = Endpoints.queue.query(selection).query(.limit, "10000")
     var page = try client.call(endpoint)
     let (writer, total) = (try ExportWriter(directory), page.matched)
+    var unchecked = 0
     while true {
+        // Pages overlap in what they have checked, so the counts do not add up.
+        unchecked = max(unchecked, page.unchecked ?? 0)
         writer.submitExportAudit(page.messages, to: client)
         for message in page.messages {
             do {
@@ -239,6 +231,7 @@ private func export(_ arguments: Arguments) async throws -> Int32 {
         guard following.silent == page.silent else { break }
         page = following
     }
+    if unchecked > 0 { Output.write("warning: " + QueueText.uncheckedLine(unchecked), to: STDERR_FILENO) }
     if !page.silent.isEmpty {
         Output.writeError("warning: mail that is only on \(formatList(page.silent)) is missing: no response")
     }

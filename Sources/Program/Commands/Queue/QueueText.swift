@@ -3,7 +3,8 @@ internal import QueueControl
 
 enum QueueText {
     static func list(_ answer: QueueListAnswer) -> String {
-        guard answer.matched > 0 else { return "no message matches\n" + unresponsiveNodesLine(answer.silent) }
+        let gaps = uncheckedLine(answer.unchecked) + unresponsiveNodesLine(answer.silent)
+        guard answer.matched > 0 else { return "no message matches\n" + gaps }
         // Never shorten ids: operators copy them, and the ids of messages accepted together differ only at the end.
         var table = TextTable([
             ("ID", .left), ("AGE", .right), ("SIZE", .right), ("TRIES", .right), ("STATE", .left), ("TO", .left),
@@ -26,8 +27,9 @@ enum QueueText {
         let rest = answer.matched - answer.messages.count
         let remedy =
             answer.next.map { "add a filter, or continue with --after \($0)" } ?? "raise --limit, or add a filter"
-        let tail = rest > 0 ? "and \(groupedDigits(rest)) more: \(remedy)\n" : ""
-        return table.text + tail + unresponsiveNodesLine(answer.silent)
+        let tail =
+            rest > 0 ? "and \(answer.remaining == nil ? "" : "up to ")\(groupedDigits(rest)) more: \(remedy)\n" : ""
+        return table.text + tail + gaps
     }
 
     static func message(_ message: MessageAnswer) -> String {
@@ -56,6 +58,7 @@ enum QueueText {
             ])
         }
         lines += table.lines
+        lines += StopText.lines(message)
         let replies = message.recipients.filter { !$0.lastReply.isEmpty }
         if !replies.isEmpty { lines.append("") }
         for recipient in replies {
@@ -65,7 +68,8 @@ enum QueueText {
     }
 
     static func summary(_ answer: QueueSummaryAnswer, limit: Int) -> String {
-        guard !answer.rows.isEmpty else { return "no message matches\n" + unresponsiveNodesLine(answer.silent) }
+        let gaps = uncheckedLine(answer.unchecked) + unresponsiveNodesLine(answer.silent)
+        guard answer.matched > 0 else { return "no message matches\n" + gaps }
         var table = TextTable([
             ("MESSAGES", .right), ("RECIPIENTS", .right), ("SIZE", .right), ("OLDEST", .right),
             (answer.by.uppercased(), .left),
@@ -80,17 +84,16 @@ enum QueueText {
         var text = table.lines.joined(separator: "\n") + "\n"
         if answer.rows.count > limit { text += "and \(groupedDigits(answer.rows.count - limit)) more: raise --limit\n" }
         if answer.counted < answer.matched {
-            text +=
-                "counted only the oldest \(groupedDigits(answer.counted)) of \(groupedDigits(answer.matched)) messages\n"
+            let rest = countWithNoun(answer.matched - answer.counted, "newer message")
+            text += "the time ran out, so this lacks up to \(rest)\n"
         }
-        return text + unresponsiveNodesLine(answer.silent)
+        return text + gaps
     }
 
-    /// Previews a bulk action with the number of matches and three samples.
+    /// Previews a bulk action with the number of matches and their largest groups. A few messages are also listed.
     static func bulkActionPreview(_ answer: QueueActionAnswer) -> String {
-        var text =
-            "\(answer.verb): \(countWithNoun(answer.matched, "message"))\(answer.matched > 0 ? ", such as" : "")\n"
-        for sample in answer.samples {
+        var text = "\(answer.verb): \(countWithNoun(answer.matched, "message"))\n"
+        for sample in answer.samples where answer.matched == answer.samples.count {
             let recipients = sample.matchedRecipients ?? sample.recipients.map(\.address)
             let to = recipients.first ?? "nobody"
             let more = recipients.count > 1 ? " +\(recipients.count - 1)" : ""
@@ -98,10 +101,14 @@ enum QueueText {
                 "  \(sample.id)  \(formatSeconds(sample.ageSeconds)) old, \(MailStateNames.displayName(forQueue: sample.state)), \(sender(sample)) to \(to)\(more)"
             text += printable(line) + "\n"
         }
+        text += GroupText.lines(answer.groups, of: answer.matched).map { $0 + "\n" }.joined()
+        if let count = answer.notResent {
+            text += "sent messages that will not be resent, even after a restore: \(groupedDigits(count))\n"
+        }
         if answer.verb == "resend", answer.matched > 0 {
             text += "If the upstream has delivered them without reporting it, they will arrive twice.\n"
         }
-        return text + unresponsiveNodesLine(answer.silent)
+        return text + stops(answer) + uncheckedLine(answer.unchecked) + unresponsiveNodesLine(answer.silent)
     }
 
     static func outcomes(_ answer: QueueActionAnswer) -> String {
@@ -111,6 +118,7 @@ enum QueueText {
             "notFound": "no longer in the queue", "nothingToDo": "nothing to do",
             "tryAgain": "unchanged: the journal has no owner at present, try again",
             "scheduled": "unchanged: scheduled mail can only be sent early to all of its recipients",
+            "stopped": "unchanged: stopped by something else",
             "quarantined": "unchanged: quarantined after a crash, see baton quarantine list",
             "undecided": "unconfirmed, because the journal changed owner: check with baton trace ID",
             "noAnswer": "unconfirmed, because a node did not respond: check with baton trace ID",
@@ -118,12 +126,26 @@ enum QueueText {
         let parts = answer.outcomes.sorted { $0.key < $1.key }.map {
             "\(groupedDigits($0.value)) \(words[$0.key] ?? $0.key)"
         }
-        var text = "\(answer.verb): \(parts.isEmpty ? "no message matches" : parts.joined(separator: " · "))\n"
+        var text =
+            "\(answer.verb): \(parts.isEmpty ? "no \(answer.notResent == nil ? "" : "queued ")message matches" : parts.joined(separator: " · "))\n"
+        if let count = answer.notResent { text += "sent messages that will not be resent: \(groupedDigits(count))\n" }
         if answer.verb == "restore", answer.outcomes["done"] != nil {
             text += "mail that was held when it was cancelled is held again: baton queue release sends it\n"
         }
+        text += stops(answer)
         if answer.remaining > 0 { text += "\(groupedDigits(answer.remaining)) more match: run the command again\n" }
-        return text + unresponsiveNodesLine(answer.silent)
+        return text + uncheckedLine(answer.unchecked) + unresponsiveNodesLine(answer.silent)
+    }
+
+    static func uncheckedLine(_ count: Int?) -> String {
+        guard let count else { return "" }
+        return
+            "not selected, because the subject is not recorded or the journal cannot be read: \(countWithNoun(count, "message"))\n"
+    }
+
+    private static func stops(_ answer: QueueActionAnswer) -> String {
+        // The end of a rule has its own sentence.
+        (answer.text == nil ? StopText.ended(answer.stops) : "") + StopText.remaining(answer.stops)
     }
 
     static func sender(_ message: MessageAnswer) -> String { message.sender.isEmpty ? "<>" : message.sender }

@@ -29,6 +29,7 @@ enum TraceText {
             isPiped
             ? [outcomeSummaryParts(trace).joined(separator: " · ")]
             : joinedAndWrapped(outcomeSummaryParts(trace), lead: "", indent: "")
+        lines += trace.message.map(StopText.lines) ?? []
         let nodeWidth = trace.events.map(\.node.count).reduce("NODE".count, max)
         func padded(_ node: String) -> String { node + String(repeating: " ", count: nodeWidth - node.count) }
         lines += ["", "TIME (UTC)    \(padded("NODE"))  WHAT"]

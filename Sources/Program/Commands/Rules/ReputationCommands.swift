@@ -1,6 +1,7 @@
 internal import AdminTypes
 internal import NodeServices
 internal import Primitives
+internal import QueueControl
 
 private let scopeOptions = [
     OptionSpec("user", "NAME", "mail of this API key or user"),
@@ -26,9 +27,9 @@ let reputationCommands =
     ]
     + ["release", "cancel"].map { verb in
         CommandSpec(
-            ["reputation", verb], "shows a sample of a held sender's mail, and \(verb)s it",
+            ["reputation", verb], "shows a held sender's mail in groups, and \(verb)s it",
             options: scopeOptions + [
-                OptionSpec("dry-run", nil, "shows the sample, and changes nothing"),
+                OptionSpec("dry-run", nil, "shows the groups, and changes nothing"),
                 OptionSpec("yes", nil, "skips the confirmation"),
             ] + AdminClient.options,
             examples: ["baton reputation \(verb) --user shop --to ann@example.com"], run: { try endHold(verb, $0) })
@@ -60,7 +61,10 @@ private func endHold(_ verb: String, _ arguments: Arguments) throws -> Int32 {
         let preview = try client.call(endpoint, question)
         let lines =
             preview.holds + ["\(verb): \(countWithNoun(preview.matched, "message"))"]
-            + preview.samples.map { "  " + $0 }
+            // Unless subjects are recorded, only the samples show them.
+            + (preview.groups?.subject == nil ? preview.samples.map { "  " + $0 } : [])
+            + GroupText.lines(preview.groups, of: preview.matched)
+            + StopText.remaining(preview.stops).split(separator: "\n").map(String.init)
         let text = lines.map { printable($0) }.joined(separator: "\n")
         if arguments.has("dry-run") {
             try arguments.printResult(preview) { Output.writeLine(text) }
@@ -74,6 +78,6 @@ private func endHold(_ verb: String, _ arguments: Arguments) throws -> Int32 {
     while (1..<left).contains(answer.remaining) {
         (left, answer) = (answer.remaining, try client.call(endpoint, request))
     }
-    try arguments.printResult(answer) { Output.writeLine(answer.text) }
+    try arguments.printResult(answer) { Output.write(answer.text + "\n" + StopText.remaining(answer.stops)) }
     return answer.done ? 0 : 1
 }

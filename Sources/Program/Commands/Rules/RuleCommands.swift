@@ -9,7 +9,7 @@ private let ruleScopeOptions = [
     OptionSpec("user", "NAME", "mail submitted by this user"),
     OptionSpec("from", "SENDER", "mail from an address, a domain, or '<>' for bounces"),
     OptionSpec("to-domain", "DOMAIN", "mail to a domain"),
-    OptionSpec("client", "ADDRESS", "with --at: mail submitted from this IP address without a login"),
+    OptionSpec("client", "ADDRESS", "mail submitted from this IP address without a login; suspend needs --at"),
     OptionSpec("at", "PROVIDER", "with --user or --client: only mail to this mailbox provider or domain"),
 ]
 
@@ -35,7 +35,8 @@ let ruleCommands = [
             "baton queue suspend --from ann@example.com --hold --until 2d --reason 'look at it first'",
         ], run: suspend),
     CommandSpec(
-        ["queue", "resume"], "ends a suspension", options: ruleScopeOptions + AdminClient.options,
+        ["queue", "resume"], "ends a suspension or hold for new mail; held mail stays held",
+        options: ruleScopeOptions + AdminClient.options,
         examples: ["baton queue resume --user shop"], run: resume),
 ]
 
@@ -55,13 +56,13 @@ private func ruleRequest(_ arguments: Arguments, action: String) throws -> RuleR
     rule.provider = arguments.text("at")
     let takesProvider = rule.mail == "user" || rule.mail == "client"
     if rule.provider != nil, !takesProvider { throw UsageError("--at requires --user or --client") }
-    if rule.provider == nil, rule.mail == "client" { throw UsageError("--client requires --at PROVIDER") }
+
     return rule
 }
 
 /// The filter for queued messages that the rule matches.
-private func queueFilter(_ rule: RuleRequest) -> QueueActionRequest.Filter {
-    var filter = QueueActionRequest.Filter()
+private func queueFilter(_ rule: RuleRequest) -> MailFilter {
+    var filter = MailFilter()
     filter.provider = rule.provider
     let value = rule.value
     switch rule.mail {
@@ -83,6 +84,7 @@ private func suspend(_ arguments: Arguments) async throws -> Int32 {
         }
         return try client.show(Endpoints.rules, arguments) { Output.write(RuleText.list($0)) }
     }
+    if rule.provider == nil, rule.mail == "client" { throw UsageError("--client requires --at PROVIDER") }
     guard !arguments.has("hold") || !arguments.has("reject") else {
         throw UsageError("--hold cannot be combined with --reject")
     }
@@ -97,7 +99,7 @@ private func suspend(_ arguments: Arguments) async throws -> Int32 {
 private func resume(_ arguments: Arguments) async throws -> Int32 {
     _ = try arguments.positionals(0...0, "options only")
     guard let rule = try ruleRequest(arguments, action: "reject") else {
-        throw UsageError("expected --user, --from or --to-domain")
+        throw UsageError("expected --user, --client, --from or --to-domain")
     }
     return try remove(rule, try AdminClient(arguments), arguments)
 }
@@ -106,8 +108,9 @@ private func resume(_ arguments: Arguments) async throws -> Int32 {
 /// releases the mail. Returns nil if there is no such rule.
 func releaseSenderHoldIfRequested(_ arguments: Arguments) throws -> Int32? {
     // If a further filter is given, the command releases only the matching messages and keeps the rule.
-    let filters = ["to", "from", "message-id", "upstream", "older-than", "uncertain"]
-    guard arguments.positionals.isEmpty, !filters.contains(where: arguments.has), let provider = arguments.text("at"),
+    let scope = ["at", "state", arguments.has("user") ? "user" : "client"]
+    let isNarrowed = selectionOptions.contains { arguments.has($0.name) && !scope.contains($0.name) }
+    guard arguments.positionals.isEmpty, !isNarrowed, let provider = arguments.text("at"),
         let (mail, value) = ["user", "client"].compactMap({ mail in arguments.text(mail).map { (mail, $0) } }).first
     else { return nil }
     let client = try AdminClient(arguments)
@@ -129,8 +132,7 @@ func changeDestinationRule(_ verb: String, _ arguments: Arguments) throws -> Int
         if arguments.has("off") { throw UsageError("--off requires --to-domain") }
         return nil
     }
-    var others = ["to", "from", "user", "client", "at", "message-id", "state", "older-than", "uncertain", "all"]
-    if verb != "redirect" { others.append("upstream") }
+    let others = selectionOptions.map(\.name).filter { verb != "redirect" || $0 != "upstream" } + ["all"]
     if let other = others.first(where: { arguments.has($0) }) ?? arguments.positionals.first {
         throw UsageError("--to-domain cannot be combined with \(other)")
     }
@@ -154,33 +156,34 @@ func changeDestinationRule(_ verb: String, _ arguments: Arguments) throws -> Int
     }
 }
 
-/// Removes a rule and releases all held mail that it matches. The queue does not record why a recipient is held.
+/// Removes a rule, and releases the mail that nothing else stops.
 private func removeRuleAndReleaseMail(_ rule: RuleRequest, _ client: AdminClient, _ arguments: Arguments) throws
     -> Int32
 {
-    var action = QueueActionRequest(verb: "release")
-    action.filter = queueFilter(rule)
-    action.filter?.state = "held"
-    action.by = operatorName
-    action.reason = rule.reason
-    let consequence = "will be released, whatever they were held for"
-    guard try confirmChange("release", action, client, arguments, consequence: consequence) else {
-        return arguments.has("dry-run") ? 0 : 1
+    var rule = rule
+    rule.by = operatorName
+    if arguments.has("dry-run") || !arguments.has("yes") {
+        if !arguments.has("dry-run") { try requireTerminal() }
+        var question = rule
+        question.dryRun = true
+        let preview = try client.call(Endpoints.releaseRule, question)
+        let text = RuleText.affectedMailSummary(preview, "this rule will no longer hold")
+        guard !arguments.has("dry-run") else {
+            try arguments.printResult(preview) { Output.write(text) }
+            return 0
+        }
+        Output.writeError(text)
+        guard Output.confirmChange("release?") else { return 1 }
     }
-    // Do a dry run first, so that a node that cannot release the mail fails before the rule is removed.
-    var preview = action
-    preview.dryRun = true
-    _ = try client.call(Endpoints.queueAction, preview)
-    // Remove the rule first. Otherwise a message that arrives between the two steps would be held and never released.
-    var removal = rule
-    removal.by = operatorName
-    let removed = try client.call(Endpoints.removeRule, removal)
-    let answer = try client.call(Endpoints.queueAction, action)
+    var (answer, left) = (try client.call(Endpoints.releaseRule, rule), Int.max)
+    while (1..<left).contains(answer.remaining) {
+        (left, answer) = (answer.remaining, try client.call(Endpoints.releaseRule, rule))
+    }
     try arguments.printResult(answer) {
-        Output.writeLine(removed.text)
+        Output.writeLine(answer.text ?? "")
         if answer.matched > 0 { Output.write(QueueText.outcomes(answer)) }
     }
-    return answer.outcomes.keys.allSatisfy { $0 == "done" } ? 0 : 1
+    return answer.done == true ? 0 : 1
 }
 
 private func setRule(
@@ -210,7 +213,7 @@ private func remove(_ rule: RuleRequest, _ client: AdminClient, _ arguments: Arg
     return 0
 }
 
-/// Prints the count and three samples of the affected messages, and asks for confirmation.
+/// Prints the count and the largest groups of the affected messages, and asks for confirmation.
 private func confirmChange(
     _ verb: String, _ queued: QueueActionRequest, _ client: AdminClient, _ arguments: Arguments, consequence: String
 ) throws -> Bool {
@@ -245,12 +248,13 @@ enum RuleText {
                 rule.until.map { "\($0.prefix(16))Z" } ?? "-", rule.by, rule.reason.isEmpty ? "-" : rule.reason,
             ])
         }
-        return table.text
+        let commands = answer.rules.map { printable("  " + $0.endCommand) + "\n" }
+        return table.text + "\nto end one:\n" + commands.joined()
     }
 
     static func affectedMailSummary(_ answer: QueueActionAnswer, _ consequence: String) -> String {
         guard answer.matched > 0 else { return "queued now: no message\n" }
-        let samples = QueueText.bulkActionPreview(answer).split(separator: "\n").dropFirst().map { "\($0)\n" }.joined()
-        return "queued now: \(countWithNoun(answer.matched, "message")), which \(consequence), such as\n" + samples
+        let details = QueueText.bulkActionPreview(answer).split(separator: "\n").dropFirst().map { "\($0)\n" }.joined()
+        return "queued now: \(countWithNoun(answer.matched, "message")), which \(consequence)\n" + details
     }
 }

@@ -146,8 +146,8 @@ extension Node {
 
     @inline(__always)
     private mutating func holdOrBounce(_ key: MessageKey, _ submission: Submission, content: [UInt8]) {
-        if let hold = submission.hold {
-            journals.holdAtAcceptance(key, by: submission.clientAddress, reason: hold.reason, &queue, now)
+        if let holds = submission.holds, holds.byRecipient.contains(where: { !$0.isEmpty }) {
+            journals.holdAtAcceptance(holds.byRecipient, of: key, &queue, now)
         } else if suppressions.mayBounceSuppressed(configuration) {
             bounceSuppressed(of: key, submission, content: content)
         }
@@ -291,7 +291,7 @@ extension AcceptRecord {
             headerFields: submission.headerFields, clientAddress: submission.clientAddress, helo: submission.helo,
             user: submission.user, tls: submission.tls, options: submission.envelope.options)
         authorHash = submission.fromAddressHash
-        mayHaveBeenDelivered = submission.hold?.isUncertain == true
+        mayHaveBeenDelivered = submission.holds?.isUncertain == true
     }
 }
 

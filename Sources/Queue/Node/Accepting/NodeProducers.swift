@@ -24,6 +24,8 @@ package struct ProducerStatus: Sendable {
     package let journal: JournalID
     package let cursor: ProducerCursorRecord
     package let unfinished: Int
+    /// The unfinished messages, and those that are kept for resending.
+    package let retained: Int
     /// The messages that are being delivered or wait for an upstream, and have not been deferred or held yet.
     package let inFlight: Int
     /// How many more messages the journal and the queue can take.
@@ -76,14 +78,18 @@ extension Node {
                 configuration.compaction.maximumCheckpointMessages / 2 - journals.retainedCount(in: id))
             found.append(
                 ProducerStatus(
-                    journal: id, cursor: producer.cursor, unfinished: unfinished, inFlight: window.count,
+                    journal: id, cursor: producer.cursor, unfinished: unfinished,
+                    retained: journals.retainedCount(in: id), inFlight: window.count,
                     remainingCapacity: max(0, room), areEventsCollected: journals.isCollected(id, records, turn)))
         }
         return found
     }
 
-    package func unfinishedMessages(in id: JournalID) -> [MessageID] {
-        journals.unfinished(in: id, queue).map { queue[$0].id }
+    /// The unfinished messages, followed by the kept ones.
+    package func retainedMessages(in id: JournalID) -> [MessageID] {
+        let keys = journals.indexed(in: id, queue)
+        return (keys.filter { !queue[$0].isFinishedButKept } + keys.filter { queue[$0].isFinishedButKept })
+            .map { queue[$0].id }
     }
 
     /// Requires a fully read journal, so that the cursor is known, and a committed takeover, so that the cursor is final.
@@ -91,9 +97,6 @@ extension Node {
         state == .serving && journals.hasProducer(id) && cluster.isActiveOwner(id) && !journals.isBeingScanned(id)
             && !transfers.isPaused(id)
     }
-
-    /// Whether the journal's messages must not be delivered now.
-    func isPaused(_ id: JournalID) -> Bool { transfers.isPaused(id) || journals.isPaused(id) }
 
     mutating func handle(_ request: ProducerRequest, _ ticket: Ticket) {
         if let refusal = refusal(of: request) { return turn.emit(.writeAnswer(ticket, refused: refusal)) }

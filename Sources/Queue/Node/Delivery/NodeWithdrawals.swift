@@ -3,28 +3,27 @@ internal import Routing
 
 /// Why a job that has waited in a lane may not start after all.
 enum JobObstacle {
-    case newRule, closedWindow, quota
+    case stopOrNewRule, closedWindow, quota
     /// All its recipients have been parked.
     case backOff
 }
 
 /// Ends jobs before their transaction, or stops that.
 extension Node {
-    /// Checks whether, while the job was queued, a rule has come to apply, its destinations were backed off, or its window has
+    /// Checks whether, while the job was queued, a stop or rule has come to apply, its destinations were backed off, or its window has
     /// closed. Parks the recipients of such destinations.
     mutating func findObstacle(to key: JobKey, at lane: UpstreamID) -> JobObstacle? {
-        if mayRuleApply(to: key, at: lane) { return .newRule }
+        if needsNewTry(key, at: lane) { return .stopOrNewRule }
         if !waits.destinations.isEmpty, parkBackedOffRecipients(of: key) { return .backOff }
         if router.hasDeliveryWindows, router.hasWindowClosed(for: jobs.job(key), now) { return .closedWindow }
         return nil
     }
 
-    /// Whether a new rule or an opt-out may apply to the job, or its journal is paused.
-    private mutating func mayRuleApply(to key: JobKey, at lane: UpstreamID) -> Bool {
+    /// Whether something stops the job's mail or may redirect it, or its journal is being transferred.
+    private mutating func needsNewTry(_ key: JobKey, at lane: UpstreamID) -> Bool {
         guard
-            waits.isAffectedByNewRule(key, jobs, queue, rules)
-                || transfers.waitsForJournal(key, at: lane, jobs, queue, journals)
-                || suppressions.mayHaveOptedOut(key, jobs, queue)
+            isStopped(key) || waits.isAffectedByNewRule(key, jobs, queue)
+                || transfers.waitsForJournal(key, at: lane, jobs, queue)
         else { return false }
         return queue[jobs.message(of: key)].pendingCommand == nil
     }

@@ -89,8 +89,7 @@ extension ClientUsage {
             records.value(MailRule.key(suspending: sender), at: now.wall) == nil
         else { return nil }
         return MailRule(
-            sender, .hold, by: Node.systemActorName,
-            reason: "two upstreams rejected \(Int(count)) messages as spam: \(reply)",
+            automaticHoldOn: sender, reason: "two upstreams rejected \(Int(count)) messages as spam: \(reply)",
             at: now.wall)
     }
 }

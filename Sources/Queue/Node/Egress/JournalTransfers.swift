@@ -201,14 +201,10 @@ struct JournalTransfers: Sendable {
 
     /// A job that is leaving a stalled upstream goes on during a handover: the next owner would begin with the same stall.
     func waitsForJournal(
-        _ key: JobKey, at lane: UpstreamID, _ jobs: borrowing JobTable, _ queue: borrowing MessageQueue,
-        _ journals: JournalTable
-    )
-        -> Bool
-    {
+        _ key: JobKey, at lane: UpstreamID, _ jobs: borrowing JobTable, _ queue: borrowing MessageQueue
+    ) -> Bool {
         let (message, stalled) = jobs.read(key) { ($0.message, $0.stalledUpstreams) }
         let journal = queue[message].journal
-        return journals.isPaused(journal)
-            || isPaused(journal) && (stalled == 0 || stalled.has(upstream: lane))
+        return isPaused(journal) && (stalled == 0 || stalled.has(upstream: lane))
     }
 }

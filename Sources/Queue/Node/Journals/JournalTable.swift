@@ -25,7 +25,7 @@ struct JournalTable: Sendable {
     private(set) var hasWrittenThisTurn = false
     private var lastScanNumber: UInt64 = 0
     /// The journals whose producers are paused. Every try checks this, and it is nearly always empty.
-    private var paused: Set<JournalID> = []
+    private(set) var paused: Set<JournalID> = []
     private let layout = InPlaceAccessMarker()
 
     var values: [HeldJournal] { keys.map { held[$0] } }

@@ -41,10 +41,10 @@ extension Node {
                 transfers.recordDelivery(from: id)
             }
         case .hold(let command):
-            if !isMutationEnabled(.holdsForgotten) { fold(command, .hold, in: id) }
-        case .release(let command): fold(command, .release, in: id)
+            if !isMutationEnabled(.holdsForgotten) { fold(frame.record, on: command.message, in: id) }
+        case .release(let command): fold(frame.record, on: command.message, in: id)
         case .cancel(let command):
-            fold(command, .cancel, in: id)
+            fold(frame.record, on: command.message, in: id)
             // A client that got 451 must be able to retry. Check the reason, because an operator can be named `baton` too.
             if command.issuedBy == Node.systemActorName, command.reason == Node.uncommittedReason {
                 duplicates.accepts.forget(command.message)
@@ -64,8 +64,7 @@ extension Node {
             transfers.resetTakeoverHistory(of: id)
             journals[id]?.recordWriter(open.origin.node)
             journals[id]?.setAcceptingNodeIndex(duplicates.accepts.accepterIndex(of: open.origin))
-        case .redirect(let command, let upstream):
-            fold(command, .redirect, in: id, upstream: upstream)
+        case .redirect(let command, _): fold(frame.record, on: command.message, in: id)
         case .discard(let command), .deferral(let command), .resend(let command, _):
             guard let key = queue.key(of: command.message), queue[key].journal == id else { return }
             kept.apply(frame.record, command, key, &queue, &journals, now)
@@ -121,11 +120,9 @@ extension Node {
         forgetIfFinished(key)
     }
 
-    private mutating func fold(_ command: CommandRecord, _ verb: Command.Verb, in id: JournalID, upstream: String = "")
-    {
-        guard let key = queue.key(of: command.message), queue[key].journal == id else { return }
-        if command.restorableUntil != nil { queue.recordCancellation(of: key) }
-        queue[key].fold(command, verb, upstream: upstream, now)
+    private mutating func fold(_ command: Record, on message: MessageID, in id: JournalID) {
+        guard let key = queue.key(of: message), queue[key].journal == id else { return }
+        queue.apply(command, to: key, now)
         forgetIfFinished(key)
     }
 

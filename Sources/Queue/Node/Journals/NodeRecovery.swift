@@ -159,7 +159,8 @@ extension Node {
         statistics.recordUncertain(recipients, of: key, reason: reason, queue, journals, &turn)
         queue[key].closeAttempts(of: recipients)
         if configuration.uncertain == .hold, !isMutationEnabled(.uncertainNotHeld) {
-            journals.appendHold(key, recipients, reason: "it may have been delivered already", &queue, now)
+            let hold = Hold(.uncertain, by: Node.systemActorName, reason: "it may have been delivered already")
+            journals.appendHolds(recipients.map { ($0, hold) }, of: key, &queue, now)
         }
     }
 

@@ -10,54 +10,44 @@ extension JournalTable {
     /// Appends a command's frame and applies it in memory before the commit, so that no try contradicts the command and no earlier
     /// command's commit undoes it. Any attempt that the command allows comes later in the journal, and so commits later.
     mutating func append(
-        _ verb: Command.Verb, _ command: Command, to recipients: [Int], of key: MessageKey,
-        _ pendingAnswer: PendingCommandAnswer?,
-        _ queue: inout MessageQueue, _ now: Now
+        _ verb: Command.Verb, _ record: CommandRecord, as frame: (CommandRecord) -> Record, to recipients: [Int],
+        of key: MessageKey, _ pendingAnswer: PendingCommandAnswer?, _ queue: inout MessageQueue, _ now: Now
     ) {
         // Split a list that is too long for one frame: older versions imported messages with any number of recipients.
         let most = RecipientPolicy.maximumRecipients
         guard recipients.count <= most else {
-            append(verb, command, to: Array(recipients[..<most]), of: key, nil, &queue, now)
-            return append(verb, command, to: Array(recipients[most...]), of: key, pendingAnswer, &queue, now)
+            append(verb, record, as: frame, to: Array(recipients[..<most]), of: key, nil, &queue, now)
+            return append(verb, record, as: frame, to: Array(recipients[most...]), of: key, pendingAnswer, &queue, now)
         }
-        let (frame, record) = queue[key].apply(verb, command, to: recipients, now)
-        if record.restorableUntil != nil { queue.recordCancellation(of: key) }
-        append(frame, to: queue[key].journal, then: .command(key, verb, record, pendingAnswer))
+        var record = record
+        record.recipientIndices = recipients.map { UInt32($0) }
+        queue.apply(frame(record), to: key, now)
+        queue[key].countAppendedFrame()
+        append(frame(record), to: queue[key].journal, then: .command(key, verb, record, pendingAnswer))
     }
 
     mutating func appendCancel(_ key: MessageKey, by: String, reason: String, _ queue: inout MessageQueue, _ now: Now) {
         let left = queue[key].recipients.indices.filter { !queue[key].recipients[$0].isFinished }
-        append(.cancel, Command(.cancel, queue[key].id, by: by, reason: reason), to: left, of: key, nil, &queue, now)
+        appendCancel(Command(.cancel, queue[key].id, by: by, reason: reason), of: left, in: key, nil, &queue, now)
     }
 
-    mutating func appendHold(
-        _ key: MessageKey, _ recipients: [Int], reason: String, _ queue: inout MessageQueue, _ now: Now
+    mutating func appendRedirect(
+        _ command: Command, of recipients: [Int], in key: MessageKey, _ pendingAnswer: PendingCommandAnswer?,
+        _ queue: inout MessageQueue, _ now: Now
     ) {
         append(
-            .hold, Command(.hold, queue[key].id, by: Node.systemActorName, reason: reason), to: recipients, of: key,
-            nil,
-            &queue, now)
-    }
-
-    /// Holds the message whose `accept` frame was just appended. The submission is answered once both frames are committed.
-    mutating func holdAtAcceptance(
-        _ key: MessageKey, by: String, reason: String, _ queue: inout MessageQueue, _ now: Now
-    ) {
-        let journal = queue[key].journal
-        let acceptEnd = end(of: journal)
-        let command = Command(.hold, queue[key].id, by: by, reason: reason)
-        append(.hold, command, to: Array(queue[key].recipients.indices), of: key, nil, &queue, now)
-        commitTogether(from: acceptEnd, in: journal)
+            .redirect, CommandRecord(command, at: now.wall), as: { .redirect($0, upstream: command.upstream) },
+            to: recipients, of: key, pendingAnswer, &queue, now)
     }
 
     /// Restores a redirect that was salvaged from a damaged journal.
-    private mutating func appendRedirect(
+    private mutating func restoreRedirect(
         _ key: MessageKey, _ recipients: [Int], upstream: String, _ queue: inout MessageQueue, _ now: Now
     ) {
         let command = Command(
             .redirect, queue[key].id, by: Node.systemActorName, reason: "redirected before the journal was damaged",
             upstream: upstream)
-        append(.redirect, command, to: recipients, of: key, nil, &queue, now)
+        appendRedirect(command, of: recipients, in: key, nil, &queue, now)
     }
 
     /// Removes the cancelled recipients whose grace period is over, or all of them when the disk is low.
@@ -67,7 +57,7 @@ extension JournalTable {
         let expired = queue[key].recipientsDueForRemoval(clock, isDiskLow: diskSpace.isLow, now)
         guard !expired.isEmpty else { return }
         let command = Command(.cancel, queue[key].id, by: "queue", reason: "not restored in time")
-        append(.cancel, command, to: expired, of: key, nil, &queue, now)
+        appendCancel(command, of: expired, in: key, nil, &queue, now)
     }
 
     /// Copies the recipients' tries, due times, redirects and holds from the damaged journal to the new one.
@@ -86,12 +76,11 @@ extension JournalTable {
                 then: .outcome(key, outcome, DeliveryLogDetails(), notice: nil, nil))
         }
         for upstream in Set(unfinished.map(\.redirectUpstream)).subtracting([""]).sorted() {
-            appendRedirect(
+            restoreRedirect(
                 key, unfinished.indices.filter { unfinished[$0].redirectUpstream == upstream }, upstream: upstream,
                 &queue, now)
         }
-        let held = unfinished.indices.filter { unfinished[$0].state == .held }
-        if !held.isEmpty { appendHold(key, held, reason: "held before the journal was damaged", &queue, now) }
+        restoreHolds(from: old, to: key, &queue, now)
     }
 
     mutating func abort(_ stream: StreamID, in id: JournalID) {
@@ -127,5 +116,14 @@ extension JournalTable {
         guard unfinishedCount(in: id) > 0 else { return }
         append(.answered(upTo: offset), to: id, then: .nothing)
         withAnsweredOffsets(in: id) { $0.record(upTo: offset) }
+    }
+}
+
+extension CommandRecord {
+    /// The record of a command, without its recipients.
+    init(_ command: Command, at time: WallTime) {
+        self.init(
+            message: command.message, time: time, issuedBy: command.by.truncated(toBytes: Node.commandTextLimit),
+            reason: command.reason.truncated(toBytes: Node.commandTextLimit))
     }
 }

@@ -18,7 +18,12 @@ extension Message {
             recipients[position].tries = min(recipient.attemptCount, Message.maximumAttemptCount)
             recipients[position].redirectUpstream = recipient.redirectUpstream ?? ""
             recipients[position].openAttemptNumber = recipient.mayHaveBeenDelivered ? 1 : 0
-            if recipient.isHeld {
+            recipients[position].holds = recipient.holds
+            if let time = recipient.restorableUntil {
+                scheduleRemoval(
+                    of: position, ScheduledRemoval(at: now.instant + max(.zero, time - now.wall), time: time))
+            }
+            if recipient.holds.isHeld {
                 recipients[position].state = .held
             } else if recipient.retryAt != nil || !isScheduled {
                 recipients[position].state = .waiting(until: configuration.dueInstant(recipient.retryAt, now))

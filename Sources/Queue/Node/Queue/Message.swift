@@ -26,7 +26,7 @@ struct Message: ~Copyable, Sendable {
     let messageIDField: [UInt8]
     let accepted: WallTime
     private let storedSize: UInt32
-    /// The byte distance from the content's first range to the accept frame; 0 unless that frame stores header fields.
+    /// The byte distance from the content's first range to the accept frame; 0 if there is no `acceptFrameOffset`.
     private var acceptFrameDistance: Int32 = 0
     /// The routes whose message-level conditions this message satisfies.
     var matchedRoutes: Router.ConditionMask = 0
@@ -106,10 +106,10 @@ struct Message: ~Copyable, Sendable {
             rareState?.options = options
             rareState?.earliestSendTime = options.releaseTime(accepted: accept.time)
         }
+        if let frame, !accept.headerFields.isEmpty || !accept.user.isEmpty {
+            acceptFrameDistance = Int32(exactly: Int64(bitPattern: frame &- firstByteRange.offset)) ?? 0
+        }
         if !accept.headerFields.isEmpty {
-            if let frame {
-                acceptFrameDistance = Int32(exactly: Int64(bitPattern: frame &- firstByteRange.offset)) ?? 0
-            }
             // Applications assign scheduled mail to a batch with the label `batch_id`.
             let labels = isScheduled ? StoredField.label.values(in: accept.headerFields) : []
             let batches =
@@ -149,7 +149,7 @@ struct Message: ~Copyable, Sendable {
     var isOwnMail: Bool { originalMessageID != nil || clientAddress == Node.systemActorName }
     private var hasUser: Bool { traits.contains(.authenticated) }
 
-    /// The offset of the accept frame, for reading the stored header fields that the index omits; nil if the frame has none.
+    /// The offset of the accept frame, for what the index omits: stored header fields and a user's address. Nil without either.
     var acceptFrameOffset: UInt64? {
         acceptFrameDistance == 0 ? nil : firstByteRange.offset &+ UInt64(truncatingIfNeeded: acceptFrameDistance)
     }
@@ -250,7 +250,7 @@ struct Message: ~Copyable, Sendable {
     mutating func release(_ recipient: Int, _ time: WallTime, _ now: Now) {
         let wasHeld = recipients[recipient].state == .held
         recipients[recipient].state = .waiting(until: now.instant)
-        recipients[recipient].releasedAt = time
+        recipients[recipient].becomeDue(at: time)
         rareState?.scheduledRemovals[recipient] = nil
         guard isScheduled else { return }
         if wasHeld {
@@ -393,16 +393,9 @@ extension Message {
     /// Every unfinished recipient is cancelled.
     var isCancelled: Bool { hasScheduledRemovals && restorableRecipients.count == Int(unfinishedRecipientCount) }
 
-    /// Holds a recipient. If `time` is given, the recipient counts as cancelled and is removed at that time.
-    mutating func hold(_ recipient: Int, removingAt time: Now?) {
-        if let time {
-            let removal = ScheduledRemoval(
-                at: time.instant, time: time.wall, wasHeld: recipients.state(recipient) == .held)
-            ensureRareState().scheduledRemovals[recipient] = removal
-        } else {
-            rareState?.scheduledRemovals[recipient] = nil
-        }
-        recipients[recipient].state = .held
+    /// A held recipient with a removal counts as cancelled.
+    mutating func scheduleRemoval(of recipient: Int, _ removal: ScheduledRemoval?) {
+        if removal != nil || rareState != nil { ensureRareState().scheduledRemovals[recipient] = removal }
     }
 
     mutating func postponeRemoval(of recipient: Int, until due: Instant) {
@@ -440,6 +433,5 @@ struct ScheduledRemoval: Sendable {
     var at: Instant
     /// `at` as a wall time, as stored in the `hold` frame.
     var time: WallTime
-    /// The recipient was held before, and is held again when restored.
-    var wasHeld: Bool
+
 }

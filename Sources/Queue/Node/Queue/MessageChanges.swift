@@ -59,13 +59,13 @@ extension Message {
             recipients[recipient].state = .waiting(until: now.instant + wait)
         case .heldAfterRejection:
             result.isHeld = true
-            recipients[recipient].state = .held
+            hold(recipient, after: result)
         case .unanswered:
             isUncertain = true
             pendingCommand?.wasUnanswered = true
             if uncertain == .hold {
                 result.isHeld = true
-                recipients[recipient].state = .held
+                hold(recipient, after: result)
             } else {
                 result.retryAt = now.wall + wait
                 recipients[recipient].state = .waiting(until: now.instant + wait)
@@ -92,50 +92,6 @@ extension Message {
             let isCancelled = scheduledRemoval(of: position) != nil
             return isPermanent || isCancelled == (command.verb == .restore)
         }
-    }
-
-    /// The targets whose hold or wait for the send time a command ends. Nil if it would send only part of a scheduled message.
-    func recipientsReleasable(by pending: PendingCommand) -> [Int]? {
-        let held = pending.recipientIndices.filter { recipients[$0].state == .held }
-        guard held.isEmpty || pending.command.verb == .retry, isScheduled else { return held }
-        let waiting = recipients.indices.filter { if case .waiting = recipients[$0].state { true } else { false } }
-        let released = Set(waiting).intersection(pending.recipientIndices).sorted()
-        return released.isEmpty || released == waiting ? released : nil
-    }
-
-    /// Applies a command, and returns its frame and the record in it.
-    mutating func apply(_ verb: Command.Verb, _ command: Command, to chosen: [Int], _ now: Now) -> (
-        frame: Record, record: CommandRecord
-    ) {
-        var record = CommandRecord(
-            message: id, recipientIndices: chosen.map { UInt32($0) }, time: now.wall,
-            issuedBy: command.by.truncated(toBytes: Node.commandTextLimit),
-            reason: command.reason.truncated(toBytes: Node.commandTextLimit))
-        let isKept = verb == .cancel && command.restorableFor != nil
-        if isKept, let keptFor = command.restorableFor {
-            record.restorableUntil = now.wall + keptFor
-            record.isPartialRemoval = chosen.count < Int(unfinishedRecipientCount)
-        }
-        for recipient in chosen {
-            switch verb {
-            case .hold: hold(recipient, removingAt: nil)
-            case .cancel where isKept:
-                let removal = command.restorableFor.map { Now(instant: now.instant + $0, wall: now.wall + $0) }
-                hold(recipient, removingAt: removal)
-            case .cancel: finish(recipient, .cancelled)
-            case .redirect: recipients[recipient].redirectUpstream = command.upstream
-            case .release, .restore, .retry, .bounce, .resend: release(recipient, record.time, now)
-            }
-        }
-        uncommittedFrameCount += 1
-        let frame: Record
-        switch verb {
-        case .hold: frame = .hold(record)
-        case .cancel: frame = isKept ? .hold(record) : .cancel(record)
-        case .redirect: frame = .redirect(record, upstream: command.upstream)
-        default: frame = .release(record)
-        }
-        return (frame, record)
     }
 
     /// Checks the grace periods against the clock, and returns the cancelled recipients to remove now.
@@ -236,31 +192,54 @@ extension Message {
         }
         if result.status == .unanswered { isUncertain = true }
         if result.isHeld {
-            recipients[position].state = .held
-        } else if !recipients[position].isFinished {
+            hold(position, after: result)
+        } else if !recipients[position].isFinished, !recipients[position].holds.isHeld {
             recipients[position].state = .waiting(until: due)
         }
     }
 
-    mutating func fold(_ command: CommandRecord, _ verb: Command.Verb, upstream: String, _ now: Now) {
-        // A wall clock jump must not extend the grace period before a cancelled message is removed.
-        let removal = command.restorableUntil.map {
-            Now(instant: now.instant + min(max(.zero, $0 - now.wall), $0 - command.time), wall: $0)
+    private mutating func hold(_ position: Int, after result: Journal.RecipientResult) {
+        recipients[position].holds.add(Hold(after: result))
+        recipients[position].state = .held
+    }
+
+    // MARK: Commands, on every replica
+
+    /// Applies a `hold`, `release`, `cancel` or `redirect` frame.
+    mutating func apply(_ frame: Record, _ shared: inout SharedHolds, _ now: Now) {
+        switch frame {
+        case .hold(let command):
+            // A wall clock jump must not extend the grace period before a cancelled message is removed.
+            let removal = command.restorableUntil.map {
+                ScheduledRemoval(at: now.instant + min(max(.zero, $0 - now.wall), $0 - command.time), time: $0)
+            }
+            for position in unfinishedRecipients(of: command) {
+                var holds = recipients[position].holds
+                holds.apply(hold: command)
+                recipients[position].holds = shared.shared(holds)
+                recipients[position].state = .held
+                // Close the open attempt, so that `delivery.uncertain` is not applied to it after the hold is released.
+                recipients[position].openAttemptNumber = 0
+                scheduleRemoval(of: position, removal)
+            }
+        case .release(let command):
+            for position in unfinishedRecipients(of: command) {
+                recipients[position].holds.apply(release: command)
+                release(position, command.time, now)
+            }
+        case .cancel(let command):
+            for position in unfinishedRecipients(of: command) { finish(position, .cancelled) }
+        case .redirect(let command, let upstream):
+            for position in unfinishedRecipients(of: command) { recipients[position].redirectUpstream = upstream }
+        default: assertionFailure("not a command")
         }
+    }
+
+    private func unfinishedRecipients(of command: CommandRecord) -> [Int] {
         let named =
             command.recipientIndices.isEmpty
             ? Array(recipients.indices) : validRecipientIndices(command.recipientIndices)
-        for recipient in named where !recipients[recipient].isFinished {
-            switch verb {
-            case .hold:
-                hold(recipient, removingAt: removal)
-                // Close the open attempt, so that `delivery.uncertain` is not applied to it after the hold is released.
-                recipients[recipient].openAttemptNumber = 0
-            case .cancel: finish(recipient, .cancelled)
-            case .redirect: recipients[recipient].redirectUpstream = upstream
-            default: release(recipient, command.time, now)
-            }
-        }
+        return named.filter { !recipients.state($0).isFinished }
     }
 
     /// Queues a delivered recipient again, because `upstream` has not passed the message on.
@@ -268,6 +247,7 @@ extension Message {
         unfinishedRecipientCount += 1
         wasResent = true
         recipients[position].state = .waiting(until: now.instant)
+        recipients[position].holds.endAll()
         recipients[position].becomeDue(at: command.time)
         recipients[position].failedUpstreams.append(upstream)
         recipients[position].lastReply = command.reason.truncated(toBytes: 256)

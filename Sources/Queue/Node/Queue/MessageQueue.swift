@@ -1,3 +1,4 @@
+internal import Journal
 internal import Primitives
 
 /// The unfinished messages, and the times at which they are due.
@@ -9,6 +10,7 @@ struct MessageQueue: ~Copyable, Sendable {
     private var cancelled = Deque<MessageKey>()
     /// The cached content of recently accepted messages.
     private var segments = RecentSegments()
+    private var sharedHolds = SharedHolds()
     private let layout = InPlaceAccessMarker()
 
     var count: Int { messages.count }
@@ -27,6 +29,15 @@ struct MessageQueue: ~Copyable, Sendable {
 
     func forEach(in places: Range<Int>, _ body: (MessageKey, borrowing Message) -> Void) {
         messages.forEach(in: places, body)
+    }
+
+    /// Applies the frame of a command: on the owner as it appends it, and on a replica as it reads it.
+    mutating func apply(_ frame: Record, to key: MessageKey, _ now: Now) {
+        if case .hold(let command) = frame, command.restorableUntil != nil { cancelled.append(key) }
+        var shared = SharedHolds()
+        swap(&shared, &sharedHolds)
+        self[key].apply(frame, &shared, now)
+        sharedHolds = shared
     }
 
     mutating func insert(_ message: consuming Message) -> MessageKey {
@@ -55,7 +66,6 @@ struct MessageQueue: ~Copyable, Sendable {
         segments.release(messages[key].cachedSegmentKey.take())
     }
 
-    mutating func recordCancellation(of key: MessageKey) { cancelled.append(key) }
     mutating func popCancelled() -> MessageKey? { cancelled.popFirst() }
 
     // MARK: Scheduling

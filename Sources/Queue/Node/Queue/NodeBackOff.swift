@@ -20,17 +20,14 @@ extension Node {
             let key = parked.message
             turns -= 1 + queue.searchCost(of: key)
             var due = waits.destinations.wakeReleased(of: &queue[key], at: now.instant)
-            let isActive = cluster.isActiveOwner(queue[key].journal)
-            // Rules may hold or fail some of the released recipients.
-            if isActive { applyRules(to: key) }
+            // If the try must wait for a suppression lookup, it resumes with these recipients forced, so they are not parked again.
+            let mayTry = cluster.isActiveOwner(queue[key].journal) && applyStops(to: key, forcing: due, optOuts: nil)
             due.removeAll { queue[key].recipients[$0].state != .waiting(until: now.instant) }
-            if isActive, router.hasDeliveryWindows {
+            if mayTry, router.hasDeliveryWindows {
                 waitForDeliveryWindow(&due, of: key)
                 queue.schedule(key)
             }
-            // If the try must wait for a suppression lookup, it resumes with these recipients forced, so they are not parked again.
-            guard isActive, !due.isEmpty, !suppressions.beginLookup(key, forcing: due, queue, configuration, &turn)
-            else {
+            guard mayTry, !due.isEmpty else {
                 waits.destinations.recordJobEnd(parked.destination, hadEvidence: true, at: now.instant)
                 continue
             }

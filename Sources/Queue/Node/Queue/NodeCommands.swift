@@ -1,3 +1,4 @@
+internal import Cluster
 internal import Journal
 internal import Primitives
 internal import Routing
@@ -9,6 +10,8 @@ extension Node {
     static let commandTextLimit = 1024
 
     mutating func handleCommand(_ ticket: Ticket, _ command: Command) {
+        var command = command
+        if isMutationEnabled(.cancelLeavesKept) { command.discardsKeptCopies = false }
         guard let key = queue.key(of: command.message), queue[key].isCommitted else {
             // The message may only seem to be missing while an index is being rebuilt.
             let isUnsure = state != .serving || journals.values.contains { $0.scan != nil }
@@ -16,7 +19,14 @@ extension Node {
             return
         }
         guard command.verb != .resend else { return resend(key, ticket, command) }
-        if command.verb == .cancel, cancelKept(key, ticket, command) { return }
+        let copies = queue[key].keptRecipients(coveredBy: command)
+        guard copies.isEmpty || mayChangeKeptMail(in: queue[key].journal) else {
+            return turn.emit(.commandAnswer(ticket, .tryAgain))
+        }
+        let targets = queue[key].targetRecipients(of: command)
+        if targets.isEmpty, !copies.isEmpty {
+            return discardCopies(copies, of: key, command, PendingCommandAnswer(ticket: ticket, answer: .sent))
+        }
         // All recipients are finished. The message is kept, or its last outcome is waiting for its commit.
         guard queue[key].unfinishedRecipientCount > 0 else {
             turn.emit(.commandAnswer(ticket, queue[key].hasDeliveredRecipient ? .sent : .nothingToDo))
@@ -33,7 +43,6 @@ extension Node {
             turn.emit(.commandAnswer(ticket, .quarantined))
             return
         }
-        let targets = queue[key].targetRecipients(of: command)
         guard !targets.isEmpty else {
             turn.emit(.commandAnswer(ticket, .nothingToDo))
             return
@@ -41,14 +50,14 @@ extension Node {
         let pending = PendingCommand(submissionTicket: ticket, command: command, recipientIndices: targets)
         switch command.verb {
         // `retry` sends a scheduled message early. That must survive a restart, so it is written as a `release` frame.
-        case .retry where queue[key].isScheduled: release(key, pending)
+        case .retry where queue[key].isScheduled: sendEarly(key, pending, ending: nil)
         case .retry: turn.emit(.commandAnswer(ticket, retry(targets, of: key)))
-        case .release: release(key, pending)
-        case .restore: restore(key, pending)
+        case .release, .restore: release(key, pending)
         case .resend: break
         case .redirect where router.upstream(named: command.upstream) == nil:
             turn.emit(.commandAnswer(ticket, .nothingToDo))
         case .hold, .cancel, .bounce, .redirect:
+            discardCopies(copies, of: key, command)
             queue[key].begin(pending)
             stopJobs(of: key)
             if queue[key].jobCount == 0 { applyPendingCommand(key) }
@@ -68,34 +77,6 @@ extension Node {
         return .done
     }
 
-    private mutating func release(_ key: MessageKey, _ pending: PendingCommand) {
-        guard let released = queue[key].recipientsReleasable(by: pending) else {
-            return turn.emit(.commandAnswer(pending.submissionTicket, .scheduled))
-        }
-        guard !released.isEmpty else {
-            turn.emit(.commandAnswer(pending.submissionTicket, .nothingToDo))
-            return
-        }
-        let pendingAnswer = PendingCommandAnswer(ticket: pending.submissionTicket, answer: .done)
-        journals.append(.release, pending.command, to: released, of: key, pendingAnswer, &queue, now)
-        beginTry(key)
-    }
-
-    /// Undoes a cancellation. Recipients that were held before it are held again.
-    private mutating func restore(_ key: MessageKey, _ pending: PendingCommand) {
-        let held = pending.recipientIndices.filter { queue[key].scheduledRemoval(of: $0)?.wasHeld == true }
-        let free = pending.recipientIndices.filter { queue[key].scheduledRemoval(of: $0)?.wasHeld == false }
-        let (command, pendingAnswer) = (
-            pending.command, PendingCommandAnswer(ticket: pending.submissionTicket, answer: .done)
-        )
-        if !held.isEmpty {
-            journals.append(.hold, command, to: held, of: key, free.isEmpty ? pendingAnswer : nil, &queue, now)
-        }
-        guard !free.isEmpty else { return }
-        journals.append(.release, command, to: free, of: key, pendingAnswer, &queue, now)
-        beginTry(key)
-    }
-
     /// Applies the pending command to its remaining targets, once all transactions have ended.
     mutating func applyPendingCommand(_ key: MessageKey) {
         guard queue.contains(key), let pending = queue[key].pendingCommand else { return }
@@ -106,21 +87,22 @@ extension Node {
         // Reschedule the message, because `stopJobs` also stopped the recipients that the command does not apply to.
         defer { if queue.contains(key) { queue.schedule(key) } }
         let left = pending.recipientIndices.filter { !queue[key].recipients[$0].isFinished }
+        // The transactions that the command has waited for may have left new copies.
+        let copies = queue[key].keptRecipients(coveredBy: command)
+        if left.isEmpty, !copies.isEmpty {
+            return discardCopies(
+                copies, of: key, command, PendingCommandAnswer(ticket: pendingAnswer.ticket, answer: .sent))
+        }
+        discardCopies(copies, of: key, command)
         guard !left.isEmpty else {
             let isSent = pending.recipientIndices.contains { queue[key].recipients.state($0) == .finished(.delivered) }
             turn.emit(.commandAnswer(pendingAnswer.ticket, isSent ? .sent : .nothingToDo))
             return
         }
         switch command.verb {
-        case .hold:
-            let free = left.filter { queue[key].recipients[$0].state != .held }
-            guard !free.isEmpty else {
-                turn.emit(.commandAnswer(pendingAnswer.ticket, pending.wasUnanswered ? .unanswered : .nothingToDo))
-                return
-            }
-            journals.append(.hold, command, to: free, of: key, pendingAnswer, &queue, now)
-        case .cancel: journals.append(.cancel, command, to: left, of: key, pendingAnswer, &queue, now)
-        case .redirect: journals.append(.redirect, command, to: left, of: key, pendingAnswer, &queue, now)
+        case .hold: hold(left, of: key, command, pendingAnswer)
+        case .cancel: journals.appendCancel(command, of: left, in: key, pendingAnswer, &queue, now)
+        case .redirect: journals.appendRedirect(command, of: left, in: key, pendingAnswer, &queue, now)
         case .bounce:
             // Keep the command pending until the outcome is written, so that no try begins while the header is read.
             queue[key].begin(pending)
@@ -136,7 +118,7 @@ extension Node {
     }
 
     /// The name recorded in place of an operator's when Baton acts by itself.
-    package static let systemActorName = "baton"
+    package static let systemActorName = CommandRecord.systemIssuer
 
     mutating func commandCommitted(
         _ key: MessageKey, _ verb: Command.Verb, _ record: CommandRecord, _ pendingAnswer: PendingCommandAnswer?

@@ -22,7 +22,7 @@ extension Node {
     /// - Parameter stored: The result of the suppression lookup for which this try has waited.
     mutating func beginTry(_ key: MessageKey, forcing forced: [Int] = [], stored: SuppressionLookupResult? = nil) {
         guard queue[key].isCommitted, queue[key].pendingCommand == nil,
-            cluster.isActiveOwner(queue[key].journal), !isPaused(queue[key].journal)
+            cluster.isActiveOwner(queue[key].journal), !transfers.isPaused(queue[key].journal)
         else { return }
         let mark = Activity.begin("delivery", of: queue[key].id)
         defer { mark.end() }
@@ -32,9 +32,7 @@ extension Node {
         }
         if queue[key].isScheduled, queue.holdBackIfScheduled(key, clock, now) { return queue.schedule(key) }
         applyUncertainPolicy(key)
-        if isQuarantined(key) { return holdQuarantined(key) }
-        if stored == nil, suppressions.beginLookup(key, forcing: forced, queue, configuration, &turn) { return }
-        applyRules(to: key, stored: stored ?? SuppressionLookupResult())
+        guard applyStops(to: key, forcing: forced, optOuts: stored) else { return }
         var due = queue[key].recipients.due(at: now.instant)
         var urgent: [Int] = []
         if !forced.isEmpty {

@@ -18,8 +18,13 @@ struct QueueReview: Sendable {
     private var remainingMessageSlots = 0..<0
     /// The job slots that remain to be checked for jobs waiting in a congested lane.
     private var remainingCongestionSlots = 0..<0
+    /// The slots of the messages that remain to be scheduled after a wait of the whole queue.
+    private var remainingUnscheduledSlots = 0..<0
 
-    var isDone: Bool { remainingJobSlots.isEmpty && remainingMessageSlots.isEmpty && remainingCongestionSlots.isEmpty }
+    var isDone: Bool {
+        remainingJobSlots.isEmpty && remainingMessageSlots.isEmpty && remainingCongestionSlots.isEmpty
+            && remainingUnscheduledSlots.isEmpty
+    }
 
     var isReroutingCongestedJobs: Bool { !remainingCongestionSlots.isEmpty }
 
@@ -57,6 +62,15 @@ struct QueueReview: Sendable {
         return slots
     }
 
+    mutating func beginScheduling(_ queue: borrowing MessageQueue) { remainingUnscheduledSlots = 0..<queue.slotCount }
+
+    mutating func continueScheduling(in queue: inout MessageQueue) {
+        guard !remainingUnscheduledSlots.isEmpty else { return }
+        var keys: [MessageKey] = []
+        queue.forEach(in: Self.takeSlots(from: &remainingUnscheduledSlots)) { key, _ in keys.append(key) }
+        for key in keys { queue.schedule(key) }
+    }
+
     /// Recomputes the due times that depend on the time of day, after a step of the wall clock or a change of delivery
     /// windows.
     mutating func recomputeDueTimes(in queue: inout MessageQueue, _ clock: ClockState, _ now: Now) {
@@ -88,7 +102,7 @@ extension Node {
         var outdated: [(id: MessageID, job: JobKey)] = []
         jobs.forEach(in: places) { key, job in
             if job.routingGeneration < waits.review.routeChangeGeneration
-                || waits.isAffectedByNewRule(key, jobs, queue, rules)
+                || waits.isAffectedByNewRule(key, jobs, queue) || isStopped(key)
             {
                 outdated.append((queue[job.message].id, key))
             }

@@ -1,3 +1,4 @@
+internal import Journal
 internal import Primitives
 internal import SMTP
 
@@ -11,11 +12,13 @@ struct Recipient: Sendable {
         case parked(ParkedKey)
         /// Due, and no upstream of its route can be used (`StalledMessages`).
         case stalled
-        /// Held until an operator releases it.
+        /// Held until an operator has ended all its `holds`.
         case held
         case finished(FinalStatus)
 
         var isFinished: Bool { if case .finished = self { true } else { false } }
+
+        var isWaiting: Bool { if case .waiting = self { true } else { false } }
     }
 
     enum FinalStatus: String, Hashable, Sendable { case delivered, failed, expired, cancelled }
@@ -58,7 +61,7 @@ extension Recipient {
         var accessRefusedSince: Instant?
         var greylisting: GreylistedSource?
         var redirectUpstream = ""
-        var releasedAt = WallTime(milliseconds: 0)
+        var holds = RecipientHolds()
         var keptSince: WallTime?
         var lastDeferral: KeptMail.DeferralReason?
         var delayCause = DelayCause.unexpected
@@ -101,10 +104,10 @@ extension Recipient {
 
     /// When the wait to leave began, for a message with this start.
     func dueSince(start: WallTime) -> WallTime {
-        rareState.map { max(start, $0.releasedAt, $0.becameDueAgainAt) } ?? start
+        rareState.map { max(start, $0.becameDueAgainAt) } ?? start
     }
 
-    /// Begins the wait to leave anew, at the opening of a delivery window or at a resend.
+    /// Begins the wait to leave anew, at the opening of a delivery window, a release or a resend.
     mutating func becomeDue(at time: WallTime) { updateRareState { $0.becameDueAgainAt = time } }
 
     /// When an upstream first denied relaying to this recipient, or blocked it.
@@ -125,10 +128,10 @@ extension Recipient {
         set { if newValue != redirectUpstream { updateRareState { $0.redirectUpstream = newValue } } }
     }
 
-    /// When an operator last released the recipient. Rules created before that time no longer hold the recipient.
-    var releasedAt: WallTime {
-        get { rareState?.releasedAt ?? WallTime(milliseconds: 0) }
-        set { if newValue != releasedAt { updateRareState { $0.releasedAt = newValue } } }
+    /// An unfinished recipient that has a hold is in the state `held`.
+    var holds: RecipientHolds {
+        get { rareState?.holds ?? RecipientHolds() }
+        set { if newValue != holds { updateRareState { $0.holds = newValue } } }
     }
 
     private mutating func updateRareState(_ body: (inout RareState) -> Void) {

@@ -13,9 +13,18 @@ struct WaitingMail: Sendable {
     var throttled = ThrottledMessages()
     var review = QueueReview()
     private(set) var lifetimes: Lifetimes
+    private(set) var unreadableSources: [StopSource] = []
     private let layout = InPlaceAccessMarker()
 
-    mutating func reconfigure(_ configuration: NodeConfiguration) { lifetimes = Lifetimes(configuration) }
+    mutating func reconfigure(_ configuration: NodeConfiguration) {
+        lifetimes = Lifetimes(configuration)
+        setUnreadable(unreadableSources)
+    }
+
+    mutating func setUnreadable(_ sources: [StopSource]) {
+        unreadableSources = sources
+        lifetimes.isExpirySuspended = !sources.isEmpty
+    }
 
     /// Makes all parked and stalled recipients of the message due again.
     mutating func unpark(_ key: MessageKey, in queue: inout MessageQueue, _ now: Now) {
@@ -120,13 +129,13 @@ struct WaitingMail: Sendable {
     }
 
     func isAffectedByNewRule(
-        _ key: JobKey, _ jobs: borrowing JobTable, _ queue: borrowing MessageQueue, _ rules: MailRules
+        _ key: JobKey, _ jobs: borrowing JobTable, _ queue: borrowing MessageQueue
     ) -> Bool {
         let (generation, message) = jobs.read(key) { ($0.routingGeneration, $0.message) }
         guard generation != review.generation else { return false }
         return jobs.job(key).recipients.contains {
             review.hasRuleChanged(for: queue[message].recipients[Int($0)].address.domainKey, since: generation)
-                || rules.senderHold(on: queue[message].recipients[Int($0)], of: message, queue) != nil
+
         }
     }
 

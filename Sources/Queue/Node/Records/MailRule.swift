@@ -5,7 +5,7 @@ internal import SMTP
 /// Administrative rules for future mail: a cluster record `rule/…`.
 package struct MailRule: Hashable, Sendable {
     /// The mail that a rule applies to. Addresses and domains are in lower case.
-    package enum Subject: Hashable, Sendable {
+    package enum Subject: Hashable, Codable, Sendable {
         case user(String)
         /// The sender: `ann@example.net`, `@example.net` for a whole domain, `<>` for bounces.
         case from(String)
@@ -34,6 +34,8 @@ package struct MailRule: Hashable, Sendable {
     package var subject: Subject
     package var action: Action
     package var by: String
+    /// Whether Baton set it by itself. `by` does not tell, because an operator's account may be named `baton` too.
+    package private(set) var isAutomatic = false
     package var reason: String
     package var at: WallTime
     /// When the rule expires; nil if it never does.
@@ -48,6 +50,11 @@ package struct MailRule: Hashable, Sendable {
         self.reason = reason
         self.at = at
         self.until = until
+    }
+
+    init(automaticHoldOn subject: Subject, reason: String, at: WallTime) {
+        self.init(subject, .hold, by: Node.systemActorName, reason: reason, at: at)
+        isAutomatic = true
     }
 
     /// The record's key. A subject can have one suspension, and a destination also one redirection.
@@ -81,6 +88,8 @@ package struct MailRule: Hashable, Sendable {
         }
         self.subject = subject
         by = texts[.by]
+        // Releases up to 0.5.0 stored only the name.
+        isAutomatic = Bool(texts[.automatic]) ?? (by == Node.systemActorName)
         reason = texts[.reason]
         at = texts.at
         until = record.expiry
@@ -92,6 +101,7 @@ package struct MailRule: Hashable, Sendable {
         if case .redirect(let upstream) = action { texts[.upstream] = upstream }
         if case .sender(let scope) = subject { texts.set(scope) }
         texts[.by] = String(by.prefix(64))
+        texts[.automatic] = String(isAutomatic)
         texts[.reason] = String(reason.prefix(400))
         texts.at = at
         return RecordWrite(key: key, value: texts.bytes, expiry: until)
@@ -150,6 +160,12 @@ extension MailRule.Subject {
         }
     }
 
+    /// The subjects that cover all mail of this user and sender.
+    static func all(user: String, sender: Address?) -> [MailRule.Subject] {
+        let senders = sender.map { [$0.description.lowercased(), "@" + $0.domainKey] } ?? ["<>"]
+        return (user.isEmpty ? [] : [.user(user)]) + senders.map(MailRule.Subject.from)
+    }
+
     /// The subject as a phrase, such as `of user shop`, `from ann@example.net` or `to example.org`.
     package var descriptionPhrase: String {
         switch self {
@@ -192,31 +208,15 @@ struct MailRules: Sendable {
 
     var isEmpty: Bool { all.isEmpty }
 
-    private func suspension(_ subject: MailRule.Subject, at now: WallTime) -> MailRule? {
+    func suspension(_ subject: MailRule.Subject, at now: WallTime) -> MailRule? {
         suspensions[subject].flatMap { $0.isInForce(at: now) ? $0 : nil }
     }
 
     /// The suspension that applies to this user or sender. A rejection takes precedence over a hold.
     func suspension(user: String, sender: Address?, at now: WallTime) -> MailRule? {
         guard !suspensions.isEmpty else { return nil }
-        var found: [MailRule?] = []
-        if !user.isEmpty { found.append(suspension(.user(user), at: now)) }
-        if let sender {
-            found.append(suspension(.from(sender.description.lowercased()), at: now))
-            found.append(suspension(.from("@" + sender.domainKey), at: now))
-        } else {
-            found.append(suspension(.from("<>"), at: now))
-        }
-        let all = found.compactMap { $0 }
+        let all = MailRule.Subject.all(user: user, sender: sender).compactMap { suspension($0, at: now) }
         return all.first { $0.action == .reject } ?? all.first
-    }
-
-    /// The suspension of this user (or unauthenticated client) at `place`, which is a provider's name or a domain.
-    func suspension(user: String, client: @autoclosure () -> String, at place: String, at now: WallTime) -> MailRule? {
-        guard !suspensions.isEmpty else { return nil }
-        let subject: MailRule.Subject =
-            user.isEmpty ? .clientToProvider(client(), provider: place) : .userToProvider(user, provider: place)
-        return suspension(subject, at: now)
     }
 
     func suspension(to recipient: Address, at now: WallTime) -> MailRule? {

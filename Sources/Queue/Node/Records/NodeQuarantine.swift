@@ -35,14 +35,12 @@ extension Node {
         }
     }
 
-    /// Writes an ordinary `hold` frame.
+    /// Holds the message as a command does, which also ends its transactions.
     mutating func holdQuarantined(_ key: MessageKey) {
-        let isHeld = queue[key].recipients.indices.allSatisfy {
-            queue[key].recipients.state($0) == .held || queue[key].recipients.state($0).isFinished
-        }
-        guard !isHeld else { return }
-        let hold = Command(
-            .hold, queue[key].id, by: Node.systemActorName, reason: "quarantined because it crashed a node")
-        handleCommand(turn.makeTicket(), hold)
+        let isHeld = queue[key].recipients.allSatisfy { $0.state == .held || $0.isFinished }
+        guard !isHeld, let hold = Stop.quarantine(queue[key].id).hold else { return }
+        var command = Command(.hold, queue[key].id, by: hold.by, reason: hold.reason)
+        command.cause = hold.cause
+        handleCommand(turn.makeTicket(), command)
     }
 }

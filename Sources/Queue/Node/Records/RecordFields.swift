@@ -20,6 +20,8 @@ struct RecordFields: Sendable {
         case tag = 12
         case content = 13
         case traffic = 14
+        /// Whether Baton set a rule by itself: `true` or `false`.
+        case automatic = 15
     }
 
     private var texts: [UInt64: String] = [:]

@@ -4,30 +4,6 @@ internal import SMTP
 
 /// Looks addresses up in the suppression list, and among those who have unsubscribed.
 extension SuppressionList {
-    /// The entry that stops a try.
-    func suppression(
-        of position: Int, _ message: borrowing Message, _ stored: SuppressionLookupResult, at now: Now,
-        _ configuration: NodeConfiguration
-    ) -> Suppression? {
-        let (address, check) = (message.recipients[position].address, configuration.suppressions.check)
-        guard check != .off, !stored.isEmpty, !configuration.recipients.isArchive(address) else { return nil }
-        if message.isOwnReport, check != .routing {
-            // Someone who wants no mail still learns of their own bounces, if their address exists.
-            return stored.entry(named: address.description, at: now).flatMap { $0.cause == .bounce ? $0 : nil }
-        }
-        // An operator's entry for an alias applies to its targets. A client's ORCPT is no alias of ours.
-        if let alias = message.options.recipient(position).originalAddress,
-            let entry = stored.suppression(of: alias, at: now), !entry.isAutomatic,
-            configuration.recipients.forwards(alias, to: address)
-        {
-            return entry
-        }
-        guard let entry = stored.suppression(of: address, at: now) else { return nil }
-        // A resend is new mail for its upstream, so it is checked like a submission.
-        if check == .routing || message.wasResent { return entry.isOptOut || !message.isAlert ? entry : nil }
-        if message.bypassesComplaints, entry.isCaused(by: message.userName) { return nil }
-        return entry.isOptOut ? entry : nil
-    }
 
     /// Whether new messages have to be checked for suppressed recipients.
     func mayBounceSuppressed(_ configuration: NodeConfiguration) -> Bool {
@@ -54,16 +30,6 @@ extension SuppressionList {
         index.suspendTry(of: key, forced: forced, until: ticket)
         turn.emit(.suppressions(.find(ticket, keys: keys)))
         return true
-    }
-
-    func isUnsubscribed(
-        _ position: Int, _ key: MessageKey, _ stored: SuppressionLookupResult, _ queue: borrowing MessageQueue,
-        _ now: Now
-    ) -> Bool {
-        !stored.isEmpty
-            && index.unsubscriptionKeys(of: position, queue[key]).contains {
-                stored.records[$0]?.isVisible(at: now.wall) == true
-            }
     }
 
     /// Whether a recipient may have opted out since the job's try looked the addresses up.

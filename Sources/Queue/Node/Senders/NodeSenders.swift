@@ -72,7 +72,7 @@ extension Node {
             else { continue }
             // A broadcast that has finished has no mail to hold.
             if let id = scope.broadcast.flatMap({ ULID(text: $0) }), journals[JournalID(id)] == nil { continue }
-            let rule = MailRule(.sender(scope), .hold, by: Node.systemActorName, reason: reason, at: now.wall)
+            let rule = MailRule(automaticHoldOn: .sender(scope), reason: reason, at: now.wall)
             writeInternalRecords([rule.write])
         }
     }

@@ -22,21 +22,17 @@ struct SenderHolds: Sendable {
 
     func contains(_ scope: SenderScope) -> Bool { scopes(of: scope.wholeSenderScope).contains { $0.contains(scope) } }
 
-    /// The rule that holds this recipient, unless the operator has released it since.
-    func rule(for recipient: Recipient, of message: borrowing Message) -> MailRule? {
-        guard !isEmpty, let sender = message.sender else { return nil }
-        for (scope, rule) in bySender[sender] ?? [] where rule.at > recipient.releasedAt {
-            if scope.selects(message, to: recipient.address) { return rule }
-        }
-        return nil
+    /// The rules that cover one recipient's copy of a message.
+    func rules(for address: Address, of message: borrowing Message) -> [MailRule] {
+        guard !isEmpty, let sender = message.sender else { return [] }
+        var found: [MailRule] = []
+        for (scope, rule) in bySender[sender] ?? [] where scope.selects(message, to: address) { found.append(rule) }
+        return found
     }
 
     /// How many of the sender's lists, tags or its bulk mail Baton has put on hold within the last day.
     func recentCategoryHoldCount(of sender: SenderScope, at now: WallTime) -> Int {
-        bySender[sender]?.count {
-            $0.scope.hasCategories && $0.rule.by == Node.systemActorName && now - $0.rule.at < .days(1)
-        }
-            ?? 0
+        bySender[sender]?.count { $0.scope.hasCategories && $0.rule.isAutomatic && now - $0.rule.at < .days(1) } ?? 0
     }
 
     /// The scope to hold after a finding: a wider one, if narrow holds have not stopped the sender.

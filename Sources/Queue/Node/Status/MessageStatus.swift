@@ -1,3 +1,4 @@
+package import Journal
 package import Primitives
 internal import SMTP
 
@@ -18,6 +19,10 @@ package struct MessageStatus: Sendable {
         package var due: WallTime?
         package var lastReply: String
         package var upstream: String
+        /// What stops an unfinished recipient.
+        package var stops: [Stop] = []
+        /// The holds that the journal records, for a backup.
+        package var holds: [Hold] = []
     }
 
     package var id: MessageID
@@ -27,6 +32,8 @@ package struct MessageStatus: Sendable {
     package var sender: String
     /// The authenticated user's name; empty if there is none.
     package var user = ""
+    /// The client's address and port; empty if it has logged in.
+    package var client = ""
     package var recipients: [RecipientStatus]
     package var size: ByteCount
     package var messageIDField: String
@@ -34,34 +41,45 @@ package struct MessageStatus: Sendable {
     package var isUncertain: Bool
     package var due: WallTime?
     package var content: ContentReference
-    /// Where `StoredField.read` finds the message's stored fields; nil if it has none.
+    /// Where `AcceptRecord.read` finds the message's stored fields and its user's address; nil if it has neither.
     package var acceptFrameOffset: UInt64?
     /// The positions of the unfinished recipients that match the filter; nil when no filter was applied.
     package var matchingRecipientIndices: [Int]?
 }
 
 extension Node {
-    package func message(_ id: MessageID, at now: Now) -> MessageStatus? {
-        queue.key(of: id).flatMap {
-            queue[$0].isFinishedButKept ? nil : queue.status(of: queue[$0], jobs, waits.destinations, at: now)
-        }
+    /// - Parameter optOuts: The result of looking up `optOutKeys(of:)`. Without it, the stops lack opt-outs.
+    package func message(
+        _ id: MessageID, optOuts: SuppressionLookupResult = SuppressionLookupResult(), at now: Now
+    ) -> MessageStatus? {
+        guard let key = queue.key(of: id), !queue[key].isFinishedButKept else { return nil }
+        return queue.status(
+            of: queue[key], jobs, waits.destinations, StopCheck(self, optOuts: optOuts, at: now), at: now)
+    }
+
+    package func optOutKeys(of id: MessageID) -> [String] {
+        guard let key = queue.key(of: id) else { return [] }
+        return suppressions.index.keys(forTryOf: queue[key], checksList: configuration.suppressions.check != .off)
     }
 }
 
 extension MessageQueue {
     func status(
-        of message: borrowing Message, _ jobs: borrowing JobTable, _ destinations: DestinationBackOffs, at now: Now
+        of message: borrowing Message, _ jobs: borrowing JobTable, _ destinations: DestinationBackOffs,
+        _ check: StopCheck, at now: Now
     ) -> MessageStatus {
         MessageStatus(
             id: message.id, journal: message.journal, state: state(of: message, jobs, at: now),
             accepted: message.accepted,
-            sender: message.reversePath?.description ?? "<>", user: message.userName,
+            sender: message.reversePath?.description ?? "<>", user: message.userName, client: message.clientAddress,
             recipients: message.recipients.enumerated().map { position, recipient in
                 MessageStatus.RecipientStatus(
                     address: recipient.address.description, state: message.stateName(for: position, at: now),
                     tries: Int(recipient.tries), due: destinations.due(of: recipient, at: now),
                     lastReply: recipient.lastReply,
-                    upstream: recipient.upstream)
+                    upstream: recipient.upstream,
+                    stops: recipient.isFinished ? [] : check.stops(of: position, in: message),
+                    holds: recipient.isFinished ? [] : recipient.holds.all)
             }, size: ByteCount(bytes: message.size),
             messageIDField: String(decoding: message.messageIDField, as: UTF8.self), attempts: Int(message.attempts),
             isUncertain: message.isPossibleDuplicate,

@@ -1,3 +1,4 @@
+internal import Journal
 package import Primitives
 internal import Routing
 package import SMTP
@@ -22,18 +23,42 @@ package struct QueueFilter: Sendable {
     package var upstream: String?
     package var state: MessageStatus.State?
     package var olderThan: Duration?
+    package var since: WallTime?
+    /// A broadcast has a journal of its own.
+    package var broadcast: JournalID?
+    /// Excludes mail that certainly lacks one of these. The index has only hashes, so the caller must check the matches.
+    package var possibleCategories: [MailCategories.Name] = []
     package var uncertainOnly = false
     /// Excludes mail that waits for the send time that its sender chose.
     package var withoutScheduled = false
     /// Ignores finished recipients when matching a message.
     package var unfinishedOnly = false
-    /// Lets the state `unconfirmed` also match kept mail that its upstream has reported as deferred.
+    /// Lets the state `unconfirmed` also match kept mail that its upstream has reported as deferred, as `ids` do.
     package var includesDeferredKeptMail = false
+    /// Selects, instead of the queued recipients, those that an upstream has accepted and that may be sent again: the kept ones,
+    /// and those that a resend has queued. A report that arrives during the search therefore hides no recipient.
+    package var sentOnly = false
     package var ids: [ClosedRange<ULID>] = []
     /// Only messages with a higher id.
     package var after: ULID?
+    /// Like `after`, for the messages of single journals.
+    package var afterInJournal: [JournalID: ULID] = [:]
+    /// If not empty, selects only the recipients that a rule on one of these subjects has held.
+    package var heldBy: [MailRule.Subject] = []
+    /// Excludes the recipients that have one of these exemptions, or a later one from the same rule.
+    fileprivate var excludedExemptions: [HoldChange.Exemption] = []
 
     package init() {}
+
+    /// Excludes the recipients that an operator has released from the holds on these subjects.
+    ///
+    /// - Parameter rules: The rules in force. A release from an earlier rule on the same subject does not count.
+    package mutating func excludeMail(releasedFrom subjects: [MailRule.Subject], _ rules: [MailRule]) {
+        excludedExemptions = subjects.map(MailRule.key(suspending:)).map { key in
+            rules.first { $0.key == key }?.exemption
+                ?? HoldChange.Exemption(rule: HoldCause(ruleKey: key), createdAt: WallTime(milliseconds: 0))
+        }
+    }
 }
 
 /// A search of the whole queue, spread over turns of the event loop. It first scans the queue for the oldest matches, and
@@ -51,6 +76,10 @@ package struct QueueSearch: Sendable {
     private let from: SearchPattern?
     private let to: SearchPattern?
     private let messageID: SearchPattern?
+    /// Requests can have thousands of complete ids, so these are not compared one by one.
+    private let wholeIDs: Set<ULID>
+    private let idPrefixes: [ClosedRange<ULID>]
+    private let categoryHashes: [UInt32]
     private let limit: Int
     /// The next slot of the queue to scan; nil when the scan is complete.
     private var nextSlot: Int? = 0
@@ -66,6 +95,9 @@ package struct QueueSearch: Sendable {
         from = filter.from.map(SearchPattern.init(address:))
         to = filter.to.map(SearchPattern.init(address:))
         messageID = filter.messageID.map(SearchPattern.init(substring:))
+        categoryHashes = filter.possibleCategories.map(\.stableHash)
+        wholeIDs = Set(filter.ids.filter { $0.lowerBound == $0.upperBound }.map(\.lowerBound))
+        idPrefixes = filter.ids.filter { $0.lowerBound != $0.upperBound }
     }
 
     mutating func add(_ id: MessageID, _ key: MessageKey) {
@@ -89,9 +121,7 @@ package struct QueueSearch: Sendable {
         guard let start = nextSlot else { return }
         let places = start..<min(queue.slotCount, start + min(most, queue.slotCount))
         queue.forEach(in: places) { key, message in
-            let candidates =
-                filter.state == .unconfirmed ? message.keptRecipientCount : message.unfinishedRecipientCount
-            if candidates > 0, listed.contains(message.journal), matches(message, providers, at: now) {
+            if hasCandidates(message), listed.contains(message.journal), matches(message, providers, at: now) {
                 add(message.id, key)
             }
         }
@@ -101,7 +131,7 @@ package struct QueueSearch: Sendable {
     /// Builds the status of about `most` recipients. Returns true when no match is left.
     mutating func buildMatchStatuses(
         in queue: borrowing MessageQueue, _ jobs: borrowing JobTable, _ destinations: DestinationBackOffs,
-        _ providers: Providers, most: Int,
+        _ check: StopCheck, _ providers: Providers, most: Int,
         at now: Now
     ) -> Bool {
         var budget = most
@@ -110,10 +140,11 @@ package struct QueueSearch: Sendable {
                 budget -= 1
                 continue
             }
-            var status = queue.status(of: queue[key], jobs, destinations, at: now)
+            var status = queue.status(of: queue[key], jobs, destinations, check, at: now)
             let isKept = filter.state == .unconfirmed
             let selected = status.recipients.indices.filter {
-                queue[key].recipients.state($0).isFinished == isKept && matches($0, of: queue[key], providers, at: now)
+                (filter.sentOnly || queue[key].recipients.state($0).isFinished == isKept)
+                    && matches($0, of: queue[key], providers, at: now)
             }
             status.matchingRecipientIndices = selected
             if isKept {
@@ -128,17 +159,34 @@ package struct QueueSearch: Sendable {
         return true
     }
 
+    private func hasCandidates(_ message: borrowing Message) -> Bool {
+        if filter.state == .unconfirmed { return message.keptRecipientCount > 0 }
+        if filter.sentOnly { return message.keptRecipientCount > 0 || message.wasResent }
+        if message.isCancelled, filter.state != .cancelled, filter.ids.isEmpty { return false }
+        return message.unfinishedRecipientCount > 0
+    }
+
     private func matches(_ message: borrowing Message, _ providers: Providers, at now: Now) -> Bool {
         if filter.uncertainOnly, !message.isPossibleDuplicate { return false }
-        if message.isCancelled, filter.state != .cancelled, filter.ids.isEmpty { return false }
         if let after = filter.after, message.id.ulid <= after { return false }
-        if !filter.ids.isEmpty, !filter.ids.contains(where: { $0.contains(message.id.ulid) }) { return false }
+        if !filter.afterInJournal.isEmpty, let after = filter.afterInJournal[message.journal], message.id.ulid <= after
+        {
+            return false
+        }
+        if !filter.ids.isEmpty, case let id = message.id.ulid, !wholeIDs.contains(id),
+            !idPrefixes.contains(where: { $0.contains(id) })
+        {
+            return false
+        }
         if let from, !from.matches(message.reversePath?.bytes ?? Array("<>".utf8)) { return false }
         if let user = filter.user, message.userName != user { return false }
         if let scope = filter.sender, scope.wholeSenderScope != message.sender { return false }
         if let batch = filter.batch, !message.isInBatch(batch) { return false }
         if let client = filter.client, message.clientIP != client { return false }
         if let wanted = messageID, !wanted.matches(message.messageIDField) { return false }
+        if let since = filter.since, message.accepted < since { return false }
+        if let broadcast = filter.broadcast, message.journal != broadcast { return false }
+        for hash in categoryHashes where !message.categories.mayContain(hash) { return false }
         if let older = filter.olderThan, now.wall - message.accepted < older { return false }
         for position in message.recipients.indices where matches(position, of: message, providers, at: now) {
             return true
@@ -150,14 +198,21 @@ package struct QueueSearch: Sendable {
         let isUnconfirmed =
             filter.state == .unconfirmed
             && message.recipients.read(position) {
-                filter.includesDeferredKeptMail ? $0.keptSince != nil : $0.isUnconfirmed
+                filter.includesDeferredKeptMail || !filter.ids.isEmpty ? $0.keptSince != nil : $0.isUnconfirmed
             }
         let state = isUnconfirmed ? .unconfirmed : message.state(of: position, at: now)
         if let wanted = filter.state, state != wanted { return false }
         // Cancelled mail appears only on request.
         if state == .cancelled, filter.state == nil, filter.ids.isEmpty { return false }
         if state == .scheduled, filter.withoutScheduled { return false }
-        if state == nil, filter.unfinishedOnly { return false }
+        if filter.sentOnly {
+            let (isKept, wasResent) = message.recipients.read(position) {
+                ($0.keptSince != nil, !$0.failedUpstreams.isEmpty)
+            }
+            guard isKept || wasResent && state != nil && state != .cancelled else { return false }
+        } else if state == nil, filter.unfinishedOnly {
+            return false
+        }
         if let isSelected = filter.recipient,
             !isSelected(message.recipients[position].address, message.options.recipient(position).originalAddress)
         {
@@ -165,6 +220,16 @@ package struct QueueSearch: Sendable {
         }
         return message.recipients.read(position) { recipient in
             if let to, !to.matches(recipient.address.bytes) { return false }
+            guard
+                filter.heldBy.isEmpty
+                    || filter.heldBy.contains(where: { recipient.holds.all.contains(where: $0.hasPlaced) })
+            else { return false }
+            for excluded in filter.excludedExemptions
+            where recipient.holds.exemptions.contains(where: {
+                $0.rule == excluded.rule && $0.createdAt >= excluded.createdAt
+            }) {
+                return false
+            }
             if let scope = filter.sender, !scope.selects(message, to: recipient.address) { return false }
             if let provider = filter.provider, !matchesDomainOrProvider(provider, recipient.address, providers) {
                 return false
@@ -195,7 +260,8 @@ extension Node {
                 queue, listed: journals.journalsReportedHere(at: now, cluster), router.providers, most: most, at: now)
         }
         return !walk.isScanning
-            && walk.buildMatchStatuses(in: queue, jobs, waits.destinations, router.providers, most: most, at: now)
+            && walk.buildMatchStatuses(
+                in: queue, jobs, waits.destinations, StopCheck(self, at: now), router.providers, most: most, at: now)
     }
 
     /// The result of a search. It has no messages unless the search is complete.

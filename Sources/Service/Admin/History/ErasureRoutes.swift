@@ -67,8 +67,8 @@ extension AdminAPI {
         for (name, value, state, what) in queued where address == canonicalAddress(address) {
             remains += await look(in: "the queue") { () throws(ServiceError) in
                 let filter = [(name: name, value: value), (name: "state", value: state)].filter { !$0.value.isEmpty }
-                let count = try await QueueService(services).list(.init(query: Query(items: filter)), ids: [], limit: 1)
-                    .matched
+                let selection = try MailFilter(query: Query<QueueParameter>(items: filter))
+                let count = try await QueueService(services).list(selection, ids: [], limit: 1).matched
                 let options = filter.map { "--\($0.name) \($0.value.shellQuoted)" }.joined(separator: " ")
                 return count == 0 ? nil : "\(count) \(what): baton queue list \(options)"
             }

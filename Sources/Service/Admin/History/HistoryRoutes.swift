@@ -1,8 +1,10 @@
+internal import Campaigns
 internal import HTTP
 internal import History
 internal import MailHistory
 internal import NodeServices
 internal import Primitives
+internal import QueueControl
 internal import Routing
 
 /// The routes that query the message history.
@@ -11,50 +13,58 @@ extension AdminAPI {
 
     func mailQuery(_ request: RoutedRequest, _ parameters: Query<MailParameter>) async throws(ServiceError) -> MailQuery
     {
-        var query = MailQuery()
         let now = await services.state.time()
+        let selection = try MailFilter(query: parameters)
+        var query = try mailQuery(selection, at: now)
         for (name, value) in try parameters.validated() {
             switch name {
-            case .to: query.to = value
-            case .from: query.from = value
-            case .subject:
-                // Limit the length, because SQLite limits the conditions in a query and only 255 bytes of a subject are stored.
-                guard value.utf8.count <= 500 else {
-                    throw ServiceError("subject: longer than 500 bytes; give fewer words")
-                }
-                query.subject = value
-            case .messageId: query.messageID = value
             case .queueId:
                 guard !value.isEmpty else {
                     throw ServiceError("queueId: expected the id from an upstream's reply, got nothing")
                 }
                 query.queueID = value
-            case .user: query.user = value
-            case .upstream: query.upstream = value
-            case .tag: query.tag = value
             case .reply: query.reply = value
             case .complained: query.isComplaint = value != "0" && value != "false"
-            case .uncertain: query.isUncertain = value != "0" && value != "false"
-            case .state:
-                guard let state = MailRow.State(name: value) else {
-                    let names = MailRow.State.allCases.map(\.name).joined(separator: ", ")
-                    throw ServiceError("state: expected one of \(names), refused, got \(value)")
-                }
-                query.state = state
             case .late:
                 guard let duration = Duration(text: value) else {
                     throw ServiceError("late: expected a duration such as 1h, got \(value)")
                 }
                 query.minimumDelay = duration
-            case .since: query.since = try parsePeriodBoundary(value, name.rawValue, now)
-            case .until: query.until = try parsePeriodBoundary(value, name.rawValue, now)
+            case .until: query.until = min(query.until, try parsePeriodBoundary(value, name.rawValue, now))
             case .id: query.ids = try Parse.idRange(value)
             case .addressPart: query.addressSubstring = value
-            case .limit, .text: break
+            case .to, .from, .subject, .messageId, .user, .upstream, .tag, .broadcast, .uncertain, .state, .since,
+                .olderThan, .limit, .text:
+                break
             case .ids, .rows: throw ServiceError("unknown parameter \(name)")
             }
         }
         query.limit = try request.limit(otherwise: 100)
+        return query
+    }
+
+    /// The history records neither lists nor clients, so `MailParameter` lacks these conditions.
+    private func mailQuery(_ selection: MailFilter, at now: WallTime) throws(ServiceError) -> MailQuery {
+        guard selection.subject?.utf8.count ?? 0 <= RequestLimits.maximumSubjectFilterBytes else {
+            throw ServiceError(
+                "subject: longer than \(RequestLimits.maximumSubjectFilterBytes) bytes; give fewer words")
+        }
+        var query = MailQuery()
+        (query.to, query.from, query.user, query.upstream) = (
+            selection.to, selection.from, selection.user, selection.upstream
+        )
+        (query.subject, query.messageID, query.tag) = (selection.subject, selection.messageId, selection.tag)
+        query.isUncertain = selection.uncertain ?? false
+        if let text = selection.broadcast { query.broadcastTag = broadcastTag(of: try Parse.id(text, "broadcast")) }
+        if let text = selection.since { query.since = try parsePeriodBoundary(text, "since", now) }
+        if let age = try selection.minimumAge() { query.until = now + (Duration.zero - age) }
+        if let text = selection.state {
+            guard let state = MailRow.State(name: text) else {
+                let names = MailRow.State.allCases.map(\.name).joined(separator: ", ")
+                throw ServiceError("state: expected one of \(names), refused, got \(text)")
+            }
+            query.state = state
+        }
         return query
     }
 

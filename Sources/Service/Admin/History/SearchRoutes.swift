@@ -8,7 +8,7 @@ internal import Submission
 /// Searches accepted and refused mail. Refusals are replicated to every node, so they are read locally.
 extension AdminAPI {
     private static let refusedMailSearchParameters: Set<MailParameter> = [
-        .text, .to, .from, .addressPart, .user, .reply, .since, .until, .limit,
+        .text, .to, .from, .addressPart, .user, .reply, .since, .until, .olderThan, .limit,
     ]
 
     func findMail(_ request: RoutedRequest, _ parameters: Query<MailParameter>) async throws(ServiceError)

@@ -54,7 +54,9 @@ extension AdminAPI {
         }
         let isFirst = ["records", "store"].contains(part) && query[.after] ?? "" == ""
         if !audited.covers(firstPage: isFirst ? "\(part) \(query[.node] ?? "")" : nil, for: reader) {
-            await auditRead(.init("\(part) and further pages, without POST backup"), as: "backup", request)
+            await services.audit(
+                .init("\(part) and further pages, without POST backup"), by: viewer(request, "backup"),
+                waitsForMajority: false)
         }
         return response
     }
@@ -66,18 +68,13 @@ extension AdminAPI {
     /// - Parameter form: The form in which the content was revealed, if not as the message itself.
     func auditContentAccess(of ids: [String], as form: String? = nil, _ request: RoutedRequest) async {
         guard !ids.isEmpty else { return }
-        var view = AuditedChange(listing: ids)
-        if let form { view.subject += " (\(form))" }
-        if ids.count > AuditedChange.maximumListedNames { view.messageIDs = ids }
-        await auditRead(view, as: "queue view", request)
+        await services.auditContentAccess(of: ids, as: form, by: viewer(request, "queue view"))
     }
 
-    private func auditRead(_ view: AuditedChange, as action: String, _ request: RoutedRequest) async {
-        let viewer = Caller(
+    private func viewer(_ request: RoutedRequest, _ action: String) -> Caller {
+        Caller(
             name: viewerName(request), reason: request.reason, clientAddress: caller(request).clientAddress,
             auditAction: action)
-        // An export must stay fast in a cluster that has lost its majority.
-        await services.audit(view, by: viewer, waitsForMajority: false)
     }
 
     /// A GET has no body, so on the socket a command names its operator in the query.

@@ -89,15 +89,20 @@ extension AdminAPI {
         (action.ids, action.by, action.reason) = (
             [id.description], request.callerName, "quarantine \(verb.rawValue)"
         )
+        action.cause = .quarantine
         // Retry, because the message's owner may still be taking over, or may not have seen the release yet.
         for _ in 0..<25 {
-            let found = try await QueueService(services).list(.init(), ids: [id.description], limit: 1)
+            let found = try await QueueService(services).listTargets(of: action, .init(), ids: [id.description])
             if found.messages.isEmpty, found.silent.isEmpty { return "is no longer queued" }
             if let owner = found.messages.first?.owner {
                 var answer = QueueActionAnswer(action, matched: 1)
                 await QueueService(services).forward(owner, [id.description], action, into: &answer)
-                if QueueActionAnswer.doneOutcomes.contains(where: { answer.outcomes[$0] != nil }) { return nil }
-                if answer.outcomes[CommandAnswer.nothingToDo.rawValue] != nil {
+                if answer.outcomes[CommandAnswer.sent.rawValue] != nil { return "is already sent" }
+                if QueueActionAnswer.doneOutcomes.contains(where: { answer.outcomes[$0] != nil }) {
+                    return answer.stops?.remaining.contains { $0.kind != "quarantine" } == true
+                        ? "stays stopped; see baton queue show \(id)" : nil
+                }
+                if [CommandAnswer.nothingToDo, .stopped].contains(where: { answer.outcomes[$0.rawValue] != nil }) {
                     return "is unchanged; see baton queue show \(id)"
                 }
             } else if found.messages.isEmpty {

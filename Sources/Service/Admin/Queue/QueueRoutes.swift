@@ -10,20 +10,40 @@ extension AdminAPI {
     {
         let after = try parameters[.after].map { text throws(ServiceError) in try Parse.id(text, "after") }
         return try await queue(request).list(
-            QueueActionRequest.Filter(query: parameters), ids: parameters[all: .id],
+            selection(request, parameters), ids: parameters[all: .id],
             after: after, limit: request.limit(otherwise: 100))
+    }
+
+    func summarizeQueue(_ request: RoutedRequest, _ parameters: Query<QueueParameter>) async throws(ServiceError)
+        -> QueueSummaryAnswer
+    {
+        try await queue(request).summary(selection(request, parameters), by: parameters[.by] ?? "to")
+    }
+
+    private func selection(_ request: RoutedRequest, _ parameters: Query<QueueParameter>) throws(ServiceError)
+        -> MailFilter
+    {
+        let selection = try MailFilter(query: parameters)
+        // A list may come from the message's header, which a filter would let the role `read` guess.
+        guard selection.list == nil || isPeer || hasOperateRole(request) else {
+            throw ServiceError("list: this filter needs the role operate", .forbidden)
+        }
+        return selection
     }
 
     func performQueueAction(_ request: RoutedRequest, _ body: QueueActionRequest) async throws(ServiceError)
         -> QueueActionAnswer
     {
         // Reject unknown filter keys, because ignoring a misspelled one would select more mail than intended.
-        let known = QueueActionRequest.Filter.userFilterKeys
+        let known = MailFilter.userKeys
         if let key = body.filterKeys.first(where: { !known.contains($0) }), !(isPeer && key == "sender") {
             throw ServiceError("filter: unknown key \(key); expected \(known.joined(separator: ", "))")
         }
+        var body = body
+        if !isPeer { (body.rules, body.cause, body.discardsKeptMail) = (nil, nil, nil) }
         var answer = try await queue(request).performAction(body, for: caller(request))
         if !isPeer { answer.affected = nil }
+        if !isPeer, answer.remaining == 0 { answer.next = nil }
         return answer
     }
 

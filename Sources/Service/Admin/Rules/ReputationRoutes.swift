@@ -33,18 +33,24 @@ extension AdminAPI {
     {
         let asked = try body.senderScope()
         let isDryRun = body.dryRun == true
-        let holds: [(scope: SenderScope, rule: MailRule)] = await services.state.status().rules.compactMap { rule in
+        let rules = await services.state.status().rules
+        var holds: [(scope: SenderScope, rule: MailRule)] = rules.compactMap { rule in
             if case .sender(let scope) = rule.subject, asked.contains(scope) { (scope, rule) } else { nil }
         }
+        // Otherwise the hold may be one of `queue suspend --hold`.
+        if holds.isEmpty, asked == asked.wholeSenderScope, let user = asked.user, verb == .release {
+            holds = rules.filter { $0.subject == .user(user) && $0.action == .hold }.map { (asked, $0) }
+        }
         guard !holds.isEmpty else {
-            throw ServiceError("no hold is for mail \(asked.descriptionPhrase); see baton status", .notFound)
+            throw ServiceError(
+                "no hold is for mail \(asked.descriptionPhrase); see baton rule list. To act on a part of a held sender's mail, use baton queue \(verb.rawValue)",
+                .notFound)
         }
         let scopes = holds.contains { $0.scope == asked } ? [asked] : holds.map(\.scope)
         var answer = EndSenderHoldsAnswer(
             holds: holds.map {
                 "mail \($0.descriptionPhrase) is held by \($1.by)\($1.reason.isEmpty ? "" : ": ")\($1.reason)"
             })
-        var isComplete = true
         var broadcasts = 0
         if verb == .cancel {
             let ids = try await campaignService(request).cancelBroadcasts(in: scopes, isDryRun: isDryRun)
@@ -53,75 +59,39 @@ extension AdminAPI {
             if scopes.contains(where: { $0.to != nil && $0.content == nil }) {
                 answer.holds.append("after a loop, this also cancels unrelated mail to that recipient")
             }
-            for scope in scopes where !isDryRun {
-                let kept = try await QueueService(services, reach: .cluster).cancelUnconfirmedMail(
-                    of: scope, for: caller(request))
-                if kept.outcomes["done", default: 0] < kept.matched { isComplete = false }
-            }
         }
-        // Remove the hold rules only after acting on their mail, so that `status` still shows the problem after a failure. Cancel
-        // deferred mail as well as held mail, because a rule holds a deferred message only at its next attempt.
-        isComplete =
-            try await performQueueAction(
-                verb, on: scopes, onlyHeld: verb == .release, isDryRun: isDryRun, request, &answer) && isComplete
-        guard isComplete, !isDryRun else {
+        let (result, hasEnded) = try await end(
+            holds.map(\.rule), by: verb, as: .init("mail \(asked.descriptionPhrase)"), isDryRun: isDryRun, request)
+        (answer.matched, answer.remaining, answer.stops) = (result.matched, result.remaining, result.stops)
+
+        if isDryRun { (answer.samples, answer.groups) = (await describe(result.samples, request), result.groups) }
+        guard hasEnded else {
             answer.text =
                 isDryRun ? "nothing was changed" : "some messages remain, and so does the hold; repeat the action"
             return answer
         }
-        let removals = holds.map { RecordWrite(key: $0.rule.key, value: nil) }
-        try await auditAndRequireMajority(
-            services.records.write(removals), as: .init("mail \(asked.descriptionPhrase)"),
-            request)
-        // Nodes keep holding mail until they see the removal, so wait and repeat. Sleep fails only on cancellation.
-        try? await Task.sleep(for: .seconds(1))
-        answer.done = try await performQueueAction(verb, on: scopes, onlyHeld: true, isDryRun: false, request, &answer)
+        answer.done = await isComplete(result)
+        let count = result.matched - (result.stops?.stoppedMessages ?? 0)
         answer.text =
-            "the hold has ended; messages \(verb == .cancel ? "cancelled" : "released"): \(answer.matched)"
+            "the hold has ended; messages \(verb == .cancel ? "cancelled" : "released"): \(count)"
             + (answer.done ? "" : "; some may still be held: baton queue list --state held")
+        if let count = result.notResent { answer.text += "; sent messages that will not be resent: \(count)" }
         // A broadcast cancels its own messages, so `matched` may lack them.
         if broadcasts > 0 { answer.text += "; broadcasts cancelled, with all their remaining mail: \(broadcasts)" }
         return answer
     }
 
-    /// Returns whether the action reached every message.
-    private func performQueueAction(
-        _ verb: Command.Verb, on scopes: [SenderScope], onlyHeld: Bool, isDryRun: Bool, _ request: RoutedRequest,
-        _ answer: inout EndSenderHoldsAnswer
-    ) async throws(ServiceError) -> Bool {
-        let (queue, caller) = (QueueService(services, reach: .cluster), caller(request))
-        var isComplete = true
-        for scope in scopes {
-            var (action, filter) = (QueueActionRequest(verb: verb.rawValue), QueueActionRequest.Filter())
-            (filter.sender, filter.user, filter.client, filter.state) = (
-                scope, scope.user, scope.client, onlyHeld ? "held" : nil
-            )
-            (action.filter, action.dryRun, action.reason) = (filter, isDryRun, caller.reason)
-            let result = try await queue.performAction(
-                action,
-                for: Caller(
-                    name: caller.name, reason: caller.reason, clientAddress: caller.clientAddress, auditAction: "queue")
-            )
-            answer.matched += result.matched
-            answer.remaining += result.remaining
-            // Only live nodes must respond, because a dead node's journals are taken over by others.
-            let isUnanswered = await services.otherNodes().contains {
-                $0.status.isAlive && result.silent.contains($0.name)
-            }
-            if isUnanswered || result.remaining > 0
-                || result.outcomes["tryAgain"] ?? result.outcomes["undecided"] != nil
-            {
-                isComplete = false
-            }
-            for sample in result.samples where isDryRun && answer.samples.count < 6 {
-                let content = try? await queue.content(of: queue.message(sample.id))
-                if content != nil { await auditContentAccess(of: [sample.id], as: "subject", request) }
-                let subject = content.map(EncodedWordDecoder.subject) ?? "(cannot be read)"
-                answer.samples.append(
-                    "\(sample.id)  \(sample.sender) to \(sample.matchedRecipients?.first ?? ""): \(subject)")
-            }
+    /// A line for each message, with its subject.
+    private func describe(_ samples: [MessageAnswer], _ request: RoutedRequest) async -> [String] {
+        let queue = QueueService(services, reach: .cluster)
+        var lines: [String] = []
+        for sample in samples {
+            let content = try? await queue.content(of: queue.message(sample.id))
+            if content != nil { await auditContentAccess(of: [sample.id], as: "subject", request) }
+            let subject = content.map(EncodedWordDecoder.subject) ?? "(cannot be read)"
+            lines.append("\(sample.id)  \(sample.sender) to \(sample.matchedRecipients?.first ?? ""): \(subject)")
         }
-        return isComplete
+        return lines
     }
 }
 

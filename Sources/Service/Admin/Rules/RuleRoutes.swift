@@ -1,3 +1,4 @@
+internal import QueueControl
 internal import AdminTypes
 internal import Cluster
 internal import ClusterStatus
@@ -53,21 +54,57 @@ extension AdminAPI {
         return DoneAnswer(text: AdminAPI.confirmationText(rule))
     }
 
+    /// Ends a hold rule, and releases the mail that nothing else stops.
+    func releaseRule(_ request: RoutedRequest, _ body: RuleRequest) async throws(ServiceError) -> QueueActionAnswer {
+        guard body.action == "hold" else { throw ServiceError("action: expected hold, got \(body.action)") }
+        let (rule, isDryRun) = (try await existingRule(body), body.dryRun == true)
+        var (answer, hasEnded) = try await end(
+            [rule], by: .release, as: .init(body.auditSubject), isDryRun: isDryRun, request)
+
+        let unfinished =
+            isDryRun ? "nothing was changed" : "some messages remain, and so does the rule; repeat the action"
+        answer.done = await isComplete(answer) && hasEnded
+        answer.text = hasEnded ? AdminAPI.removalText(rule) : unfinished
+        return answer
+    }
+
     func removeRule(_ request: RoutedRequest, _ body: RuleRequest) async throws(ServiceError) -> DoneAnswer {
-        let subject = try AdminAPI.parseRuleSubject(body)
-        let isRedirect = body.action == "redirect"
-        let key = isRedirect ? MailRule.key(redirecting: subject) : MailRule.key(suspending: subject)
-        let what = "mail \(subject.descriptionPhrase)"
-        guard let rule = await services.state.status().rules.first(where: { $0.key == key }) else {
-            throw ServiceError("\(what) is not \(isRedirect ? "redirected" : "suspended or held")", .notFound)
-        }
+        let rule = try await existingRule(body)
+        let left = rule.action == .hold ? try await leaveHold(of: rule, request) : []
         try await auditAndRequireMajority(
-            services.records.write([RecordWrite(key: key, value: nil)]),
+            services.records.write([RecordWrite(key: rule.key, value: nil)]),
             as: .init(body.auditSubject), request)
+        let others = await services.state.status().rules
+            .filter { $0.key != rule.key && $0.subject.sender != nil && $0.subject.sender == rule.subject.sender }
+            .map { "mail \($0.subject.descriptionPhrase) is still \($0.action == .hold ? "held" : "rejected")" }
+        return DoneAnswer(text: ([AdminAPI.removalText(rule)] + left + others).joined(separator: "; "))
+    }
+
+    /// The rule that the request names. A user or client without a suspension stands for the hold on all its mail.
+    private func existingRule(_ body: RuleRequest) async throws(ServiceError) -> MailRule {
+        let held = body.sender.map(MailRule.Subject.sender) ?? body.wholeClient
+        let subject = if let held { held } else { try AdminAPI.parseRuleSubject(body) }
+        let isRedirect = body.action == "redirect"
+        var keys = [isRedirect ? MailRule.key(redirecting: subject) : MailRule.key(suspending: subject)]
+        if case .user = subject, !isRedirect, let sender = subject.sender {
+            keys.append(MailRule.key(suspending: .sender(sender)))
+        }
+        let rules = await services.state.status().rules
+        if let rule = keys.lazy.compactMap({ key in rules.first { $0.key == key } }).first { return rule }
+        let what = "mail \(subject.descriptionPhrase)"
+        guard !rules.contains(where: { $0.subject.sender != nil && $0.subject.sender == subject.sender }) else {
+            throw ServiceError(
+                "no rule is for exactly the \(what), but its sender has others: baton rule list", .notFound)
+        }
+        throw ServiceError("\(what) is not \(isRedirect ? "redirected" : "suspended or held")", .notFound)
+    }
+
+    private static func removalText(_ rule: MailRule) -> String {
+        let what = "mail \(rule.subject.descriptionPhrase)"
         switch rule.action {
-        case .reject: return DoneAnswer(text: "\(what) is accepted again")
-        case .hold: return DoneAnswer(text: "new \(what) is no longer held")
-        case .redirect: return DoneAnswer(text: "\(what) follows its route again")
+        case .reject: return "\(what) is accepted again"
+        case .hold: return "new \(what) is no longer held"
+        case .redirect: return "\(what) follows its route again"
         }
     }
 
@@ -108,6 +145,22 @@ extension AdminAPI {
     }
 }
 
+extension MailRule.Subject {
+    /// The user or client whose mail, or a part of it, this selects.
+    fileprivate var sender: SenderScope? {
+        switch self {
+        case .user(let name), .userToProvider(let name, _): SenderScope(user: name)
+        case .clientToProvider(let address, _): SenderScope(user: "", client: address)
+        case .sender(let scope): scope.wholeSenderScope
+        case .from, .toDomain: nil
+        }
+    }
+}
+
 extension RuleRequest {
+    fileprivate var wholeClient: MailRule.Subject? {
+        mail == "client" && provider == nil ? SenderScope(user: "", client: value).map(MailRule.Subject.sender) : nil
+    }
+
     fileprivate var auditSubject: String { "\(mail) \(value)" + (provider.map { " at \($0)" } ?? "") }
 }

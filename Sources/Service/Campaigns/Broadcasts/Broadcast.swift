@@ -83,12 +83,11 @@ struct Broadcast: Sendable {
         return held.last { $0.contains(scope) }
     }
 
+    var auditSubject: String { "\(id) to \(definition.list.auditSubject)" }
+
     var hasContactsToProcess: Bool { !isCancelled && !progress.cursor.isComplete(contacts: definition.contacts) }
 
-    /// The prefix of the tag that identifies a broadcast's messages in the event log.
-    static let tagPrefix = "broadcast-"
-
-    var tag: String { Broadcast.tagPrefix + id.description }
+    var tag: String { broadcastTag(of: id.ulid) }
 
     var answer: BroadcastAnswer {
         var counts = progress.cursor

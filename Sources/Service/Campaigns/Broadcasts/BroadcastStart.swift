@@ -22,7 +22,7 @@ extension CampaignService {
     func startBroadcast(_ asked: BroadcastRequest) async throws(ServiceError) -> BroadcastAnswer {
         let store = broadcastStore
         // The broadcast's own tag counts towards the limits on labels. It has no id yet, but all ids are equally long.
-        let tag = Broadcast.tagPrefix + ULID(high: 0, low: 0).description
+        let tag = broadcastTag(of: .zero)
         let draft = try await draft(asked, tag: tag, keepingIDs: asked.dryRun != true, store)
         let list = draft.definition.list
         guard

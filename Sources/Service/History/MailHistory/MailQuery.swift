@@ -18,6 +18,8 @@ package struct MailQuery: Hashable, Sendable {
     package var user: String?
     package var upstream: String?
     package var tag: String?
+    /// A second tag, which identifies a broadcast.
+    package var broadcastTag: String?
     package var state: MailRow.State?
     /// A substring of the last reply. Successful replies are searched only if `state` selects them.
     package var reply: String?
@@ -170,7 +172,7 @@ struct DaySearch {
             guard try database.has(table: "uncertain") else { return nil }
             add("key IN (SELECT row FROM uncertain)")
         }
-        if let tag = query.tag {
+        for tag in [query.tag, query.broadcastTag].compactMap(\.self) {
             guard hasNotes else { return nil }
             add("(SELECT is_tagged FROM noted WHERE row = key) AND " + MailNote.hasTagSQL("= ?"), .text(tag))
         }

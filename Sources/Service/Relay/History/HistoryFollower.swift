@@ -127,7 +127,7 @@ package final class HistoryFollower: Sendable {
 
     package var isEnabled: Bool { limits.withLock { $0.retention != nil } }
 
-    var keepsSubjects: Bool { limits.withLock { $0.retention != nil && $0.hasSubjects } }
+    package var keepsSubjects: Bool { limits.withLock { $0.retention != nil && $0.hasSubjects } }
 
     /// Erasures apply even while the history is off, since trace files are still written.
     package var erasures: Erasures { history.erasures }

@@ -46,6 +46,15 @@ extension HistoryFollower {
         await lookUp { history throws(DatabaseError) in try history.find(ids, recipients: recipients) }
     }
 
+    package func subjects(of ids: [MessageID], matching words: String?) async -> Result<
+        [MessageID: RecordedSubject], DatabaseError
+    > {
+        await catchUp()
+        return await read(on: queryThreads.searches) { history throws(DatabaseError) in
+            try history.subjects(of: ids, matching: words)
+        }
+    }
+
     /// The time of the oldest stored message, the history's size, and the dates whose files are damaged.
     package func storageSummary() async -> Result<(begin: WallTime?, size: ByteCount, damaged: [String]), DatabaseError>
     {

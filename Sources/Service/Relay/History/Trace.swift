@@ -74,7 +74,7 @@ struct TraceBuilder {
             writingNode = record.owner.node
             addTakeover(record, frame.header.epoch)
         case .hold(let command) where command.message == id:
-            addCommand(command.restorableUntil == nil ? "held" : "cancelled (restorable for a limited time)", command)
+            addCommand(command.holdDescription, command)
         case .release(let command) where command.message == id: addCommand("released", command)
         case .cancel(let command) where command.message == id:
             addCommand("cancelled", command)
@@ -224,5 +224,19 @@ struct TraceBuilder {
         trace.areLabelsTemplateData = StoredField.templated.occurs(in: acceptRecord.headerFields)
         trace.labels = StoredField.label.values(in: acceptRecord.headerFields)
         return trace
+    }
+}
+
+extension CommandRecord {
+    /// What a `hold` frame did.
+    fileprivate var holdDescription: String {
+        guard let holdChange else {
+            return restorableUntil == nil ? "held" : "cancelled (restorable for a limited time)"
+        }
+        switch holdChange.added {
+        case .cancelled?: return "cancelled (restorable for a limited time)"
+        case nil: return holdChange.ended == [.cancelled] ? "restored to its holds" : "released from some of its holds"
+        default: return "held"
+        }
     }
 }

@@ -64,6 +64,7 @@ package final class NodeHost: @unchecked Sendable {
     lazy var peerRequests = PeerRequests(self)
     lazy var requestClaims = RequestClaimHost(self)
     lazy var readLeases = ReadLeaseHost(self)
+    private(set) lazy var stopSources = StopSourceHost(self)
     private lazy var clockWatch = ClockWatch(self)
 
     private var effects: [NodeEffect] = []
@@ -227,15 +228,18 @@ package final class NodeHost: @unchecked Sendable {
 
     /// Reads the stored fields of the accept frame at this offset; nil if the read fails.
     func storedFields(at offset: UInt64, of content: ContentReference) async -> [String]? {
-        var header = content
-        (header.cachedSegment, header.byteRanges) = (
-            nil, [ContentPiece(offset: offset, byteCount: UInt32(FrameHeader.size))]
-        )
-        await waitUntilWritten(header)
-        let (files, journal) = (disk.files, content.journal)
+        await waitUntilWritten(frameAt: offset, of: content)
+        let files = disk.files
         return await readerThread.run {
-            try? StoredField.read(at: offset, of: journal) { try files.read(journal, at: $0, count: $1).get() }
+            files.acceptRecord(at: offset, of: content.journal).map { StoredField.encodeForExport($0.headerFields) }
         }
+    }
+
+    func waitUntilWritten(frameAt offset: UInt64, of content: ContentReference) async {
+        var header = content
+        header.cachedSegment = nil
+        header.byteRanges = [ContentPiece(offset: offset, byteCount: UInt32(FrameHeader.size))]
+        await waitUntilWritten(header)
     }
 
     /// Waits until the content is in the local journal file. Delivery starts once a majority has the message, so the local write

@@ -157,6 +157,15 @@ package final class RelayHandle: @unchecked Sendable {
         await onLoop { [host] in host.withNode { ask(&$0, Clock.now()) } }
     }
 
+    package func messageWithOptOuts(_ id: MessageID) async -> MessageStatus? {
+        await onLoopAsync { host in
+            let keys = host.withNode { $0.optOutKeys(of: id) }
+            // A store that cannot be read stops the mail, and is shown as a stop of its own.
+            let found = keys.isEmpty ? nil : try? await host.storeHost.suppressions.list.records(keys).get()
+            return host.withNode { $0.message(id, optOuts: SuppressionLookupResult(found ?? []), at: Clock.now()) }
+        }
+    }
+
     package func explainRoute(_ subject: RouteMatchInput) async -> RouteExplanation {
         var found = await read { $0.explain(subject, at: $1) }
         let names = found.upstreams.map(\.name)
@@ -183,6 +192,11 @@ package final class RelayHandle: @unchecked Sendable {
     package func trace(_ id: MessageID) async -> Trace? {
         let (history, end) = (traceFiles, Clock.instant() + RelayHandle.traceTimeout)
         return await traceThread.run { history.trace(id, until: end) }
+    }
+
+    func finishedAddresses(of ids: Set<MessageID>) async throws -> [MessageID: Set<String>] {
+        let (history, end) = (traceFiles, Clock.instant() + RelayHandle.traceTimeout)
+        return try await traceThread.run { Result { try history.finishedAddresses(of: ids, until: end) } }.get()
     }
 
     /// The SMTP transcripts of a message's attempts that are still in memory.

@@ -32,6 +32,11 @@ extension JournalFiles {
         return bytes
     }
 
+    /// Nil if the frame cannot be read.
+    func acceptRecord(at offset: UInt64, of journal: JournalID) -> AcceptRecord? {
+        try? AcceptRecord.read(at: offset, of: journal) { try read(journal, at: $0, count: $1).get() }
+    }
+
     /// Reads exactly `count` bytes of a journal. A short read is an error.
     func read(_ journal: JournalID, at offset: UInt64, count: Int) -> Result<[UInt8], FileError> {
         guard let file = self[journal] else { return .failure(FileError("read", "journal \(journal)", code: ENOENT)) }

@@ -3,7 +3,7 @@
 // Addresses, subjects, replies and reasons are untrusted. They only ever become text nodes or attribute values;
 // only content/preview.js parses HTML.
 
-import { formatTime } from "./format.js";
+import { countOf, formatTime } from "./format.js";
 
 /**
  * @typedef {Node | string | null} Child Null is skipped.
@@ -88,9 +88,15 @@ export function warning(text) {
   return element("p", { class: "banner warn" }, text);
 }
 
-/** @param {{silent: string[], damaged?: string[], completeUpTo?: string}} response */
-export function incompleteWarning({ silent, damaged = [], completeUpTo }) {
+/** @param {number} count */
+export function uncheckedText(count) {
+  return `${countOf(count, "message")} not selected, because the subject is not recorded or the journal cannot be read`;
+}
+
+/** @param {{silent: string[], damaged?: string[], completeUpTo?: string, unchecked?: number}} response */
+export function incompleteWarning({ silent, damaged = [], completeUpTo, unchecked }) {
   const reasons = [];
+  if (unchecked) reasons.push(uncheckedText(unchecked));
   if (silent.length > 0) reasons.push(`no response from ${silent.join(", ")}`);
   if (damaged.length > 0) reasons.push(`the history of ${damaged.join(", ")} is damaged`);
   if (completeUpTo) reasons.push(`the history is catching up, and complete only up to ${formatTime(completeUpTo)}`);

@@ -36,6 +36,18 @@ export const PROVIDER = {
   name: "provider", label: "Mailbox provider", placeholder: "any", choices: () => recentValues("provider", "30d"),
 };
 
+/** @type {Field[]} The conditions that select mail both in the queue and in the history. */
+export const SELECTION = [
+  { name: "to", label: "To", placeholder: "@example.net" },
+  { name: "from", label: "From", placeholder: "@example.net" },
+  USER,
+  TAG,
+  { name: "subject", label: "Subject" },
+  { name: "broadcast", label: "Broadcast", placeholder: "its ID" },
+  UPSTREAM,
+  { name: "since", label: "Since", placeholder: "2d, or a date", choices: usualAges },
+];
+
 export async function usualAges() {
   return ["15m", "1h", "6h", "1d", "7d", "30d"];
 }

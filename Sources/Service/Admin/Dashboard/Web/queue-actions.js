@@ -2,14 +2,18 @@
 
 import { posting } from "./actions.js";
 import { post } from "./api.js";
-import { element, incompleteWarning, note } from "./elements.js";
+import { element, incompleteWarning, note, uncheckedText } from "./elements.js";
 import { capitalized, countOf, formatCount, formatRecipients, formatSender } from "./format.js";
+import { addGroups, groupLists } from "./groups.js";
 import { queueWord } from "./states.js";
 import { latestStatus } from "./status.js";
+import { addStops, endedStops, remainingStops, remainingText } from "./stops.js";
 
 /**
  * @typedef {{ids: string[]} | {filter: object} | {all: true}} Selection
  * @typedef {{matched: number, outcomes: Record<string, number>, remaining: number, silent: string[],
+ *   next?: Record<string, string>, notResent?: number, stops?: import("./stops.js").StopReport,
+ *   unchecked?: number, groups?: import("./groups.js").Groups,
  *   samples: {sender: string, recipients: {address: string}[], matchedRecipients?: string[]}[]}} ActionResult
  */
 
@@ -17,7 +21,7 @@ import { latestStatus } from "./status.js";
 export const QUEUE_VERBS = {
   retry: "Baton attempts delivery now. Held messages stay held.",
   hold: "Held messages are not sent until you release them.",
-  release: "Held messages are sent now.",
+  release: "Held messages are sent now, unless something else stops them.",
   redirect: "The next delivery attempt goes through the upstream that you choose.",
   cancel: "The sender is not notified. You can restore a cancelled message for 24 hours.",
   restore: "Cancelled messages return to the queue.",
@@ -31,6 +35,7 @@ const OUTCOMES = {
   unanswered: "done, but may have arrived already",
   notFound: "no longer in the queue",
   nothingToDo: "unchanged, because the action does not apply",
+  stopped: "unchanged, because something else stops them",
   quarantined: "unchanged, because quarantined (see the Cluster page)",
   tryAgain: "unchanged for now (try again)",
   scheduled: "unchanged, because scheduled mail can only be sent early to all of its recipients",
@@ -43,30 +48,59 @@ const OUTCOMES = {
  * @param {ActionResult} result
  * @returns {import("./actions.js").Outcome}
  */
-function describe(verb, { outcomes, remaining, silent }) {
+function describe(verb, { outcomes, remaining, silent, stops, notResent, unchecked }) {
   const parts = Object.entries(outcomes).map(([name, count]) => `${formatCount(count)} ${OUTCOMES[name] ?? name}`);
+  if (stops?.stoppedMessages) parts.push(remainingText(stops));
   if (remaining > 0) parts.push(`${formatCount(remaining)} remaining (repeat the action)`);
+  if (unchecked) parts.push(uncheckedText(unchecked));
   if (silent.length > 0) parts.push(`no response from ${silent.join(", ")}`);
-  const isComplete = parts.length === 1 && "done" in outcomes;
+  const isComplete = parts.length === 0 ? Boolean(notResent) : parts.length === 1 && "done" in outcomes;
+  if (notResent) parts.push(`${countOf(notResent, "sent message")} will not be resent`);
   const text = `${capitalized(verb)}: ${parts.join("; ") || "no message matched"}.`;
   return { text, tone: isComplete ? "good" : "warn" };
 }
 
 /**
- * Shows a sample of the mail that is held for its sender's reputation, and ends the hold.
+ * Continues a bulk action for as long as it makes progress, and sums up the responses.
+ * @param {object} request
+ */
+async function performToEnd(request) {
+  /** @type {ActionResult} */
+  const all = await post("queue/actions", request);
+  for (let left = Infinity; all.remaining > 0 && all.remaining < left;) {
+    left = all.remaining;
+    /** @type {ActionResult} */
+    const { matched, outcomes, remaining, next, silent, stops, notResent, unchecked, groups } =
+      await post("queue/actions", { ...request, after: all.next });
+    all.matched += matched - left;
+    if (all.groups && groups) addGroups(all.groups, groups);
+    if (unchecked) all.unchecked = (all.unchecked ?? 0) + unchecked;
+    if (notResent) all.notResent = (all.notResent ?? 0) + notResent;
+    for (const [name, count] of Object.entries(outcomes)) all.outcomes[name] = (all.outcomes[name] ?? 0) + count;
+    if (all.stops && stops) addStops(all.stops, stops);
+    Object.assign(all, { remaining, next, silent: [...new Set([...all.silent, ...silent])] });
+  }
+  return all;
+}
+
+/**
+ * Shows the groups of the mail that is held for its sender's reputation, and ends the hold.
  * @param {"release" | "cancel"} verb
  * @param {object} sender
  * @returns {Promise<import("./actions.js").Prompt>}
  */
 export async function heldSenderPrompt(verb, sender) {
-  /** @type {{holds: string[], matched: number, samples: string[]}} */
-  const { holds, matched, samples } = await post(`reputation/${verb}`, { ...sender, dryRun: true });
+  /** @type {{holds: string[], samples: string[]} & Pick<ActionResult, "matched" | "stops" | "groups">} */
+  const { holds, matched, samples, stops, groups } = await post(`reputation/${verb}`, { ...sender, dryRun: true });
   const label = `${capitalized(verb)} ${countOf(matched, "message")}`;
   return {
     title: `${label}?`,
     details: [
       ...holds.map(hold => element("p", {}, capitalized(hold))),
-      element("ul", {}, ...samples.map(sample => element("li", {}, sample))),
+      // Unless subjects are recorded, only the samples show them.
+      groups?.subject ? null : element("ul", {}, ...samples.map(sample => element("li", {}, sample))),
+      ...groupLists(groups, matched),
+      ...remainingStops(stops),
       note(`${QUEUE_VERBS[verb]} The hold ends, so new mail is delivered.`),
       verb === "cancel" ? note("A broadcast that the hold has stopped is cancelled permanently.") : null,
     ],
@@ -94,23 +128,29 @@ function scopeNote(selection) {
 export async function queueActionPrompt(verb, selection) {
   const upstreams = verb === "redirect" ? (await latestStatus()).upstreams.map(({ name }) => name) : [];
   /** @type {ActionResult} */
-  const preview = await post("queue/actions", { verb, ...selection(), upstream: upstreams[0], dryRun: true });
-  if (preview.matched === 0) return { title: `No messages to ${verb}`, details: [incompleteWarning(preview)] };
+  const preview = await performToEnd({ verb, ...selection(), upstream: upstreams[0], dryRun: true });
+  if (preview.matched === 0 && !preview.notResent) {
+    return { title: `No messages to ${verb}`, details: [incompleteWarning(preview)] };
+  }
   const samples = preview.samples.map(({ sender, recipients, matchedRecipients }) => element("li", {},
     `${formatSender(sender)} to ${formatRecipients(matchedRecipients ?? recipients.map(({ address }) => address))}`));
-  const others = preview.matched - samples.length;
   const label = `${capitalized(verb)} ${countOf(preview.matched, "message")}`;
   return {
     title: `${label}?`,
     details: [
       incompleteWarning(preview),
-      element("ul", {}, ...samples, others > 0 ? element("li", {}, `and ${formatCount(others)} more`) : null),
+      samples.length === preview.matched ? element("ul", {}, ...samples) : null,
+      ...groupLists(preview.groups, preview.matched),
+      ...endedStops(preview.stops),
+      ...remainingStops(preview.stops),
+      preview.notResent
+        ? note(`${countOf(preview.notResent, "sent message")} will not be resent. This cannot be undone.`) : null,
       scopeNote(selection()),
       note(QUEUE_VERBS[verb]),
     ],
     fields: verb === "redirect" ? [{ name: "upstream", label: "Upstream", options: upstreams }] : [],
     confirm: label,
     isDestructive: verb === "cancel" || verb === "bounce",
-    submit: async values => describe(verb, await post("queue/actions", { verb, ...selection(), ...values })),
+    submit: async values => describe(verb, await performToEnd({ verb, ...selection(), ...values })),
   };
 }

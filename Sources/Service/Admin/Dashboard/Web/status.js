@@ -47,7 +47,7 @@ import { markRegionsStale, refreshRegions } from "./live.js";
  *   acceptedPerSecond?: number, sentPerSecond?: number, syncP99Seconds?: number, diskFreeBytes?: number,
  *   diskTotalBytes?: number, clientConnections?: number, seenBy: string[]}} NodeStatus
  * @typedef {{mail: string, value: string, provider?: string, action: string, upstream?: string, by: string,
- *   reason: string, until?: string}} Rule
+ *   reason: string, until?: string, sender?: Record<string, string | undefined>}} Rule
  * @typedef {{node: string, alive: boolean, lost: boolean, lagBytes?: number}} Replica
  * @typedef {{id: string, owner?: string, state: string, bytes: number, unfinished: number,
  *   copies: Replica[]}} JournalStatus

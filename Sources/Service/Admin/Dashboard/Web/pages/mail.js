@@ -3,7 +3,7 @@
 import { get } from "../api.js";
 import { exportButton } from "../csv.js";
 import { badge, heading, incompleteWarning, link, messageURL, note, pageURL, section, warning } from "../elements.js";
-import { TAG, UPSTREAM, USER, usualAges } from "../filters.js";
+import { SELECTION, usualAges } from "../filters.js";
 import { formatCount, formatDate, formatDuration, formatSender, formatTime } from "../format.js";
 import { bareAddress, searchForm, valuesIn } from "../forms.js";
 import { live } from "../live.js";
@@ -29,14 +29,8 @@ const FIELDS = [
     options: ["", "delivered", "deferred", "waiting", "held", "bounced", "expired", "suppressed", "cancelled",
       "refused"],
   },
-  UPSTREAM,
-  USER,
-  TAG,
-  { name: "since", label: "Since", placeholder: "2d, or a date", choices: usualAges },
+  ...SELECTION,
   { name: "until", label: "Until", placeholder: "2h, or a date", choices: usualAges },
-  { name: "to", label: "To", placeholder: "@example.net" },
-  { name: "from", label: "From", placeholder: "@example.net" },
-  { name: "subject", label: "Subject" },
   { name: "reply", label: "Reply contains" },
   { name: "messageId", label: "Message-ID" },
   { name: "queueId", label: "Upstream's queue ID" },

@@ -12,6 +12,7 @@ import {
 import { live } from "../live.js";
 import { queueActionPrompt } from "../queue-actions.js";
 import { queueWord } from "../states.js";
+import { stopList } from "../stops.js";
 
 /**
  * @typedef {{id: string, accepted: string, sender: string, recipients: string[], bytes: number, messageId: string,
@@ -94,6 +95,7 @@ async function summary(trace) {
         "From": formatSender(trace.sender),
         "To": formatRecipients(trace.recipients),
         "State": element("span", {}, ...states.flatMap(one => [badge(one), " "])),
+        "Stopped by": stopList(trace.message?.recipients ?? []),
         "Suppressed": suppressionLinks(mail),
         "Last reply": trace.message?.recipients.find(one => one.state !== "delivered" && one.lastReply)?.lastReply,
         "Delivered": `${trace.delivered} of ${trace.recipients.length}`,

@@ -1,55 +1,55 @@
 // The queue: a filter, a summary, the oldest messages with bulk actions, and the rules for future mail.
 
-import { actionButton, posting } from "../actions.js";
+import { actionButton } from "../actions.js";
 import { get, hasRole } from "../api.js";
 import {
-  badge, buttons, element, heading, incompleteWarning, link, messageURL, note, pageURL, section, tabs, withDetail,
+  badge, buttons, element, heading, incompleteWarning, link, messageURL, note, pageURL, section, tabs, warning,
+  withDetail,
 } from "../elements.js";
-import { UPSTREAM, USER, usualAges } from "../filters.js";
+import { SELECTION, usualAges } from "../filters.js";
 import {
-  capitalized, countOf, formatCount, formatDuration, formatRecipients, formatSender, formatSize, formatTime,
+  capitalized, countOf, formatCount, formatDuration, formatRecipients, formatSender, formatSize,
 } from "../format.js";
 import { filterForm, valuesIn } from "../forms.js";
 import { live } from "../live.js";
 import { QUEUE_VERBS, queueActionPrompt } from "../queue-actions.js";
+import { ruleList } from "../rules.js";
 import { queueWord } from "../states.js";
-import { latestStatus } from "../status.js";
 import { table } from "../table.js";
 
 /**
  * @typedef {import("../forms.js").Values} Values
  * @typedef {{id: string, state: string, uncertain: boolean, ageSeconds: number, sender: string,
- *   recipients: {address: string, state: string, lastReply: string}[]}} QueuedMessage
+ *   recipients: {address: string, state: string, lastReply: string, stops?: import("../stops.js").Stop[]}[]
+ *   }} QueuedMessage
  * @typedef {{key: string, state?: string, messages: number, recipients: number, bytes: number,
  *   oldestSeconds: number}} QueueGroup
  */
 
 /** @type {import("../forms.js").Field[]} */
 const FIELDS = [
-  { name: "to", label: "To", placeholder: "@example.net" },
-  { name: "from", label: "From", placeholder: "@example.net" },
-  USER,
-  UPSTREAM,
+  ...SELECTION,
   {
     name: "state", label: "State", optionText: queueWord,
     options: ["", "due", "sending", "retrying", "waiting", "held", "scheduled", "cancelled", "unconfirmed"],
   },
   { name: "olderThan", label: "Older than", placeholder: "2h", choices: usualAges },
+  { name: "client", label: "Client", placeholder: "an IP address" },
+  { name: "list", label: "List" },
   { name: "uncertain", label: "Only uncertain", type: "checkbox" },
 ];
 const GROUPS = ["destination", "from", "upstream", "state", "reply"];
 const SHOWN_GROUPS = 10, SHOWN_MESSAGES = 50;
-/** @type {Record<string, string | undefined>} */
-const RULE_SUBJECTS = { user: "from user", client: "from client", from: "from", toDomain: "to" };
 
 /**
  * @param {string} by
  * @param {Values} filter
  */
 async function summary(by, filter) {
-  /** @type {{rows: QueueGroup[], matched: number, counted: number}} */
-  const { rows, matched, counted } = await get("queue/summary", { by, ...filter });
+  /** @type {{rows: QueueGroup[], matched: number, counted: number, silent: string[]}} */
+  const { rows, matched, counted, silent } = await get("queue/summary", { by, ...filter });
   return [
+    incompleteWarning({ silent }),
     table("groups", rows.slice(0, SHOWN_GROUPS), [
       {
         title: capitalized(by), layout: "text",
@@ -61,7 +61,8 @@ async function summary(by, filter) {
       { title: "Oldest", layout: "number", value: row => formatDuration(row.oldestSeconds) },
     ]),
     rows.length > SHOWN_GROUPS ? note(`These are the largest ${SHOWN_GROUPS} groups.`) : null,
-    counted < matched ? note(`They cover ${formatCount(counted)} of ${countOf(matched, "message")}.`) : null,
+    counted < matched
+      ? warning(`The time ran out, so this lacks up to ${countOf(matched - counted, "newer message")}.`) : null,
   ];
 }
 
@@ -142,9 +143,9 @@ class MessageList {
   }
 
   async load() {
-    /** @type {{matched: number, messages: QueuedMessage[], silent: string[]}} */
+    /** @type {{matched: number, messages: QueuedMessage[], silent: string[], remaining?: number}} */
     const list = await get("queue", { ...this.filter, limit: String(SHOWN_MESSAGES) });
-    const { matched, messages } = list;
+    const { matched, messages, remaining } = list;
     this.listed = messages.map(({ id }) => id);
     // An action must never reach a message that the user no longer sees.
     this.selected = new Set(this.listed.filter(id => this.selected.has(id)));
@@ -160,47 +161,24 @@ class MessageList {
         { title: "Last reply", layout: "text", value: row => unfinished(row).find(one => one.lastReply)?.lastReply },
       ], this.isFiltered ? "No queued message matches the filter." : "The queue is empty."),
       matched > messages.length
-        ? note(`These are the oldest ${messages.length} of ${countOf(matched, "message")}.`) : null,
+        ? note(`These are the oldest ${messages.length} of ${remaining ? "up to " : ""}${countOf(matched, "message")}.`)
+        : null,
       this.filter.state ? null : note("Cancelled messages are ",
         link("listed separately", pageURL("queue", { ...this.filter, state: "cancelled" })), "."),
     ];
   }
 }
 
-/** @param {import("../status.js").Rule} rule */
-function ruleSubject({ mail, value, provider }) {
-  return `${RULE_SUBJECTS[mail] ?? mail} ${value}${provider ? ` to ${provider}` : ""}`;
-}
-
-async function rules() {
-  const { rules: found = [] } = await latestStatus();
-  if (found.length === 0) return [];
-  return [section(heading("Rules for future mail"), table("rules", found, [
-    { title: "Mail", value: ruleSubject },
-    { title: "Action", value: row => row.upstream ? `${row.action} to ${row.upstream}` : row.action },
-    { title: "Until", layout: "nowrap", value: row => row.until ? formatTime(row.until) : "no end" },
-    { title: "By", value: row => row.by },
-    { title: "Reason", layout: "text", value: row => row.reason },
-    {
-      title: "Actions", layout: "controls",
-      value: row => actionButton("operate", "Remove", () => ({
-        title: `Remove the rule to ${row.action} mail ${ruleSubject(row)}?`,
-        submit: posting("rules/remove",
-          { mail: row.mail, value: row.value, provider: row.provider, action: row.action }),
-      }), `the rule to ${row.action} mail ${ruleSubject(row)}`),
-    },
-  ]))];
-}
-
 /** @type {import("../elements.js").Page} */
 export function queuePage(parameters) {
   const by = parameters.get("by") ?? "destination";
   const filter = valuesIn(parameters, FIELDS);
+  const fields = FIELDS.filter(({ name }) => name !== "list" || hasRole("operate"));
   const list = new MessageList(filter);
   const groups = GROUPS.map(text => ({ text, url: pageURL("queue", { by: text, ...filter }), isCurrent: text === by }));
   return [
-    section(filterForm("queue", FIELDS, filter, "Filter", { by })),
-    live(rules, 2),
+    section(filterForm("queue", fields, filter, "Filter", { by })),
+    live(ruleList, 2),
     section(heading("Summary", tabs("Group by", groups)), live(() => summary(by, filter), 10)),
     section(heading("Messages, oldest first"), hasRole("operate") ? list.toolbar : null, live(() => list.load(), 5)),
   ];

@@ -180,7 +180,8 @@ async function credential(kind, name) {
 async function state(name) {
   /** @type {{rules: import("../status.js").Rule[]}} */
   const { rules } = await get("rules");
-  const rule = rules.find(one => one.mail === "user" && one.value === name && !one.provider);
+  const rule = rules.find(one => one.mail === "user" && one.value === name && !one.provider)
+    ?? rules.find(({ sender }) => sender?.user === name && Object.keys(sender).length === 1);
   const subject = { mail: "user", value: name };
   const action = rule
     ? actionButton("operate", "Resume", () => ({

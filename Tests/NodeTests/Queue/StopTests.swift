@@ -121,6 +121,24 @@ struct StopTests {
         #expect(probe.runningTransactions.map(\.message) == [other] && probe.message(id)?.state == .held)
     }
 
+    @Test(
+        "a node that may lack a rule sends nothing until it has caught up, or has waited for a lease",
+        arguments: [0, 1, 2])
+    func behind(ending: Int) throws {
+        let probe = NodeProbe("up") { $0.lease = .seconds(2) }.started()
+        let queued = probe.submit().id
+        probe.node.trustRules(until: probe.now.instant)
+        let new = probe.submit().id
+        try probe.connect("up")
+        probe.advance(.seconds(1))
+        #expect(probe.runningCount == 0)
+        if ending == 0 { probe.add(Self.domain) }
+        if ending < 2 { probe.node.trustRules(until: probe.now.instant + .seconds(3)) }
+        probe.advance(ending < 2 ? .milliseconds(100) : .milliseconds(1100))
+        #expect((probe.runningCount == 0) == (ending == 0))
+        #expect([queued, new].allSatisfy { (probe.message($0)?.state == .held) == (ending == 0) })
+    }
+
     @Test("the holds of 0.5.0 get their causes from their reasons")
     func released() {
         func hold(by: String, _ reason: String) -> Hold {

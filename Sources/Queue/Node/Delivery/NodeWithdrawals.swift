@@ -22,7 +22,7 @@ extension Node {
     /// Whether something stops the job's mail or may redirect it, or its journal is being transferred.
     private mutating func needsNewTry(_ key: JobKey, at lane: UpstreamID) -> Bool {
         guard
-            isStopped(key) || waits.isAffectedByNewRule(key, jobs, queue)
+            mustAwaitRules() || isStopped(key) || waits.isAffectedByNewRule(key, jobs, queue)
                 || transfers.waitsForJournal(key, at: lane, jobs, queue)
         else { return false }
         return queue[jobs.message(of: key)].pendingCommand == nil

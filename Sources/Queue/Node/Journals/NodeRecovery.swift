@@ -118,6 +118,7 @@ extension Node {
                     : DuplicateCause.twin.rawValue)
         }
         transfers.retryStranded(&queue, journals, cluster, now)
+        waits.ruleFreshness.recordGainedJournal()
         for key in keys where queue.contains(key) { queue.schedule(key) }
         if state == .serving { beginDueTries() }
         // If all messages are finished already, no later event would retire the journal.

@@ -88,7 +88,7 @@ struct MessageQueue: ~Copyable, Sendable {
         }
     }
 
-    private mutating func schedule(_ key: MessageKey, at time: Instant) {
+    mutating func schedule(_ key: MessageKey, at time: Instant) {
         var at = time
         if messages[key].recipients.count > MessageQueue.coarseScheduleRecipientCount {
             at = time + .nanoseconds(1_000_000_000 - time.nanoseconds % 1_000_000_000)

@@ -14,6 +14,7 @@ struct WaitingMail: Sendable {
     var review = QueueReview()
     private(set) var lifetimes: Lifetimes
     private(set) var unreadableSources: [StopSource] = []
+    var ruleFreshness = RuleFreshness()
     private let layout = InPlaceAccessMarker()
 
     mutating func reconfigure(_ configuration: NodeConfiguration) {

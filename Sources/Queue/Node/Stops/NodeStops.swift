@@ -11,6 +11,10 @@ extension Node {
     ///
     /// - Parameter optOuts: The result of the lookup for which this try has waited.
     mutating func applyStops(to key: MessageKey, forcing forced: [Int], optOuts: SuppressionLookupResult?) -> Bool {
+        if mustAwaitRules() {
+            queue.schedule(key, at: now.instant + RuleFreshness.retryInterval)
+            return false
+        }
         let isNeeded = StopCheck.isNeeded(by: self)
         if isNeeded, case let stops = StopCheck(self, at: now).stops(of: queue[key]), !stops.isEmpty {
             if isQuarantined(key) { holdQuarantined(key) }

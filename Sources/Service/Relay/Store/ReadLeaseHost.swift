@@ -185,6 +185,7 @@ final class ReadLeaseHost {
         if isCurrent { lastCurrentAt = now }
         let until = leases.values.map(\.acceptsUntil).min() ?? .distantFuture
         host.storeHost.setBehind(!isCurrent(.store))
+        if let end = leases[.records]?.acceptsUntil { host.withNode { $0.trustRules(until: end) } }
         guard until != host.sendingKeys.validUntil else { return }
         host.sendingKeys.validUntil = until
         host.withNode { $0.limitAdmission(until: until) }

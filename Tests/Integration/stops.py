@@ -5,6 +5,9 @@ import json
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
 
+import broadcasts
+from event_support import BUSY, Service
+from lists import load
 from releases import released_program
 from support import Stage, Upstream, check, command, equal, main, submit, succeed, until
 from tiers import declare
@@ -129,6 +132,37 @@ def cancel_beside_pause():
         scene.expect_sent("right@example.net")
 
 
+@declare("basic")
+def authors():
+    """A broadcast's pause and an unsubscribe say who set them, and why"""
+    with Stage() as stage:
+        service = Service(stage).start()
+        broadcasts.prepare(service, 1)
+        load(service, f"email,number\n{BUSY},1\n")
+        broadcast = broadcasts.start(service)
+        deferred = until(lambda: service.json("queue", "list", "--state", "deferred")["messages"], "one is deferred")
+        identifier = deferred[0]["id"]
+
+        def stops():
+            found = service.json("queue", "show", identifier)["recipients"][0].get("stops", [])
+            return [(stop["kind"], stop.get("by"), stop.get("reason")) for stop in found]
+
+        for reason in ("wrong price", "second thoughts"):
+            service.run("broadcast", "pause", broadcast, "--reason", reason)
+        author = next(one["by"] for one in service.json("audit")["entries"] if one["action"] == "broadcast pause")
+        equal(until(stops, "the pause stops the message"), [("pausedBroadcast", author, "wrong price")], "the pause")
+        check("wrong price" in service.run("trace", identifier), "the trace lacks the reason")
+        service.run("broadcast", "resume", broadcast)
+        until(lambda: not stops(), "the pause has ended")
+
+        response = service.call("POST", f"/api/v1/broadcasts/{broadcast}/pause", {})
+        equal(response.status, 200, response.body)
+        until(stops, "the application's pause stops the message")
+        service.run("unsubscribes", "add", BUSY, "--user", "shop", "--list", "news")
+        equal(stops(), [("pausedBroadcast", "shop", None), ("unsubscribe", "an operator", "added to the unsubscribes")],
+              "the stops")
+
+
 @declare("full", needs="released")
 def upgrade():
     """What the latest release has held stays held, and the same commands release it"""
@@ -155,4 +189,4 @@ def upgrade():
         scene.expect_sent("ann@paused.example", "bob@ended.example")
 
 
-main(overlapping, scopes, resume, resume_sender, cancel_beside_pause, upgrade)
+main(overlapping, scopes, resume, resume_sender, cancel_beside_pause, authors, upgrade)

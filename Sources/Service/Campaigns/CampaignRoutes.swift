@@ -58,12 +58,8 @@ extension CampaignAPI {
             },
             .bind(Endpoints.startBroadcast) { try await $0.campaignService($1).startBroadcast($2) },
             .bind(Endpoints.testBroadcast) { try await $0.campaignService($1).testBroadcast($2.broadcast) },
-            .bind(Endpoints.pauseBroadcast) {
-                try await $0.campaignService($1).pauseBroadcast($1.pathParameter, isPaused: true)
-            },
-            .bind(Endpoints.resumeBroadcast) {
-                try await $0.campaignService($1).pauseBroadcast($1.pathParameter, isPaused: false)
-            },
+            .bind(Endpoints.pauseBroadcast) { try await $0.campaignService($1).pauseBroadcast($1.pathParameter) },
+            .bind(Endpoints.resumeBroadcast) { try await $0.campaignService($1).resumeBroadcast($1.pathParameter) },
             .bind(Endpoints.cancelBroadcast) { try await $0.campaignService($1).cancelBroadcast($1.pathParameter) },
         ]
     }

@@ -1,9 +1,12 @@
 internal import Journal
 package import Node
-internal import Primitives
+package import Primitives
+internal import Relay
 
 /// One reason why a recipient gets no mail now, as JSON. The keys and kinds are stable.
 package struct StopAnswer: Codable, Hashable, Sendable {
+    fileprivate static let pausedBroadcastKind = "pausedBroadcast"
+
     package var kind: String
     /// A phrase such as `mail to example.net is held`.
     package var text: String
@@ -38,17 +41,19 @@ package struct StopAnswer: Codable, Hashable, Sendable {
                 remedy: "baton quarantine release \(id)")
         case .pausedBroadcast(let broadcast):
             self.init(
-                "pausedBroadcast", "the broadcast \(broadcast) is paused", remedy: "baton broadcast resume \(broadcast)"
-            )
+                StopAnswer.pausedBroadcastKind, "the broadcast \(broadcast) is paused",
+                remedy: "baton broadcast resume \(broadcast)")
         case .unreadable(let source):
             self.init("unreadable", "the node cannot read its \(source.name)", remedy: "baton explain stops-unreadable")
         case .suppression(let entry):
             self.init(
                 "suppression", "\(entry.address) is suppressed", by: entry.by, reason: entry.reason,
                 remedy: "baton suppressions remove \(entry.address.shellQuoted)")
-        case .unsubscription(let list):
+        case .unsubscription(let list, let entry):
+            let origin: OptOut.Origin = OptOut(stored: entry)?.origin ?? .unknown
             self.init(
-                "unsubscribe", "the recipient has unsubscribed from \(list == "*" ? "all lists" : list)", remedy: nil)
+                "unsubscribe", "the recipient has unsubscribed from \(list == "*" ? "all lists" : list)",
+                by: origin.attribution.by, reason: origin.attribution.reason, remedy: nil)
         }
     }
 
@@ -66,6 +71,42 @@ package struct StopAnswer: Codable, Hashable, Sendable {
 
     /// The stop with its author and reason.
     package var description: String { text + (by.map { ", by \($0)" } ?? "") + (reason.map { ": \($0)" } ?? "") }
+}
+
+extension MessageAnswer {
+    /// The broadcast whose pause stops the message; nil if there is none.
+    package var pausedBroadcast: JournalID? {
+        let stops: [StopAnswer] = recipients.flatMap { $0.stops ?? [] }
+        guard stops.contains(where: { $0.kind == StopAnswer.pausedBroadcastKind }) else { return nil }
+        return ULID(text: journal).map { JournalID($0) }
+    }
+
+    /// Adds who has paused the message's broadcast, and why. The queue knows only that it is paused.
+    package mutating func attributePause(by author: String, reason: String) {
+        for position in recipients.indices {
+            guard var stops = recipients[position].stops,
+                let place = stops.firstIndex(where: { $0.kind == StopAnswer.pausedBroadcastKind })
+            else { continue }
+            stops[place].by = author.isEmpty ? nil : author
+            stops[place].reason = reason.isEmpty ? nil : reason
+            recipients[position].stops = stops
+        }
+    }
+}
+
+extension OptOut.Origin {
+    /// An unsubscribe records only its origin, so the author is a role and not a name.
+    fileprivate var attribution: (by: String, reason: String) {
+        switch self {
+        case .recipient: ("the recipient", "asked to get no more mail")
+        case .complaint: ("the recipient", "reported a message as spam")
+        case .operator: ("an operator", "added to the unsubscribes")
+        case .application: ("an application", "requested with an API key")
+        case .import: ("an import", "imported as unsubscribed")
+        case .neverSubscribed: ("", "the address has not opted in")
+        case .unknown: ("", "")
+        }
+    }
 }
 
 extension MailRule.Subject {

@@ -90,11 +90,13 @@ private func broadcastActionCommand(
     -> CommandSpec
 {
     CommandSpec(
-        ["broadcast", verb], summary, arguments: "ID", options: AdminClient.options,
+        ["broadcast", verb], summary, arguments: "ID",
+        options: [OptionSpec("reason", "TEXT", "a reason to record")] + AdminClient.options,
         examples: ["baton broadcast \(verb) \(exampleID)"]
     ) { arguments in
         try AdminClient(arguments).show(
-            endpoint[broadcastID(arguments)], posting: BroadcastAction(by: operatorName), arguments
+            endpoint[broadcastID(arguments)],
+            posting: BroadcastAction(by: operatorName, reason: arguments.text("reason")), arguments
         ) {
             Output.writeLine(BroadcastText.details($0))
         }

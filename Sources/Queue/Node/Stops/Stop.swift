@@ -14,7 +14,8 @@ package enum Stop: Hashable, Sendable {
     /// The node cannot tell whether the mail is stopped.
     case unreadable(StopSource)
     case suppression(Suppression)
-    case unsubscription(list: String)
+    /// `entry` is the value in the store, which says how the recipient came to be unsubscribed.
+    case unsubscription(list: String, entry: [UInt8])
 
     /// The hold that records this stop in the journal; nil for a stop that makes mail wait or fail instead.
     package var hold: Hold? {

@@ -64,7 +64,7 @@ struct StopCheck {
         }
         guard !optOuts.isEmpty else { return stops }
         if let entry = suppression(of: position, in: message) { stops.append(.suppression(entry)) }
-        if let list = unsubscribedList(of: position, in: message) { stops.append(.unsubscription(list: list)) }
+        if let stop = unsubscription(of: position, in: message) { stops.append(stop) }
         return stops
     }
 
@@ -115,10 +115,12 @@ struct StopCheck {
         return entry.isOptOut ? entry : nil
     }
 
-    private func unsubscribedList(of position: Int, in message: borrowing Message) -> String? {
-        suppressionIndex.unsubscriptionKeys(of: position, message)
-            .first { optOuts.records[$0]?.isVisible(at: now.wall) == true }
-            .flatMap { Unsubscription(key: $0)?.list }
+    private func unsubscription(of position: Int, in message: borrowing Message) -> Stop? {
+        for key in suppressionIndex.unsubscriptionKeys(of: position, message) {
+            guard let record = optOuts.records[key], record.isVisible(at: now.wall) else { continue }
+            return Unsubscription(key: key).map { Stop.unsubscription(list: $0.list, entry: record.value) }
+        }
+        return nil
     }
 }
 

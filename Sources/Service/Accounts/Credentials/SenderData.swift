@@ -82,7 +82,9 @@ extension CredentialService {
             }
             if let count = result.notResent { answer.text += "; sent messages that will not be resent: \(count)" }
             answer.broadcasts = credential is SendingKey ? try await unfinishedBroadcasts(of: name) : []
-            for id in answer.broadcasts where hold { _ = try await campaignService.pauseBroadcast(id, isPaused: true) }
+            for id in answer.broadcasts where hold {
+                _ = try await campaignService.pauseBroadcast(id, defaultReason: "\(name) was removed")
+            }
         } catch {
             throw ServiceError("\(text), but check its mail with baton queue list \(selection): \(error)", error.kind)
         }

@@ -33,7 +33,7 @@ extension AdminAPI {
             text = "stays cancelled; to send it, run baton queue restore and then baton queue release"
         case .message: text = try await act(.release, onQuarantined: entry.id, request) ?? "is due now"
         case .broadcast where !entry.isCancelled:
-            let outcome = try await campaignService(request).broadcastStore.setPaused(JournalID(entry.id), false)
+            let outcome = try await campaignService(request).broadcastStore.resume(JournalID(entry.id))
             text = outcome == .done ? "continues" : "continues once a majority of the nodes responds"
         case .broadcast: text = "stays cancelled"
         case .request, .submission:

@@ -1,3 +1,4 @@
+internal import Campaigns
 internal import History
 internal import NodeServices
 internal import Primitives
@@ -47,6 +48,15 @@ extension AdminAPI {
         return answer
     }
 
+    /// One unfinished message, with the author and reason of its broadcast's pause.
+    func queuedMessage(_ prefix: String, _ request: RoutedRequest) async throws(ServiceError) -> MessageAnswer {
+        var message = try await queue(request).message(prefix)
+        if let id = message.pausedBroadcast, let pause = await campaignService(request).broadcastStore.pause(of: id) {
+            message.attributePause(by: pause.by, reason: pause.reason)
+        }
+        return message
+    }
+
     func trace(_ prefix: String, _ request: RoutedRequest) async throws(ServiceError) -> TraceAnswer {
         let (id, message) = try await resolveMessageID(prefix, request)
         let (trace, silent) = await queue(request).trace(MessageID(id), showsWholeLinks: hasOperateRole(request))
@@ -72,7 +82,7 @@ extension AdminAPI {
         var whole = ULID(text: prefix)
         var message: MessageAnswer?
         do throws(ServiceError) {
-            message = try await queue(request).message(prefix)
+            message = try await queuedMessage(prefix, request)
         } catch {
             guard error.kind == .notFound || error.kind == .unavailable else { throw error }
             if whole == nil { whole = try await history(request).finishedMessageID(prefix) }

@@ -31,15 +31,26 @@ extension CampaignService {
         return BroadcastReport(broadcast: answer, total: report.total, links: report.links, counted: report.counted)
     }
 
-    package func pauseBroadcast(_ id: String, isPaused: Bool) async throws(ServiceError) -> BroadcastAnswer {
+    /// - Parameter defaultReason: Recorded if the caller has given no reason.
+    package func pauseBroadcast(_ id: String, defaultReason: String = "") async throws(ServiceError) -> BroadcastAnswer
+    {
+        let pause = BroadcastPause(by: caller.name, reason: caller.reason.isEmpty ? defaultReason : caller.reason)
+        return try await changeBroadcast(id) { broadcast, store throws(ServiceError) in
+            guard !broadcast.isCancelled, !broadcast.isFinished else { throw Self.alreadyEndedError(broadcast) }
+            let earlier = await store.pause(of: broadcast.id)
+            return try await store.setPaused(broadcast.id, earlier ?? pause)
+        }
+    }
+
+    func resumeBroadcast(_ id: String) async throws(ServiceError) -> BroadcastAnswer {
         try await changeBroadcast(id) { broadcast, store throws(ServiceError) in
             guard !broadcast.isCancelled, !broadcast.isFinished else { throw Self.alreadyEndedError(broadcast) }
-            guard isPaused || !services.state.quarantine.contains(broadcast.id.ulid) else {
+            guard !services.state.quarantine.contains(broadcast.id.ulid) else {
                 throw ServiceError(
                     "the broadcast crashed a node and is quarantined; see baton quarantine show \(broadcast.id)",
                     .conflict)
             }
-            return try await store.setPaused(broadcast.id, isPaused)
+            return try await store.resume(broadcast.id)
         }
     }
 

@@ -26,9 +26,10 @@ package struct BroadcastAction: CampaignRequest, Encodable {
     package static let fields = BodyField.all(in: Self())
 
     package var by: String?
+    package var reason: String?
 
-    package init(by: String? = nil) {
-        self.by = by
+    package init(by: String? = nil, reason: String? = nil) {
+        (self.by, self.reason) = (by, reason)
     }
 
     package init(_ fields: inout ObjectReader) throws(RequestError) {}

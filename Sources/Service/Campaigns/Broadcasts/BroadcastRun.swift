@@ -52,7 +52,8 @@ struct BroadcastRun {
         }
         if !broadcast.isPaused, host.services.process.pipeline.quarantine.contains(broadcast.id.ulid) {
             // Store a quarantined broadcast as paused. On failure the next step retries.
-            _ = try await store.setPaused(broadcast.id, true)
+            let pause = BroadcastPause(by: Node.systemActorName, reason: "it crashed a node")
+            _ = try await store.setPaused(broadcast.id, pause)
             broadcast.isPaused = true
         }
         var progress = progress ?? broadcast.progress

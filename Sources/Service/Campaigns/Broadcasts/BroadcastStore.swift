@@ -7,6 +7,12 @@ internal import SQLiteDatabase
 internal import Store
 internal import Templates
 
+/// Who has paused a broadcast, and why.
+package struct BroadcastPause: Codable, Sendable {
+    package let by: String
+    package let reason: String
+}
+
 /// Broadcasts in the replicated store (`store.md`, 'Broadcasts').
 package struct BroadcastStore: Sendable {
     struct SavedReport: Codable, Sendable {
@@ -139,6 +145,15 @@ package struct BroadcastStore: Sendable {
         try await store.value(BroadcastStore.key(id, .report), in: BroadcastStore.partsCollection)
     }
 
+    /// Nil if the broadcast is not paused, or if its marker cannot be read or is a single byte, as up to 0.5.0.
+    /// Only `find` decides whether a broadcast is paused.
+    package func pause(of id: JournalID) async -> BroadcastPause? {
+        let key = BroadcastStore.key(id, .paused)
+        guard let bytes = try? await store.bytes(key, in: BroadcastStore.partsCollection) else { return nil }
+        let entry = StoreEntry(collection: BroadcastStore.partsCollection, key: key, value: bytes)
+        return try? entry.decoded() as BroadcastPause
+    }
+
     // MARK: Writing
 
     /// Stores a new broadcast. The definition is written first, so that cleanup can find the other entries after an interruption.
@@ -172,8 +187,14 @@ package struct BroadcastStore: Sendable {
         try await store.save([BroadcastStore.marker(id, .started)])
     }
 
-    package func setPaused(_ id: JournalID, _ isPaused: Bool) async throws(ServiceError) -> RecordOutcome {
-        try await store.save([BroadcastStore.marker(id, .paused, isSet: isPaused)])
+    /// Every release reads any value that is not empty as a pause.
+    func setPaused(_ id: JournalID, _ pause: BroadcastPause) async throws(ServiceError) -> RecordOutcome {
+        let entry = try StoreEntry(BroadcastStore.key(id, .paused), in: BroadcastStore.partsCollection, json: pause)
+        return try await store.save([entry])
+    }
+
+    package func resume(_ id: JournalID) async throws(ServiceError) -> RecordOutcome {
+        try await store.save([BroadcastStore.marker(id, .paused, isSet: false)])
     }
 
     package func cancel(_ id: JournalID) async throws(ServiceError) -> RecordOutcome {

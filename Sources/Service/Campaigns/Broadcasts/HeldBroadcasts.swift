@@ -14,7 +14,7 @@ extension CampaignService {
     /// Returns the ids of the paused broadcasts.
     package func pauseBroadcasts(in scopes: [SenderScope]) async throws(ServiceError) -> [String] {
         let ids = try await broadcasts(in: scopes)
-        for id in ids { _ = try await pauseBroadcast(id, isPaused: true) }
+        for id in ids { _ = try await pauseBroadcast(id, defaultReason: "left by a hold on its sender") }
         return ids
     }
 

@@ -32,7 +32,7 @@ package struct OptOut: Hashable, Sendable {
     }
 
     /// Decodes a stored value. Returns nil for the empty value of a removed entry.
-    init?(stored value: [UInt8]) {
+    package init?(stored value: [UInt8]) {
         let parts = value.split(separator: 0x09)
         guard let time = parts.first.flatMap({ WallTime(rfc3339: $0) }) else { return nil }
         let origin = parts.dropFirst().first.flatMap { Origin(rawValue: String(decoding: $0, as: UTF8.self)) }

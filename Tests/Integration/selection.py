@@ -177,6 +177,7 @@ def unrecorded():
             status, answer = read(f"{route}?subject=won")
             equal((status, answer["matched"], answer["unchecked"]), (200, 1, SPAM + 3), route)
             equal(read(f"{route}?list=win.example.com")[0], 403, f"{route} by list")
+        equal((read("mail?user=shop")[0], read("mail?list=win.example.com")[0]), (200, 403), "find by user and list")
         done = leak.attempt("queue cancel --subject won --yes")
         check(done.returncode == 1 and f"cannot be read: {SPAM + 3} messages" in done.stdout, done.stdout)
         equal(leak.count("--state cancelled"), 1, "cancelled messages")
@@ -195,8 +196,32 @@ def broadcast():
         equal(service.json("queue", "cancel", "--broadcast", first, "--yes")["outcomes"], {"done": 1}, "cancelled")
         until(lambda: len(service.json("find", "--broadcast", first)["mail"]) == 3, "find has the broadcast")
         equal(len(service.json("find", "--broadcast", first, "--state", "cancelled")["mail"]), 1, "cancelled in find")
-        for words in (("--tag", "other"), ("--older-than", "1h")):
+        equal(len(service.json("find", "--broadcast", first, "--list", "news")["mail"]), 3, "find with the list")
+        for words in (("--tag", "other"), ("--list", "other"), ("--older-than", "1h")):
             equal(service.json("find", "--broadcast", first, *words)["mail"], [], f"find with {words}")
+
+
+@declare("basic")
+def find_list():
+    """find selects the mail of a list, which is no tag and no event, and forgets it with an erased recipient"""
+    with Stage() as stage:
+        leak = Leak(stage, count=3)
+
+        def found(words):
+            return leak.json("find", *words.split())["mail"]
+
+        until(lambda: len(found("--user shop")) == SPAM + 3, "the history has the mail")
+        spam = found("--list win.example.com")
+        equal(sorted(mail["recipient"] for mail in spam), sorted(f"victim{n}@example.net" for n in range(SPAM)), "list")
+        for words in ("--list example.com", "--list win.example.com --tag reset", "--tag win.example.com"):
+            equal(found(words), [], words)
+        shown = json.dumps([spam, leak.json("trace", spam[0]["id"])["events"], leak.json("report", "--by", "tag")])
+        check("win.example.com" not in shown, shown)
+        equal(leak.attempt("find --list=").returncode, 2, "the status without a name")
+
+        leak.run("queue", "cancel", "--to", "victim0@example.net", "--now", "--yes")
+        leak.run("erase", "victim0@example.net", "--yes")
+        until(lambda: len(found("--list win.example.com")) == SPAM - 1, "only the erased recipient is gone")
 
 
 @declare("full", needs="released")
@@ -214,7 +239,9 @@ def older_peer():
             done = leak.attempt(f"queue {words}")
             check(done.returncode == 1 and f"{old.name} runs 0.5.0" in done.stderr, done.stdout + done.stderr)
         equal(leak.count("--state cancelled"), 0, "cancelled messages")
+        done = leak.attempt("find --list win.example.com")
+        check(done.returncode == 1 and f"{old.name} runs 0.5.0" in done.stderr, done.stdout + done.stderr)
 
 
 if __name__ == "__main__":
-    main(filters, split, rules_remain, groups, unrecorded, broadcast, older_peer)
+    main(filters, split, rules_remain, groups, unrecorded, broadcast, find_list, older_peer)

@@ -15,7 +15,7 @@ extension TraceAnswer {
         let spellings = Dictionary(recipients.map { ($0.lowercased(), $0) }) { first, _ in first }
         let known = Dictionary(grouping: events) { $0.recipient?.lowercased() }
         if notes.contains(where: { $0.note.kind == .uncertain }) { uncertain = true }
-        for (subject, note) in notes where ![.tag, .tracked, .resent, .uncertain].contains(note.kind) {
+        for (subject, note) in notes where ![.tag, .tracked, .list, .resent, .uncertain].contains(note.kind) {
             let address = spellings[subject.address] ?? subject.address
             var event = Event(time: note.time.rfc3339, node: note.node, text: address, mark: nil, recipient: address)
             if let (words, mark, counter) = note.kind.tracePresentation {

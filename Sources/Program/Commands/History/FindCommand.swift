@@ -17,6 +17,7 @@ let findCommands = [
             OptionSpec("queue-id", "ID", "by the id in the 250 reply of Baton or the upstream"),
             OptionSpec("user", "NAME", "submitted by this user"),
             OptionSpec("tag", "TAG", "with this tag"),
+            OptionSpec("list", "NAME", "of this list or List-Id"),
             OptionSpec("broadcast", "ID", "of this broadcast"),
             OptionSpec("upstream", "NAME", "last attempted through this upstream"),
             OptionSpec(

@@ -14,7 +14,7 @@ extension AdminAPI {
     func mailQuery(_ request: RoutedRequest, _ parameters: Query<MailParameter>) async throws(ServiceError) -> MailQuery
     {
         let now = await services.state.time()
-        let selection = try MailFilter(query: parameters)
+        let selection = try permittedFilter(request, parameters)
         var query = try mailQuery(selection, at: now)
         for (name, value) in try parameters.validated() {
             switch name {
@@ -33,8 +33,8 @@ extension AdminAPI {
             case .until: query.until = min(query.until, try parsePeriodBoundary(value, name.rawValue, now))
             case .id: query.ids = try Parse.idRange(value)
             case .addressPart: query.addressSubstring = value
-            case .to, .from, .subject, .messageId, .user, .upstream, .tag, .broadcast, .uncertain, .state, .since,
-                .olderThan, .limit, .text:
+            case .to, .from, .subject, .messageId, .user, .upstream, .tag, .list, .broadcast, .uncertain, .state,
+                .since, .olderThan, .limit, .text:
                 break
             case .ids, .rows: throw ServiceError("unknown parameter \(name)")
             }
@@ -43,17 +43,19 @@ extension AdminAPI {
         return query
     }
 
-    /// The history records neither lists nor clients, so `MailParameter` lacks these conditions.
+    /// The history does not record clients, so `MailParameter` lacks that condition.
     private func mailQuery(_ selection: MailFilter, at now: WallTime) throws(ServiceError) -> MailQuery {
         guard selection.subject?.utf8.count ?? 0 <= RequestLimits.maximumSubjectFilterBytes else {
             throw ServiceError(
                 "subject: longer than \(RequestLimits.maximumSubjectFilterBytes) bytes; give fewer words")
         }
+        if selection.list == "" { throw ServiceError("list: expected a name, got nothing") }
         var query = MailQuery()
         (query.to, query.from, query.user, query.upstream) = (
             selection.to, selection.from, selection.user, selection.upstream
         )
         (query.subject, query.messageID, query.tag) = (selection.subject, selection.messageId, selection.tag)
+        query.list = selection.list
         query.isUncertain = selection.uncertain ?? false
         if let text = selection.broadcast { query.broadcastTag = broadcastTag(of: try Parse.id(text, "broadcast")) }
         if let text = selection.since { query.since = try parsePeriodBoundary(text, "since", now) }

@@ -2,6 +2,7 @@ internal import History
 internal import MailHistory
 internal import NodeServices
 internal import Primitives
+internal import QueueControl
 internal import SMTP
 internal import Submission
 
@@ -27,6 +28,13 @@ extension AdminAPI {
         if isOnlyRefused { parameters[.state] = nil }
         let query = try await mailQuery(request, parameters)
         _ = try services.requireHistory()
+        if !hasLocalScope(request) {
+            // Older nodes can search their history by all other conditions.
+            var newer = MailFilter()
+            newer.list = parameters[.list]
+            newer.broadcast = parameters[.broadcast]
+            try await services.requireSupport(of: newer)
+        }
         let found = try await search(request, parameters, limit: query.limit, isOnlyRefused: isOnlyRefused)
         guard !hasLocalScope(request) else { return found }
         let (answer, refused) = (found.accepted, found.refusals.refused ?? [])

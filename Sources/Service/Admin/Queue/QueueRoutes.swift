@@ -11,17 +11,18 @@ extension AdminAPI {
     {
         let after = try parameters[.after].map { text throws(ServiceError) in try Parse.id(text, "after") }
         return try await queue(request).list(
-            selection(request, parameters), ids: parameters[all: .id],
+            permittedFilter(request, parameters), ids: parameters[all: .id],
             after: after, limit: request.limit(otherwise: 100))
     }
 
     func summarizeQueue(_ request: RoutedRequest, _ parameters: Query<QueueParameter>) async throws(ServiceError)
         -> QueueSummaryAnswer
     {
-        try await queue(request).summary(selection(request, parameters), by: parameters[.by] ?? "to")
+        try await queue(request).summary(permittedFilter(request, parameters), by: parameters[.by] ?? "to")
     }
 
-    private func selection(_ request: RoutedRequest, _ parameters: Query<QueueParameter>) throws(ServiceError)
+    /// The selection in a query of the queue or the history. Throws if the caller's role may not use it.
+    func permittedFilter<Name>(_ request: RoutedRequest, _ parameters: Query<Name>) throws(ServiceError)
         -> MailFilter
     {
         let selection = try MailFilter(query: parameters)

@@ -41,7 +41,8 @@ extension EraseRequest: EndpointRequest {
 }
 
 package enum MailParameter: String, QueryParameter {
-    case text, to, from, subject, messageId, queueId, user, upstream, tag, broadcast, state, reply, complained, late,
+    case text, to, from, subject, messageId, queueId, user, upstream, tag, list, broadcast, state, reply, complained,
+        late,
         uncertain, since, until, olderThan, id, limit, ids, rows, addressPart
 }
 

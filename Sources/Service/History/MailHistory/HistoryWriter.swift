@@ -254,9 +254,10 @@ package final class HistoryWriter {
         let messageID = String(decoding: accept.messageIDField.prefix(255), as: UTF8.self)
         // An archive copy belongs to no user, so that API keys do not see it.
         let ownCount = accept.nonArchiveRecipientCount
-        let needsListNote =
+        let needsUnsubscribeNote =
             StoredField.unsubscribable.occurs(in: accept.headerFields)
             && !StoredField.list.occurs(in: accept.headerFields)
+        let listNote = accept.listName.flatMap { MailNote.listNote(naming: $0, at: accept.id.ulid.time) }
         for (index, recipient) in accept.recipients.enumerated() {
             // A message that was moved out of a damaged journal was already counted under that journal.
             if try day.row(accept.id, UInt32(index)) != nil {
@@ -274,7 +275,12 @@ package final class HistoryWriter {
                     || accept.reversePath == nil && accept.clientAddress == "baton")
             erasures.redact(&row)
             day.add(row)
-            if needsListNote, !row.isErased { try day.add(.unsubscribeField(at: row.acceptedAt), on: row.recipientKey) }
+            if needsUnsubscribeNote, !row.isErased {
+                try day.add(.unsubscribeField(at: row.acceptedAt), on: row.recipientKey)
+            }
+            if let listNote, !row.isErased, let note = erasures.redacted(listNote, on: row.recipientKey) {
+                try day.add(note, on: row.recipientKey)
+            }
             // A message that was queued from a backup is already counted in the totals that were restored with it.
             if !row.isGeneratedDSN, accept.clientAddress != AcceptRecord.restoreClientAddress {
                 day.updateSums(classifier.key(of: row)) { $0.accepted += 1 }
@@ -442,7 +448,7 @@ package final class HistoryWriter {
         else { throw .malformed("the row of \(copy.id)") }
         if !withSubject { row.subject = "" }
         erasures.redact(&row)
-        for note in (copy.notes ?? []) + (copy.newerNotes ?? []) where !row.isErased || note.kind == .tag {
+        for note in copy.allNotes where !row.isErased || note.kind == .tag {
             let subject = note.kind == .tag ? MailNote.RecipientKey(row.id, "") : row.recipientKey
             if let note = erasures.redacted(note, on: subject) { try file.add(note, on: subject) }
         }

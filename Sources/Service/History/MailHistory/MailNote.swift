@@ -17,6 +17,8 @@ package struct MailNote: Codable, Hashable, Sendable {
         case tag
         /// `text` lists the features that the recipient's message uses: `opens`, `clicks`, `list`, `tags`.
         case tracked
+        /// The message belongs to the list in `text`. Only searches use it.
+        case list
 
         package var isUpstreamReport: Bool { [.delivered, .deferred, .bounced, .complained].contains(self) }
     }
@@ -217,6 +219,14 @@ extension MailNote {
         var note = MailNote(.tracked, at: time)
         // The serial keeps it apart from the note that the event log may add.
         (note.text, note.serial) = (unsubscribeFieldText, 1)
+        return note
+    }
+
+    /// Nil for a name that is longer than a `List-Id` may be (RFC 2919), because it is stored for each recipient.
+    static func listNote(naming name: String, at time: WallTime) -> MailNote? {
+        guard name.utf8.count <= 255 else { return nil }
+        var note = MailNote(.list, at: time)
+        note.text = name
         return note
     }
 

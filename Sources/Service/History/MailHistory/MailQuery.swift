@@ -20,6 +20,8 @@ package struct MailQuery: Hashable, Sendable {
     package var tag: String?
     /// A second tag, which identifies a broadcast.
     package var broadcastTag: String?
+    /// The name of a list, or a `List-Id`.
+    package var list: String?
     package var state: MailRow.State?
     /// A substring of the last reply. Successful replies are searched only if `state` selects them.
     package var reply: String?
@@ -175,6 +177,10 @@ struct DaySearch {
         for tag in [query.tag, query.broadcastTag].compactMap(\.self) {
             guard hasNotes else { return nil }
             add("(SELECT is_tagged FROM noted WHERE row = key) AND " + MailNote.hasTagSQL("= ?"), .text(tag))
+        }
+        if let list = query.list {
+            guard hasNotes else { return nil }
+            add(MailNote.existsSQL("kind = 'list' AND words = ?"), .text(list))
         }
         if query.state != nil || query.reply != nil {
             let result = stateAndReplyCondition(query, hasNotes: hasNotes)

@@ -115,7 +115,8 @@ extension MailRow {
             one.counts[counter] = 1
             all.append(one)
         }
-        all[0].counts[.notes] = notes.count
+        // A node on 0.5.0 stores no list. If lists counted, it would fetch the rows again in every round.
+        all[0].counts[.notes] = notes.count - notes(.list).count
         all[0].counts[.uncertain] = notes(.uncertain).count
         if let deliveryConfirmation {
             all[0].counts.recordConfirmation(after: deliveryConfirmation.receivedAt - changedAt)

@@ -39,6 +39,12 @@ package struct SegmentRows: Codable, Hashable, Sendable {
         var notes: [MailNote]?
         /// Backups and peers have the kinds of notes that 0.4.0 added in this separate list.
         var newerNotes: [MailNote]?
+        /// Notes of the kind `list`. 0.5.0 cannot decode that kind, but ignores this key.
+        var listNotes: [MailNote]?
+
+        var allNotes: [MailNote] {
+            [notes, newerNotes, listNotes].flatMap { (part: [MailNote]?) -> [MailNote] in part ?? [] }
+        }
     }
 
     var rows: [Row] = []
@@ -247,7 +253,8 @@ extension SegmentTotals.Line {
 
 extension SegmentRows.Row {
     fileprivate init(_ row: MailRow, journal: String, complaint: String?) {
-        let (older, newer) = (row.notes.filter { $0.kind != .uncertain }, row.notes(.uncertain))
+        let older = row.notes.filter { $0.kind != .uncertain && $0.kind != .list }
+        let (newer, lists) = (row.notes(.uncertain), row.notes(.list))
         self.init(
             journal: journal, complaint: complaint, id: row.id.description,
             texts: [
@@ -256,7 +263,8 @@ extension SegmentRows.Row {
             numbers: [
                 Int64(row.recipientIndex), Int64(clamping: row.size), Int64(row.state.rawValue), row.delay.milliseconds,
                 Int64(row.code), Int64(row.tries), row.wasDeferred ? 1 : 0, row.isGeneratedDSN ? 1 : 0,
-            ], notes: older.isEmpty ? nil : older, newerNotes: newer.isEmpty ? nil : newer)
+            ], notes: older.isEmpty ? nil : older, newerNotes: newer.isEmpty ? nil : newer,
+            listNotes: lists.isEmpty ? nil : lists)
     }
 
     /// The decoded row; nil if it is malformed.

@@ -1,6 +1,6 @@
 // Filter fields that offer the cluster's own names.
 
-import { get } from "./api.js";
+import { get, hasRole } from "./api.js";
 import { latestStatus } from "./status.js";
 
 /** @typedef {import("./forms.js").Field} Field */
@@ -43,10 +43,19 @@ export const SELECTION = [
   USER,
   TAG,
   { name: "subject", label: "Subject" },
+  { name: "list", label: "List" },
   { name: "broadcast", label: "Broadcast", placeholder: "its ID" },
   UPSTREAM,
   { name: "since", label: "Since", placeholder: "2d, or a date", choices: usualAges },
 ];
+
+/**
+ * The fields that the user's role may filter by.
+ * @param {Field[]} fields
+ */
+export function permitted(fields) {
+  return fields.filter(({ name }) => name !== "list" || hasRole("operate"));
+}
 
 export async function usualAges() {
   return ["15m", "1h", "6h", "1d", "7d", "30d"];

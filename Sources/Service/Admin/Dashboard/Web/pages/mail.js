@@ -3,7 +3,7 @@
 import { get } from "../api.js";
 import { exportButton } from "../csv.js";
 import { badge, heading, incompleteWarning, link, messageURL, note, pageURL, section, warning } from "../elements.js";
-import { SELECTION, usualAges } from "../filters.js";
+import { permitted, SELECTION, usualAges } from "../filters.js";
 import { formatCount, formatDate, formatDuration, formatSender, formatTime } from "../format.js";
 import { bareAddress, searchForm, valuesIn } from "../forms.js";
 import { live } from "../live.js";
@@ -103,5 +103,5 @@ export function mailPage(parameters) {
   for (const name of ["text", "to", "from"]) {
     if (/^mailto:/i.test(filter[name] ?? "")) filter[name] = bareAddress(filter[name]);
   }
-  return [section(searchForm("mail", FIELDS, filter)), live(() => results(filter))];
+  return [section(searchForm("mail", permitted(FIELDS), filter)), live(() => results(filter))];
 }

@@ -6,7 +6,7 @@ import {
   badge, buttons, element, heading, incompleteWarning, link, messageURL, note, pageURL, section, tabs, warning,
   withDetail,
 } from "../elements.js";
-import { SELECTION, usualAges } from "../filters.js";
+import { permitted, SELECTION, usualAges } from "../filters.js";
 import {
   capitalized, countOf, formatCount, formatDuration, formatRecipients, formatSender, formatSize,
 } from "../format.js";
@@ -35,7 +35,6 @@ const FIELDS = [
   },
   { name: "olderThan", label: "Older than", placeholder: "2h", choices: usualAges },
   { name: "client", label: "Client", placeholder: "an IP address" },
-  { name: "list", label: "List" },
   { name: "uncertain", label: "Only uncertain", type: "checkbox" },
 ];
 const GROUPS = ["destination", "from", "upstream", "state", "reply"];
@@ -173,7 +172,7 @@ class MessageList {
 export function queuePage(parameters) {
   const by = parameters.get("by") ?? "destination";
   const filter = valuesIn(parameters, FIELDS);
-  const fields = FIELDS.filter(({ name }) => name !== "list" || hasRole("operate"));
+  const fields = permitted(FIELDS);
   const list = new MessageList(filter);
   const groups = GROUPS.map(text => ({ text, url: pageURL("queue", { by: text, ...filter }), isCurrent: text === by }));
   return [

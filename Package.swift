@@ -330,7 +330,9 @@ let testTargets: [Target] = [
     .target(name: "TestSupport", dependencies: ["Routing"], path: "Tests/TestSupport", swiftSettings: unoptimised),
     .testTarget(
         name: "FuzzingTests",
-        dependencies: ["Fuzzing", "Primitives", "SMTP", "Tracking", "Templates", "MailAPI", "Node", "TestSupport"],
+        dependencies: [
+            "Fuzzing", "Primitives", "SMTP", "Tracking", "Templates", "MailAPI", "Node", "Configuration", "TestSupport",
+        ],
         swiftSettings: testing),
     .testTarget(name: "PrimitivesTests", dependencies: ["Primitives", "TestSupport"], swiftSettings: testing),
     .testTarget(name: "SMTPTests", dependencies: ["SMTP", "Primitives", "TestSupport"], swiftSettings: testing),
@@ -348,7 +350,10 @@ let testTargets: [Target] = [
             "Crashes", "Node", "ClusterStatus", "Routing", "Cluster", "Journal", "SMTP", "Primitives", "TestSupport",
         ], swiftSettings: testing),
     .testTarget(
-        name: "SimulatorTests", dependencies: ["Simulator", "Node", "ClusterStatus", "Primitives", "TestSupport"],
+        name: "SimulatorTests",
+        dependencies: [
+            "Simulator", "Node", "ClusterStatus", "Primitives", "Cluster", "Routing", "SMTP", "TestSupport",
+        ],
         swiftSettings: testing),
     .testTarget(
         name: "AuthenticationTests", dependencies: ["Authentication", "Primitives", "TestSupport"],
@@ -385,20 +390,27 @@ let testTargets: [Target] = [
         name: "CanaryTests",
         dependencies: ["Canaries", "IMAP", "Configuration", "Relay", "Node", "SMTP", "Primitives", "TestSupport"],
         swiftSettings: testing),
-    .testTarget(name: "RelayTests", dependencies: ["Relay", "TestSupport"], swiftSettings: testing),
+    .testTarget(
+        name: "RelayTests",
+        dependencies: [
+            "Relay", "Authentication", "Cluster", "Configuration", "Crashes", "DNS", "EventLoop", "EventStore",
+            "Feedback", "HTTP", "Journal", "Logging", "MailEvents", "MailHistory", "Node", "Platform", "Primitives",
+            "Routing", "SMTP", "SMTPServer", "SQLiteDatabase", "Store", "Submission", "TestSupport",
+        ], swiftSettings: testing),
     .testTarget(name: "HTTPTests", dependencies: ["HTTP", "Primitives", "TestSupport"], swiftSettings: testing),
     .testTarget(
         name: "AdminTests",
         dependencies: [
             "Crashes", "Cluster", "Feedback", "Relay", "Node", "EventLoop", "Primitives", "NodeServices",
-            "QueueControl", "Events", "ClusterStatus", "Alerts", "AdminTypes", "Admin", "MailHistory", "TestSupport",
+            "QueueControl", "Events", "ClusterStatus", "Alerts", "AdminTypes", "Admin", "MailHistory", "Configuration",
+            "EventStore", "HTTP", "Logging", "Routing", "SMTP", "Store", "Submission", "TestSupport",
         ], swiftSettings: testing),
     .testTarget(
         name: "BatonTests",
         dependencies: [
             "baton", "Commands", "CommandSupport", "ListFiles", "LoadGenerator", "Sendmail", "DNS", "EventLoop", "HTTP",
             "Relay", "SMTP", "Primitives", "QueueControl", "Backup", "ClusterStatus", "AdminTypes", "Admin",
-            "SenderDomains", "Feedback", "TestSupport",
+            "SenderDomains", "Feedback", "Configuration", "Node", "NodeServices", "TestSupport",
         ], swiftSettings: testing),
 ]
 

@@ -117,6 +117,22 @@ def resume_sender():
 
 
 @declare("basic")
+def scheduled():
+    """A release from a sender's hold covers its scheduled mail, which keeps its time, and skips other scheduled mail"""
+    with Stage() as stage:
+        scene = Scene(stage)
+        for address in ("good@example.net", "bad@example.net"):
+            submit(scene.node, f"Subject: {address}\r\n\r\nx\r\n".encode(), to=[address], options=["HOLDFOR=3600"])
+        release = "queue release --client 127.0.0.1 --to good@example.net --yes --json".split()
+        equal(json.loads(command(scene.node, *release).stdout)["matched"], 0, "matches without a hold")
+        scene.run("reputation hold --client ::ffff:127.0.0.1")
+        equal(json.loads(succeed(scene.node, *release))["outcomes"], {"done": 1}, "the release")
+        scene.run("reputation cancel --client 127.0.0.1 --yes")
+        left = [(one["recipients"][0]["address"], one["state"]) for one in scene.json("queue list")["messages"]]
+        equal((left, scene.upstream.mail), ([("good@example.net", "scheduled")], []), "the queue and the deliveries")
+
+
+@declare("basic")
 def cancel_beside_pause():
     """Cancelling a sender's hold spares mail that arrives after the hold has ended, even if a pause holds it"""
     with Stage() as stage, ThreadPoolExecutor() as pool:
@@ -189,4 +205,4 @@ def upgrade():
         scene.expect_sent("ann@paused.example", "bob@ended.example")
 
 
-main(overlapping, scopes, resume, resume_sender, cancel_beside_pause, authors, upgrade)
+main(overlapping, scopes, resume, resume_sender, scheduled, cancel_beside_pause, authors, upgrade)

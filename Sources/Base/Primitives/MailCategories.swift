@@ -34,15 +34,19 @@ package struct MailCategories: RawRepresentable, Hashable, Sendable {
         }
     }
 
-    /// A comma separates tags, also within one value.
+    /// The names that a `MailCategories` has room for.
     package static func names(list: String?, tags: [String]) -> [Name] {
-        let tags = tags.prefix(maximumCategories).flatMap { $0.split(bytes: ",") }.map {
-            Name.tag($0.truncated(toBytes: 100))
-        }
-        return Array(((list.map { [.list($0.truncated(toBytes: 100))] } ?? []) + tags).prefix(maximumCategories))
+        Array(allNames(list: list, tags: Array(tags.prefix(maximumCategories))).prefix(maximumCategories))
+    }
+
+    /// A comma separates tags, also within one value.
+    package static func allNames(list: String?, tags: [String]) -> [Name] {
+        let tags = tags.flatMap { $0.split(bytes: ",") }.map { Name.tag($0.truncated(toBytes: 100)) }
+        return (list.map { [.list($0.truncated(toBytes: 100))] } ?? []) + tags
     }
 
     package var isEmpty: Bool { rawValue == 0 }
+    package var isFull: Bool { rawValue >> ((Self.maximumCategories - 1) * Self.bitsPerHash) & Self.hashMask != 0 }
     package var isBulk: Bool { rawValue & Self.bulkBit != 0 }
 
     package var nameHashes: [UInt32] {
@@ -51,13 +55,12 @@ package struct MailCategories: RawRepresentable, Hashable, Sendable {
         }
     }
 
-    /// False only if the message certainly lacks the name. Hashes can collide, and later tags have none.
-    package func mayContain(_ hash: UInt32) -> Bool {
-        let hashes = nameHashes
-        return hashes.count == Self.maximumCategories || hashes.contains(hash)
+    /// - Parameter laterHashes: Those of the other's names for which it had no room.
+    package func isSubset(of other: MailCategories, and laterHashes: [UInt32]) -> Bool {
+        isEmpty || (!isBulk || other.isBulk) && nameHashes.allSatisfy((other.nameHashes + laterHashes).contains)
     }
 
     package func isSubset(of other: MailCategories) -> Bool {
-        isEmpty || (!isBulk || other.isBulk) && nameHashes.allSatisfy(other.nameHashes.contains)
+        isSubset(of: other, and: [])
     }
 }

@@ -96,6 +96,12 @@ extension AcceptRecord {
         MailCategories.names(list: listName, tags: StoredField.tag.values(in: headerFields))
     }
 
+    /// The hashes of the tags for which `categories` has no room.
+    package var laterTagHashes: [UInt32] {
+        MailCategories.allNames(list: listName, tags: StoredField.tag.values(in: headerFields))
+            .dropFirst(MailCategories.maximumCategories).map(\.stableHash)
+    }
+
     package var categories: MailCategories {
         MailCategories(
             categoryNames,

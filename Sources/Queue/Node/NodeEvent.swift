@@ -281,6 +281,8 @@ package struct Command: Sendable {
     package var replacedHolds: ReleaseScope?
     /// For `release`: the stops that it ends.
     package var scope = ReleaseScope.everything
+    /// For `release`: never sends scheduled mail early, not even if nothing holds it.
+    package var keepsSendTime = false
 
     package init(_ verb: Verb, _ message: MessageID, by: String, reason: String = "", upstream: String = "") {
         self.upstream = upstream

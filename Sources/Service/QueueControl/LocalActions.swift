@@ -39,7 +39,13 @@ extension QueueService {
         var walk = try await QueueWalk(asked.filter ?? .init(), ids: asked.ids ?? [], services)
         let isBulk = walk.filter.ids.isEmpty
         // Releasing everything after an outage must not send mail early that its sender scheduled.
-        walk.filter.withoutScheduled = (verb == .retry || verb == .release) && isBulk && walk.filter.state == nil
+        let keepsSendTimes = (verb == .retry || verb == .release) && isBulk && walk.filter.state == nil
+        if keepsSendTimes, verb == .release, case .named = asked.releaseScope(filter: walk.filter) {
+            // A rule holds scheduled mail only at its send time, but a release from that rule covers it now.
+            walk.scheduledMailScope = asked.releaseScope(filter: walk.filter)
+        } else {
+            walk.filter.withoutScheduled = keepsSendTimes
+        }
         (walk.filter.unfinishedOnly, walk.filter.includesDeferredKeptMail) = (isBulk, verb == .cancel)
         // Mail that was released from a rule is no longer the rule's, even if it is still queued.
         if verb != .release, let subjects = asked.rules {
@@ -94,7 +100,10 @@ extension QueueService {
             var command = Command(
                 verb, message.id, by: asked.by ?? "admin", reason: asked.reason ?? "", upstream: asked.upstream ?? "")
             if verb == .cancel, asked.now != true { command.restorableFor = Self.cancellationUndoPeriod }
-            if verb == .release { command.scope = scope }
+            if verb == .release {
+                command.scope = scope
+                command.keepsSendTime = (asked.ids ?? []).isEmpty && asked.filter?.state == nil
+            }
             if verb == .hold { command.replacedHolds = asked.rules.map(ReleaseScope.rules) }
             if asked.discardsKeptMail == true { command.discardsKeptCopies = true }
             command.recipients = Set(message.selectedRecipients)

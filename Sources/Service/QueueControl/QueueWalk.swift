@@ -26,6 +26,8 @@ struct QueueWalk {
 
     /// Callers may narrow it before the first page.
     var filter: QueueFilter
+    /// If set, leaves out scheduled mail unless it has a stop in this scope.
+    var scheduledMailScope: ReleaseScope?
     /// The number of candidates after the last page.
     private(set) var remaining = 0
     private let conditions: DetailConditions
@@ -56,7 +58,14 @@ struct QueueWalk {
         pagesLeft = pagesLeft.map { $0 - 1 } ?? (matched - candidates.count + size - 1) / size
         remaining = pagesLeft == 0 ? 0 : matched - candidates.count
         for message in candidates { filter.afterInJournal[message.journal] = message.id.ulid }
-        return await check(candidates, withGroups: withGroups)
+        return await check(candidates.filter { !isOnlyScheduled($0) }, withGroups: withGroups)
+    }
+
+    private func isOnlyScheduled(_ message: MessageStatus) -> Bool {
+        guard let scope = scheduledMailScope else { return false }
+        return message.selectedRecipients.map { message.recipients[$0] }.allSatisfy {
+            $0.state == MessageStatus.State.scheduled.rawValue && !$0.stops.contains(where: scope.ends)
+        }
     }
 
     /// Complete ids of queued mail are looked up directly, without scanning the queue on the event loop.

@@ -20,7 +20,9 @@ package struct StopReport: Codable, Hashable, Sendable {
             for stop in message.recipients[position].stops where !stops.contains(stop) { stops.append(stop) }
         }
         for stop in stops {
-            let answer = StopAnswer(stop, of: "ID")
+            var answer = StopAnswer(stop, of: "ID")
+            // Each restored message has a reason of its own.
+            if case .hold(let hold) = stop, hold.cause == .uncertain { answer.reason = nil }
             if scope.ends(stop) {
                 StopReport.count(answer, in: &ended)
             } else {

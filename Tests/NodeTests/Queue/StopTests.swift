@@ -10,7 +10,7 @@ import Testing
 @Suite("A release ends one stop, and mail leaves when none remains", .timeLimited)
 struct StopTests {
     private static let domain = MailRule.Subject.toDomain("b.example")
-    private static let sender = MailRule.Subject.sender(SenderScope(user: "shop")!)
+    private static let sender = SenderScope(user: "shop").map(MailRule.Subject.sender) ?? .user("shop")
 
     @Test("of three stops, the last one to end sends the mail, also across restarts", arguments: 0..<3)
     func overlapping(first: Int) throws {
@@ -137,6 +137,32 @@ struct StopTests {
         probe.advance(ending < 2 ? .milliseconds(100) : .milliseconds(1100))
         #expect((probe.runningCount == 0) == (ending == 0))
         #expect([queued, new].allSatisfy { (probe.message($0)?.state == .held) == (ending == 0) })
+    }
+
+    @Test("a release from a rule keeps the send time, also after a restart")
+    func scheduled() throws {
+        let first = NodeProbe("up").started()
+        first.add(Self.domain)
+        let id = first.submit { $0.envelope.options.hold = .interval(600) }.id
+        first.command(.release, id)
+        first.recordAnswers()
+        let probe = try first.restarted()
+        #expect(probe.message(id)?.state == .scheduled && probe.stops(id).isEmpty && probe.wanted.isEmpty)
+        probe.advance(.minutes(10))
+        #expect(probe.wanted == ["up"])
+    }
+
+    @Test("a hold covers any of a message's tags, and no other", arguments: ["a", "e", "f"])
+    func tags(held: String) throws {
+        let probe = NodeProbe("up").started()
+        var scope = try #require(SenderScope(user: "shop"))
+        scope.tag = held
+        probe.add(.sender(scope))
+        probe.submit {
+            $0.user = "shop"
+            $0.headerFields = ["a", "b", "c", "d", "e"].map(StoredField.tag.encodedField)
+        }
+        #expect(probe.wanted.isEmpty == (held != "f"))
     }
 
     @Test("the holds of 0.5.0 get their causes from their reasons")

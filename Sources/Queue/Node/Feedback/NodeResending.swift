@@ -178,6 +178,8 @@ extension Message {
     /// The selected recipients whose kept copies the command discards.
     func keptRecipients(coveredBy command: Command) -> [Int] {
         guard command.discardsKeptCopies, keptRecipientCount > 0 else { return [] }
-        return recipients.indices.filter { recipients[$0].keptSince != nil && command.recipients?.contains($0) != false }
+        return recipients.indices.filter {
+            recipients[$0].keptSince != nil && command.recipients?.contains($0) != false
+        }
     }
 }

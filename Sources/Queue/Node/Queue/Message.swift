@@ -126,6 +126,7 @@ struct Message: ~Copyable, Sendable {
             if StoredField.bypass.occurs(in: accept.headerFields) { traits.insert(.bypassesComplaints) }
             if case let categories = accept.categories, !categories.isEmpty {
                 ensureRareState().categories = categories
+                if categories.isFull { rareState?.laterTagHashes = accept.laterTagHashes }
             }
         }
         if isScheduled { scheduleAtSendTime(now) }
@@ -160,6 +161,9 @@ struct Message: ~Copyable, Sendable {
     /// See `AcceptRecord.unsubscribeScope`.
     var mailingList: String? { rareState?.mailingList }
     var categories: MailCategories { rareState?.categories ?? MailCategories() }
+
+    /// See `AcceptRecord.laterTagHashes`.
+    var laterTagHashes: [UInt32] { rareState?.laterTagHashes ?? [] }
 
     func isInBatch(_ id: String) -> Bool { rareState?.batchIDs.contains(id) == true }
 
@@ -319,6 +323,7 @@ extension Message {
         var batchIDs: [String] = []
         var mailingList: String?
         var categories = MailCategories()
+        var laterTagHashes: [UInt32] = []
         /// The latest parked entry of each recipient domain. It may have been released since.
         var parkedEntries: [UInt64: ParkedKey] = [:]
         var keptRecipientCount: Int32 = 0

@@ -50,7 +50,7 @@ extension Node {
         let pending = PendingCommand(submissionTicket: ticket, command: command, recipientIndices: targets)
         switch command.verb {
         // `retry` sends a scheduled message early. That must survive a restart, so it is written as a `release` frame.
-        case .retry where queue[key].isScheduled: sendEarly(key, pending, ending: nil)
+        case .retry where queue[key].isScheduled: sendEarly(key, pending)
         case .retry: turn.emit(.commandAnswer(ticket, retry(targets, of: key)))
         case .release, .restore: release(key, pending)
         case .resend: break

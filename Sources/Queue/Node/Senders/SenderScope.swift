@@ -22,7 +22,8 @@ package struct SenderScope: Codable, Hashable, Sendable {
     /// Empty texts count as absent. Nil if there is no sender, as for Baton's own reports.
     package init?(user: String, client: String = "", to: String = "", broadcast: String = "") {
         if user.isEmpty {
-            guard let address = IPAddress(client: client) else { return nil }
+            guard var address = IPAddress(client: client) else { return nil }
+            if case .v6 = address { address = address.ipv4MappedCounterpart ?? address }
             self.client = address.description
         } else {
             self.user = user
@@ -81,7 +82,7 @@ package struct SenderScope: Codable, Hashable, Sendable {
         if let content, UInt32(content, radix: 16) != message.repeatedContentHash { return false }
         if traffic == .repeated, message.repeatedContentHash == 0 { return false }
         guard hasCategories else { return true }
-        return categories.isSubset(of: message.categories)
+        return categories.isSubset(of: message.categories, and: message.laterTagHashes)
     }
 
     /// The names and values of the options that select this mail.

@@ -186,7 +186,8 @@ package struct QueueSearch: Sendable {
         if let wanted = messageID, !wanted.matches(message.messageIDField) { return false }
         if let since = filter.since, message.accepted < since { return false }
         if let broadcast = filter.broadcast, message.journal != broadcast { return false }
-        for hash in categoryHashes where !message.categories.mayContain(hash) { return false }
+        for hash in categoryHashes
+        where !message.categories.nameHashes.contains(hash) && !message.laterTagHashes.contains(hash) { return false }
         if let older = filter.olderThan, now.wall - message.accepted < older { return false }
         for position in message.recipients.indices where matches(position, of: message, providers, at: now) {
             return true

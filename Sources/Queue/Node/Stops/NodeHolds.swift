@@ -30,12 +30,21 @@ extension Node {
         let asked = isMutationEnabled(.releaseEndsAll) ? .everything : pending.command.scope
         let scope = pending.command.verb == .restore ? .only(.cancelled) : asked
         let found = stops(of: pending.recipientIndices, in: key)
-        let isHeld = pending.recipientIndices.contains { queue[key].recipients.state($0) == .held }
-        if queue[key].isScheduled, !isHeld, scope.endsSchedule { return sendEarly(key, pending, ending: scope) }
+        let releasable = found.filter { position, stops in
+            stops.contains(where: scope.ends) && queue[key].isReleasable(position)
+        }
+        if queue[key].isScheduled {
+            let isHeld = pending.recipientIndices.contains { queue[key].recipients.state($0) == .held }
+            if releasable.isEmpty, !isHeld, scope.endsSchedule, !pending.command.keepsSendTime {
+                return sendEarly(key, pending)
+            }
+            // Only the release of a held recipient keeps its send time.
+            storeHolds(for: releasable.filter { queue[key].recipients.state($0.position).isWaiting }, of: key)
+        }
 
         var changes: [(position: Int, value: HoldChange)] = []
         var remaining: [(position: Int, stops: [Stop])] = []
-        for (position, stops) in found where stops.contains(where: scope.ends) && queue[key].isReleasable(position) {
+        for (position, stops) in releasable {
             changes.append((position, scope.change(ending: stops, among: queue[key].recipients[position].holds)))
             remaining.append((position, stops.filter { !scope.ends($0) }))
         }
@@ -49,16 +58,13 @@ extension Node {
     }
 
     /// Ends the wait for the send time. A message has only one, so the command must select all waiting recipients.
-    mutating func sendEarly(_ key: MessageKey, _ pending: PendingCommand, ending scope: ReleaseScope?) {
+    mutating func sendEarly(_ key: MessageKey, _ pending: PendingCommand) {
         let waiting = queue[key].recipients.indices.filter { queue[key].recipients.state($0).isWaiting }
         let selected = Set(waiting).intersection(pending.recipientIndices)
         guard !selected.isEmpty, selected.count == waiting.count else {
             return turn.emit(.commandAnswer(pending.submissionTicket, selected.isEmpty ? .nothingToDo : .scheduled))
         }
-        let changes = stops(of: waiting, in: key).map { position, stops in
-            (position: position, value: scope?.change(ending: stops, among: RecipientHolds()) ?? HoldChange())
-        }
-        finishRelease(key, pending, changes)
+        finishRelease(key, pending, waiting.map { ($0, HoldChange()) })
     }
 
     private mutating func finishRelease(
@@ -77,8 +83,8 @@ extension Stop {
 }
 
 extension Message {
-    /// A recipient in a try meets its stops before the transaction, and is held then. A scheduled one keeps its time.
+    /// A recipient in a try meets its stops before the transaction, and is held then.
     fileprivate func isReleasable(_ position: Int) -> Bool {
-        recipients.state(position) == .held || recipients.state(position).isWaiting && !isScheduled
+        recipients.state(position) == .held || recipients.state(position).isWaiting
     }
 }

@@ -15,6 +15,10 @@ extension AdminAPI {
         guard status.rules.count < MailRule.maximumCount else {
             throw ServiceError("the limit of \(MailRule.maximumCount) rules is reached; remove one first", .conflict)
         }
+        if let id = scope.broadcast, let key = try? await campaignService(request).broadcast(id).key, key != scope.user
+        {
+            throw ServiceError("broadcast: it belongs to the key \(key); give that as the user")
+        }
         let rule = MailRule(.sender(scope), .hold, by: caller.name, reason: caller.reason, at: status.time)
         try await auditAndRequireMajority(
             services.records.write([rule.write]), as: .init("mail \(scope.descriptionPhrase)"), request)
@@ -22,6 +26,9 @@ extension AdminAPI {
         // Only warn about an unknown sender, because a removed sender may still have queued mail.
         if let name = scope.user, let warning = await unknownSenderWarning(name) {
             text += "; warning: \(warning). To undo the hold: baton reputation release \(scope.commandLineOptions)"
+        }
+        if let list = scope.list, list != list.lowercased() {
+            text += "; warning: a List-Id is recorded in lower case, so this holds only a list with exactly this name"
         }
         return DoneAnswer(text: text)
     }

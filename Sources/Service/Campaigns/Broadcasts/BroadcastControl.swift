@@ -17,7 +17,7 @@ extension CampaignService {
         return answer
     }
 
-    func broadcast(_ id: String) async throws(ServiceError) -> BroadcastAnswer {
+    package func broadcast(_ id: String) async throws(ServiceError) -> BroadcastAnswer {
         let store = broadcastStore
         return try await describe(find(id, store), store)
     }

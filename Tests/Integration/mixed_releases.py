@@ -1,7 +1,9 @@
 #!/usr/bin/env python3
 """Nodes of the latest release and of today's build in one cluster: joining, held mail, and retries of clients."""
 
+import re
 import shutil
+import subprocess
 from collections import Counter
 
 from event_support import ANN, BOB
@@ -47,7 +49,10 @@ def join(stage, majority, other):
     succeed(a, "upstreams", "disable", "up1")
     submit(a, b"Subject: before\r\n\r\nHello\r\n", to=[ANN])
     for node in nodes:
-        check("peer-refused" not in node.log() and "refused-by-peer" not in node.log(), f"a refusal on {node.name}")
+        refusals = re.findall(r'(?:peer-refused|refused-by-peer) .*?peer="?(\w)', node.log())
+        # Two new nodes of 0.5.0 briefly refuse each other, if one has switched to version 4 first.
+        between_released = {"a", "b"} if majority != BATON and node is not c else set()
+        equal(set(refusals) - between_released, set(), f"refusals on {node.name}")
     c.kill()
     shutil.rmtree(c.data)
     start([c], [other])
@@ -119,7 +124,10 @@ def held_mail():
         check_held("downgrade")
 
         succeed(b, "reputation", "release", "--client", "127.0.0.1", "--yes")
-        succeed(b, "queue", "release", "--to-domain", "held.example", "--yes")
+        # Today's command refuses here, because the node would also end other holds.
+        words = ["queue", "release", "--to-domain", "held.example", "--yes"]
+        equal(command(b, *words).returncode, 1, "exit status of today's command")
+        subprocess.run([released, *words, "--config", b.path], capture_output=True, check=True)
         command(b, "queue", "release", "--state", "held", "--yes")
         until(lambda: b.queued() == 1, "only the scheduled message is left", 60)
         equal(copies(upstream), everything, "mail after the release")

@@ -144,8 +144,9 @@ def allow_list():
                               check=False)
         check(done.returncode != 0 and b"recipients.allow" in done.stderr, f"sendmail: {done}")
         until(lambda: len(held(node)) == 3, "the queued message, the import and the bounce are held")
-        command(node, "queue", "release", "--all", "--yes").check_returncode()
-        until(lambda: len(held(node)) == 3, "they are held again")
+        done = command(node, "queue", "release", "--all", "--yes")
+        check(done.returncode == 1 and "3 messages: the address is not in recipients.allow" in done.stdout, done.stdout)
+        equal(len(held(node)), 3, "held messages after the release")
         equal([mail.recipients for mail in upstream.mail], [[ANN]], "deliveries")
 
 

@@ -385,7 +385,8 @@ def stopping_mail():
     """Under flowing mail, the recipes for wrong invoices and a leaked key lose no good message, and send no bad one"""
     with Site() as site, Page("operate/stopping-mail.md", site) as page:
         machine = relay(site, "--services api")
-        billing, shop = (machine.run(f"baton key add {name} --sender example.com").strip() for name in ("billing", "shop"))
+        billing = machine.run("baton key add billing --sender example.com").strip()
+        shop = machine.run("baton key add shop --sender example.com").strip()
 
         def post(key, message):
             return machine.execute(f"curl -H 'Authorization: Bearer {key}' -d '{json.dumps(message)}' "
@@ -396,7 +397,8 @@ def stopping_mail():
         wrong = [Flow(post, billing, "invoice", domain) for domain in ("example.net", "paused.example.net")]
         receipts = Flow(post, billing, "receipt", "paused.example.net")
         page.follow("reputation cancel")
-        check("stay stopped" in machine.run("baton queue release --to-domain paused.example.net --yes"), "the colleague")
+        printed = machine.run("baton queue release --to-domain paused.example.net --yes")
+        check("stay stopped" in printed, f"the end of the colleague's pause: {printed}")
         for flow in wrong:
             flow.stop()
 

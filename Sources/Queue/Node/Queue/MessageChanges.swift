@@ -216,7 +216,7 @@ extension Message {
             for position in unfinishedRecipients(of: command) {
                 var holds = recipients[position].holds
                 holds.apply(hold: command)
-                recipients[position].holds = shared.shared(holds)
+                recipients[position].setHolds(shared.shared(holds))
                 recipients[position].state = .held
                 // Close the open attempt, so that `delivery.uncertain` is not applied to it after the hold is released.
                 recipients[position].openAttemptNumber = 0

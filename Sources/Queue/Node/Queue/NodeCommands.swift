@@ -58,6 +58,11 @@ extension Node {
             turn.emit(.commandAnswer(ticket, .nothingToDo))
         case .hold, .cancel, .bounce, .redirect:
             discardCopies(copies, of: key, command)
+            // A pending command costs its message memory that it keeps, and a bulk action can cover a million.
+            guard queue[key].jobCount > 0 else {
+                stopJobs(of: key)
+                return apply(pending, to: key)
+            }
             queue[key].begin(pending)
             stopJobs(of: key)
             if queue[key].jobCount == 0 { applyPendingCommand(key) }
@@ -79,11 +84,14 @@ extension Node {
 
     /// Applies the pending command to its remaining targets, once all transactions have ended.
     mutating func applyPendingCommand(_ key: MessageKey) {
-        guard queue.contains(key), let pending = queue[key].pendingCommand else { return }
+        guard queue.contains(key), let pending = queue[key].endCommand() else { return }
+        apply(pending, to: key)
+    }
+
+    private mutating func apply(_ pending: PendingCommand, to key: MessageKey) {
         let command = pending.command
         let pendingAnswer = PendingCommandAnswer(
             ticket: pending.submissionTicket, answer: pending.wasUnanswered ? .unanswered : .done)
-        queue[key].endCommand()
         // Reschedule the message, because `stopJobs` also stopped the recipients that the command does not apply to.
         defer { if queue.contains(key) { queue.schedule(key) } }
         let left = pending.recipientIndices.filter { !queue[key].recipients[$0].isFinished }

@@ -56,7 +56,7 @@ struct Recipient: Sendable {
 
 extension Recipient {
     /// State that only deferred, redirected or kept recipients need.
-    private struct RareState: Sendable {
+    fileprivate struct RareState: Sendable {
         var lastReply = ""
         var accessRefusedSince: Instant?
         var greylisting: GreylistedSource?
@@ -132,6 +132,21 @@ extension Recipient {
     var holds: RecipientHolds {
         get { rareState?.holds ?? RecipientHolds() }
         set { if newValue != holds { updateRareState { $0.holds = newValue } } }
+    }
+
+    /// Holds in the form in which many recipients can share their memory.
+    struct ShareableHolds: Sendable {
+        fileprivate let box: BoxedOptional<RareState>
+
+        init(_ holds: RecipientHolds) {
+            var state = RareState()
+            state.holds = holds
+            box = BoxedOptional(wrappedValue: state)
+        }
+    }
+
+    mutating func setHolds(_ shared: ShareableHolds) {
+        if rareState == nil { _rareState = shared.box } else { holds = shared.box.wrappedValue?.holds ?? holds }
     }
 
     private mutating func updateRareState(_ body: (inout RareState) -> Void) {

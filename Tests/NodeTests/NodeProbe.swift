@@ -33,6 +33,8 @@ final class NodeProbe {
 
     // What the node wanted.
     private(set) var answers: [Ticket: SubmissionAnswer] = [:]
+    /// The reply codes for the clients that waited for admission.
+    private(set) var admissions: [Ticket: Int] = [:]
     private(set) var commandAnswers: [CommandAnswer] = []
     private(set) var logEvents: [LogEvent] = []
     private(set) var connects: [(id: ConnectionID, upstream: String)] = []
@@ -249,7 +251,7 @@ final class NodeProbe {
     func message(_ id: MessageID) -> MessageStatus? { node.message(id, at: now) }
     func list(_ filter: QueueFilter) -> [MessageID] { node.list(filter, limit: 100, at: now).messages.map(\.id) }
     var status: NodeStatus { node.status(at: now) }
-    var admission: Reply? { node.admissionRefusal(at: now) }
+    var admission: Reply? { node.readinessRefusal(at: now) }
 
     // MARK: The suppression store
 
@@ -479,6 +481,7 @@ final class NodeProbe {
         case .versionActive: break
         case .readContent(let ticket, let content, let limit):
             diskEvents.append(.contentRead(ticket, bytes(of: content, limit: limit)))
+        case .admission(let ticket, let refusal): admissions[ticket] = refusal?.code ?? 250
         case .answer(let ticket, let answer): answers[ticket] = answer
         case .streamDurable, .streamLost: break
         case .findHosts(let upstream, let domain):

@@ -7,6 +7,7 @@ package struct HTTPResponse: Sendable {
     package var headers: [(name: String, value: String)] = []
     /// Called if the client disconnected before it received the response.
     package var whenClientDisconnects: (@Sendable () -> Void)?
+    package var closesConnection = false
     /// True for the response to a load balancer's check. Status 200 tells the balancer to send clients here.
     var isReadinessCheck = false
 

@@ -332,7 +332,7 @@ private func queueResponse(_ response: HTTPResponse, on connection: OpaquePointe
             "default-src 'none'; style-src 'self'; script-src 'self'; connect-src 'self'; img-src data:; base-uri 'none'; "
                 + "form-action 'none'; frame-ancestors 'none'")
     }
-    if isLast { MHD_add_response_header(made, "Connection", "close") }
+    if isLast || response.closesConnection { MHD_add_response_header(made, "Connection", "close") }
     if response.status == 401 { MHD_add_response_header(made, "WWW-Authenticate", "Bearer") }
     for (name, value) in response.headers { MHD_add_response_header(made, name, value) }
     return MHD_queue_response(connection, UInt32(response.status), made)

@@ -39,6 +39,8 @@ package struct Node: ~Copyable, Sendable {
     var arrivals = PendingAccepts()
     /// The end of the host's read lease (`store.md`).
     var admitsUntil = Instant.distantFuture
+    var waitingClients = WaitingClients()
+    var undecidedAccepts = UndecidedAccepts()
     var duplicates: Deduplicator
     /// Usage counters for client limits. The host updates and queries them.
     package var clients = ClientUsage()
@@ -46,6 +48,8 @@ package struct Node: ~Copyable, Sendable {
 
     // Journals and their copies.
     var journals = JournalTable()
+    /// The journals that may not retire before these times (`delayRetirement`).
+    var delayedRetirements: [JournalID: Instant] = [:]
     var cluster: ClusterNode
     var peers = SeenPeers()
     var members = Members()
@@ -174,13 +178,12 @@ package struct Node: ~Copyable, Sendable {
         case .recordsStored(let version):
             recordsExchange.recordsStored(version, cluster, &records, peers, members, &turn)
         case .diskVersionStored(let version): diskVersionStored(version)
-        case .diskFull:
-            diskWatch.recordFullDisk(at: now.instant)
-            setDiskLow(true)
+        case .diskFull: diskFilled()
         case .diskSpace(let free, let total): diskMeasured(free: free, total: total)
         case .unreadable(let journal, let message, let reason):
             handleReadError(journal, message, reason)
         case .contentRead(let ticket, let bytes): contentRead(ticket, bytes)
+        case .admissionRequested(let ticket, let need): requestAdmission(ticket, for: need)
         case .submitted(let ticket, let submission): handleSubmission(ticket, submission)
         case .streamed(let stream, let bytes): appendToStream(stream, bytes)
         case .streamAborted(let stream): streamAborted(stream)
@@ -225,6 +228,8 @@ package struct Node: ~Copyable, Sendable {
         }
         if !waits.destinations.isEmpty || !waits.destinations.failedProbes.isEmpty { processParkedMail() }
         if duplicates.waitingResubmissions.beginReview(at: now.instant) { resolveWaitingResubmissions() }
+        if !undecidedAccepts.isEmpty { reviewUndecidedAccepts() }
+        if waitingClients.count > 0 { reviewWaitingClients() }
         switch state {
         case .draining, .drained, .stalled: handOverIdleJournals()
         case .serving where journals.current == nil && journals.upcoming == nil: ensureCurrentJournal()
@@ -239,6 +244,9 @@ package struct Node: ~Copyable, Sendable {
 
         next.bringForward(to: arrivals.nextDeadline)
         next.bringForward(to: duplicates.nextDeadline)
+        if waitingClients.count > 0 || !undecidedAccepts.isEmpty {
+            next.bringForward(to: now.instant + Node.waitingClientsReviewInterval)
+        }
         guard recovery.isOver else { return next }
         next.bringForward(to: cluster.deadline(at: now.instant))
         if draining.hasSpentHandoverBudget { next.bringForward(to: now.instant) }
@@ -266,6 +274,8 @@ package struct Node: ~Copyable, Sendable {
         shareRouting()
         reviewEgress()
         expireAccepts()
+        watchAbility()
+        if !delayedRetirements.isEmpty { endRetirementDelays() }
         duplicates.tick(journals, cluster, &turn)
         expireKeyLookups()
         if cluster.lastTimerSweepAt == now.instant { reviewKeyDirectory() }

@@ -20,10 +20,11 @@ package enum NodeEffect: Sendable {
     indirect case responseNoted(JournalID, offset: UInt64, NoteRecord)
 
     // Clients.
+    indirect case admission(Ticket, refusal: Reply?)
     case answer(Ticket, SubmissionAnswer)
     /// This many bytes of the stream are durable, so the session may read more from its client.
     case streamDurable(StreamID, bytes: UInt64)
-    /// The node lost the stream's journal, so the session must reply `451 4.3.0`.
+    /// The node lost the stream's journal, so the message counts as `Reply.notStored`.
     case streamLost(StreamID)
 
     // Upstreams.

@@ -73,6 +73,8 @@ package enum NodeEvent: Sendable {
     case contentRead(Ticket, [UInt8]?)
 
     // Clients.
+    /// A client waits until it may proceed. Answered by `.admission`, within `Admission.longestWait`.
+    case admissionRequested(Ticket, Admission.Need)
     /// A client submitted a complete message. Answered by `.answer` with the same ticket, after the commit.
     case submitted(Ticket, Submission)
     /// The next bytes of a large message, in dot-stuffed wire form. Acknowledged by `.streamDurable`.

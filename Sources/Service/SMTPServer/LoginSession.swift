@@ -2,6 +2,7 @@ internal import Authentication
 internal import Configuration
 internal import EventLoop
 internal import Logging
+internal import Node
 internal import Primitives
 internal import SMTP
 internal import Submission
@@ -9,7 +10,9 @@ internal import Submission
 extension SMTPSession {
     /// Runs one AUTH exchange to its end, passing challenges and responses between the SASL mechanism and the client.
     func logIn(by mechanism: String, initial: String?) async throws {
-        guard !server.node.isCatchingUp else { return try await perform(session.authenticationFailed(.catchingUp)) }
+        if let refusal = await server.node.admit(.login) {
+            return try await perform(session.authenticationFailed(refusal.closingSession))
+        }
         let logins = server.logins
         guard
             let exchange = try await logins.makeSASLExchange(
@@ -126,6 +129,5 @@ extension Reply {
         501, 5, 5, 2, "The response is not base64, or is invalid for this mechanism")
     fileprivate static let mechanismUnusable = Reply(504, 5, 5, 4, "This mechanism cannot be used on this connection")
     fileprivate static let nameLocked = Reply(454, 4, 7, 0, "Too many failed logins of this user, try again later")
-    fileprivate static let catchingUp = Reply(454, 4, 7, 0, "Not up to date with the other cluster nodes, try again")
     fileprivate static let tooManyLogins = Reply(454, 4, 7, 0, "Too many logins at once, try again")
 }

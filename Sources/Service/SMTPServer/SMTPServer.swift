@@ -17,7 +17,7 @@ package final class SMTPServer: @unchecked Sendable {
         package var reason: String
     }
 
-    let pipeline: Pipeline
+    package let pipeline: Pipeline
     let node: any NodeGateway
     let pool: LoopPool
     var log: LogWriter { pipeline.log }

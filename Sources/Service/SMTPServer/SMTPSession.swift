@@ -15,6 +15,12 @@ final class SMTPSession {
 
     enum SessionEnded: Error { case closed }
 
+    /// A MAIL command that must wait stays in the input until the node has decided.
+    private enum AdmissionAtMAIL {
+        case unasked, waiting
+        case decided(refusal: Reply?)
+    }
+
     let connection: Connection
     /// The connection's peer, or the real client as reported by a PROXY header or XCLIENT.
     private(set) var identity: ClientIdentity { didSet { clientAddressText = identity.address.description } }
@@ -42,6 +48,9 @@ final class SMTPSession {
     /// `fetchedSuppressions` is set.
     private var suppressionKeysToFetch: [String] = []
     private var fetchedSuppressions: SuppressionLookupResult?
+    private var admissionAtMAIL = AdmissionAtMAIL.unasked
+    /// The node has refused this session's last message, so the session ends if the node is still unable.
+    private var followsRefusal = false
     let listener: Configuration.Listener
     /// The peer has used XCLIENT, so its TLS certificate is the proxy's and gives the client no rights.
     var hasUsedXClient = false
@@ -176,7 +185,11 @@ final class SMTPSession {
     private func action(_ found: CommandLineScanner.LineScanResult) -> ServerSession.Action? {
         switch found {
         case .line(let range, let next):
-            if server.drainStage >= .endingAtNoopOrReset, closeIfNoopOrReset(range, next: next) { return nil }
+            if server.drainStage >= .endingAtNoopOrReset || server.pipeline.shedsClients,
+                closeIfNoopOrReset(range, next: next)
+            {
+                return nil
+            }
             followsAcceptedMessage = false
             stage = connection.input.withUnreadBytes { SMTPSession.stage(of: $0, from: range.lowerBound) }
             if let refusal = quarantineReply(for: range) { return .close(refusal) }
@@ -189,7 +202,8 @@ final class SMTPSession {
                     reportRefusal: { server.node.reportAddressRefusal(for: $0) })
             }
             guard suppressionKeysToFetch.isEmpty else { return nil }
-            fetchedSuppressions = nil
+            if case .waiting = admissionAtMAIL { return nil }
+            (fetchedSuppressions, admissionAtMAIL) = (nil, .unasked)
             if action.isRejection {
                 rejectedPath = connection.input.withUnreadBytes { SMTPSession.path(in: $0[range]) }
             }
@@ -209,14 +223,14 @@ final class SMTPSession {
     }
 
     private func quarantineReply(for line: Range<Int>) -> Reply? {
-        // A command is handled again after its suppression lookup, and the quarantine must see it only once.
-        guard fetchedSuppressions == nil else { return nil }
+        // A command is handled again after a wait, and the quarantine must see it only once.
+        guard fetchedSuppressions == nil, case .unasked = admissionAtMAIL else { return nil }
         return connection.input.withUnreadBytes { quarantine.refusal(of: .init(rebasing: $0[line]), in: session) }
     }
 
     /// The rejection for MAIL, or nil. It must not access `session`, because it is called while `session` is being mutated.
     private func senderRefusal(for sender: Address?) -> Reply? {
-        if let refusal = server.node.admissionRefusal() { return refusal }
+        if let refusal = admissionRefusal() { return refusal }
         if login != nil {
             guard let account = validLogin()?.user else { return .userRemoved }
             if let refusal = server.logins.senderRefusal(for: sender, from: account) { return refusal }
@@ -225,13 +239,30 @@ final class SMTPSession {
             ?? server.messageLimitReply(from: sender, by: identity)
     }
 
+    private func admissionRefusal() -> Reply? {
+        let refusal: Reply?
+        if case .decided(let decided) = admissionAtMAIL {
+            refusal = decided
+        } else {
+            let admission = server.node.admission(for: .transaction)
+            if case .wait = admission {
+                admissionAtMAIL = .waiting
+                return ServerSession.checkPending
+            }
+            refusal = admission.obstacle
+        }
+        followsRefusal = refusal != nil
+        // A 452 tells the client that space is lacking, and is followed by the 421.
+        return refusal.map { $0.code == 452 ? $0 : $0.closingSession }
+    }
+
     private func recipientRefusal(for address: Address) -> Reply? {
         guard server.sessionMemory.recipientCount < SessionMemory.maximumRecipients else {
             return .tooManyPendingRecipients
         }
         if fetchedSuppressions == nil {
             suppressionKeysToFetch = server.node.suppressionKeys(of: address)
-            if !suppressionKeysToFetch.isEmpty { return ServerSession.recipientCheckPending }
+            if !suppressionKeysToFetch.isEmpty { return ServerSession.checkPending }
         }
         if let refusal = server.node.blockedRecipientReply(
             for: address, stored: fetchedSuppressions ?? SuppressionLookupResult())
@@ -254,6 +285,10 @@ final class SMTPSession {
         if !suppressionKeysToFetch.isEmpty {
             fetchedSuppressions = await server.node.lookUpSuppressions(suppressionKeysToFetch)
             suppressionKeysToFetch = []
+            return
+        }
+        if case .waiting = admissionAtMAIL {
+            admissionAtMAIL = .decided(refusal: await server.node.admit(.transaction))
             return
         }
         if session.isIdle, let closingReply { try close(closingReply) }
@@ -283,6 +318,9 @@ final class SMTPSession {
     private var closingReply: Reply? {
         if let expiry = sessionExpiryReply(after: maximumSessionAge) { return expiry }
         if followsAcceptedMessage, server.drainStage >= .endingAfterMessages { return .shuttingDown }
+        if followsRefusal, case .refused(let refusal) = server.node.admission(for: .message) {
+            return refusal.closingSession
+        }
         let limit =
             server.settings.maximumMessagesPerSession ?? (session.mayRelay ? .max : Self.untrustedLimits.messages)
         return session.acceptedMessageCount >= limit ? .tooManyMessages : nil
@@ -336,6 +374,7 @@ final class SMTPSession {
     private func finishMessage(_ reply: Reply) {
         session.messageEnded(reply)
         followsAcceptedMessage = reply.code < 400
+        followsRefusal = reply.isTransient
         server.lastMessageAt = Clock.instant()
         guard !isClientRecorded else { return }
         isClientRecorded = true
@@ -410,6 +449,9 @@ final class SMTPSession {
 }
 
 extension Reply {
+    /// The same refusal as a 421, which makes a connection pool connect again, and so reach another node.
+    var closingSession: Reply { Reply(421, enhanced, text: text) }
+
     fileprivate static let sessionTooOld = Reply(421, 4, 3, 2, "Maximum session time reached; connect again")
     fileprivate static let idleTimeout = Reply(421, 4, 4, 2, "Idle timeout; closing connection")
     fileprivate static let tooSlow = Reply(421, 4, 4, 2, "Data is arriving too slowly; closing connection")

@@ -110,28 +110,46 @@ extension SMTPSession {
         let account = login == nil ? nil : validLogin()?.user
         if login != nil, account == nil { return .userRemoved }
         let senders = account.map { PermittedSenders($0.senders) }
-        let content: Submission.Content
         do throws(ArrivingMessage.Refusal) {
             try await message.validate(envelope)
+            if session.isForReportDomain(envelope),
+                case .inline(let report) = try await message.finishProcessing(envelope, user: user)
+            {
+                return await server.node.receive(report: report, envelope)
+            }
             if account?.obeysProviderHeaders == true || needsSendingAPI(message, envelope),
-                !session.isForReportDomain(envelope),
                 let reply = try await submitWithControlHeaders(of: message, envelope, account)
             {
                 return reply
             }
-            content = try await message.finishProcessing(envelope, user: user, senders: senders)
         } catch {
             return error.reply
         }
-        if case .inline(let report) = content, session.isForReportDomain(envelope) {
-            return await server.node.receive(report: report, envelope)
+        var quota = account.flatMap { Quota(user: $0.name, $0.limits) }
+        var answer = await submit(message, envelope, senders, charging: &quota)
+        var submissions = 1
+        while answer.isNotStored, submissions < Admission.maximumSubmissions {
+            if let refusal = await server.node.admit(.message) { return refusal }
+            answer = await submit(message, envelope, senders, charging: &quota)
+            submissions += 1
         }
-        let time = Clock.wall()
-        let quota = account.flatMap { Quota(user: $0.name, $0.limits) }
-        let incoming = makeIncomingMessage(message, envelope, content, quota, at: time)
-        switch await incoming.submit(to: server.pipeline, at: time, from: connection) {
+        switch answer {
         case .queued(let id): return .queued(id)
         case .refused(let reply): return reply
+        }
+    }
+
+    /// - Parameter quota: Set to nil once the message is counted.
+    private func submit(
+        _ message: ArrivingMessage, _ envelope: Envelope, _ senders: PermittedSenders?, charging quota: inout Quota?
+    ) async -> SubmissionAnswer {
+        do {
+            let content = try await message.finishProcessing(envelope, user: user, senders: senders)
+            let time = Clock.wall()
+            return await makeIncomingMessage(message, envelope, content, quota.take(), at: time)
+                .submit(to: server.pipeline, at: time, from: connection)
+        } catch {
+            return .refused(error.reply)
         }
     }
 

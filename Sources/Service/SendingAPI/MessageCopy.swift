@@ -122,6 +122,14 @@ struct MessageCopy: Sendable {
         if submissionRank == .other { messageID = accepted(predecessorIndices.first)?.messageID }
     }
 
+    /// The copy for another submission, after the first was not stored.
+    func repeated() -> MessageCopy {
+        var copy = self
+        let writer = LazyMessageWriter(request)
+        (copy.mail.nextChunk, copy.mail.isQuotaCharged) = ({ writer.next() }, true)
+        return copy
+    }
+
     /// Composes the whole copy, with tracking links that contain this id.
     ///
     /// - Parameter directory: The directory in which a large copy is spooled, which blocks; nil keeps it in memory.

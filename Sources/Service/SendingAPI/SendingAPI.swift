@@ -2,8 +2,10 @@ internal import EventLoop
 internal import HTTP
 internal import Logging
 internal import MailAPI
+internal import Node
 internal import Platform
 internal import Primitives
+internal import SMTP
 internal import Submission
 internal import Synchronization
 internal import Templates
@@ -15,6 +17,8 @@ struct SendingAPI: HTTPService {
     private static let largeBodyThreshold = 16 << 10
     /// The body size limit in bytes for Postmark's test token, which anyone can use.
     private static let maximumTestTokenBodyBytes = 10 << 20
+    /// The same for a key that this node may not have learnt yet.
+    private static let maximumUnknownKeyBodyBytes = 1 << 20
 
     let sender: MailSender
     let keys: SendingKeys
@@ -38,7 +42,7 @@ struct SendingAPI: HTTPService {
                 throw RequestError(.wrongMethod(allowed: method), "expected \(method), got \(request.method)")
             }
             let credentials = try Credentials(request)
-            try checkHead(request, credentials, key(credentials, for: request))
+            try checkHead(request, credentials) { () throws(RequestError) in try key(credentials, for: request) }
             return nil
         } catch {
             if isKnown, !request.isForStatus { rejectionLog(for: request, api).add(error) }
@@ -63,6 +67,7 @@ struct SendingAPI: HTTPService {
         var rejections = RejectionLog(log: log, api: api, request: request)
         do throws(RequestError) {
             let credentials = try Credentials(request)
+            if !usesTestToken(request) { try await awaitCurrentKeys() }
             let key = try key(credentials, for: request)
             if request.isForStatus {
                 try authorize(request, credentials, key)
@@ -105,9 +110,26 @@ struct SendingAPI: HTTPService {
         return RejectionLog(log: log, api: api, request: head, user: key.name, activity: sender.pipeline.senderActivity)
     }
 
-    /// Rejects an expired secret or a disallowed network before reading the body. Signed requests are checked after verification.
-    func checkHead(_ head: MailAPIRequest, _ credentials: Credentials, _ key: SendingKey) throws(RequestError) {
-        if key.terms != nil, case .secret = credentials { try checkKeyRestrictions(head, key) }
+    /// Rejects a wrong or expired secret or a disallowed network before reading the body. Signed requests are checked after
+    /// verification.
+    func checkHead(_ head: MailAPIRequest, _ credentials: Credentials, findKey: () throws(RequestError) -> SendingKey)
+        throws(RequestError)
+    {
+        do throws(RequestError) {
+            let key = try findKey()
+            if key.terms != nil, case .secret = credentials { try checkKeyRestrictions(head, key) }
+        } catch {
+            // The key may be new or changed, so `answer` judges it once the node is current.
+            guard error.kind == .wrongKey, keys.isCatchingUp else { throw error }
+            guard head.hasPlainBody(ofAtMost: SendingAPI.maximumUnknownKeyBodyBytes) else {
+                throw RequestError(.notNow, "this node may not know the key yet; try again")
+            }
+        }
+    }
+
+    /// Waits until the node has every change that was confirmed before the request.
+    func awaitCurrentKeys() async throws(RequestError) {
+        if keys.isCatchingUp, let refusal = await sender.pipeline.admit(.login) { throw RequestError(refusal) }
     }
 
     func authorize(_ request: MailAPIRequest, _ credentials: Credentials, _ key: SendingKey) throws(RequestError) {
@@ -126,13 +148,8 @@ struct SendingAPI: HTTPService {
 
     /// Looks up the API key of a request. On the sending routes, Postmark's test token works without being added as a key.
     private func key(_ credentials: Credentials, for request: MailAPIRequest) throws(RequestError) -> SendingKey {
-        guard request.header("X-Postmark-Server-Token") == postmarkTestToken,
-            request.path.split(bytes: "/").first == "email",
-            keys.key(secret: Array(postmarkTestToken.utf8)) == nil
-        else { return try key(credentials) }
-        guard request.header("Content-Encoding") == nil, request.header("Transfer-Encoding") == nil,
-            request.header("Content-Length").flatMap({ Int($0) }) ?? 0 <= SendingAPI.maximumTestTokenBodyBytes
-        else {
+        guard usesTestToken(request) else { return try key(credentials) }
+        guard request.hasPlainBody(ofAtMost: SendingAPI.maximumTestTokenBodyBytes) else {
             throw RequestError(
                 .tooLarge,
                 "the test token needs an uncompressed body with a Content-Length of at most \(SendingAPI.maximumTestTokenBodyBytes)"
@@ -142,10 +159,12 @@ struct SendingAPI: HTTPService {
             name: postmarkTestToken, secret: "", accessKeyID: nil, senders: [], by: "", at: request.receivedAt)
     }
 
+    private func usesTestToken(_ request: MailAPIRequest) -> Bool {
+        request.header("X-Postmark-Server-Token") == postmarkTestToken
+            && request.path.split(bytes: "/").first == "email" && keys.key(secret: Array(postmarkTestToken.utf8)) == nil
+    }
+
     func key(_ credentials: Credentials) throws(RequestError) -> SendingKey {
-        guard !keys.isCatchingUp else {
-            throw RequestError(.notNow, "this node is behind the other nodes, or reaches too few of them; try again")
-        }
         switch credentials {
         case .none:
             throw RequestError(.missingKey, "expected an API key: Authorization: Bearer KEY (baton key add NAME)")
@@ -271,6 +290,12 @@ extension MailAPIRequest {
             body: request.spooledBody ?? RequestBody([]), receivedAt: Clock.wall())
         clientAddress = request.clientAddress
         compressedBodyHash = request.compressedBodyHash
+    }
+
+    /// Whether the head shows that the body is neither compressed nor larger than this.
+    fileprivate func hasPlainBody(ofAtMost bytes: Int) -> Bool {
+        header("Content-Encoding") == nil && header("Transfer-Encoding") == nil
+            && header("Content-Length").flatMap { Int($0) } ?? 0 <= bytes
     }
 
     fileprivate var isForOpenAPI: Bool { method == "GET" && path == "/api/v1/openapi.json" }

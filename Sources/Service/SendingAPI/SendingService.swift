@@ -23,7 +23,8 @@ struct SendingService: HTTPService {
         }
         do throws(RequestError) {
             let credentials = try Credentials(request)
-            try sendingAPI.checkHead(request, credentials, sendingAPI.key(credentials))
+            try sendingAPI.checkHead(request, credentials) { () throws(RequestError) in try sendingAPI.key(credentials)
+            }
             return nil
         } catch {
             return finalizeResponse(HTTPResponse(call.api.answer(error, now: request.receivedAt)), request, call)
@@ -52,6 +53,7 @@ struct SendingService: HTTPService {
         let answer: MailAPIAnswer
         do throws(RequestError) {
             let credentials = try Credentials(request)
+            try await sendingAPI.awaitCurrentKeys()
             let key = try sendingAPI.key(credentials)
             try sendingAPI.authorize(request, credentials, key)
             let account = cluster.account(of: key, client: request.clientAddress)
@@ -62,7 +64,7 @@ struct SendingService: HTTPService {
         return finalizeResponse(HTTPResponse(answer), request, call, id: id)
     }
 
-    /// Counts the response, and adds the request id that clients of SES read.
+    /// Counts the response, and adds the fields that do not depend on the route.
     private func finalizeResponse(
         _ response: HTTPResponse, _ request: MailAPIRequest, _ call: AccountCall? = nil, id: ULID? = nil
     ) -> HTTPResponse {
@@ -70,6 +72,8 @@ struct SendingService: HTTPService {
         cluster.requestCounts.increment(api: api.metricsName, status: response.status)
         var response = response
         if api.isSES { response.headers.append(("x-amzn-RequestId", (id ?? .random()).uuid)) }
+        // A connection pool then connects again, and so reaches another node.
+        response.closesConnection = response.status == 503 || sendingAPI.sender.pipeline.shedsClients
         return response
     }
 }

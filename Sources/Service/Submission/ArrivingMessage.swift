@@ -29,6 +29,14 @@ package final class ArrivingMessage {
 
     package struct Refusal: Error { package var reply: Reply }
 
+    /// What `finishProcessing` needs in order to run again.
+    private enum Checkpoint {
+        /// A message that is all in memory is kept as it was processed.
+        case processed([UInt8])
+        /// A spooled one goes into the journal piece by piece, so it is processed again.
+        indirect case unprocessed(tail: [UInt8], ContentSummary, MessageFingerprinter, DKIMSigningInput?)
+    }
+
     private let pipeline: Pipeline
     private let purpose: Purpose
     /// Whether `smtp.foreignFrom` applies to an unauthorized From address. Set for SMTP mail that goes through the sending API.
@@ -45,6 +53,7 @@ package final class ArrivingMessage {
     /// Signed mail is made 7-bit first, so that no later server has to change it (RFC 6376 §5.3).
     private var sevenBitEncoder: SevenBitConverter?
     private var stream: StreamID?
+    private var checkpoint: Checkpoint?
     /// The buffer capacity that is counted in `Pipeline.bufferedContentBytes`.
     private var accountedMemoryBytes = 0
     /// Nil if the message is not to be signed.
@@ -79,7 +88,7 @@ package final class ArrivingMessage {
     package func release() {
         if let begun = stream.take() { pipeline.node.abortStream(begun) }
         pipeline.spool.release(content.extents)
-        content = SpooledContent()
+        (content, checkpoint) = (SpooledContent(), nil)
         updateMemoryAccounting(0)
     }
 
@@ -128,7 +137,9 @@ package final class ArrivingMessage {
             content.tail.removeLast(max(0, content.tail.count - ArrivingMessage.maximumReportSize))
         } else if content.tail.count > pipeline.bufferLimitPerMessage, !staysInMemory {
             // Do not spool while the disk is low (452): the remaining space is kept for the journals.
-            if let reply = pipeline.node.admissionRefusal(), reply.code == 452 { return spoolFailureReply = reply }
+            if case .refused(let reply) = pipeline.node.admission(for: .message), reply.code == 452 {
+                return spoolFailureReply = reply
+            }
             content = await pipeline.spool.thread.run { [content, spool = pipeline.spool] in
                 var content = content
                 content.spill(to: spool)
@@ -157,7 +168,7 @@ package final class ArrivingMessage {
         if summary.needsRepair { try await repair(envelope) }
     }
 
-    /// Processes the complete message, and returns where its content is.
+    /// Processes the complete message, and returns where its content is. Call it again after `Reply.notStored`.
     ///
     /// - Parameter senders: The addresses that the user may send as; nil for any.
     package func finishProcessing(
@@ -165,6 +176,9 @@ package final class ArrivingMessage {
     ) async throws(Refusal) -> Submission.Content {
         try await validate(envelope)
         if purpose == .report { return .inline(content.tail) }
+        if let begun = stream.take() { pipeline.node.abortStream(begun) }
+        if case .processed(let message) = checkpoint { return try await place(message) }
+        saveOrRestoreUnprocessedState()
         var piece: [UInt8] = []
         var hasHeader = true
         for extent in content.extents {
@@ -185,10 +199,25 @@ package final class ArrivingMessage {
             from: &summary.headerFields, recipients: envelope.recipients.count)
         // An import brings its own stored fields.
         if purpose != .imported { summary.headerFields += markers }
-        guard stream != nil || piece.count > Node.maximumInlineContentBytes && !staysInMemory else {
-            return .inline(piece)
+        if checkpoint == nil { checkpoint = .processed(piece) }
+        return try await place(piece)
+    }
+
+    @inline(__always)
+    private func place(_ lastPiece: [UInt8]) async throws(Refusal) -> Submission.Content {
+        guard stream != nil || lastPiece.count > Node.maximumInlineContentBytes && !staysInMemory else {
+            return .inline(lastPiece)
         }
-        return .streamed(try await appendToJournal(piece))
+        return .streamed(try await appendToJournal(lastPiece))
+    }
+
+    private func saveOrRestoreUnprocessedState() {
+        if case .unprocessed(let tail, let summary, let fingerprinter, let digest) = checkpoint {
+            (content.tail, self.summary, self.fingerprinter, dkimDigest) = (tail, summary, fingerprinter, digest)
+            sevenBitEncoder = nil
+        } else if !content.extents.isEmpty {
+            checkpoint = .unprocessed(tail: content.tail, summary, fingerprinter, dkimDigest)
+        }
     }
 
     /// After `validate`: whether the header has one of `Pipeline.optionFieldNames`.
@@ -302,14 +331,12 @@ package final class ArrivingMessage {
     private func appendToJournal(_ piece: [UInt8]) async throws(Refusal) -> StreamID {
         let node = pipeline.node
         stream = stream ?? node.beginStream()
-        guard let stream else { throw Refusal(reply: node.admissionRefusal() ?? .messageLost) }
+        guard let stream else { throw Refusal(reply: .notStored) }
         for start in stride(from: 0, to: piece.count, by: Node.maximumInlineContentBytes) {
             let frame =
                 piece.count > Node.maximumInlineContentBytes
                 ? Array(piece[start...].prefix(Node.maximumInlineContentBytes)) : piece
-            guard await node.append(frame, to: stream) else {
-                throw Refusal(reply: node.admissionRefusal() ?? .messageLost)
-            }
+            guard await node.append(frame, to: stream) else { throw Refusal(reply: .notStored) }
         }
         return stream
     }
@@ -318,8 +345,7 @@ package final class ArrivingMessage {
 extension Pipeline {
     fileprivate func refusal(for failure: FileError) -> ArrivingMessage.Refusal {
         log.log("spool-failed", .error, [.init("reason", failure.description)])
-        return .init(
-            reply: failure.isDiskFull ? Reply(452, 4, 3, 1, "Disk space is low, try again later") : .messageLost)
+        return .init(reply: failure.isDiskFull ? .diskLow : .messageLost)
     }
 }
 

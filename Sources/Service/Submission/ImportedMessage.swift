@@ -55,7 +55,7 @@ package enum ImportOutcome: Sendable {
 extension Pipeline {
     /// Queues the message unchanged: it was signed and given its header fields when it was first accepted.
     package func submit(_ imported: ImportedMessage) async -> ImportOutcome {
-        if let refusal = node.admissionRefusal() { return .refused(refusal) }
+        if let refusal = node.readinessRefusal() { return .refused(refusal) }
         var envelope = Envelope(
             reversePath: imported.sender.isEmpty ? nil : Address(parsed: Array(imported.sender.utf8)),
             recipients: imported.recipients.map { Address(parsed: Array($0.utf8)) }, body: .eightBit)

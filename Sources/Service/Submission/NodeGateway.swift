@@ -10,11 +10,12 @@ package import Tracking
 /// The interface through which the pipeline and SMTP sessions reach the node. It is needed because their Swift targets cannot
 /// import `Relay`. Call it on the pipeline's loop.
 package protocol NodeGateway: AnyObject {
-    // Admission. Each method returns the rejection, or nil.
-    /// Whether the node can accept mail now.
-    func admissionRefusal() -> Reply?
-    /// Whether the node may lack a confirmed change, such as a new password.
-    var isCatchingUp: Bool { get }
+    // Admission. The methods with a `Reply?` return the rejection, or nil.
+    /// Why the node is not ready. For background work, which does not wait.
+    func readinessRefusal() -> Reply?
+    func admission(for need: Admission.Need) -> Admission
+    /// Waits while an obstacle may still pass.
+    func admit(_ need: Admission.Need) async -> Reply?
     /// May be used on any thread.
     var quarantine: QuarantinedItems { get }
     func suspensionReply(forSender sender: Address?, user: String) -> Reply?

@@ -57,6 +57,13 @@ package final class Pipeline: @unchecked Sendable {
     package var controlHeaderHandler: (any ControlHeaderHandler)?
     /// No new message is accepted; SMTP transactions in flight still finish.
     package var isDraining = false
+    /// Whether clients that keep their connections should move to another node, because this one will soon refuse mail.
+    /// May be used on any thread.
+    package var shedsClients: Bool {
+        get { shedsClientsFlag.load(ordering: .relaxed) }
+        set { shedsClientsFlag.store(newValue, ordering: .relaxed) }
+    }
+    private let shedsClientsFlag = Atomic(false)
     /// The buffer capacity of all arriving messages, in bytes. Atomic, because the pool's event loops update it too.
     let bufferedContentBytes = Atomic(0)
     var foreignFromTracker = ForeignFromTracker()

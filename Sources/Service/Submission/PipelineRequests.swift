@@ -37,6 +37,9 @@ package struct TrackingContext: Sendable {
 
 /// The entry points for mail submitted over HTTP. They can be called from any thread.
 extension Pipeline {
+    /// Waits while the node cannot admit the client and soon may. Returns the rejection, or nil.
+    package func admit(_ need: Admission.Need) async -> Reply? { await loop.perform { await self.node.admit(need) } }
+
     /// Checks the message's sender and recipients as `submit` would, but queues nothing and charges no quota.
     package func checkEnvelope(_ mail: RequestedMail) async -> EnvelopeCheckResult {
         await loop.perform { await self.check(mail) }
@@ -132,6 +135,7 @@ extension Pipeline {
 
     private func check(_ mail: RequestedMail) async -> EnvelopeCheckResult {
         if mail.originalMessageID != nil { return EnvelopeCheckResult() }
+        if let refusal = await admissionRefusal(of: mail) { return EnvelopeCheckResult(refusal: refusal) }
         let keys = mail.envelope.recipients.prefix(settings.maximumRecipients).flatMap { node.suppressionKeys(of: $0) }
         let stored = keys.isEmpty ? SuppressionLookupResult() : await node.lookUpSuppressions(keys)
         var result = EnvelopeCheckResult(refusal: refusal(of: mail))
@@ -174,9 +178,13 @@ extension Pipeline {
         return true
     }
 
-    private func refusal(of mail: RequestedMail) -> Reply? {
+    /// A producer tries again later, so only a client's mail waits.
+    private func admissionRefusal(of mail: RequestedMail) async -> Reply? {
         if isDraining { return .shuttingDown }
-        if let refusal = node.admissionRefusal() { return refusal }
+        return mail.isFromProducer ? node.readinessRefusal() : await node.admit(.message)
+    }
+
+    private func refusal(of mail: RequestedMail) -> Reply? {
         let (sender, senders) = (mail.envelope.reversePath, PermittedSenders(mail.key.senders))
         if let sender, !senders.contains(sender) {
             return Reply(553, 5, 7, 1, "The key \(mail.key.name) may not send as \(sender.description.printableASCII)")

@@ -49,7 +49,7 @@ package struct RequestedMail: Sendable {
     /// Returns the next piece of the message; nil at its end.
     package var nextChunk: @Sendable () -> [UInt8]?
     /// Whether the key's quota was already charged, either for the whole request or for the `originalMessageID` of this retry.
-    var isQuotaCharged = false
+    package var isQuotaCharged = false
     /// The accepted message of which this is a retry. Looked up only for keys with a quota.
     var originalMessageID: MessageID?
 

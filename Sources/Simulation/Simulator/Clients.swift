@@ -26,6 +26,8 @@ final class ClientMessage {
     var isRequest = false
     /// Whether the message may be streamed in pieces, like a large message, even if it is small.
     var mayStream = true
+    /// How often the present connection may still submit the message. With 0, the client does not wait for admission.
+    var submissionsLeft = 0
     /// The message id that each submission was given.
     var assignedIDs: [MessageID] = []
 
@@ -101,7 +103,44 @@ extension Simulation {
         letter.triesLeft -= 1
         let candidates = machines.filter(\.isRunningUnpaused)
         guard !candidates.isEmpty else { return retryAfterRefusal(letter) }
-        submit(letter, to: random.pick(candidates))
+        connect(letter, to: random.pick(candidates))
+    }
+
+    /// Submits the message as a session does, which waits for admission.
+    func connect(_ letter: ClientMessage, to machine: Machine) {
+        letter.submissionsLeft = Admission.maximumSubmissions
+        submit(letter, to: machine)
+    }
+
+    func admissionAnswered(_ ticket: Ticket, _ refusal: Reply?, _ machine: Machine) {
+        guard let letter = machine.pendingAdmissions.removeValue(forKey: ticket) else { return }
+        if let refusal { return refuse(letter, with: refusal, at: machine) }
+        // Effects are being carried out, so the node cannot be called now.
+        machine.pendingAdmissions[ticket] = letter
+        scheduleAfter(.zero, machine) { [unowned self] in
+            guard machine.pendingAdmissions.removeValue(forKey: ticket) != nil else { return }
+            submitAdmitted(letter, to: machine)
+        }
+    }
+
+    private func awaitAdmission(_ letter: ClientMessage, for need: Admission.Need, at machine: Machine) {
+        let ticket = makeTicket()
+        machine.pendingAdmissions[ticket] = letter
+        enqueueEvent(machine, .admissionRequested(ticket, need))
+    }
+
+    private func refuse(_ letter: ClientMessage, with refusal: Reply, at machine: Machine) {
+        logTrace("client \(letter.serialNumber) is refused by \(machine.name): \(refusal)")
+        if !refusal.isTransient { fail("admission says \(refusal)") }
+        machine.node?.recordDeferredSubmission(
+            user: "", sender: letter.sender.map { Address(parsed: $0) }, client: "192.0.2.7",
+            reply: refusal.description, at: machine.now(scheduler.now))
+        retryAfterRefusal(letter)
+    }
+
+    private func submitAgainIfPossible(_ letter: ClientMessage, to machine: Machine) {
+        guard letter.submissionsLeft > 0 else { return retryAfterRefusal(letter) }
+        awaitAdmission(letter, for: .message, at: machine)
     }
 
     private func retryAfterRefusal(_ letter: ClientMessage) {
@@ -118,7 +157,7 @@ extension Simulation {
         if letter.resendsAfterDisconnect { retryAfterRefusal(letter) }
     }
 
-    /// Submits the message to this node. Returns its id, or nil if the node did not admit it.
+    /// Submits the message to this node. Returns its id, or nil if the node did not admit it at once.
     @discardableResult
     func submit(_ letter: ClientMessage, to machine: Machine) -> MessageID? {
         totals.submitted += 1
@@ -127,15 +166,18 @@ extension Simulation {
             retryAfterRefusal(letter)
             return nil
         }
-        if let refusal = machine.node?.admissionRefusal(at: now) {
-            logTrace("client \(letter.serialNumber) is refused by \(machine.name): \(refusal)")
-            if refusal.code < 400 || refusal.code >= 500 { fail("admission says \(refusal)") }
-            machine.node?.recordDeferredSubmission(
-                user: "", sender: letter.sender.map { Address(parsed: $0) }, client: "192.0.2.7",
-                reply: refusal.description, at: now)
-            retryAfterRefusal(letter)
-            return nil
+        switch machine.node?.admission(for: .transaction, at: now) {
+        case .open, nil: return submitAdmitted(letter, to: machine)
+        case .wait where letter.submissionsLeft > 0: awaitAdmission(letter, for: .transaction, at: machine)
+        case .wait(let refusal), .refused(let refusal): refuse(letter, with: refusal, at: machine)
         }
+        return nil
+    }
+
+    @discardableResult
+    private func submitAdmitted(_ letter: ClientMessage, to machine: Machine) -> MessageID? {
+        let now = machine.now(scheduler.now)
+        letter.submissionsLeft -= 1
         guard let id = machine.node?.allotMessageID(at: now) else { return nil }
         if oracle.messages[id] != nil { fail("message id \(id) is given twice") }
         let content = Simulation.content(token: letter.serialNumber, size: letter.size, isEightBit: letter.isEightBit)
@@ -225,7 +267,7 @@ extension Simulation {
     private func stream(_ message: StreamingMessage) {
         let machine = message.machine
         guard let stream = machine.node?.beginStream(at: machine.now(scheduler.now)) else {
-            return retryAfterRefusal(message.clientMessage)
+            return submitAgainIfPossible(message.clientMessage, to: machine)
         }
         var message = message
         message.stream = stream
@@ -237,9 +279,9 @@ extension Simulation {
     private func streamNextPiece(of message: StreamingMessage, from start: Int) {
         let machine = message.machine
         guard let durable = machine.durableBytesByStream[message.stream] else {
-            // The node reported `streamLost`, so a real session would reply 451.
+            // The node reported `streamLost`.
             oracle.messages[message.submission.id]?.answer = .refused
-            return retryAfterRefusal(message.clientMessage)
+            return submitAgainIfPossible(message.clientMessage, to: machine)
         }
         if start - Int(durable) > 2 * message.pieceSize {
             return scheduleAfter(.milliseconds(5), machine) { [unowned self] in
@@ -283,7 +325,17 @@ extension Simulation {
         case .refused(let reply):
             if !reply.isTransient { fail("a submission is answered \(reply)") }
             oracle.messages[id]?.answer = .refused
-            retryAfterRefusal(sent.clientMessage)
+            guard answer.isNotStored else { return retryAfterRefusal(sent.clientMessage) }
+            unstoredMessageIDs.append(id)
+            submitAgainIfPossible(sent.clientMessage, to: machine)
+        }
+    }
+
+    /// Invariant 22. Only the salvage of a damaged file may queue a frame that was never committed.
+    func checkUnstoredMessagesStayUnstored() {
+        for id in unstoredMessageIDs {
+            guard let message = oracle.messages[id], !message.isDamaged, !message.journals.isEmpty else { continue }
+            fail("I22: \(id.abbreviation) was committed, although its node said that it was not stored")
         }
     }
 

@@ -11,6 +11,7 @@ extension Simulation {
         case .readContent(let ticket, let content, let limit):
             machine.disk.enqueue(.readContent(ticket, content, limit: limit))
         case .versionActive(let versions, let peers): activateVersions(versions, with: peers, machine)
+        case .admission(let ticket, let refusal): admissionAnswered(ticket, refusal, machine)
         case .answer(let ticket, let answer): submissionAnswered(ticket, answer, machine)
         case .streamDurable(let stream, let bytes): machine.durableBytesByStream[stream]? += bytes
         case .streamLost(let stream): machine.durableBytesByStream[stream] = nil

@@ -79,6 +79,8 @@ final class Machine {
     var stalledUntil: Instant?
     /// When the store finishes its last request.
     var storeBusyUntil = Instant(nanoseconds: 0)
+    /// The messages whose clients wait for admission.
+    var pendingAdmissions: [Ticket: ClientMessage] = [:]
     var pendingSubmissions: [Ticket: Client.PendingSubmission] = [:]
     var pendingCommands: [Ticket: Command] = [:]
     var recordTickets: [Ticket: String] = [:]
@@ -153,6 +155,7 @@ final class Machine {
         isPaused = false
         deferredActions.removeAll()
         inbox.removeAll()
+        pendingAdmissions.removeAll()
         pendingSubmissions.removeAll()
         pendingCommands.removeAll()
         recordTickets.removeAll()

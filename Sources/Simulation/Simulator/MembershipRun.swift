@@ -173,7 +173,7 @@ package struct MembershipRun {
     private var members: [Machine] { simulation.machines.filter { !forgottenNodes.contains($0.index) } }
 
     private func isAcceptingMail(_ machine: Machine) -> Bool {
-        machine.withNode { $0.admissionRefusal(at: machine.now(simulation.clock)) == nil } == true
+        machine.withNode { $0.readinessRefusal(at: machine.now(simulation.clock)) == nil } == true
     }
 
     /// Returns while the submissions are still being replicated.

@@ -143,7 +143,9 @@ extension Simulation {
     /// Kills the process at once, discarding everything in its memory.
     func killProcess(_ machine: Machine, losing loss: SimulatedDisk.CrashDataLoss, restarts: Bool = true) {
         guard machine.node != nil else { return }
-        let waiting = machine.pendingSubmissions.sorted { $0.key.number < $1.key.number }.map(\.value.clientMessage)
+        let waiting = machine.pendingSubmissions.mapValues(\.clientMessage)
+            .merging(machine.pendingAdmissions) { first, _ in first }
+            .sorted { $0.key.number < $1.key.number }.map(\.value)
         machine.discardProcessState()
         machine.hasPower = loss == .nothing
         var chance = random

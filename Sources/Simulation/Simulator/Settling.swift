@@ -98,7 +98,8 @@ extension Simulation {
     /// Whether all work is done, apart from held messages.
     private var isQuiescent: Bool {
         machines.allSatisfy {
-            $0.isRunningUnpaused && $0.disk.isIdle && $0.pendingSubmissions.isEmpty && $0.inbox.isEmpty
+            $0.isRunningUnpaused && $0.disk.isIdle && $0.pendingAdmissions.isEmpty && $0.pendingSubmissions.isEmpty
+                && $0.inbox.isEmpty
         }
             && isFinalized && machines.allSatisfy { seesAllNodesAlive($0) }
             && oracle.messageIDsInOrder.allSatisfy { !isPending($0) }
@@ -171,6 +172,7 @@ extension Simulation {
             }
         }
         checkDuplicatesAreMarked()
+        checkUnstoredMessagesStayUnstored()
         totals.duplicatedResubmissions = duplicatedResubmissionCount
         for machine in machines { checkEmpty(machine) }
     }

@@ -56,6 +56,8 @@ package final class Simulation {
     var nextTicket: UInt64 = 0
     var nextMessageSerialNumber = 0
     var submittedMessages: [ClientMessage] = []
+    /// The submissions that were answered with `Reply.notStored`.
+    var unstoredMessageIDs: [MessageID] = []
     /// For scenarios: the clients' messages by id, so that they can be resent.
     var clientMessages: [MessageID: ClientMessage] = [:]
     /// The keys of the cluster records that operators have written.

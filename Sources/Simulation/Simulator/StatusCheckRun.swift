@@ -186,7 +186,7 @@ package struct StatusCheckRun {
 
     private mutating func submit(from sender: String, isDead: Bool = false) {
         // Like a load balancer, prefer the nodes that are ready.
-        let ready = simulation.liveMachines.filter { $0.node?.admissionRefusal(at: $0.now(simulation.clock)) == nil }
+        let ready = simulation.liveMachines.filter { $0.node?.readinessRefusal(at: $0.now(simulation.clock)) == nil }
         let recipient = "\(isDead ? "dead" : "r")\(simulation.nextMessageSerialNumber)@\(random.pick(Self.domains))"
         simulation.send(
             from: sender, to: [recipient], at: random.pick(ready.isEmpty ? simulation.machines : ready).index)

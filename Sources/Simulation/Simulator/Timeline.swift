@@ -27,6 +27,7 @@ extension NodeEvent {
         case .diskSpace(let free, let total): "disk space \(free) of \(total)"
         case .contentRead(let ticket, let bytes):
             "content \(ticket.number & 0xffff): \(bytes.map { "\($0.count) bytes" } ?? "none")"
+        case .admissionRequested(let ticket, let need): "ticket \(ticket.number) waits for admission of a \(need)"
         case .submitted(let ticket, let submission):
             "submitted \(submission.id.abbreviation) (ticket \(ticket.number)), \(submission.envelope.recipients.count) recipients, "
                 + "\(submission.size) bytes from <\(submission.envelope.reversePath.map { "\($0)" } ?? "")>"
@@ -95,6 +96,7 @@ extension NodeEffect {
         case .versionActive(let versions, let peers): "version \(versions.lowerBound) is active, with \(peers.sorted())"
         case .readContent(let ticket, let content, let limit):
             "read \(min(limit, Int(content.byteCount))) bytes of \(content.journal.abbreviation) (\(ticket.number & 0xffff))"
+        case .admission(let ticket, let refusal): "ticket \(ticket.number): \(refusal?.description ?? "admitted")"
         case .answer(let ticket, .queued(let id)): "250 for ticket \(ticket.number): \(id.abbreviation)"
         case .answer(let ticket, .refused(let reply)): "ticket \(ticket.number) refused: \(reply)"
         case .streamDurable(let stream, let bytes): "stream \(stream.number): \(bytes) bytes durable"
@@ -150,6 +152,7 @@ extension NodeEffect {
         case .admitSessions: 21
         case .drained: 22
         case .drainRequested: 23
+        case .admission(let ticket, _): 24 ^ ticket.number << 8
         }
     }
 

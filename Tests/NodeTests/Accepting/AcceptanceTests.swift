@@ -95,6 +95,7 @@ struct AcceptanceTests {
         #expect(probe.admission?.code == 452)
         #expect(probe.admission?.enhanced == EnhancedCode(4, 3, 1))
         #expect(probe.problems == ["disk-low"])
+        probe.advance(Admission.longestWait)
         let (_, ticket) = probe.submit()
         #expect(probe.answer(ticket) == 452)
         probe.feed(.diskSpace(free: .gibibytes(50), total: .gibibytes(100)))

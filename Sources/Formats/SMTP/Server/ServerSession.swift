@@ -85,8 +85,9 @@ package struct ServerSession: ~Copyable, Sendable {
         self.client = client
     }
 
-    /// Returned by `recipientRefusal` if it cannot decide yet. The session is unchanged, and the caller retries the line later.
-    package static let recipientCheckPending = Reply(451, 4, 3, 0, "The recipient has not been checked yet")
+    /// Returned by `mailRefusal` or `recipientRefusal` if it cannot decide yet. The session is unchanged, and the caller retries
+    /// the line later.
+    package static let checkPending = Reply(451, 4, 3, 0, "The command has not been checked yet")
 
     /// The first reply, before any command (§3.1).
     package var greeting: Reply { Reply(220, text: policy.hostname + Array(" ESMTP Baton".utf8)) }

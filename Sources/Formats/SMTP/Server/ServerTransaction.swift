@@ -17,6 +17,7 @@ extension ServerSession {
                 ? rejectAndCountError(refused.reply) : replyToNonMailCommand(refused.reply, mayWait: true)
         case .success(let parsed):
             if let refusal = refusal(parsed.reversePath) {
+                if refusal == ServerSession.checkPending { return .reply(refusal, mayWait: true) }
                 return refusal.code == 421 ? close(refusal) : replyToNonMailCommand(refusal, mayWait: true)
             }
             envelope = parsed
@@ -56,7 +57,7 @@ extension ServerSession {
             }
             // The client cannot know the suppression list, so these rejections do not count as errors, up to a limit.
             if let refusal = refusal(address) {
-                return refusal == ServerSession.recipientCheckPending
+                return refusal == ServerSession.checkPending
                     ? .reply(refusal, mayWait: true) : rejectWithoutCountingError(refusal)
             }
         }

@@ -3,60 +3,15 @@ internal import Cluster
 package import Journal
 package import Primitives
 internal import Routing
-package import SMTP
+internal import SMTP
 
-/// Accepts mail: admission control, complete submissions, and large messages that are streamed.
+/// Accepts mail: complete submissions, and large messages that are streamed.
 extension Node {
-    /// Nil if the node can accept mail now; otherwise the 4xx reply to MAIL or to the final dot.
-    package mutating func admissionRefusal(at now: Now) -> Reply? {
-        if let refusal = refusalIfCurrent() { return refusal }
-        return now.instant < admitsUntil
-            ? nil : Reply(451, 4, 3, 2, "Not up to date with the other cluster nodes, try again or another server")
-    }
-
-    package mutating func limitAdmission(until end: Instant) { admitsUntil = end }
-
-    /// Like `admissionRefusal`, for a node that has every confirmed change.
-    package mutating func refusalIfCurrent() -> Reply? {
-        state == .draining || state == .drained ? configuration.drainingReply : capacityRefusal()
-    }
-
-    /// Like `admissionRefusal`, for a message whose MAIL command was accepted. Such a message may finish during a drain.
-    private mutating func admissionRefusalAfterMAIL() -> Reply? {
-        state == .drained ? configuration.drainingReply : capacityRefusal()
-    }
-
-    private mutating func capacityRefusal() -> Reply? {
-        if configuration.upstreams.isEmpty {
-            return Reply(451, 4, 3, 5, "No upstream is configured: add one with baton setup")
-        }
-        if diskSpace.isLow { return Reply(452, 4, 3, 1, "Disk space is low, try again later") }
-        if diskWatch.isStalled || state == .stalled {
-            return Reply(451, 4, 3, 2, "The disk is not responding, try again later or another server")
-        }
-        let isCutOff = isInMinority && !isMutationEnabled(.minorityAccepts)
-        guard !isCutOff, let current = journals.current, cluster.isActiveOwner(current) else {
-            return Reply(451, 4, 3, 2, "Too few cluster nodes are reachable, try again later")
-        }
-        if !journals.replicasHaveSpace {
-            return Reply(452, 4, 3, 1, "Disk space is low on other cluster nodes, try again later")
-        }
-        if queue.count - kept.finishedButKeptCount >= configuration.maximumQueuedMessages {
-            return Reply(452, 4, 3, 1, "Too many messages are queued, try again later")
-        }
-        if journals.backlogBytes(of: current, stored: cluster.storedEnd(of: current))
-            > configuration.maximumBacklog.bytes
-        {
-            return Reply(451, 4, 3, 2, "The disk is slow, try again later")
-        }
-        return nil
-    }
-
     package mutating func allotMessageID(at now: Now) -> MessageID { MessageID(identifiers.next(at: now.wall)) }
 
     /// Starts receiving a large message. Returns nil if no mail can be accepted now.
     package mutating func beginStream(at now: Now) -> StreamID? {
-        guard admissionRefusalAfterMAIL() == nil, let current = journals.current else { return nil }
+        guard case .open = admission(for: .message, at: now), let current = journals.current else { return nil }
         let stream = arrivals.begin(in: current)
         journals[current]?.beginStream()
         return stream
@@ -86,7 +41,7 @@ extension Node {
     }
 
     mutating func handleSubmission(_ ticket: Ticket, _ submission: Submission) {
-        if let refusal = admissionRefusalAfterMAIL() ?? rules.suspensionReply(for: submission, now)
+        if let refusal = submissionRefusal() ?? rules.suspensionReply(for: submission, now)
             ?? submission.tooManyRecipientsReply
         {
             return refuse(ticket, submission, with: refusal)
@@ -97,8 +52,17 @@ extension Node {
 
     /// Checks the admission again, because the node may have lost its journal while the submission waited.
     mutating func acceptAfterWaiting(_ ticket: Ticket, _ submission: Submission) {
-        if let refusal = admissionRefusalAfterMAIL() { return refuse(ticket, submission, with: refusal) }
+        if let refusal = submissionRefusal() { return refuse(ticket, submission, with: refusal) }
         accept(ticket, submission)
+    }
+
+    /// The node keeps no content for a waiting client: its host waits, and submits the message again.
+    private mutating func submissionRefusal() -> Reply? {
+        switch admission(for: .message, at: now) {
+        case .open: nil
+        case .wait: .notStored
+        case .refused(let reply): reply
+        }
     }
 
     private mutating func refuse(_ ticket: Ticket, _ submission: Submission, with reply: Reply) {
@@ -121,7 +85,7 @@ extension Node {
                 holdOrBounce(key, submission, content: content)
             case .streamed(let stream):
                 guard let arriving = arrivals.end(stream) else {
-                    turn.emit(.answer(ticket, .refused(Reply(451, 4, 3, 0, "The message was lost, send it again"))))
+                    turn.emit(.answer(ticket, .refused(.notStored)))
                     return
                 }
                 defer { endStream(in: arriving.journal) }
@@ -256,7 +220,7 @@ extension Node {
             guard queue.contains(key), !queue[key].isCommitted,
                 let ticket = queue[key].takeTicket()
             else { continue }
-            turn.emit(.answer(ticket, .refused(Reply(451, 4, 3, 2, "The disk is slow, try again later"))))
+            turn.emit(.answer(ticket, .refused(.diskSlow)))
             duplicates.accepts.forget(queue[key].id)
             journals.appendCancel(key, by: Node.systemActorName, reason: Node.uncommittedReason, &queue, now)
         }

@@ -139,7 +139,7 @@ extension Node {
                 return "The disk is slow"
             }
         }
-        return admissionRefusal(at: now).map { String(decoding: $0.text, as: UTF8.self) }
+        return readinessRefusal(at: now).map { String(decoding: $0.text, as: UTF8.self) }
     }
 
     /// Appends a produced message. Unlike a client's, it is not cancelled if its commit is late: the producer's cursor has moved

@@ -194,9 +194,11 @@ struct HeldJournal: Sendable {
     }
 
     /// Removes the action of the oldest frame whose commit this node will not see.
-    mutating func popAbandonedCommitAction() -> CommitAction? {
-        _ = uncommittedFrameEnds.popFirst()
-        return pendingCommitActions.popFirst()
+    mutating func popAbandonedCommitAction() -> (action: CommitAction, frameEnd: UInt64)? {
+        guard let end = uncommittedFrameEnds.popFirst(), let action = pendingCommitActions.popFirst() else {
+            return nil
+        }
+        return (action, end)
     }
 
     mutating func recordRefusal(of message: MessageID) { refusedSubmissions.insert(message) }

@@ -1,7 +1,6 @@
 internal import Cluster
 internal import Journal
 package import Primitives
-internal import SMTP
 
 /// Connects the queue to the replication core (`ClusterNode`): ownership changes, retirement and peers.
 extension Node {
@@ -64,6 +63,7 @@ extension Node {
                 journals[id]?.clientReplyOffsets.observe(upTo: replica.committedWhenCaughtUp)
             }
             duplicates.accepts.expectResubmissionOfUnanswered(in: id, journals, at: now.instant)
+            delayRetirement(ofTakenOver: id, from: predecessor)
             // A takeover seals the journal.
             journals[id]?.seal()
             if let set = replica.owner?.replicas, set != replica.replicas {
@@ -74,8 +74,8 @@ extension Node {
         }
     }
 
-    /// Handles the loss of a journal: rejects its uncommitted submissions, stops its transactions, and rebuilds its
-    /// index from the copy.
+    /// Handles the loss of a journal: lets the clients of its uncommitted submissions wait, stops its transactions, and
+    /// rebuilds its index from the copy.
     private mutating func loseOwnership(_ id: JournalID, _ epoch: UInt64, _ reason: OwnershipLossReason) {
         guard journals.isOwned(id), journals[id]?.epoch == epoch else { return }
         if reason == .released {
@@ -93,7 +93,9 @@ extension Node {
         }
         journals[id]?.discardUnwritten()
         for stream in arrivals.end(in: id) { turn.emit(.streamLost(stream)) }
-        while let pending = journals[id]?.popAbandonedCommitAction() { abandon(pending, in: id, epoch) }
+        while let (pending, end) = journals[id]?.popAbandonedCommitAction() {
+            abandon(pending, endingAt: end, in: id, epoch)
+        }
         orphanTransactions(of: id, epoch)
         journals.disown(id)
         if reason != .buried, let end = journals[id]?.end { scanAgain(id, upTo: end) }
@@ -101,15 +103,15 @@ extension Node {
     }
 
     /// Cancels an action whose commit this node will not see, and responds to whoever waits for it.
-    private mutating func abandon(_ pending: CommitAction, in id: JournalID, _ epoch: UInt64) {
+    private mutating func abandon(_ pending: CommitAction, endingAt end: UInt64, in id: JournalID, _ epoch: UInt64) {
         switch pending {
-        case .accepted(let key, _, _):
+        case .accepted(let key, let since, let logEvent):
             guard queue.contains(key), let ticket = queue[key].takeTicket() else { return }
             if isMutationEnabled(.acceptWhenLost) { return turn.emit(.answer(ticket, .queued(queue[key].id))) }
-            let reply = Reply(451, 4, 3, 2, "The message could not be stored on enough cluster nodes, send it again")
-            turn.emit(.answer(ticket, .refused(reply)))
-            let message = queue[key].id
-            journals[id]?.recordRefusal(of: message)
+            let accept = UndecidedAccepts.Accept(
+                ticket: ticket, epoch: epoch, end: end, since: since, logEvent: logEvent,
+                deadline: now.instant + Admission.longestWait)
+            undecidedAccepts.add(accept, in: id)
         case .outcome(let key, let record, let facts, _, let pendingAnswer):
             logUncommitted(record, of: key, facts, epoch)
             sendLateOutcomes(record, in: id, epoch)

@@ -14,7 +14,7 @@ extension Node {
     package mutating func eventNoteEnds(at now: Now) -> [JournalID: UInt64] { journals.eventNoteEnds(cluster, now) }
 
     mutating func append(_ note: NoteRecord, _ ticket: Ticket, minimumReplicas: Int) {
-        guard admissionRefusal(at: now) == nil, let id = journals.current,
+        guard readinessRefusal(at: now) == nil, let id = journals.current,
             cluster.journals[id]?.replicas.count ?? 0 >= minimumReplicas,
             note.payload.count <= NoteRecord.maximumPayloadSize
         else { return turn.emit(.writeAnswer(ticket, refused: "No journal can take the note")) }

@@ -34,7 +34,9 @@ extension Node {
 
     /// Opens the upcoming journal, if the disk has space and a majority of its replicas is alive.
     private mutating func openJournal() {
-        guard diskSpace.isKnown, !diskSpace.isLow, let replicas = replicasForNewJournal(now) else { return }
+        guard diskSpace.isKnown, diskSpace.hasRoomForMail(configuration, at: now.instant),
+            let replicas = replicasForNewJournal(now)
+        else { return }
         let id = JournalID(identifiers.next(at: now.wall))
         journals.addUpcoming(id, at: now.instant)
         run(.open(id, replicas))
@@ -156,7 +158,7 @@ extension Node {
 
     mutating func retireIfFinished(_ id: JournalID) {
         guard journals.isFinished(id) || (isMutationEnabled(.retireUnfinished) && id != journals.current),
-            cluster.isActiveOwner(id),
+            cluster.isActiveOwner(id), delayedRetirements[id] == nil,
             journals.isCollected(id, records, turn)
         else {
             return
@@ -169,13 +171,14 @@ extension Node {
 
     mutating func diskMeasured(free: ByteCount, total: ByteCount) {
         diskWatch.recordResponse()
-        diskSpace.recordMeasurement(free: free, total: total)
-        setDiskLow(diskSpace.isBelowMinimumFree(configuration))
+        diskSpace.recordMeasurement(free: free, total: total, configuration, &turn)
+        publishState()
         if diskSpace.isLow { removeCancelled() } else { ensureCurrentJournal() }
     }
 
-    mutating func setDiskLow(_ isLow: Bool) {
-        diskSpace.setLow(isLow, &turn)
+    mutating func diskFilled() {
+        diskWatch.recordFullDisk(at: now.instant)
+        diskSpace.recordFailedWrite(&turn)
         publishState()
     }
 }

@@ -179,7 +179,7 @@ extension Node {
         let queue = count.status
         let sent = outbound.upstreamIDs.reduce(0) { $0 + outbound[$1].recent.total(.sent, at: now.instant) }
         return NodeStatus(
-            state: state, isReady: admissionRefusal(at: now) == nil, time: now.wall, queue: queue,
+            state: state, isReady: readinessRefusal(at: now) == nil, time: now.wall, queue: queue,
             recent: RecentTotals(statistics.recent, at: now.instant),
             acceptedPerSecond: statistics.recent.perSecond(.accepted, at: now.instant),
             sentPerSecond: statistics.recent.perSecond(.sent, at: now.instant),

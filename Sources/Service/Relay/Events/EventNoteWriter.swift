@@ -20,7 +20,7 @@ final class EventNoteWriter: @unchecked Sendable {
     /// Returns false if the caller must store the events itself.
     func commit(_ batch: [UInt8]) async -> Bool {
         await loop.perform {
-            guard let host = self.host, host.admissionRefusal() == nil else { return false }
+            guard let host = self.host, host.readinessRefusal() == nil else { return false }
             let note = NoteRecord(id: host.allotMessageID(), topic: .events, payload: batch)
             if await host.commit(note) { return true }
             self.abandonedNotes.withLock { notes in

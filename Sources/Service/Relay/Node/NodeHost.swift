@@ -7,7 +7,7 @@ package import Node
 internal import Platform
 internal import Primitives
 internal import Routing
-internal import SMTP
+package import SMTP
 internal import SMTPServer
 internal import Store
 internal import Submission
@@ -75,6 +75,7 @@ package final class NodeHost: @unchecked Sendable {
     private var logEntries: [LogWriter.Entry] = []
 
     private var nextTicket: UInt64 = 1
+    private var admissionWaiters: [UInt64: CheckedContinuation<Reply?, Never>] = [:]
     private var submissionWaiters: [UInt64: UnsafeContinuation<SubmissionAnswer, Never>] = [:]
     private var commandCallbacks: [UInt64: (CommandAnswer) -> Void] = [:]
     var recordWriteWaiters: [UInt64: UnsafeContinuation<RecordOutcome, Never>] = [:]
@@ -131,6 +132,10 @@ package final class NodeHost: @unchecked Sendable {
         peerRequests.stop()
         for continuation in recordWriteWaiters.values { continuation.resume(returning: .unanswered) }
         recordWriteWaiters = [:]
+        for waiter in exchange(&admissionWaiters, with: [:]).values { waiter.resume(returning: .shuttingDown) }
+        for waiter in exchange(&submissionWaiters, with: [:]).values {
+            waiter.resume(returning: .refused(.shuttingDown))
+        }
         // Pass the queued entries to the log now, because the process may exit before the end of this loop turn.
         log.log(all: &logEntries)
     }
@@ -184,6 +189,8 @@ package final class NodeHost: @unchecked Sendable {
         case .responseNoted(let journal, let offset, let note):
             notedResponses.add(note, in: journal, at: offset, log: log)
         case .readContent(let ticket, let content, let limit): readContent(ticket, content, limit)
+        case .admission(let ticket, let refusal):
+            admissionWaiters.removeValue(forKey: ticket.number)?.resume(returning: refusal)
         case .answer(let ticket, let answer):
             submissionWaiters.removeValue(forKey: ticket.number)?.resume(returning: answer)
         case .streamDurable(let stream, let bytes): streamFlows[stream]?.markDurable(bytes)
@@ -205,8 +212,13 @@ package final class NodeHost: @unchecked Sendable {
         case .asked(let peer, let ask): peerRequests.handleRequest(by: peer, ask)
         case .answered(let peer, let answer): peerRequests.handleResponse(by: peer, answer)
         case .log(let logEvent):
-            if case .result(let result) = logEvent { feedbackRecorder?.indexDelivery(result) }
-            if case .peerUp = logEvent { loop.post { _ in self.readLeases.tick() } }
+            switch logEvent {
+            case .result(let result): feedbackRecorder?.indexDelivery(result)
+            case .peerUp: loop.post { _ in self.readLeases.tick() }
+            case .diskLow: smtpServer?.pipeline.shedsClients = true
+            case .diskOK: smtpServer?.pipeline.shedsClients = false
+            default: break
+            }
             publish(logEvent)
         case .drainRequested(let record): handleDrainRequest(record)
         case .drainSessions: drainSessions()
@@ -270,7 +282,7 @@ package final class NodeHost: @unchecked Sendable {
             }
             isHandlingEvents = false
         }
-        if let smtpServer, smtpServer.listensWhenNodeIsReady, admissionRefusal() == nil {
+        if let smtpServer, smtpServer.listensWhenNodeIsReady, readinessRefusal() == nil {
             open(smtpServer)
         }
         disk.enqueue(&diskJobs)
@@ -309,6 +321,16 @@ package final class NodeHost: @unchecked Sendable {
 // MARK: - Requests from sessions, deliveries and operators, on the loop
 
 extension NodeHost {
+    package func admit(_ need: Admission.Need) async -> Reply? {
+        let admission = admission(for: need)
+        guard case .wait = admission, !isStopped else { return admission.obstacle }
+        let ticket = takeTicket()
+        return await withCheckedContinuation { continuation in
+            admissionWaiters[ticket.number] = continuation
+            feed(.admissionRequested(ticket, need))
+        }
+    }
+
     package func submit(_ submission: Submission, from client: Connection?) async -> SubmissionAnswer {
         var submission = submission
         let keys = withNode { $0.keysToCheck(atAcceptanceOf: submission) }

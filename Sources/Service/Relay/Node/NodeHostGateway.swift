@@ -6,12 +6,14 @@ package import SMTP
 package import Submission
 package import Tracking
 
-/// The node's interface for SMTP sessions and the submission pipeline. The methods for streams and submissions are in
+/// The node's interface for SMTP sessions and the submission pipeline. The methods that wait for the node are in
 /// `NodeHost.swift`, and those for incoming reports in `ReportMail.swift`.
 extension NodeHost: NodeGateway {
-    package func admissionRefusal() -> Reply? { withNode { $0.admissionRefusal(at: Clock.now()) } }
+    package func readinessRefusal() -> Reply? { withNode { $0.readinessRefusal(at: Clock.now()) } }
 
-    package var isCatchingUp: Bool { sendingKeys.isCatchingUp }
+    package func admission(for need: Admission.Need) -> Admission {
+        withNode { $0.admission(for: need, at: Clock.now()) }
+    }
 
     package func suspensionReply(forSender sender: Address?, user: String) -> Reply? {
         withNode { $0.suspensionReply(forSender: sender, user: user, at: Clock.now()) }

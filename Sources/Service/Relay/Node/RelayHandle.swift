@@ -143,7 +143,7 @@ package final class RelayHandle: @unchecked Sendable {
 
     package func isReady() async -> Bool {
         guard directory.writeTestFailure == nil else { return false }
-        return await onLoop { [host, server] in host.admissionRefusal() == nil && server.isAccepting }
+        return await onLoop { [host, server] in host.readinessRefusal() == nil && server.isAccepting }
     }
 
     package func isDraining() async -> Bool { await onLoop { [server] in server.isDraining } }

@@ -141,7 +141,7 @@ final class ReadLeaseHost {
             host.loop.spawnLocal { await store.tick(peers: names) }
         }
         let live = host.withNode { $0.confirmedLivePeers(at: now) }.filter { names.contains($0.node) }
-        let (canAccept, isInMajority) = host.withNode { ($0.refusalIfCurrent() == nil, $0.isInKnownMajority) }
+        let (canAccept, isInMajority) = host.withNode { ($0.canStoreNewMail(at: now), $0.isInKnownMajority) }
         var surroundings = ReadLease.Surroundings()
         (surroundings.members, surroundings.live) = (names, Set(live.map(\.node)))
         surroundings.forgotten = host.withNode { $0.forgottenNodeNames }

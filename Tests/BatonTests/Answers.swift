@@ -40,7 +40,7 @@ enum Answers {
         problems: """
             {"name":"node-down","severity":"degraded","nodes":["c"],
             "summary":"c has been unreachable for 8.2 s (last seen 12:04:23Z; its port refuses connections)",
-            "effect":"2 copies instead of 3; if a or b fails too, mail is refused (451) until a node returns",
+            "effect":"2 copies instead of 3; if a or b fails too, mail is refused until a node returns",
             "baton":"moved c's leases to a and b; c catches up automatically when it returns",
             "steps":[],"you":"restart it: systemctl start baton (on c)  ·  if permanently lost: baton node forget c"}
             """)

@@ -64,7 +64,7 @@ def stalled_disk():
             submit(a, message("refused"))
             check(False, "the stalled node accepted mail")
         except smtplib.SMTPResponseException as refusal:
-            equal(refusal.smtp_code, 451, "the stalled node's reply")
+            equal(refusal.smtp_code, 421, "the stalled node's reply")
         submit(b, message("meanwhile"))
         upstream.find(b"Subject: meanwhile")
         equal(command(a, "reload").returncode, 0, "the exit status of a reload on the stalled node")

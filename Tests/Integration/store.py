@@ -97,7 +97,7 @@ def bad_disks():
         succeed(b, "suppressions", "add", listed[-2])
         with connect(a) as client:
             client.ehlo()
-            equal(client.mail("app@example.com")[0], 451, "reply of a node that lacks a confirmed change")
+            equal(client.mail("app@example.com")[0], 421, "reply of a node that lacks a confirmed change")
         submit(b, b"Subject: first\r\n\r\nHello\r\n", to=[listed[-1]])
         upstream.find(b"Subject: first", bounce=True)
         faults.set()

@@ -51,7 +51,7 @@ package struct ClusterProblems {
             .tooFewNodes, .degraded, "\(copies.nodes) of \(copies.wanted) nodes are known",
             effect: status.ready
                 ? "new mail gets \(pluralized(copies.nodes, "copy", "copies")) instead of \(copies.wanted)"
-                : "no mail is accepted (451) until this node has connected to more nodes",
+                : "no mail is accepted until this node has connected to more nodes",
             automaticAction:
                 "keeps trying the addresses in cluster.peers, and opens journals once enough nodes have joined",
             remedy: status.ready
@@ -81,8 +81,8 @@ package struct ClusterProblems {
             .noMajority, .degraded,
             "\(copies.liveNodes) of \(copies.nodes) nodes respond, but \(copies.needed) are needed",
             effect: copies.liveNodes < copies.quorum
-                ? "no mail is accepted (451) or delivered here; queued mail is kept"
-                : "no mail is accepted (451) here; some queued mail still leaves, and misses the holds and "
+                ? "no mail is accepted or delivered here; queued mail is kept"
+                : "no mail is accepted here; some queued mail still leaves, and misses the holds and "
                     + "suppressions that the other nodes add",
             automaticAction:
                 "keeps its queue, keeps trying the other nodes, and resumes automatically when one returns",
@@ -116,7 +116,7 @@ package struct ClusterProblems {
                 + (copies.mayFail > 0
                     ? "\(copies.mayFail) more may fail"
                     : "if \(others.count > 3 ? "one more" : joinedWithConjunction(others, "or")) fails too, "
-                        + "mail is refused (451) until a node returns")
+                        + "mail is refused until a node returns")
         }
         let heirs = Set(status.takeovers.filter { $0.from == name }.map(\.to)).sorted()
         let moved = heirs.isEmpty ? "" : "moved \(name)'s leases to \(joinedWithConjunction(heirs, "and")); "

@@ -229,7 +229,7 @@ package struct Node: ~Copyable, Sendable {
         if !waits.destinations.isEmpty || !waits.destinations.failedProbes.isEmpty { processParkedMail() }
         if duplicates.waitingResubmissions.beginReview(at: now.instant) { resolveWaitingResubmissions() }
         if !undecidedAccepts.isEmpty { reviewUndecidedAccepts() }
-        if waitingClients.count > 0 { reviewWaitingClients() }
+        if hasWaitingClients { reviewWaitingClients() }
         switch state {
         case .draining, .drained, .stalled: handOverIdleJournals()
         case .serving where journals.current == nil && journals.upcoming == nil: ensureCurrentJournal()
@@ -244,7 +244,7 @@ package struct Node: ~Copyable, Sendable {
 
         next.bringForward(to: arrivals.nextDeadline)
         next.bringForward(to: duplicates.nextDeadline)
-        if waitingClients.count > 0 || !undecidedAccepts.isEmpty {
+        if hasWaitingClients || !undecidedAccepts.isEmpty {
             next.bringForward(to: now.instant + Node.waitingClientsReviewInterval)
         }
         guard recovery.isOver else { return next }

@@ -57,7 +57,7 @@ package struct NodeConfiguration: Hashable, Sendable {
     package var compaction = CompactionSettings()
     /// Beyond this many queued messages, new mail gets 452, because every replica keeps the index in memory.
     package var maximumQueuedMessages = 1_000_000
-    /// The most appended bytes that may wait for the disk before new mail gets 451. This limit is not needed for safety.
+    /// The most appended bytes that may wait for the disk before new mail waits too. This limit is not needed for safety.
     package var maximumBacklog = ByteCount.mebibytes(64)
     /// Up to this cluster size, idempotency keys are sent to every node, which takes no more messages than lookups would.
     package var largestClusterWithoutKeyLookups = 9

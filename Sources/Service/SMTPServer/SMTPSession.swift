@@ -252,8 +252,8 @@ final class SMTPSession {
             refusal = admission.obstacle
         }
         followsRefusal = refusal != nil
-        // A 452 tells the client that space is lacking, and is followed by the 421.
-        return refusal.map { $0.code == 452 ? $0 : $0.closingSession }
+        // A lack of space or of an upstream keeps its own code, and the 421 follows.
+        return refusal.map { $0.enhanced == EnhancedCode(4, 3, 2) ? $0.closingSession : $0 }
     }
 
     private func recipientRefusal(for address: Address) -> Reply? {

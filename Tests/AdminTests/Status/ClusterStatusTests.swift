@@ -100,7 +100,7 @@ struct ClusterStatusTests {
             problem.summary == "c has been unreachable for 8.0 s (last seen 12:04:23Z; its port refuses connections)")
         #expect(
             problem.effect
-                == "2 copies instead of 3; if a or b fails too, mail is refused (451) until a node returns")
+                == "2 copies instead of 3; if a or b fails too, mail is refused until a node returns")
         #expect(problem.automaticAction == "moved c's leases to a; c catches up automatically when it returns")
         #expect(
             problem.remedy == "restart it on c: systemctl start baton · if permanently lost: baton node forget c"
@@ -139,7 +139,7 @@ struct ClusterStatusTests {
         #expect(status.summary.hasSuffix("1 of 3 nodes known"))
         #expect(status.problems.map(\.name) == ["too-few-nodes"])
         #expect(
-            status.problems[0].effect.hasPrefix("no mail is accepted (451) until this node has connected to more"))
+            status.problems[0].effect.hasPrefix("no mail is accepted until this node has connected to more"))
     }
 
     @Test("after a node is forgotten, mail is accepted with fewer copies")

@@ -37,7 +37,7 @@ extension Deduplicator {
             &turn)
     }
 
-    /// Reports the last accepts of a journal that this node has lost. The clients get a 451 and will resubmit, although the
+    /// Reports the last accepts of a journal that this node has lost. The clients may get a 451 and resubmit, although the
     /// journal's next owner may have their messages.
     func reportLastAccepts(in id: JournalID, _ cluster: ClusterNode, _ turn: inout Turn) {
         let last = accepts.deduplicationEntriesWithin(RecentAccepts.maximumReplyDelay, at: turn.now.instant) {

@@ -33,9 +33,11 @@ extension Node {
         !isDraining && !diskSpace.isLow && storageObstacle(at: now.instant) == nil
     }
 
-    /// Sets the end of the host's read lease.
+    package var hasWaitingClients: Bool { waitingClients.count > 0 }
+
+    /// Admits only the clients that arrive before this time, because the node may lack later changes.
     package mutating func limitAdmission(until end: Instant) {
-        // A node with a slow disk may get each lease too late to be ready, and still serve the clients that waited for it.
+        // A node with a slow disk may catch up too late to be ready, and still serve the clients that waited.
         if end > admitsUntil, storageObstacle(at: now.instant) == nil { waitingClients.recordAbility() }
         admitsUntil = end
     }

@@ -87,7 +87,7 @@ struct DiskWatch: Sendable {
                 summary: isStalled
                     ? "the disk has completed no write for \(unresponsiveDuration.shortDescription)"
                     : "the disk was stalled and has not yet proved that it works",
-                effect: "the node accepts no mail (451) and stores no copies",
+                effect: "the node accepts no mail and stores no copies",
                 automaticAction: isWithdrawn
                     ? "leaves its journals to the other nodes, and rejoins when the disk works again"
                     : "hands its journals over if enough other nodes have working disks, and otherwise waits for the disk",

@@ -138,7 +138,9 @@ final class PeerRequests {
     func handleRequest(by peer: ReplicaID, _ ask: Ask) {
         let now = Clock.instant()
         // A starting node's peers need these before it has a handler.
-        if let answer = RecordsBarrier.answer(ask.payload, from: peer, host) ?? PeerCopy.answer(ask.payload, host) {
+        if let answer = RecordsBarrier.answer(ask.payload, from: peer, host) ?? PeerCopy.answer(ask.payload, host)
+            ?? WaitingClientReads.answer(ask.payload, host)
+        {
             return send(answer, to: peer, ask.id, until: now + ask.timeout)
         }
         guard let requestHandler else { return }

@@ -6,6 +6,8 @@ internal import Primitives
 /// Waits until this node has every cluster record that a majority has confirmed (`queue.md`, 'Cluster records').
 /// Confined to the loop.
 final class RecordsBarrier {
+    enum Goal { case applied, stored }
+
     /// The request's only byte, and the first byte of its response. Admin API requests are JSON and begin with a brace.
     private static let typeByte: UInt8 = 4
     private static let timeout = Duration.seconds(2)
@@ -32,11 +34,11 @@ final class RecordsBarrier {
         return needed == majority
     }
 
-    /// Waits until this node's disk has every record that the peer has now. Returns false if `timeout` passes.
-    func wait(for peer: ReplicaID) async -> Bool {
+    /// Waits until this node has every record that the peer has now. Returns false if `timeout` passes.
+    func wait(for peer: ReplicaID, until goal: Goal) async -> Bool {
         let (host, deadline) = (host, Clock.instant() + RecordsBarrier.timeout)
         guard let digest = await digest(of: peer) else { return false }
-        while !host.withNode({ $0.hasStoredRecords(in: digest) }) {
+        while !host.withNode({ goal == .stored ? $0.hasStoredRecords(in: digest) : $0.hasRecords(in: digest) }) {
             guard Clock.instant() < deadline, await host.sleepWhileRunning(.milliseconds(2)) else { return false }
         }
         return true

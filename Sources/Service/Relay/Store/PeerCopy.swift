@@ -37,7 +37,7 @@ struct PeerCopy {
             guard host.withNode({ $0.hasRecords(records) }) else { return false }
             request.afterKeyHash = part?.upToKeyHash
         } while request.afterKeyHash != nil
-        guard await RecordsBarrier(host).wait(for: peer) else { return false }
+        guard await RecordsBarrier(host).wait(for: peer, until: .stored) else { return false }
         let deadline = Clock.instant() + PeerCopy.timeout
         while !host.withNode({ $0.areRecordsSynced }) {
             guard Clock.instant() < deadline, await host.sleepWhileRunning(PeerCopy.syncPollInterval) else {

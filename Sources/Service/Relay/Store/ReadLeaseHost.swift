@@ -33,6 +33,7 @@ final class ReadLeaseHost {
     private unowned let host: NodeHost
     private var leases: [Subject: ReadLease] = [:]
     private var waiters: [Waiter] = []
+    private lazy var waitingClientReads = WaitingClientReads(host)
     private var members: Set<String> = []
     private var lastCurrentAt = Clock.instant()
 
@@ -65,6 +66,7 @@ final class ReadLeaseHost {
     /// Asks for grants.
     func tick() {
         for subject in Subject.allCases { step(subject) { $0.tick(at: $1) } }
+        waitingClientReads.readIfNeeded { self.publish() }
     }
 
     func receive(_ bytes: [UInt8], about subject: Subject, from name: String) {
@@ -159,7 +161,7 @@ final class ReadLeaseHost {
         let incarnation = host.peers?.incarnation(of: peer)
         let isFetched =
             switch subject {
-            case .records: await RecordsBarrier(host).wait(for: peer)
+            case .records: await RecordsBarrier(host).wait(for: peer, until: .stored)
             case .store: await host.storeHost.catchUp(with: name)
             }
         guard isFetched, host.peers?.incarnation(of: peer) == incarnation else { return false }
@@ -167,7 +169,7 @@ final class ReadLeaseHost {
         return true
     }
 
-    private func putIntoEffect(_ subject: Subject) async {
+    func putIntoEffect(_ subject: Subject) async {
         switch subject {
         case .records:
             host.eventHost.syncWebhookSenders()
@@ -186,9 +188,9 @@ final class ReadLeaseHost {
         let until = leases.values.map(\.acceptsUntil).min() ?? .distantFuture
         host.storeHost.setBehind(!isCurrent(.store))
         if let end = leases[.records]?.acceptsUntil { host.withNode { $0.trustRules(until: end) } }
-        guard until != host.sendingKeys.validUntil else { return }
         host.sendingKeys.validUntil = until
-        host.withNode { $0.limitAdmission(until: until) }
+        let admitsUntil = max(until, waitingClientReads.readAt)
+        host.withNode { $0.limitAdmission(until: admitsUntil) }
     }
 
     private func resumeWaiters() {

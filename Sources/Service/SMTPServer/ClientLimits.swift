@@ -42,16 +42,14 @@ extension IPAddress {
 
 /// Per-client limits, which `ClientUsage` enforces across the cluster. Clients in `relayFrom` are exempt from the limits
 /// on errors and new connections, and have reserved connection slots that untrusted clients cannot use.
+///
+/// The limits on connections are meant for strangers. A connection therefore uses up `connectionRate` only if it ends
+/// without a login, and an address from which a client has logged in may open as many at once as one in `relayFrom`.
 extension SMTPServer {
     /// The share of `maximumConnections` that untrusted clients may use.
     private var maximumUntrustedConnections: Int { maximumConnections - maximumConnections / 10 }
 
     var isNearConnectionLimit: Bool { connectionCount > maximumUntrustedConnections * 4 / 5 }
-
-    private func connectionLimit(of identity: ClientIdentity) -> Int {
-        let standard = identity.trust == .trusted ? max(1, maximumConnections / 2) : 200
-        return settings.maximumConnectionsPerAddress ?? standard
-    }
 
     /// The rejection, or nil if the connection is admitted. An admitted connection counts against the limits until
     /// `releaseConnectionSlot`.
@@ -66,32 +64,42 @@ extension SMTPServer {
         guard let client = identity.limitKey else { return nil }
         let now = Clock.wall()
         let address = identity.address.host
+        let isStranger = identity.trust == .untrusted && !pipeline.senderActivity.knowsAddress(address)
         if identity.trust == .untrusted {
             if let rate = settings.perAddress.errorRate,
                 node.withClientUsage({ $0.used(.errors, of: client, per: rate.period, at: now) }) >= rate.count
             {
                 return Reply(421, 4, 7, 0, "Too many errors from \(address) (limit \(rate)), try again later")
             }
-            let limits = settings.perAddress.connectionRate.map { [$0] } ?? []
-            if let rate = node.withClientUsage({ $0.reserve(.connections, of: client, within: limits, at: now) }) {
-                return Reply(421, 4, 7, 0, "Too many new connections from \(address) (limit \(rate)), try again later")
+            if let rate = settings.perAddress.connectionRate {
+                let ended = node.withClientUsage { $0.used(.connections, of: client, per: rate.period, at: now) }
+                let open = isStranger ? node.withClientUsage { $0.connectionCount(by: client) } : 0
+                if ended + Double(open + 1) > rate.count {
+                    return Reply(
+                        421, 4, 7, 0, "Too many new connections from \(address) (limit \(rate)), try again later")
+                }
             }
         }
-        let limit = connectionLimit(of: identity)
+        let limit = settings.maximumConnectionsPerAddress ?? (isStranger ? 200 : max(1, maximumConnections / 2))
         guard node.withClientUsage({ $0.admitConnection(by: client, limit: limit) }) else {
             return Reply(421, 4, 7, 0, "Too many connections from \(address) (limit \(limit)), close some or wait")
         }
         return nil
     }
 
-    func releaseConnectionSlot(_ identity: ClientIdentity) {
-        if let client = identity.limitKey { node.withClientUsage { $0.releaseConnection(by: client) } }
+    /// - Parameter isUntrusted: Whether the session ends without a login or another right to relay.
+    func releaseConnectionSlot(_ identity: ClientIdentity, isUntrusted: Bool) {
+        guard let client = identity.limitKey else { return }
+        node.withClientUsage { $0.releaseConnection(by: client) }
+        if isUntrusted, let rate = settings.perAddress.connectionRate {
+            node.withClientUsage { $0.add(.connections, of: client, within: [rate], at: Clock.wall()) }
+        }
     }
 
     /// Replaces a session's identity with the client that a proxy named. Returns the rejection if that client is over a limit.
     func replaceIdentity(_ identity: inout ClientIdentity, for address: SocketAddress, isAuthenticated: Bool) -> Reply?
     {
-        releaseConnectionSlot(identity)
+        releaseConnectionSlot(identity, isUntrusted: identity.trust == .untrusted)
         let named = ClientIdentity(address, isAuthenticated || mayRelay(address.address) ? .trusted : .untrusted)
         let refusal = self.connectionLimitReply(for: named, besides: connectionCount - 1)
         // A rejected client was not counted, so it gets an identity that `releaseConnectionSlot` ignores.

@@ -44,7 +44,8 @@ final class LoginAuthenticator {
     private var decoyGenerator: DecoyPasswordGenerator
     private var verifiedPasswords = VerifiedPasswordCache(key: randomBytes(32))
     private var failures = FailedLoginThrottle()
-    private var pendingCheckCount = 0
+    /// The running checks by name and password, each with the further logins that wait for its result.
+    private var pendingChecks: [[String]: [CheckedContinuation<StoredPassword?, Never>]] = [:]
 
     /// - Parameter decoySecret: Derives the decoy passwords of unknown users; the same on every node.
     init(decoySecret: [UInt8], node: any NodeGateway, worker: WorkThread) {
@@ -124,10 +125,17 @@ final class LoginAuthenticator {
         }) {
             return .accepted(login)
         }
-        guard pendingCheckCount < LoginAuthenticator.maximumPendingChecks else { return .busy }
-        pendingCheckCount += 1
-        let match = await worker.run { stored.match(password, among: candidates.map(\.user.password)) }
-        pendingCheckCount -= 1
+        let attempt = [name, password]
+        let match: StoredPassword?
+        if pendingChecks[attempt] != nil {
+            // A pool opens all its connections at once, and one check serves them all.
+            match = await withCheckedContinuation { pendingChecks[attempt]?.append($0) }
+        } else {
+            guard pendingChecks.count < LoginAuthenticator.maximumPendingChecks else { return .busy }
+            pendingChecks[attempt] = []
+            match = await worker.run { stored.match(password, among: candidates.map(\.user.password)) }
+            for waiter in pendingChecks.removeValue(forKey: attempt) ?? [] { waiter.resume(returning: match) }
+        }
         // The user's password may have changed while it was being checked.
         guard let login = login(name, with: match) else { return .invalidCredentials }
         verifiedPasswords.add(password, of: login.secretHash, stored: login.user.password)

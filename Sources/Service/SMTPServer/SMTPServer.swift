@@ -177,7 +177,7 @@ package final class SMTPServer: @unchecked Sendable {
         scheduleSlowSessionEviction()
         await session.quarantine.activityScope.run { await session.run() }
         sessions[ObjectIdentifier(session)] = nil
-        releaseConnectionSlot(session.identity)
+        releaseConnectionSlot(session.identity, isUntrusted: session.isUntrusted)
     }
 
     private func identity(_ address: SocketAddress, at place: BoundListener) -> ClientIdentity {

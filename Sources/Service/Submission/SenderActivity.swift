@@ -30,6 +30,8 @@ package final class SenderActivity: Sendable {
         /// The known clients, each as `ADDRESS USER`. The user is empty for a client that relayed without a login.
         var knownClients: Set<String> = []
         var recentlySeenClients: Set<String> = []
+        /// The addresses of both kinds of clients.
+        var knownAddresses: Set<String> = []
         var refusals = RefusalTable()
     }
 
@@ -53,6 +55,7 @@ package final class SenderActivity: Sendable {
         state.withLock {
             if $0.recentlySeenClients.count < Self.maximumClients {
                 $0.recentlySeenClients.insert(address + " " + user)
+                $0.knownAddresses.insert(address)
             }
         }
     }
@@ -61,6 +64,9 @@ package final class SenderActivity: Sendable {
         let key = address + " " + user
         return state.withLock { $0.knownClients.contains(key) || $0.recentlySeenClients.contains(key) }
     }
+
+    /// Whether any client at this address has relayed mail or logged in.
+    package func knowsAddress(_ address: String) -> Bool { state.withLock { $0.knownAddresses.contains(address) } }
 
     /// Records a rejection. Call it only for known senders, such as clients that `knowsClient` recognises.
     package func recordRejection(_ rejection: Rejection, _ kind: RefusalKind, at now: Now) {
@@ -87,7 +93,11 @@ package final class SenderActivity: Sendable {
     /// Returns the clients seen since the last call, and replaces the known clients with those clients plus `stored`.
     package func syncKnownClients(_ stored: Set<String>) -> Set<String> {
         state.withLock { state in
-            state.knownClients = stored.union(state.recentlySeenClients)
+            let clients = stored.union(state.recentlySeenClients)
+            if clients != state.knownClients {
+                state.knownClients = clients
+                state.knownAddresses = Set(clients.map { String($0.prefix { $0 != " " }) })
+            }
             return exchange(&state.recentlySeenClients, with: [])
         }
     }

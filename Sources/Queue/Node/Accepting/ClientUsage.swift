@@ -23,7 +23,7 @@ package struct ClientUsage: Sendable {
     package enum Measure: UInt8, Hashable, Sendable {
         /// Connections that are currently open. This measure has no period.
         case openConnections
-        /// Connections opened within the period.
+        /// Connections that ended without a login within the period.
         case connections
         case messages, recipients, errors
         /// Delivery reports sent to one address (`Client.reportRecipient`).

@@ -47,8 +47,9 @@ extension Setting {
                 "per node; 10 % is reserved for `relayFrom`"),
             Setting(
                 "maximumConnectionsPerAddress", \.smtp.maximumConnectionsPerAddress, .optional(.integer(1...100_000)),
-                "per client IP address", default: "200; in `relayFrom`, half of `maximumConnections`",
-                example: .active("200")),
+                "per client IP address",
+                default: "200; in `relayFrom` or after a login, half of `maximumConnections`",
+                example: .commented("200")),
             Setting(
                 "maximumMessagesPerSession", \.smtp.maximumMessagesPerSession, .optional(.integer(1...10_000_000)),
                 """
@@ -134,7 +135,7 @@ extension Setting {
                 "rate", \.smtp.perAddress.rates, values: "up to 8 rates",
                 "messages or recipients; the only limit here that applies to `relayFrom`",
                 example: .commented(#""100000/h""#), read: { $0.smtp.perAddress.rates = $0.rates($1.section) }),
-            Setting("connectionRate", \.smtp.perAddress.connectionRate, .rateOrOff, "new connections"),
+            Setting("connectionRate", \.smtp.perAddress.connectionRate, .rateOrOff, "connections without a login"),
             Setting("errorRate", \.smtp.perAddress.errorRate, .rateOrOff, "beyond it, new connections get `421`"),
         ]
     ).reported(as: "smtp.perAddress")

@@ -1,0 +1,76 @@
+#!/usr/bin/env python3
+"""The default limits on an address's connections stop strangers, and not an application that logs in."""
+
+import smtplib
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
+
+from credentials import await_login
+from senders import SENDER, start
+from support import Stage, check, equal, main, succeed
+from tiers import declare
+
+# More than the 300 new connections a minute, and the 200 at once, that a stranger gets.
+MANY = 340
+
+
+def start_with_defaults(stage):
+    (node,) = start(stage)
+    smtp = node.configuration["smtp"]
+    smtp["relayFrom"] = ["127.0.0.1/32"]
+    del smtp["maximumConnectionsPerAddress"]
+    node.write()
+    succeed(node, "reload")
+    password = succeed(node, "user", "add", "shop", *SENDER).strip()
+    await_login(node, "shop", password)
+    return node, password
+
+
+def connect_from(source, node):
+    return smtplib.SMTP("127.0.0.1", node.port, "client.example.com", 60, (source, 0))
+
+
+def admitted(source, node, use, most=MANY * 3):
+    """Connects until it is refused. Returns how often it connected, and the refusal."""
+    for count in range(most):
+        try:
+            client = connect_from(source, node)
+        except smtplib.SMTPConnectError as error:
+            return count, error.smtp_error.decode()
+        use(client)
+    return most, ""
+
+
+@declare("full")
+def applications():
+    """An application with a login may connect for each message, or open a large pool"""
+    with Stage() as stage, ExitStack() as pool:
+        node, password = start_with_defaults(stage)
+
+        def log_in_and_quit(client):
+            with client:
+                client.login("shop", password)
+
+        equal(admitted("127.0.0.50", node, log_in_and_quit, MANY), (MANY, ""), "connections, one after another")
+        clients = [pool.enter_context(connect_from("127.0.0.50", node)) for _ in range(MANY)]
+        # A new user's password has not been verified yet, so all these logins need the slow check.
+        other = succeed(node, "user", "add", "crm", *SENDER).strip()
+        with ThreadPoolExecutor(MANY) as threads:
+            equal(set(threads.map(lambda client: client.login("crm", other)[0], clients)), {235}, "the pool's logins")
+
+
+@declare("full")
+def strangers():
+    """Connections without a login are limited, also from the address of an application"""
+    with Stage() as stage, ExitStack() as held:
+        node, password = start_with_defaults(stage)
+        with connect_from("127.0.0.50", node) as client:
+            client.login("shop", password)
+        for source in ("127.0.0.50", "127.0.0.51"):
+            count, refusal = admitted(source, node, smtplib.SMTP.quit)
+            check(count >= 299 and "Too many new connections" in refusal, f"{source}: {count}, then {refusal!r}")
+        count, refusal = admitted("127.0.0.52", node, held.enter_context)
+        check(count == 200 and "Too many connections" in refusal, f"{count} at once, then {refusal!r}")
+
+
+main(applications, strangers)

@@ -79,7 +79,7 @@ def balancer_events(path):
     if os.path.exists(path):
         with open(path, errors="replace") as file:
             for line in file:
-                found = re.match(r"^(\d{4}-\d\d-\d\dT[\d:.]+)\+00:00 Server nodes/(\w) is (\w+)", line)
+                found = re.match(r"^(\d{4}-\d\d-\d\dT[\d:.]+)\+00:00 Server ready/(\w) is (\w+)", line)
                 if found:
                     events.append((seconds(found[1]), "balancer", f"{found[2]} is {found[3].lower()}", {}))
     return events

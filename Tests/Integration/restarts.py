@@ -151,14 +151,13 @@ def start_balancer(stage, nodes, ports):
     text = Path(ROOT, "cluster/examples/haproxy.cfg").read_text().replace("maxconn 20000", "maxconn 200")
     smtp, api = free_port(), free_port()
     text = text.replace("bind :2525", f"bind 127.0.0.1:{smtp}").replace("bind :8025", f"bind 127.0.0.1:{api}")
-    # On an overloaded machine, a slow check would make HAProxy close the sessions of a healthy node.
-    text = text.replace("timeout check 1s", "timeout check 20s")
-    text = text.replace("\ndefaults\n", "\ndefaults\n  source 127.0.0.9\n")
+    text = text.replace("abns@baton-2525", f"abns@baton-{smtp}")
+    text = text.replace("shutdown-sessions send-proxy-v2", "shutdown-sessions send-proxy-v2 source 127.0.0.9")
     for number, (node, own) in enumerate(zip(nodes, ports, strict=True), 1):
-        text = text.replace(f"{number}:2525 check port 7481", f"{number}:2525 check port {own['health']}")
+        text = text.replace(f"10.0.0.{number}:7481", f"127.0.0.1:{own['health']}")
         text = text.replace(f"10.0.0.{number}:2525", f"127.0.0.1:{node.port}")
         text = text.replace(f"10.0.0.{number}:8025", f"127.0.0.1:{own['api']}")
-    equal(re.findall(r"^ +(?:server \S+|bind) (?!127\.0\.0\.1:).*", text, re.M), [], "addresses outside loopback")
+    equal(re.findall(r"^ +(?:server \S+|bind) (?!127\.0\.0\.1:|abns@).*", text, re.M), [], "addresses outside loopback")
     Path(stage.directory, "haproxy.cfg").write_text(text)
     stage.spawn([HAPROXY, "-db", "-f", f"{stage.directory}/haproxy.cfg"], f"{stage.directory}/haproxy.log")
     until(lambda: can_connect(api), "HAProxy listens")
@@ -184,7 +183,7 @@ class Applications:
 
     def balancer_verdicts(self):
         log = (self.directory / "haproxy.log").read_text()
-        verdicts = re.findall(r"^Server nodes/. is .*", log, re.M)
+        verdicts = re.findall(r"^Server ready/. is .*", log, re.M)
         return "".join(f"\n      {line}" for line in verdicts)
 
     def finish(self):

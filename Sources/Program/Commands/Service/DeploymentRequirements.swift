@@ -102,7 +102,6 @@ struct DeploymentRequirements {
         lines.isEmpty ? "" : "\(title):\n" + lines.map { "    \(printable($0))\n" }.joined()
     }
 
-    /// cluster/examples/haproxy.cfg gives the reasons for these settings.
     private func haproxyConfiguration() throws -> String {
         let hosts = configuration.cluster.peers.map(\.host)
         guard let health = configuration.health.listen, !loadBalancedAddresses.isEmpty, !hosts.isEmpty else {
@@ -110,54 +109,12 @@ struct DeploymentRequirements {
                 "HAProxy needs cluster.peers, health.listen and a listener with proxyProtocol; see --hosts and --balancer"
             )
         }
-        var text = """
-            # Written by: baton setup --print haproxy
-            global
-              log stdout format raw local0 notice
-              user haproxy
-              group haproxy
-
-            defaults
-              mode tcp
-              log global
-              option dontlog-normal
-              option tcpka
-              timeout connect 2s
-              timeout client 11m  # cutting off a client that waits for its 250 would cause a duplicate
-              timeout server 11m
-              timeout queue 10s
-              timeout check 1s
-              retries 3
-              option redispatch 1
-              option allbackups
-              balance leastconn
-              default-server inter 500ms fall 2 rise 1 on-marked-down shutdown-sessions
-
-            """
-        func servers(_ port: UInt16, suffix: String = "", _ options: (String) -> String) {
-            for host in hosts {
-                text += "  server \(host)\(suffix) \(HostPort(host: host, port: port)) \(options(host))\n"
-            }
-        }
-        func checks(_ name: String, _ path: String, _ port: UInt16, _ options: String = "check") {
-            text += "\nbackend \(name)\n  option httpchk GET \(path)\n  http-check disable-on-404\n"
-            servers(port) { _ in options }
-        }
-        checks("ready", "/readyz", health.port)
-        checks("alive", "/healthz", health.port)
-        for (name, address) in loadBalancedAddresses.map({ (name: "smtp", address: $0) }) + exposedHTTPListeners {
-            // Tracking links work without a majority, so their listener has its own health check.
-            if name == "tracking" {
-                let tls = configuration.tracking.certificateFile == nil ? "" : " check-ssl verify none"
-                checks("links", "/healthz", address.port, "check" + tls)
-            }
-            text += "\nlisten \(name)-\(address.port)\n  bind :\(address.port)\n  http-check disable-on-404\n"
-            let proxy = name == "smtp" ? " send-proxy-v2" : ""
-            servers(address.port) { "track \(name == "tracking" ? "links" : "ready")/\($0)\(proxy)" }
-            // If no node is ready, fall back to live ones: clients then get a temporary error, and the dashboard works.
-            servers(address.port, suffix: "-alive") { "backup track alive/\($0)\(proxy)" }
-        }
-        return text
+        let smtp = loadBalancedAddresses.map { HAProxyFile.Listener(name: "smtp", port: $0.port) }
+        let http = exposedHTTPListeners.map { HAProxyFile.Listener(name: $0.name, port: $0.address.port) }
+        return HAProxyFile(
+            hosts: hosts, healthPort: health.port, listeners: smtp + http,
+            trackingUsesTLS: configuration.tracking.certificateFile != nil
+        ).text
     }
 }
 

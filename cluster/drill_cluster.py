@@ -11,8 +11,10 @@ import subprocess
 import sys
 import time
 
+import drill_books
 import drill_disk
 import drill_upstream
+import wire
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 BUILDS = [f"{os.path.dirname(HERE)}/.build/{kind}/baton" for kind in ("release", "debug")]
@@ -23,9 +25,9 @@ ZONES = 3
 PAGE = 2000
 
 
-def run(*command):
+def run(*command, environment=None):
     """Runs a command of this folder, and ends the drill with its words when it fails."""
-    done = subprocess.run(command, capture_output=True, text=True)
+    done = subprocess.run(command, capture_output=True, text=True, env=environment)
     if done.returncode != 0:
         sys.exit(f"cluster/drill: {' '.join(command)} failed:\n{done.stdout}{done.stderr}".rstrip())
     return done.stdout
@@ -37,10 +39,11 @@ class Cluster:
     def __init__(self, given):
         self.given, self.directory = given, given.directory
         self.names = "abcdefg"[:given.nodes]
-        self.network = "namespaces" if given.how in NEED_NAMESPACES else "loopback"
+        self.network = "namespaces" if given.clients or given.how in NEED_NAMESPACES else "loopback"
         self.server = f"{'127.0.0.1' if self.network == 'loopback' else '10.77.0.250'}:{given.base_port}"
 
-    def make(self):
+    def make(self, program=None, has_slow_disks=False):
+        """`program` replaces the usual one until a node is restarted."""
         if os.path.exists(self.directory):
             if os.listdir(self.directory) and not os.path.exists(f"{self.directory}/cluster.env"):
                 sys.exit(f"cluster/drill: {self.directory} contains other files; choose another --directory")
@@ -48,15 +51,18 @@ class Cluster:
             self.down()
             shutil.rmtree(self.directory)
         os.makedirs(self.directory)
-        if self.given.how == "disk-stall":
-            drill_disk.preload(self.directory)
+        environment = dict(os.environ)
+        if has_slow_disks:
+            environment |= drill_disk.preload(self.directory)
+        if program:
+            environment["BATON_BINARY"] = program
         rule = drill_upstream.RULES.get(self.given.how)
         # Upstreams that take their time, so that a fault finds mail in flight.
         try:
             run(f"{HERE}/up", "--directory", self.directory, "--nodes", str(len(self.names)), "--network", self.network,
                 "--base-port", str(self.given.base_port), "--uncertain", self.given.uncertain,
                 "--zones", str(ZONES if self.given.how == "zone" else 0),
-                "--test-delay", self.given.delay, *(["--test-fault", rule] if rule else []))
+                "--test-delay", self.given.delay, *(["--test-fault", rule] if rule else []), environment=environment)
         except BaseException:
             # What came up does not stay behind.
             self.down()
@@ -124,30 +130,54 @@ class Cluster:
         with open(path) as file:
             text = file.read()
         former = re.search(r'name: "(\w+)", dataDirectory', text).group(1)
-        run(f"{HERE}/baton", "node", "forget", former, "--yes", "--directory", self.directory)
+        self.script("baton", "node", "forget", former, "--yes")
         with open(path, "w") as file:
             file.write(text.replace(f'name: "{former}", dataDirectory', f'name: "{former}2", dataDirectory'))
 
+    def script(self, name, *words):
+        """Runs a command of this folder on this cluster."""
+        run(f"{HERE}/{name}", *words, "--directory", self.directory)
+
     def start(self, name):
-        run(f"{HERE}/start", name, "--directory", self.directory, "--no-wait")
+        self.script("start", name, "--no-wait")
 
     def wait_for(self, what, seconds):
         """`baton wait` by the first node that answers."""
-        run(f"{HERE}/baton", "wait", "--for", what, "--timeout", f"{seconds}s", "--directory", self.directory)
+        self.script("baton", "wait", "--for", what, "--timeout", f"{seconds}s")
+
+    def set_rules(self, rules):
+        wire.set_rules(self.directory, rules)
+
+    def api_of(self, name):
+        """The host and port of a node's sending API, in a cluster with namespaces."""
+        index = self.names.index(name)
+        return f"10.77.0.{1 + index}", self.given.base_port + 41 + index
 
     def ask(self, name, question):
-        """The admin API on the node's Unix socket; None when it does not answer."""
-        connection = http.client.HTTPConnection("node", timeout=5)
+        """The admin API's answer; None when the node does not answer."""
+        return self.request(name, "GET", question)[1]
+
+    def change(self, name, collection, body):
+        """Whether the admin API confirms a change."""
+        return self.request(name, "POST", f"/api/v1/{collection}", json.dumps(body), timeout=20)[0] == 200
+
+    def request(self, name, method, path, body=None, timeout=5):
+        """The status and JSON body of a response on the node's Unix socket, or None for both."""
+        connection = http.client.HTTPConnection("node", timeout=timeout)
         try:
             connection.sock = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
-            connection.sock.settimeout(5)
+            connection.sock.settimeout(timeout)
             connection.sock.connect(f"{self.directory}/{name}/admin.sock")
-            connection.request("GET", question)
-            return json.loads(connection.getresponse().read())
+            connection.request(method, path, body, {"Content-Type": "application/json"} if body else {})
+            response = connection.getresponse()
+            return response.status, json.loads(response.read())
         except (OSError, http.client.HTTPException, ValueError):
-            return None
+            return None, None
         finally:
             connection.close()
+
+    def arrivals(self):
+        return drill_books.arrivals(self.directory)
 
     def held(self):
         """The ids of what waits for a person, on any node."""

@@ -233,6 +233,9 @@ def drill() -> Iterator[Test]:
     for how, port in (("loss", 4525), ("zone", 4725)):
         needs = frozenset({"root", "optimised"})
         yield Test("drill", how, Tier.ALL, command(f"--how {how} --kills 3", port), needs=needs, kind=Kind.FIXED_PORTS)
+    # Alone, because a starved cluster fails sends without any fault.
+    clients = command("--clients network-blip,power-off", 4925)
+    yield Test("drill", "clients", Tier.FULL, clients, needs=frozenset({"root", "optimised"}), kind=Kind.ALONE)
 
 
 def races() -> Iterator[Test]:

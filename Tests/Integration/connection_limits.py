@@ -30,15 +30,17 @@ def connect_from(source, node):
     return smtplib.SMTP("127.0.0.1", node.port, "client.example.com", 60, (source, 0))
 
 
-def admitted(source, node, use, most=MANY * 3):
-    """Connects until it is refused. Returns how often it connected, and the refusal."""
-    for count in range(most):
+def refusals(source, node, use, count=MANY):
+    """Connects so often, several at a time because each greeting comes late. Returns the texts of the refusals."""
+
+    def attempt(_):
         try:
-            client = connect_from(source, node)
+            use(connect_from(source, node))
         except smtplib.SMTPConnectError as error:
-            return count, error.smtp_error.decode()
-        use(client)
-    return most, ""
+            return error.smtp_error.decode()
+
+    with ThreadPoolExecutor(20) as threads:
+        return [text for text in threads.map(attempt, range(count)) if text]
 
 
 @declare("full")
@@ -51,8 +53,9 @@ def applications():
             with client:
                 client.login("shop", password)
 
-        equal(admitted("127.0.0.50", node, log_in_and_quit, MANY), (MANY, ""), "connections, one after another")
-        clients = [pool.enter_context(connect_from("127.0.0.50", node)) for _ in range(MANY)]
+        equal(refusals("127.0.0.50", node, log_in_and_quit), [], "refusals of short connections")
+        clients = []
+        equal(refusals("127.0.0.50", node, lambda client: clients.append(pool.enter_context(client))), [], "of a pool")
         # A new user's password has not been verified yet, so all these logins need the slow check.
         other = succeed(node, "user", "add", "crm", *SENDER).strip()
         with ThreadPoolExecutor(MANY) as threads:
@@ -67,10 +70,11 @@ def strangers():
         with connect_from("127.0.0.50", node) as client:
             client.login("shop", password)
         for source in ("127.0.0.50", "127.0.0.51"):
-            count, refusal = admitted(source, node, smtplib.SMTP.quit)
-            check(count >= 299 and "Too many new connections" in refusal, f"{source}: {count}, then {refusal!r}")
-        count, refusal = admitted("127.0.0.52", node, held.enter_context)
-        check(count == 200 and "Too many connections" in refusal, f"{count} at once, then {refusal!r}")
+            equal(refusals(source, node, smtplib.SMTP.quit, 290), [], f"refusals of {source} within the rate")
+            refused = refusals(source, node, smtplib.SMTP.quit)
+            check(refused and "Too many new connections" in refused[0], f"beyond the rate, {source} got {refused[:1]}")
+        refused = refusals("127.0.0.52", node, held.enter_context, 210)
+        equal(["Too many connections" in text for text in refused], [True] * 10, "refusals beyond 200 at once")
 
 
 main(applications, strangers)

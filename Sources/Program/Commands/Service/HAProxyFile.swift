@@ -26,6 +26,7 @@ struct HAProxyFile {
           log stdout format raw local0 notice
           user haproxy
           group haproxy
+          max-spread-checks 1ms  # after a reload, every node counts as ready until it is checked
 
         defaults
           mode tcp
@@ -56,10 +57,12 @@ struct HAProxyFile {
 
     /// A server can track only one check, so HAProxy combines two by asking a frontend of its own.
     private var verdicts: [[String]] {
-        let socket = "abns@baton-\(listeners.map(\.port).first ?? healthPort)"
+        // HAProxy 2.6 crashes when it is reloaded with -sf while it listens on an abstract socket.
+        let socket = "127.0.0.1:7499"
         var frontend = [
             "# For each node: 200 sends it new clients, 404 sends none but keeps its sessions, and 503 ends them.",
-            "frontend verdicts", "  bind \(socket)", "  mode http", "  no log",
+            "frontend verdicts", "  bind \(socket)  # another HAProxy on this host needs another port", "  mode http",
+            "  no log",
         ]
         for host in hosts {
             frontend += [

@@ -208,14 +208,14 @@ struct ClusterRunTests {
         }
         let b = cluster["b"].handle.directory.replica
         let handle = cluster["a"].handle
-        #expect(await handle.ask(b, what: [7], timeout: .seconds(20)) == [7])
+        #expect(await handle.ask(b, what: [200], timeout: .seconds(20)) == [200])
         #expect(await handle.ask(b, what: [1], timeout: .seconds(60)) == long)
         #expect(asked.withLock { $0 } == 2)
         // Nobody answers there.
         let c = cluster["c"].handle.directory.replica
-        #expect(await handle.ask(c, what: [7], timeout: .milliseconds(200)) == nil)
+        #expect(await handle.ask(c, what: [200], timeout: .milliseconds(200)) == nil)
         cluster["b"].kill()
-        #expect(await handle.ask(b, what: [7], timeout: .seconds(20)) == nil)
+        #expect(await handle.ask(b, what: [200], timeout: .seconds(20)) == nil)
         await cluster.stop()
         sink.stop()
     }

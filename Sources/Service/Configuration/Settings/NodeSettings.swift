@@ -21,7 +21,8 @@ extension Setting {
                 example: .commented(#""eu-1a""#)),
             Setting(
                 "minimumFree", \.node.minimumFree, .optional(.size(from: 0)),
-                "with less free space, the node is not ready, and [soon](smtp.md#waiting) new mail gets `452`", default: "10 % of the disk",
+                "with less free space, the node is not ready, and [soon](smtp.md#waiting) new mail gets `452`",
+                default: "10 % of the disk",
                 example: .commented(#""2GiB""#)),
             Setting(
                 "publicAddresses", \.node.publicAddresses,

@@ -6,9 +6,10 @@ import json
 import os
 import time
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, closing
 
 from event_support import KEY, Service
-from support import Stage, check, connect, equal, main, submit, until
+from support import Stage, check, connect, equal, main, submit, succeed, until
 from tiers import declare
 
 LARGE = "".join(f"Grüße, line {number}\r\n" for number in range(150_000))
@@ -60,6 +61,43 @@ def short_outage():
         check(large.endswith(b"\r\n\r\n" + LARGE.encode()) and b"Bcc" not in large, "the large message was changed")
 
 
+@declare("full", guarantees=["A confirmed change holds on every node"])
+def revoked_while_waiting():
+    """Mail that waits at its final dot is rejected if its key is removed meanwhile, and another key's is accepted"""
+    with Stage() as stage, ExitStack() as sessions:
+        service = Service(stage, 3, lease="2s")
+        for node in service.nodes:
+            node.configuration["smtp"]["listeners"][0].update(authentication="optional", authenticationWithoutTls=True)
+            node.write()
+        a, b, c = service.start().nodes
+        clients = {}
+        for name in "kept", "stolen":
+            added = succeed(a, "key", "add", name, "--sender", "example.com", "--smtp", "on", "--json")
+            for kind, fields in ("plain", b""), ("tagged", b"X-Baton-Tag: reset\r\n"):
+                client = sessions.enter_context(closing(connect(c)))
+                client.login(name, json.loads(added)["key"])
+                client.mail("shop@example.com")
+                client.rcpt("ann@example.net")
+                equal(client.docmd("DATA")[0], 354, "the reply to DATA")
+                clients[f"{name} {kind}"] = client, fields
+        c.pause()
+        until(lambda: "node-down" in a.problems(), "c counts as down")
+        succeed(a, "key", "remove", "stolen")
+        for subject, (client, fields) in clients.items():
+            client.send(fields + message(subject) + b".\r\n")
+        # Node c reads the dots before it can hear of the removal.
+        for peer in a, b:
+            peer.pause()
+        c.resume()
+        until(lambda: c.get("/readyz")[0] == 503, "c is not ready")
+        for peer in a, b:
+            peer.resume()
+        equal([client.getreply()[0] for client, _ in clients.values()], [250, 250, 530, 530], "the replies")
+        for node in service.nodes:
+            node.await_empty()
+        equal(subjects(service), ["kept plain", "kept tagged"], "the subjects")
+
+
 @declare("full")
 def long_outage():
     """Clients wait for about 8 s, and later ones are refused at once and disconnected"""
@@ -104,4 +142,4 @@ def low_disk():
         until(lambda: subjects(service) == ["before", "request", "smtp"], "the mail arrives")
 
 
-main(short_outage, long_outage, low_disk)
+main(short_outage, revoked_while_waiting, long_outage, low_disk)

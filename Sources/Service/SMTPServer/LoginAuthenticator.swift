@@ -83,6 +83,12 @@ final class LoginAuthenticator {
         return login.credential == nil && fileUsers[login.name] != nil ? logins(named: login.name).first : nil
     }
 
+    /// The current form of a login; nil if it was removed, has expired, or may not be used from this host.
+    func validated(_ login: Login, from host: String) -> Login? {
+        guard let current = refreshed(login) else { return nil }
+        return current.credential?.denialReason(of: host, at: Clock.wall()) == nil ? current : nil
+    }
+
     func keyLogin(secret: String) -> Login? {
         keyLoginsByHash.isEmpty ? nil : keyLoginsByHash[SendingKey.hash(Array(secret.utf8))]
     }

@@ -66,10 +66,9 @@ extension SMTPSession {
         {
             return login
         }
-        guard let login = login.flatMap(server.logins.refreshed) else { return nil }
-        self.login = login
         let (host, now) = (client.host, Clock.wall())
-        guard login.credential?.denialReason(of: host, at: now) == nil else { return nil }
+        guard let login = login.flatMap({ server.logins.validated($0, from: host) }) else { return nil }
+        self.login = login
         server.pipeline.senderActivity.recordUse(
             of: login.secretHash, by: login.name, expiry: login.credential?.expiry, from: host, at: now)
         loginValidity = (Clock.instant() + .seconds(1), server.logins.reloadCount)

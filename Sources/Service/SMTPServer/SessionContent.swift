@@ -129,7 +129,7 @@ extension SMTPSession {
         var answer = await submit(message, envelope, senders, charging: &quota)
         var submissions = 1
         while answer.isNotStored, submissions < Admission.maximumSubmissions {
-            if let refusal = await server.node.admit(.message) { return refusal }
+            if let refusal = await readmissionRefusal() { return refusal }
             answer = await submit(message, envelope, senders, charging: &quota)
             submissions += 1
         }
@@ -137,6 +137,14 @@ extension SMTPSession {
         case .queued(let id): return .queued(id)
         case .refused(let reply): return reply
         }
+    }
+
+    /// Waits until the node can store the message. The node may have missed the login's removal, so it catches up first.
+    private func readmissionRefusal() async -> Reply? {
+        if let refusal = await server.node.admit(.message) { return refusal }
+        guard login != nil else { return nil }
+        if let refusal = await server.node.admit(.login) { return refusal }
+        return validLogin() == nil ? .userRemoved : nil
     }
 
     /// - Parameter quota: Set to nil once the message is counted.
@@ -173,12 +181,16 @@ extension SMTPSession {
         var envelope = envelope
         server.qualifyPostmaster(in: &envelope)
         login?.applyPriority(to: &envelope)
-        let mail = MailWithControlHeaders(
+        var mail = MailWithControlHeaders(
             content, headerSize: message.summary.headerSize, envelope, by: account, client: clientAddressText,
             receivedField: ReceivedField(
                 session: session, envelope: envelope, id: ULID(high: 0, low: 0), time: Clock.wall()),
             maximumSize: Int(clamping: session.maximumMessageSize),
             idempotencyHeaderName: server.settings.idempotencyHeader.lowercased())
+        if let login {
+            let (server, host) = (server, self.client.host)
+            mail.isAuthorized = { server.logins.validated(login, from: host) != nil }
+        }
         let client = ClientPresence()
         connection.whenPeerEnds = { client.isGone.store(true, ordering: .relaxed) }
         defer { connection.whenPeerEnds = nil }
@@ -186,6 +198,7 @@ extension SMTPSession {
         case .answered(.queued(let id)): return .queued(id)
         case .answered(.refused(let reply)): return reply
         case .untracked(let storedFields):
+            if login != nil, validLogin() == nil { return .userRemoved }
             message.replaceOptionHeaders(with: storedFields)
             return nil
         }

@@ -35,6 +35,8 @@ struct MailSender: Sendable {
         /// The lower-case names of the header fields to remove.
         var headerNamesToRemove: [String] = []
         var followsSMTPAuthorRule = false
+        /// See `RequestedMail.isAuthorized`.
+        var isAuthorized: @Sendable () -> Bool = { true }
 
         /// Hashes all content, so it is slow for a large request.
         ///
@@ -121,7 +123,7 @@ struct MailSender: Sendable {
 
     private func submit(_ order: SendRequest, key: String, digest: String) async throws(RequestError) -> Results {
         // A claim needs a majority and a working disk. A node that only lacks space (452) can still replay a response.
-        if order.hasExplicitIdempotencyKey, let refusal = await pipeline.admit(.message), refusal.code != 452 {
+        if order.hasExplicitIdempotencyKey, let refusal = await pipeline.admitMessage(), refusal.code != 452 {
             throw RequestError(refusal)
         }
         let name = MailSender.storedName(of: key, order.key)
@@ -344,6 +346,8 @@ struct MailSender: Sendable {
             var result = try await composeAndSubmit(copy, of: order)
             var submissions = 1
             while result.answer.isNotStored, submissions < Admission.maximumSubmissions {
+                // The node was cut off, and may have missed the key's removal.
+                if let refusal = await pipeline.admit(.login) { throw RequestError(refusal) }
                 result = try await composeAndSubmit(copy.repeated(), of: order)
                 submissions += 1
             }
@@ -414,6 +418,7 @@ extension RequestError {
             case (450, 7, 1): .tooFast(retryAfter: 60)
             case (400..<500, _, _): .notNow
             case (552, _, _), (_, 3, 4): .tooLarge
+            case (530, _, _): .wrongKey
             case (553, _, _): .foreignSender
             case (_, 1, _), (_, 2, 1): .suppressedRecipient
             default: .refusedContent

@@ -104,7 +104,7 @@ struct MessageCopy: Sendable {
             ]
             mail.storedFields.append((.events, words.filter { $0.0 == true }.map(\.1).joined(separator: " ")))
         }
-        mail.receivedField = order.receivedHeader
+        (mail.receivedField, mail.isAuthorized) = (order.receivedHeader, order.isAuthorized)
         (mail.clientSocket, mail.usesForeignFromSetting) = (order.socket, order.followsSMTPAuthorRule)
         mail.removedFieldNames = request.headerNamesToRemove + order.headerNamesToRemove
         if request.suppressionBypass.bounces { mail.bypassedSuppressionCauses.insert(.bounce) }

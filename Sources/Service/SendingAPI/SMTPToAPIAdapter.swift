@@ -28,7 +28,7 @@ struct SMTPToAPIAdapter: ControlHeaderHandler {
             let followsAPIRules = hasProviderHeaders(mail, isTracking: tracking != nil)
             do throws(RequestError) {
                 var order = try await makeSendRequest(for: mail, tracking)
-                order.followsSMTPAuthorRule = !followsAPIRules
+                (order.followsSMTPAuthorRule, order.isAuthorized) = (!followsAPIRules, mail.isAuthorized)
                 let outcome = try await sender.send(order)
                 if isClientGone() { await sender.reportLostResponse(outcome) }
                 return .answered(
@@ -97,6 +97,7 @@ extension Reply {
             case .notNow: Reply(451, 4, 3, 0, text)
             case .tooFast: Reply(450, 4, 7, 1, text)
             case .tooLarge: Reply(552, 5, 3, 4, text)
+            case .wrongKey: Reply(530, 5, 7, 0, text)
             case .foreignSender: Reply(553, 5, 7, 1, text)
             default: Reply(554, 5, 6, 0, text)
             }

@@ -77,13 +77,14 @@ struct SendingAPI: HTTPService {
             if !key.senders.isEmpty, key.attributesRefusalsToSender(at: request.receivedAt) {
                 rejections.activity = sender.pipeline.senderActivity
             }
-            let order = try await parse(request, as: api, credentials, key, socket: http.socket, isVerified)
+            var order = try await parse(request, as: api, credentials, key, socket: http.socket, isVerified)
             // The public test token must not reveal the suppression list or the state of the node.
             guard key.name != postmarkTestToken || !key.senders.isEmpty else {
                 let results = order.call.messages.map { $0.map { AcceptedMail(testOf: $0) } }
                 return HTTPResponse(api.answer(results, to: order.call, request))
             }
             rejections.messages = order.call.messages
+            order.isAuthorized = { [client = request.clientAddress] in accepts(credentials, from: client) }
             let outcome = try await sender.send(order)
             rejections.add(outcome.results)
             var response = HTTPResponse(api.answer(outcome.results, to: order.call, request))
@@ -135,6 +136,12 @@ struct SendingAPI: HTTPService {
     func authorize(_ request: MailAPIRequest, _ credentials: Credentials, _ key: SendingKey) throws(RequestError) {
         try credentials.verify(request, key)
         try checkKeyRestrictions(request, key)
+    }
+
+    /// Whether credentials that were verified earlier are still valid.
+    private func accepts(_ credentials: Credentials, from client: String) -> Bool {
+        guard let key = try? key(credentials) else { return false }
+        return key.denialReason(of: client, at: Clock.wall()) == nil
     }
 
     private func checkKeyRestrictions(_ request: MailAPIRequest, _ key: SendingKey) throws(RequestError) {

@@ -35,6 +35,8 @@ package struct MailWithControlHeaders: Sendable {
     package var maximumSize: Int
     /// The lower-case name of the field with the client's idempotency key; empty for none.
     package var idempotencyHeaderName: String
+    /// See `RequestedMail.isAuthorized`.
+    package var isAuthorized: @Sendable () -> Bool = { true }
 
     package init(
         _ content: RequestBody, headerSize: Int, _ envelope: Envelope, by user: User?, client: String,

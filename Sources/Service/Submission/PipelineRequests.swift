@@ -40,6 +40,9 @@ extension Pipeline {
     /// Waits while the node cannot admit the client and soon may. Returns the rejection, or nil.
     package func admit(_ need: Admission.Need) async -> Reply? { await loop.perform { await self.node.admit(need) } }
 
+    /// Waits while the node cannot store a message and soon may. Returns the rejection, or nil.
+    package func admitMessage() async -> Reply? { await loop.perform { await self.node.admitMessage() } }
+
     /// Checks the message's sender and recipients as `submit` would, but queues nothing and charges no quota.
     package func checkEnvelope(_ mail: RequestedMail) async -> EnvelopeCheckResult {
         await loop.perform { await self.check(mail) }
@@ -181,7 +184,9 @@ extension Pipeline {
     /// A producer tries again later, so only a client's mail waits.
     private func admissionRefusal(of mail: RequestedMail) async -> Reply? {
         if isDraining { return .shuttingDown }
-        return mail.isFromProducer ? node.readinessRefusal() : await node.admit(.message)
+        if mail.isFromProducer { return node.readinessRefusal() }
+        if let refusal = await node.admitMessage() { return refusal }
+        return mail.isAuthorized() ? nil : Reply(530, 5, 7, 0, "The key \(mail.key.name) is no longer valid")
     }
 
     private func refusal(of mail: RequestedMail) -> Reply? {

@@ -46,6 +46,8 @@ package struct RequestedMail: Sendable {
     package var usesForeignFromSetting = false
     /// The client's socket, which stays open until the response; nil if no client is waiting.
     package var clientSocket: Int32?
+    /// Whether the client's key or login is still valid, which may change while it waits. Called on the pipeline's loop.
+    package var isAuthorized: @Sendable () -> Bool = { true }
     /// Returns the next piece of the message; nil at its end.
     package var nextChunk: @Sendable () -> [UInt8]?
     /// Whether the key's quota was already charged, either for the whole request or for the `originalMessageID` of this retry.

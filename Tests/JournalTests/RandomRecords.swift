@@ -104,10 +104,18 @@ struct RandomRecords {
 
     private mutating func result() -> RecipientResult {
         let statuses: [RecipientResult.Status] = [.delivered, .deferred, .failed, .notSent, .unanswered, .expired]
-        return RecipientResult(
+        var result = RecipientResult(
             recipientIndex: number32(), status: statuses.randomElement(using: &random) ?? .delivered,
             code: UInt16(truncatingIfNeeded: random.next()), enhanced: text(), reply: bytes(80),
             retryAt: random.chance(0.5) ? time() : nil, attemptCount: number32(), isHeld: random.chance(0.3))
+        if random.chance(0.2) {
+            var rejection = PendingRejection()
+            rejection.onlyUpstream = text()
+            rejection.isProvisional = random.chance(0.5)
+            rejection.stormUpstream = text()
+            if rejection != PendingRejection() { result.pendingRejection = rejection }
+        }
+        return result
     }
 
     private mutating func command() -> CommandRecord {

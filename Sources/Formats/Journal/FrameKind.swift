@@ -136,6 +136,9 @@ enum ResultTag {
     static let dsnDelegated: UInt64 = 6
     static let greylistedSource: UInt64 = 7
     static let keptForResend: UInt64 = 8
+    static let onlyUpstream: UInt64 = 9
+    static let provisional: UInt64 = 10
+    static let stormUpstream: UInt64 = 11
 }
 
 /// Tags of the optional fields of a command frame (`hold`, `release`, `cancel`).

@@ -285,6 +285,8 @@ package struct RecipientResult: Hashable, Sendable {
     package var isKeptForResend = false
     /// Set if the recipient was greylisted: the source address of the connection, or empty if the system chose it.
     @BoxedOptional package var greylistedSource: String? = nil
+    /// Every result of an unfinished recipient repeats it.
+    @BoxedOptional package var pendingRejection: PendingRejection? = nil
 
     package init(
         recipientIndex: UInt32, status: Status, code: UInt16 = 0, enhanced: String = "", reply: [UInt8] = [],

@@ -289,6 +289,12 @@ private struct RecordReader {
             case ResultTag.dsnDelegated: result.isDSNDelegated = true
             case ResultTag.keptForResend: result.isKeptForResend = true
             case ResultTag.greylistedSource: result.greylistedSource = text(value)
+            case ResultTag.onlyUpstream, ResultTag.provisional, ResultTag.stormUpstream:
+                var rejection = result.pendingRejection ?? PendingRejection()
+                if tag == ResultTag.onlyUpstream { rejection.onlyUpstream = text(value) }
+                if tag == ResultTag.provisional { rejection.isProvisional = true }
+                if tag == ResultTag.stormUpstream { rejection.stormUpstream = text(value) }
+                result.pendingRejection = rejection
             default: break
             }
         }

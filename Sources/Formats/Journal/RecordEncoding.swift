@@ -200,6 +200,11 @@ extension RecipientResult {
         sink.writeFlag(ResultTag.dsnDelegated, isDSNDelegated)
         sink.writeFlag(ResultTag.keptForResend, isKeptForResend)
         if let greylistedSource { sink.writeField(ResultTag.greylistedSource, Array(greylistedSource.utf8)) }
+        if let pendingRejection {
+            sink.writeOptionalField(ResultTag.onlyUpstream, pendingRejection.onlyUpstream)
+            sink.writeFlag(ResultTag.provisional, pendingRejection.isProvisional)
+            sink.writeOptionalField(ResultTag.stormUpstream, pendingRejection.stormUpstream)
+        }
     }
 }
 

@@ -36,6 +36,7 @@ extension Configuration {
         reading.warnings =
             settings.misspelledVariableWarnings + settings.report.warnings
             + reading.warnings.map(settings.withVariableName)
+        reading.upgradeNotes = reading.upgradeNotes.map(settings.withVariableName)
         if !reading.errors.isEmpty { reading.configuration = nil }
         return reading
     }
@@ -96,9 +97,6 @@ private final class EnvironmentSettings {
         }
         let (user, tls) = (text("\(variable)_USER", "\(path).user"), text("\(variable)_TLS", "\(path).tls"))
         let authorities = lookUpVariable("\(variable)_CA_FILE", "\(path).caFile")
-        if authorities != nil, user == nil, tls == nil {
-            report.addWarning("\(variable)_CA_FILE", nil, "has no effect: set \(variable)_TLS=verify")
-        }
         if addresses == nil, user != nil {
             report.addWarning("\(variable)_USER", nil, "has no effect: set \(variable)=HOST:PORT")
         }

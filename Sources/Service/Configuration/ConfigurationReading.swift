@@ -7,6 +7,8 @@ extension Configuration {
         package var configuration: Configuration?
         package var errors: [ConfigurationProblem]
         package var warnings: [ConfigurationProblem]
+        /// The settings that had another meaning in the previous release, for `baton upgrade --check`.
+        package var upgradeNotes: [ConfigurationProblem] = []
     }
 
     /// Parses and validates the text of a file, whose paths are relative to `directory`. Unlike `load`, it opens none
@@ -14,8 +16,9 @@ extension Configuration {
     package static func read(_ text: [UInt8], directory: String = "") -> LoadResult {
         let (configuration, report) = parse(text, directory: directory)
         return LoadResult(
-            configuration: report.errors.isEmpty ? configuration : nil, errors: report.errors, warnings: report.warnings
-        )
+            configuration: report.errors.isEmpty ? configuration : nil, errors: report.errors,
+            warnings: report.warnings,
+            upgradeNotes: report.upgradeNotes)
     }
 
     static func parse(_ text: [UInt8], directory: String) -> (Configuration, ConfigurationReport) {

@@ -24,6 +24,7 @@ package struct ConfigurationProblem: Error, Hashable, Sendable, CustomStringConv
 final class ConfigurationReport {
     var errors: [ConfigurationProblem] = []
     var warnings: [ConfigurationProblem] = []
+    var upgradeNotes: [ConfigurationProblem] = []
 
     func addError(_ path: String, _ place: JSON5.TextPosition?, _ text: String) {
         errors.append(ConfigurationProblem(path: path, line: place?.line ?? 0, text: text))
@@ -31,6 +32,10 @@ final class ConfigurationReport {
 
     func addWarning(_ path: String, _ place: JSON5.TextPosition?, _ text: String) {
         warnings.append(ConfigurationProblem(path: path, line: place?.line ?? 0, text: text))
+    }
+
+    func addUpgradeNote(_ path: String, _ place: JSON5.TextPosition?, _ text: String) {
+        upgradeNotes.append(ConfigurationProblem(path: path, line: place?.line ?? 0, text: text))
     }
 }
 

@@ -105,7 +105,10 @@ extension Configuration {
     // MARK: Upstreams
 
     func readTLS(_ section: ConfigurationSection, into upstream: inout Upstream, _ directory: String) {
-        upstream.tls = section.choice("tls", of: Upstream.TLSMode.allCases) ?? upstream.tls
+        let chosenMode = section.choice("tls", of: Upstream.TLSMode.allCases)
+        // With `mx`, `caFile` serves MTA-STS, and most mail hosts have no certificate that `verify` would accept.
+        let hasOwnAuthorities = upstream.kind == .smtp && section.value("caFile") != nil
+        upstream.tls = chosenMode ?? (hasOwnAuthorities ? .verify : upstream.tls)
         // Port 465 starts with the TLS handshake (RFC 8314 §3.3).
         let isPort465 = !upstream.addresses.isEmpty && upstream.addresses.allSatisfy { $0.hasSuffix(":465") }
         upstream.implicitTLS = section.boolean("implicitTls") ?? (isPort465 && upstream.tls != .off)
@@ -124,12 +127,24 @@ extension Configuration {
             section.addError(missing, "missing: certificateFile and privateKeyFile must be set together")
         }
         readCertificatePins(section, into: &upstream)
-        if upstream.tls == .verify, upstream.serverName == nil,
+        if hasOwnAuthorities, chosenMode == nil, section.value("user") == nil {
+            noteImpliedVerification(of: upstream, section)
+        }
+        if chosenMode == .verify, upstream.serverName == nil,
             let numeric = upstream.addresses.first(where: { HostPort(text: $0)?.isNumeric == true })
         {
             section.addError(
                 "serverName", "missing: tls \"verify\" with \(numeric) needs the name in the upstream's certificate")
         }
+    }
+
+    private func noteImpliedVerification(of upstream: Upstream, _ section: ConfigurationSection) {
+        let names = upstream.serverName.map { [$0] } ?? upstream.addresses.compactMap { HostPort(text: $0)?.host }
+        section.report.addUpgradeNote(
+            "\(section.path).caFile", section.value("caFile")?.position,
+            "now implies tls: \"verify\", so \(upstream.name) gets mail only with a certificate for "
+                + "\(names.joined(separator: " or ")) from these authorities; set tls: \"verify\" to confirm that, "
+                + "or tls: \"opportunistic\" to send unverified as 0.5.0 did")
     }
 
     private func readCertificatePins(_ section: ConfigurationSection, into upstream: inout Upstream) {

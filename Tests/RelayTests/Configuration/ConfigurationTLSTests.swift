@@ -1,4 +1,5 @@
 import EventLoop
+import Routing
 import TestSupport
 import Testing
 
@@ -41,6 +42,31 @@ struct ConfigurationTLSTests {
                 == CertificateAllowlist(names: ["app.example.net"], digests: [digest]))
         #expect(configuration.upstreams[0].publicKeyPins == [digest])
         #expect(configuration.upstreams[0].certificateFile == "e")
+    }
+
+    @Test(
+        "caFile implies verify unless tls is set, and an upgrade notes where that is new",
+        arguments: [
+            (#"caFile: "ca""#, "verify", true), (#"caFile: "ca", user: "u", passwordFile: "p""#, "verify", false),
+            (#"caFile: "ca", tls: "verify""#, "verify", false), (#"caFile: "ca", tls: "required""#, "required", false),
+            (#"caFile: "ca", tls: "opportunistic""#, "opportunistic", false), ("", "opportunistic", false),
+        ])
+    func impliedVerification(settings: String, mode: String, isNew: Bool) {
+        let reading = read(upstream: settings)
+        #expect(reading.configuration?.upstreams[0].tls.rawValue == mode)
+        #expect(reading.upgradeNotes.map(\.path) == (isNew ? ["upstreams[0].caFile"] : []))
+    }
+
+    @Test("caFile leaves direct delivery opportunistic, and a node with an IP address and no serverName still starts")
+    func impliedVerificationElsewhere() {
+        let text = """
+            { node: { name: "a" },
+              smtp: { hostname: "relay.example.net", relayFrom: ["::1"], listeners: [{ address: "127.0.0.1:25" }] },
+              upstreams: [{ name: "direct", type: "mx", caFile: "ca" }, { name: "own", address: ["10.0.0.1:25"], caFile: "ca" }] }
+            """
+        let reading = Configuration.read(Array(text.utf8))
+        #expect(reading.configuration?.upstreams.map(\.tls.rawValue) == ["opportunistic", "verify"])
+        #expect(reading.upgradeNotes.map { $0.text.contains("a certificate for 10.0.0.1") } == [true])
     }
 
     @Test("what contradicts itself is told with its place and the remedy")

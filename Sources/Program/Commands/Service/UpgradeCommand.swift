@@ -32,6 +32,7 @@ struct UpgradeAnswer: Codable, Equatable {
         if reading.errors.isEmpty, reading.warnings.isEmpty {
             addFinding("configuration", .pass, "\(path) is valid for this version")
         }
+        for note in reading.upgradeNotes { addFinding("configuration", .warn, "\(path): \(note)") }
     }
 
     /// - Parameter status: Decodes the whole status. It is not called if a release is too old for that.

@@ -78,7 +78,7 @@ extension Setting {
             tls: "verify",                    // off, opportunistic (default), required, verify (checks the certificate)
             // implicitTls: true,             // TLS from the first byte; the default for port 465
             // serverName: "smtp.example.com",  // name expected in its certificate (default: the address's host)
-            // caFile: "ca.pem",              // replaces the system's CA certificates
+            // caFile: "ca.pem",              // replaces the system's CA certificates; tls then defaults to "verify"
             // publicKeyPins: ["5f…"],        // allowed SHA-256 hashes of its public key; for "required" and "verify"
             // certificateFile: "a.pem", privateKeyFile: "a.key",     // client certificate, if it requests one
             // user: "relay", passwordFile: "main.password",        // or tokenFile: an OAuth 2 token (XOAUTH2); read at each login

@@ -9,7 +9,20 @@ import time
 from collections import defaultdict
 from http.server import BaseHTTPRequestHandler, HTTPServer
 
-from support import Stage, Upstream, certificate, check, command, connect, equal, main, submit, until, write_file
+from support import (
+    Stage,
+    Upstream,
+    certificate,
+    check,
+    command,
+    connect,
+    equal,
+    main,
+    submit,
+    succeed,
+    until,
+    write_file,
+)
 from tiers import declare
 
 MESSAGE = b"Subject: test\r\n\r\nHello\r\n"
@@ -291,7 +304,76 @@ def oauth_login():
         equal(logins["."], "user=relay\1auth=Bearer granted\1\1", "the login")
 
 
+def control_fields():
+    """Mail with a provider's control fields waits for its upstream, through a takeover; other mail fails over"""
+    kept = {"variables": 'X-Mailgun-Recipient-Variables: {"variables@example.net": {"code": 1}}',
+            "list": 'X-SMTPAPI: {"to": ["a@example.net"]}', "test": "X-Mailgun-Drop-Message: yes",
+            "staging": "X-Mailer: a"}
+    moved = {"tag": "X-Mailgun-Tag: a", "category": 'X-SMTPAPI: {"category": "a"}',
+             "stripped": "X-Mailgun-Drop-Message: yes"}
+    rewrites = [{"sender": ["staging@example.com"], "add": {"X-Mailgun-Drop-Message": "yes"}},
+                {"sender": ["stripped@example.com"], "remove": ["X-Mailgun-*"]}]
+    is_down = True
+
+    def reply(_session, step, _argument):
+        return "451 4.3.0 Temporary service failure" if step == "." and is_down else None
+
+    def arrived(upstream):
+        return {mail.recipients[0].partition("@")[0] for mail in upstream.mail}
+
+    with Stage() as stage:
+        provider, spare = Upstream(stage, reply), Upstream(stage)
+        cluster = stage.cluster([provider.port, spare.port], delivery={"retry": ["1s"]}, rewrite=rewrites)
+        for node in cluster.nodes:
+            for upstream, name in zip(node.configuration["upstreams"], ["main", "spare"], strict=True):
+                upstream["name"] = name
+            node.configuration["routes"] = [{"upstreams": ["main"], "fallback": ["spare"]}]
+            node.write()
+        first, second, _ = cluster.start().nodes
+        for name, field in (kept | moved).items():
+            submit(first, f"{field}\r\n".encode() + MESSAGE, f"{name}@example.com", [f"{name}@example.net"])
+        until(lambda: arrived(spare) >= set(moved) and first.queued() == len(kept), "harmless mail fails over")
+        first.kill()
+        submit(second, MESSAGE, to=["later@example.net"])
+        waiting = until(lambda: [one for one in json.loads(succeed(second, "queue", "list", "--json"))["messages"]
+                                 if one["owner"] not in (None, first.name) and one["sender"] == "list@example.com"],
+                        "another node takes over")[0]["id"]
+        shown = " ".join(succeed(second, "queue", "show", waiting).split())
+        check("only main may send this message: its header has control fields of SendGrid" in shown, shown)
+        done = command(second, "queue", "redirect", waiting, "--upstream", "spare")
+        check(done.returncode == 1 and "control fields" in done.stdout, done.stdout + done.stderr)
+        succeed(second, "queue", "redirect", "--to-domain", "example.net", "--upstream", "spare", "--yes")
+        explained = succeed(second, "upstreams", "explain", "--to", "a@example.net", "--header", kept["test"])
+        check("main" in explained and "spare" not in explained, explained)
+        is_down = False
+        until(lambda: arrived(provider) >= set(kept), "the provider gets its mail", 90)
+        equal(arrived(spare), {*moved, "later"}, "mail of the fallback")
+
+
+def ca_file():
+    """caFile alone verifies the upstream, and upgrade --check names it and the way back"""
+    with Stage() as stage:
+        pem, key = certificate(stage)
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        context.load_cert_chain(pem, key)
+        plain, secure = Upstream(stage), Upstream(stage, tls=context)
+        node = stage.node([], routes=[{"upstreams": ["plain"], "fallback": [["misnamed"], ["right"]]}])
+        node.configuration["upstreams"] = [
+            {"name": name, "address": [f"127.0.0.1:{upstream.port}"], "caFile": pem, "serverName": host}
+            for name, upstream, host in [("plain", plain, "localhost"), ("misnamed", secure, "other.example"),
+                                         ("right", secure, "localhost")]]
+        node.write()
+        submit(node.start(), MESSAGE)
+        until(lambda: "upstream=right" in node.log() and secure.mail, "the verified upstream gets the message")
+        equal((len(plain.mail), len(secure.mail)), (0, 1), "messages")
+        node.configuration["upstreams"][0]["tls"] = "opportunistic"
+        node.write()
+        lines = json.loads(succeed(node, "upgrade", "--check", "--json"))["lines"]
+        notes = [line["text"] for line in lines if line["result"] == "warn" and 'tls: "opportunistic"' in line["text"]]
+        check(len(notes) == 2 and "so misnamed gets" in notes[0] and "so right gets" in notes[1], f"{lines}")
+
+
 if __name__ == "__main__":
     main(
         greylisting, concurrency_limit, undeliverable, incidents, long_envelope, several_addresses, restraints,
-        token_file, oauth_login)
+        token_file, oauth_login, control_fields, ca_file)

@@ -52,8 +52,8 @@ struct ExtremeInputTests {
             return route
         }
         var table = RouteTable()
-        table.replace(by: routes, upstreams: ["a"])
-        table.replace(by: [routes[99_999], routes[7]], upstreams: ["a"])
+        table.replace(by: routes, upstreams: [Upstream(name: "a", addresses: [])])
+        table.replace(by: [routes[99_999], routes[7]], upstreams: [Upstream(name: "a", addresses: [])])
         #expect(table.configurationIndex(of: 99_999) == 0)
         #expect(table.configurationIndex(of: 7) == 1)
         #expect(table[100_000] == nil)

@@ -30,6 +30,8 @@ package enum StoredField: String, Sendable {
     case untracked
     /// The index of the first envelope recipient that is an archive copy. All later ones are archive copies too.
     case archive
+    /// A provider whose control fields are in the header, and which must therefore deliver the message.
+    case control
 
     package func encodedField(_ value: String) -> [UInt8] { Array(" \(rawValue):\(value)".utf8) }
 
@@ -47,15 +49,19 @@ package enum StoredField: String, Sendable {
 }
 
 extension StoredField {
-    /// The fields that a backup or export includes, as `NAME:VALUE`, even those that this version does not know. `archive` is
-    /// omitted, because it is an index into the envelope's recipients, which an import recomputes.
+    /// The fields that a backup or export includes, as `NAME:VALUE`, even those that this version does not know. `archive` and
+    /// `control` are omitted, because an import recomputes them.
     package static func encodeForExport(_ fields: [[UInt8]]) -> [String] {
-        fields.filter { $0.first == 0x20 && archive.values(in: [$0]).isEmpty }
+        fields.filter { $0.first == 0x20 && !isRecomputed($0) }
             .map { String(decoding: $0.dropFirst(), as: UTF8.self) }
     }
 
     package static func decodeFromExport(_ fields: [String]) -> [[UInt8]] {
-        fields.map { [0x20] + $0.utf8 }.filter { archive.values(in: [$0]).isEmpty }
+        fields.map { [0x20] + $0.utf8 }.filter { !isRecomputed($0) }
+    }
+
+    private static func isRecomputed(_ field: [UInt8]) -> Bool {
+        archive.occurs(in: [field]) || control.occurs(in: [field])
     }
 }
 

@@ -307,7 +307,8 @@ package enum CommandAnswer: String, Hashable, Sendable {
     case notFound
     /// The command does not apply in the message's state, such as `release` when not held or `retry` when held.
     case nothingToDo
-    /// Nothing was done: the message has no stop that this release ends, but it has another.
+    /// Nothing was done: the message has no stop that this release ends, but it has another. For `redirect`: the
+    /// message's control fields keep it from that upstream.
     case stopped
     /// Nothing was done: a scheduled message has one send time, so it cannot go early to only some recipients.
     case scheduled

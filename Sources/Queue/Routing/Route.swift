@@ -136,6 +136,7 @@ package struct RouteMatchInput: Hashable, Sendable {
     package var sender: Address?
     package var recipient: Address
     package var facts: MessageRoutingAttributes
+    package var controlProviders: [ControlProvider] = []
 
     package init(sender: Address?, recipient: Address, facts: MessageRoutingAttributes = MessageRoutingAttributes()) {
         self.sender = sender

@@ -6,6 +6,9 @@ internal import SMTP
 struct RouteTable: Sendable {
     /// Route numbers from here on denote a single upstream, for mail that an operator has redirected to it.
     private static let firstSingleUpstreamRoute = 1 << 20
+    /// This bit of a route number and those above it stand for `ControlProvider.allCases`. They narrow the route to the
+    /// upstreams that may get those providers' control fields.
+    private static let firstProviderBit = 1 << 21
 
     private var routes: [Route] = []
     private var numbersByRoute: [Route: Int] = [:]
@@ -24,6 +27,7 @@ struct RouteTable: Sendable {
     private var currentRouteNumbers: [Int] = []
     private var hasSenderAddressConditions = false
     private(set) var hasDeliveryWindows = false
+    private(set) var controlledUpstreams = ControlledUpstreams()
 
     /// Whether `Router.ConditionMask` has enough free bits for the message-level conditions of these routes.
     func hasRoom(for new: [Route]) -> Bool {
@@ -33,15 +37,16 @@ struct RouteTable: Sendable {
 
     /// Installs the routes of a new configuration. Unknown upstream names are ignored.
     ///
-    /// - Parameter upstreams: The upstream names, indexed by number. A number is never reused for another name.
-    mutating func replace(by new: [Route], upstreams: [String]) {
+    /// - Parameter upstreams: Indexed by number. A number is never reused for another name.
+    mutating func replace(by new: [Route], upstreams: [Upstream]) {
         precondition(hasRoom(for: new), "too many routes ask of the message as a whole")
+        controlledUpstreams = ControlledUpstreams(upstreams)
         currentRouteNumbers = new.map { route in
             if let known = numbersByRoute[route] { return known }
             numbersByRoute[route] = routes.count
             routes.append(route)
             let found = ([route.upstreams] + route.fallback).map { names in
-                names.compactMap { upstreams.firstIndex(of: $0).map(UpstreamID.init) }
+                names.compactMap { name in upstreams.firstIndex { $0.name == name }.map(UpstreamID.init) }
             }
             tiers.append(found.filter { !$0.isEmpty })
             upstreamMasksByRoute.append(found.joined().reduce(0) { $0 | .only($1) })
@@ -62,7 +67,10 @@ struct RouteTable: Sendable {
 
     // MARK: Properties of a route
 
-    subscript(route: Int) -> Route? { routes.indices.contains(route) ? routes[route] : nil }
+    subscript(route: Int) -> Route? {
+        let whole = RouteTable.whole(route)
+        return routes.indices.contains(whole) ? routes[whole] : nil
+    }
 
     static func route(by upstream: UpstreamID) -> Int { firstSingleUpstreamRoute + upstream.number }
 
@@ -70,19 +78,41 @@ struct RouteTable: Sendable {
         UpstreamID(number: route - firstSingleUpstreamRoute)
     }
 
+    /// The part of a route that mail with these providers' control fields may use; the route itself if that is all of it.
+    func narrow(_ route: Int, for providers: [ControlProvider]) -> Int {
+        let narrowed = ControlProvider.allCases.enumerated().filter { providers.contains($0.element) }
+            .reduce(route) { $0 | RouteTable.firstProviderBit << $1.offset }
+        return upstreamMask(of: narrowed) == upstreamMask(of: route) ? route : narrowed
+    }
+
+    /// Undoes `narrow`.
+    private static func whole(_ route: Int) -> Int { route & (firstProviderBit - 1) }
+
+    private static func providers(narrowing route: Int) -> [ControlProvider] {
+        ControlProvider.allCases.enumerated().filter { route & firstProviderBit << $0.offset != 0 }.map(\.element)
+    }
+
     func tiers(of route: Int) -> [[UpstreamID]] {
-        route < RouteTable.firstSingleUpstreamRoute ? tiers[route] : [[RouteTable.onlyUpstream(of: route)]]
+        if route < RouteTable.firstSingleUpstreamRoute { return tiers[route] }
+        if route < RouteTable.firstProviderBit { return [[RouteTable.onlyUpstream(of: route)]] }
+        let allowed = upstreamMask(of: route)
+        return tiers[RouteTable.whole(route)].map { $0.filter(allowed.has(upstream:)) }
     }
 
     func upstreamMask(of route: Int) -> Router.UpstreamMask {
-        route < RouteTable.firstSingleUpstreamRoute
-            ? upstreamMasksByRoute[route] : .only(RouteTable.onlyUpstream(of: route))
+        if route < RouteTable.firstSingleUpstreamRoute { return upstreamMasksByRoute[route] }
+        if route < RouteTable.firstProviderBit { return .only(RouteTable.onlyUpstream(of: route)) }
+        return controlledUpstreams.allowed(
+            in: tiers[RouteTable.whole(route)], for: RouteTable.providers(narrowing: route))
     }
 
-    func priority(of route: Int) -> Int8? { route < RouteTable.firstSingleUpstreamRoute ? priorities[route] : nil }
+    func priority(of route: Int) -> Int8? {
+        let whole = RouteTable.whole(route)
+        return whole < RouteTable.firstSingleUpstreamRoute ? priorities[whole] : nil
+    }
 
     /// The route's index in the current configuration; nil for a route of an earlier configuration.
-    func configurationIndex(of route: Int) -> Int? { currentRouteNumbers.firstIndex(of: route) }
+    func configurationIndex(of route: Int) -> Int? { currentRouteNumbers.firstIndex(of: RouteTable.whole(route)) }
 
     var firstTiers: [[UpstreamID]] { currentRouteNumbers.compactMap { tiers[$0].first } }
 

@@ -71,7 +71,7 @@ package struct Router: Sendable {
         lowestRatesPerSecond = upstreams.map { $0.rates.lowestPace }
         hasProviderLimits = upstreams.map { !$0.perProvider.isEmpty }
         candidates.reserveCapacity(upstreams.count)
-        table.replace(by: routes, upstreams: upstreams.map(\.name))
+        table.replace(by: routes, upstreams: upstreams)
     }
 
     /// The IDs of the providers that have a `perProvider` limit.
@@ -159,8 +159,20 @@ package struct Router: Sendable {
     /// Whether any route has message-level conditions.
     package var hasMessageConditions: Bool { table.hasMessageConditions }
 
-    package func route(sender: Address?, recipient: Address, marks: ConditionMask = 0) -> Int {
-        table.route(sender: sender, recipient: recipient, marks: marks)
+    /// - Parameter providers: Those whose control fields the message has. They narrow the route.
+    package func route(
+        sender: Address?, recipient: Address, marks: ConditionMask = 0, controlledBy providers: [ControlProvider] = []
+    ) -> Int {
+        let route = table.route(sender: sender, recipient: recipient, marks: marks)
+        return providers.isEmpty ? route : table.narrow(route, for: providers)
+    }
+
+    /// Whether mail on this route, with these providers' control fields, may be redirected to the upstream.
+    package func mayRedirect(from route: Int, to upstream: UpstreamID, controlledBy providers: [ControlProvider])
+        -> Bool
+    {
+        providers.isEmpty || table.upstreamMask(of: route).has(upstream: upstream)
+            || table.controlledUpstreams.provider(of: upstream).map(providers.contains) == true
     }
 
     /// The route's own retry schedule; nil if it uses the global one.
@@ -183,7 +195,9 @@ package struct Router: Sendable {
     package func configurationIndex(ofRoute route: Int) -> Int? { table.configurationIndex(of: route) }
 
     package func route(for subject: RouteMatchInput) -> Int {
-        route(sender: subject.sender, recipient: subject.recipient, marks: matchedConditions(for: subject.facts))
+        route(
+            sender: subject.sender, recipient: subject.recipient, marks: matchedConditions(for: subject.facts),
+            controlledBy: subject.controlProviders)
     }
 
     /// The route's upstreams, including fallbacks. For the null reverse-path, only the upstreams that accept it are returned. If

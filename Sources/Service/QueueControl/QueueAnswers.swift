@@ -14,6 +14,8 @@ package struct MessageAnswer: Codable, Hashable, Sendable {
         package var upstream: String
         /// What stops the recipient; nil if nothing does. Only the response about a single message has opt-outs.
         package var stops: [StopAnswer]?
+        /// Why the recipient may not use all upstreams of its route. Only the response about a single message has it.
+        package var routeLimit: String?
     }
 
     package var id: String
@@ -50,7 +52,8 @@ package struct MessageAnswer: Codable, Hashable, Sendable {
             Recipient(
                 address: $0.address, state: $0.state, tries: $0.tries, due: $0.due?.rfc3339, lastReply: $0.lastReply,
                 upstream: $0.upstream,
-                stops: $0.stops.isEmpty ? nil : $0.stops.map { StopAnswer($0, of: message.id.description) })
+                stops: $0.stops.isEmpty ? nil : $0.stops.map { StopAnswer($0, of: message.id.description) },
+                routeLimit: $0.routeLimit)
         }
         bytes = message.size.bytes
         messageId = message.messageIDField

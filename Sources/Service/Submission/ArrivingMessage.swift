@@ -3,6 +3,7 @@ package import Journal
 package import Node
 internal import Platform
 package import Primitives
+internal import Routing
 package import SMTP
 internal import Synchronization
 
@@ -54,6 +55,7 @@ package final class ArrivingMessage {
     private var sevenBitEncoder: SevenBitConverter?
     private var stream: StreamID?
     private var checkpoint: Checkpoint?
+    private var controlProviders: [ControlProvider] = []
     /// The buffer capacity that is counted in `Pipeline.bufferedContentBytes`.
     private var accountedMemoryBytes = 0
     /// Nil if the message is not to be signed.
@@ -199,6 +201,9 @@ package final class ArrivingMessage {
             from: &summary.headerFields, recipients: envelope.recipients.count)
         // An import brings its own stored fields.
         if purpose != .imported { summary.headerFields += markers }
+        for provider in controlProviders {
+            summary.headerFields.append(StoredField.control.encodedField(provider.rawValue))
+        }
         if checkpoint == nil { checkpoint = .processed(piece) }
         return try await place(piece)
     }
@@ -280,6 +285,10 @@ package final class ArrivingMessage {
             let growth = rewrite.apply(to: &piece, hops: summary.hopCount)
             summary.size = UInt64(max(0, Int64(summary.size) + Int64(growth)))
             summary.beginsWithHeader = true
+        }
+        // A rewrite may have added or removed a control field.
+        if summary.hasControlField || rewrite != nil {
+            controlProviders = ControlFieldDetector.providers(inStuffed: piece)
         }
         // Encoding would break a signature that the client has made.
         if summary.hasEightBit, dkimDigest?.hasSigningKey(for: piece) == true,

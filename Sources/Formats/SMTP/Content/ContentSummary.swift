@@ -17,6 +17,8 @@ package struct ContentSummary: Hashable, Sendable {
     package var hasMboxSeparator = false
     /// The header has `Bcc`, `Resent-Bcc` or `Return-Path`, which repeat the envelope and are not passed on.
     package var hasBccOrReturnPath = false
+    /// The header has a `ControlField`, with any value.
+    package var hasControlField = false
     /// The Message-ID, such as `<8f1c@shop.example>`; empty if there is none.
     package var messageID: [UInt8] = []
     /// The fields that were asked for, `name:value`: the name in lower case, the value unfolded.

@@ -82,6 +82,9 @@ struct HeaderScan {
         if wantedLengths & (1 &<< UInt64(name.count)) != 0 {
             collectFieldIfWanted(bytes, name: name, body: body, &summary)
         }
+        if lowercased(bytes[name.lowerBound]) == UInt8(ascii: "x"), ControlField(name: bytes[name]) != nil {
+            summary.hasControlField = true
+        }
         switch name.count {
         case 3: if hasWord("BCC", in: bytes, at: name.lowerBound) { summary.hasBccOrReturnPath = true }
         case 4:

@@ -59,6 +59,9 @@ enum QueueText {
         }
         lines += table.lines
         lines += StopText.lines(message)
+        for limit in Set(message.recipients.compactMap(\.routeLimit)).sorted() {
+            lines += [""] + wordWrapped(limit, TextTable.textWrapWidth)
+        }
         let replies = message.recipients.filter { !$0.lastReply.isEmpty }
         if !replies.isEmpty { lines.append("") }
         for recipient in replies {
@@ -118,7 +121,9 @@ enum QueueText {
             "notFound": "no longer in the queue", "nothingToDo": "nothing to do",
             "tryAgain": "unchanged: the journal has no owner at present, try again",
             "scheduled": "unchanged: scheduled mail can only be sent early to all of its recipients",
-            "stopped": "unchanged: stopped by something else",
+            "stopped": answer.verb == "redirect"
+                ? "unchanged: its control fields are meant for another provider"
+                : "unchanged: stopped by something else",
             "quarantined": "unchanged: quarantined after a crash, see baton quarantine list",
             "undecided": "unconfirmed, because the journal changed owner: check with baton trace ID",
             "noAnswer": "unconfirmed, because a node did not respond: check with baton trace ID",

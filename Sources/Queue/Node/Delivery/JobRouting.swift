@@ -17,20 +17,28 @@ extension Router {
     mutating func route(
         of recipient: Recipient, _ key: MessageKey, _ queue: borrowing MessageQueue, _ rules: MailRules, _ now: Now
     ) -> Int {
-        let (sender, marks) = (queue[key].reversePath, queue[key].matchedRoutes)
-        return redirectRouteIndex(of: recipient, now, rules)
-            ?? route(sender: sender, recipient: recipient.address, marks: marks)
+        let configured = configuredRoute(to: recipient.address, key, queue)
+        guard let upstream = redirectTarget(of: recipient, now, rules),
+            mayRedirect(from: configured, to: upstream, controlledBy: queue[key].controlProviders)
+        else { return configured }
+        return route(by: upstream)
     }
 
-    /// The route to the upstream that a command or rule has redirected this recipient to. Nil if there is none, or if
-    /// this node's configuration lacks that upstream.
-    mutating func redirectRouteIndex(of recipient: Recipient, _ now: Now, _ rules: MailRules) -> Int? {
+    /// The recipient's route without any redirect.
+    func configuredRoute(to recipient: Address, _ key: MessageKey, _ queue: borrowing MessageQueue) -> Int {
+        route(
+            sender: queue[key].reversePath, recipient: recipient, marks: queue[key].matchedRoutes,
+            controlledBy: queue[key].controlProviders)
+    }
+
+    /// The upstream that a command or rule has redirected this recipient to. Nil if there is none, or if this node's
+    /// configuration lacks that upstream.
+    func redirectTarget(of recipient: Recipient, _ now: Now, _ rules: MailRules) -> UpstreamID? {
         if recipient.redirectUpstream.isEmpty, rules.isEmpty { return nil }
         let name =
             recipient.redirectUpstream.isEmpty
             ? rules.redirection(to: recipient.address, at: now.wall) : recipient.redirectUpstream
-        guard let name, let upstream = upstream(named: name) else { return nil }
-        return route(by: upstream)
+        return name.flatMap(upstream(named:))
     }
 
     /// Whether the job's delivery window has closed since its try began. A try that began while the window was closed was forced by
@@ -81,9 +89,7 @@ extension Router {
     /// The lifetime configured on the route of the entry's first recipient, if any.
     func lifetimeOfRoute(_ key: MessageKey, _ entry: ParkedKey, _ queue: borrowing MessageQueue) -> Duration? {
         for recipient in queue[key].recipients where recipient.state == .parked(entry) {
-            let route = route(
-                sender: queue[key].reversePath, recipient: recipient.address, marks: queue[key].matchedRoutes)
-            return lifetime(route: route)
+            return lifetime(route: configuredRoute(to: recipient.address, key, queue))
         }
         return nil
     }
@@ -92,7 +98,7 @@ extension Router {
         let sender = queue[key].reversePath
         return queue[key].recipients.contains {
             guard $0.state == .parked(entry) else { return false }
-            let route = route(sender: sender, recipient: $0.address, marks: queue[key].matchedRoutes)
+            let route = configuredRoute(to: $0.address, key, queue)
             let upstreams = upstreamMask(route: route, isNullSender: sender == nil)
             return self.upstreams.upstreamIDs.contains {
                 upstreams.has(upstream: $0) && monitor.health[$0].isUsable

@@ -36,10 +36,6 @@ extension EgressFailover {
                 faulty.has(upstream: $0) && router.upstreams[$0].kind == .mx
             })
         else { return }
-        recordWaiting(
-            key,
-            onRoute: router.route(
-                sender: queue[key].reversePath, recipient: recipient, marks: queue[key].matchedRoutes),
-            queue, router)
+        recordWaiting(key, onRoute: router.configuredRoute(to: recipient, key, queue), queue, router)
     }
 }

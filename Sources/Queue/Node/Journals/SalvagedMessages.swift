@@ -51,6 +51,8 @@ extension Message {
             if own < record.recipients.count {
                 record.headerFields.append(StoredField.archive.encodedField(String(own)))
             }
+        } else {
+            record.headerFields = controlProviders.map { StoredField.control.encodedField($0.rawValue) }
         }
         record.options = envelopeOptions.selectingRecipients(recipients.indices.filter { !recipients[$0].isFinished })
         return record

@@ -124,6 +124,9 @@ struct Message: ~Copyable, Sendable {
                 isDelayWarningDone = true
             }
             if StoredField.bypass.occurs(in: accept.headerFields) { traits.insert(.bypassesComplaints) }
+            if case let providers = StoredField.control.values(in: accept.headerFields), !providers.isEmpty {
+                ensureRareState().controlProviders = providers.compactMap(ControlProvider.init(rawValue:))
+            }
             if case let categories = accept.categories, !categories.isEmpty {
                 ensureRareState().categories = categories
                 if categories.isFull { rareState?.laterTagHashes = accept.laterTagHashes }
@@ -161,6 +164,9 @@ struct Message: ~Copyable, Sendable {
     /// See `AcceptRecord.unsubscribeScope`.
     var mailingList: String? { rareState?.mailingList }
     var categories: MailCategories { rareState?.categories ?? MailCategories() }
+
+    /// See `StoredField.control`.
+    var controlProviders: [ControlProvider] { rareState?.controlProviders ?? [] }
 
     /// See `AcceptRecord.laterTagHashes`.
     var laterTagHashes: [UInt32] { rareState?.laterTagHashes ?? [] }
@@ -324,6 +330,7 @@ extension Message {
         var mailingList: String?
         var categories = MailCategories()
         var laterTagHashes: [UInt32] = []
+        var controlProviders: [ControlProvider] = []
         /// The latest parked entry of each recipient domain. It may have been released since.
         var parkedEntries: [UInt64: ParkedKey] = [:]
         var keptRecipientCount: Int32 = 0

@@ -56,6 +56,8 @@ extension Node {
         case .resend: break
         case .redirect where router.upstream(named: command.upstream) == nil:
             turn.emit(.commandAnswer(ticket, .nothingToDo))
+        case .redirect where router.forbidsRedirect(of: targets, key, to: command.upstream, queue):
+            turn.emit(.commandAnswer(ticket, .stopped))
         case .hold, .cancel, .bounce, .redirect:
             discardCopies(copies, of: key, command)
             // A pending command costs its message memory that it keeps, and a bulk action can cover a million.

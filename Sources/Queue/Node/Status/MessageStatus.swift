@@ -1,5 +1,6 @@
 package import Journal
 package import Primitives
+internal import Routing
 internal import SMTP
 
 /// A snapshot of an unfinished message, for operators.
@@ -23,6 +24,8 @@ package struct MessageStatus: Sendable {
         package var stops: [Stop] = []
         /// The holds that the journal records, for a backup.
         package var holds: [Hold] = []
+        /// Why the recipient may not use all upstreams of its route. A search leaves it nil.
+        package var routeLimit: String?
     }
 
     package var id: MessageID
@@ -53,8 +56,12 @@ extension Node {
         _ id: MessageID, optOuts: SuppressionLookupResult = SuppressionLookupResult(), at now: Now
     ) -> MessageStatus? {
         guard let key = queue.key(of: id), !queue[key].isFinishedButKept else { return nil }
-        return queue.status(
+        var status = queue.status(
             of: queue[key], jobs, waits.destinations, StopCheck(self, optOuts: optOuts, at: now), at: now)
+        for position in status.recipients.indices {
+            status.recipients[position].routeLimit = router.routeLimit(of: position, key, queue, rules, now)
+        }
+        return status
     }
 
     package func optOutKeys(of id: MessageID) -> [String] {

@@ -61,8 +61,12 @@ extension Node {
     /// - Parameter mxHost: The first MX host of the recipient's domain, if the caller knows it.
     package mutating func explain(_ subject: RouteMatchInput, mxHost: String? = nil, at now: Now) -> RouteExplanation {
         let recipient = Recipient(subject.recipient, until: now.instant)
-        let redirection = router.redirectRouteIndex(of: recipient, now, rules)
-        let route = redirection ?? router.route(for: subject)
+        let configured = router.route(for: subject)
+        let redirection = router.redirectTarget(of: recipient, now, rules).flatMap {
+            router.mayRedirect(from: configured, to: $0, controlledBy: subject.controlProviders)
+                ? router.route(by: $0) : nil
+        }
+        let route = redirection ?? configured
         return RouteExplanation(
             subject, mxHost: mxHost, route: route,
             matched: redirection == nil ? configuration.routeMatch(route, router) : .redirected, router,

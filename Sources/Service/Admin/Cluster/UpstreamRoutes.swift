@@ -7,6 +7,7 @@ internal import NodeServices
 internal import Primitives
 internal import Routing
 internal import SMTP
+internal import Submission
 
 extension AdminAPI {
     func explainRoute(_ parameters: Query<RouteParameter>) async throws(ServiceError) -> RouteExplanationAnswer {
@@ -31,6 +32,7 @@ extension AdminAPI {
         // The default is an arbitrary non-null sender. The null sender is routed differently, and needs `from=<>`.
         var sender: Address? = Address(parsed: Array("anyone@invalid".utf8))
         var from = "anyone"
+        var providers: [ControlProvider?] = []
         for (name, value) in try parameters.validated() {
             switch name {
             case .to: recipient = try address(value, name.rawValue)
@@ -54,10 +56,14 @@ extension AdminAPI {
                 }
                 let text = String(rest.unicodeScalars.drop { $0 == " " })
                 facts.headerFields.append(Array("\(field.lowercased()):\(text)".utf8))
+                providers.append(
+                    ControlFieldDetector.provider(ofField: ArraySlice(field.utf8), value: ArraySlice(text.utf8)))
             }
         }
         guard let recipient else { throw ServiceError("to: missing: expected a mail address such as x@gmail.com") }
-        return (RouteMatchInput(sender: sender, recipient: recipient, facts: facts), from)
+        var subject = RouteMatchInput(sender: sender, recipient: recipient, facts: facts)
+        subject.controlProviders = providers.compactMap(\.self)
+        return (subject, from)
     }
 
     func trust(_ upstream: String, _ parameters: Query<TrustParameter>) async throws(ServiceError) -> TrustAnswer {

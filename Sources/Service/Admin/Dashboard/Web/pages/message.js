@@ -96,6 +96,7 @@ async function summary(trace) {
         "To": formatRecipients(trace.recipients),
         "State": element("span", {}, ...states.flatMap(one => [badge(one), " "])),
         "Stopped by": stopList(trace.message?.recipients ?? []),
+        "Route limit": trace.message?.recipients.find(one => one.routeLimit)?.routeLimit,
         "Suppressed": suppressionLinks(mail),
         "Last reply": trace.message?.recipients.find(one => one.state !== "delivered" && one.lastReply)?.lastReply,
         "Delivered": `${trace.delivered} of ${trace.recipients.length}`,

@@ -20,7 +20,8 @@ import { table } from "../table.js";
 /**
  * @typedef {import("../forms.js").Values} Values
  * @typedef {{id: string, state: string, uncertain: boolean, ageSeconds: number, sender: string,
- *   recipients: {address: string, state: string, lastReply: string, stops?: import("../stops.js").Stop[]}[]
+ *   recipients: {address: string, state: string, lastReply: string, routeLimit?: string,
+ *     stops?: import("../stops.js").Stop[]}[]
  *   }} QueuedMessage
  * @typedef {{key: string, state?: string, messages: number, recipients: number, bytes: number,
  *   oldestSeconds: number}} QueueGroup

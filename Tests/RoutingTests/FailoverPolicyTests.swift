@@ -43,8 +43,8 @@ struct FailoverPolicyTests {
                 .bounceUnlessStorm
             ),
             (
-                "550 5.7.1 192.0.2.1 is listed at zen.spamhaus.org", .rcpt, .failOver(.block, isPermanent: true),
-                .bounceUnlessStorm
+                "550 5.7.1 192.0.2.1 is listed at zen.spamhaus.org", .rcpt, .failOver(.block, isPermanent: false),
+                .retrySameUpstream
             ),
             ("550 5.1.1 User unknown", .rcpt, .bounceUnknownUser, .bounceUnknownUser),
             ("550 5.1.2 Domain not found", .rcpt, .bounceUnknownDomain, .bounceUnknownDomain),
@@ -78,7 +78,7 @@ struct FailoverPolicyTests {
             action: .bounceUnlessStorm, mayBeUpstreamFault: false, objection: .forbiddenContent)
         #expect(try judge("550 5.7.1 " + text) == expected)
         #expect(try judge("550 5.7.1 " + text) { $0.isDirect = true } == expected)
-        #expect(try judge("550 5.7.1 " + text) { $0.softBounce = true }.action == .hold)
+        #expect(try judge("550 5.7.1 " + text) { $0.softBounce = true }.action == .retrySameUpstream)
     }
 
     @Test(
@@ -100,9 +100,8 @@ struct FailoverPolicyTests {
     func grace() throws {
         for isOver in [false, true] {
             let change = { (context: inout FailoverPolicy.Context) in
-                context.hasPeers = true
                 context.hasDeliveredInGrace = true
-                context.elapsedGracePeriod = isOver ? .hours(1) : .seconds(59)
+                context.elapsedGracePeriod = isOver ? .hours(1) : .minutes(59)
             }
             #expect(
                 try judge("554 5.7.1 Relay access denied", change).action == .failOver(.permission, isPermanent: isOver)

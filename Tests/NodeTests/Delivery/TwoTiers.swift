@@ -36,4 +36,24 @@ extension TwoTiers {
             probe.end(transaction, tried.last == "main" ? main : spare)
         }
     }
+
+    /// Lets time pass, and answers all transactions. Returns the upstreams that were tried.
+    @discardableResult
+    func answer(_ probe: NodeProbe, for time: Duration, main: UpstreamResult, spare: UpstreamResult = .delivered)
+        throws -> [String]
+    {
+        var tried: [String] = []
+        let end = probe.now.instant + time
+        while true {
+            while let wanted = probe.wanted.first { try probe.connect(wanted) }
+            if let transaction = probe.runningTransactions.first {
+                tried.append(probe.upstream(of: transaction))
+                probe.end(transaction, tried.last == "main" ? main : spare)
+            } else if probe.now.instant < end {
+                probe.advance(.seconds(time > .minutes(1) ? 5 : 1))
+            } else {
+                return tried
+            }
+        }
+    }
 }

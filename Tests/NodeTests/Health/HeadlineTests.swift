@@ -247,7 +247,11 @@ struct HeadlineTests: TwoTiers {
         let probe = single { $0.bounces.send = true }
         try send(probe, to: "ann@b.example", main: upstreamResult(550, "5.1.1", "No such user", at: .rcpt))
         let text = code == "5.1.1" ? "No such user" : "Message rejected as spam"
-        probe.end(try probe.transaction(), upstreamResult(550, code, text, at: code == "5.1.1" ? .rcpt : .finalDot))
+        let refusal = upstreamResult(550, code, text, at: code == "5.1.1" ? .rcpt : .finalDot)
+        probe.end(try probe.transaction(), refusal)
+        probe.advance(.seconds(1))
+        try send(probe, to: "bob@b.example", main: .delivered)
+        for _ in 0..<10 where probe.status.queue.messages > 0 { try answer(probe, for: .minutes(30), main: refusal) }
         #expect(probe.status.counters.bouncesDropped == 1)
         #expect(probe.problems == (code == "5.1.1" ? [] : ["bounces-dropped"]))
     }

@@ -13,6 +13,7 @@ struct OrphanedTransaction: Sendable {
     let recipients: [UInt32]
     let loggedMessage: LoggedMessage
     let addresses: [UInt32: Address]
+    let isReport: Bool
 
     /// The transaction's final results.
     func outcome(
@@ -27,7 +28,7 @@ struct OrphanedTransaction: Sendable {
             case .delivered(let reply):
                 record.results.append(
                     .finalResult(.delivered, recipient, reply, isReportedOn: source.upstreamSupportsDSN))
-            case .failed(let reply) where !isAboutAccess(reply, at: result.stage, classifier) && !softBounce:
+            case .failed(let reply) where !softBounce && !isRetried(reply, at: result.stage, source, classifier):
                 record.results.append(.finalResult(.failed, recipient, reply))
             default: break
             }
@@ -35,11 +36,14 @@ struct OrphanedTransaction: Sendable {
         return record
     }
 
-    /// Whether a reply denies this node access, as by demanding a login. That does not reject the message, which is
-    /// retried.
-    private func isAboutAccess(_ reply: Reply, at stage: Stage, _ classifier: ReplyClassifier) -> Bool {
-        reply.concernsUpstream(at: stage) || reply.deniesClientHost
-            || classifier.classify(reply, at: stage, provider: nil).attribution.deniesAccess
+    /// Whether a permanent reply leaves the message queued: it denies this node access, blocks it, or refuses a report.
+    private func isRetried(
+        _ reply: Reply, at stage: Stage, _ source: LaneConnection.ResultOrigin, _ classifier: ReplyClassifier
+    ) -> Bool {
+        let meaning = classifier.classify(reply, at: stage, provider: nil)
+        return reply.concernsUpstream(at: stage) || reply.deniesClientHost
+            || meaning.attribution.deniesAccess || meaning.attribution == .upstream
+            || isReport && !meaning.callsRecipientBad(reply, at: stage, isDirect: source.isDirect)
     }
 }
 

@@ -39,6 +39,7 @@ extension Node {
                 found.blamesDestination && waits.destinations.trackedDestination(first.address) != nil
                 && !router.monitor.results[lane].defersEverything
                 || found.isGreylisted || found.blamesRecipients == true && !found.evidence.isFirstTry
+                || queue[key].isOwnReport && found.failoverCandidates[0].failure.reply.isPermanent
                 || isRefusedAlikeElsewhere(found.failoverCandidates[0].failure, jobs.job(assignment.job))
         }
         if let (kind, reply) = found.senderRejection {

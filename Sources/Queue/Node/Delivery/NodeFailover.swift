@@ -51,7 +51,10 @@ extension Node {
 
     private mutating func decideFailover(after failure: TransactionFailure, _ key: JobKey) -> FailoverPolicy.Decision {
         if FailoverPolicy.confirmsSpam(failure, after: jobs.job(key).failures ?? []) {
-            if let hold = clients.confirmSpam(failure, jobs.job(key), queue, router, records, now) {
+            // A report is retried, and would count each time.
+            if !queue[jobs.message(of: key)].isOwnReport,
+                let hold = clients.confirmSpam(failure, jobs.job(key), queue, router, records, now)
+            {
                 writeInternalRecords([hold.write])
             }
             return .bounce

@@ -79,8 +79,11 @@ extension Node {
     /// Handles a job that no upstream can take now: it is stalled, postponed, deferred, bounced or downgraded to ASCII.
     private mutating func endUnroutableTry(of key: JobKey, _ choice: Router.Choice) {
         let job = jobs.job(key)
-        // The job of a resend starts with its former upstreams in `tried`.
-        let isUntried = job.tried == 0 || queue[job.message].wasResent && job.failures == nil
+        // Some jobs start with their excluded upstreams in `tried`.
+        let hasExclusions =
+            queue[job.message].wasResent
+            || queue[job.message].recipients[Int(job.recipients[0])].pendingRejection != nil
+        let isUntried = job.tried == 0 || hasExclusions && job.failures == nil
         switch choice {
         case .upstream, .probe: break
         case .noneUsable where job.tried == 0:

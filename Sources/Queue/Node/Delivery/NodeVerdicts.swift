@@ -70,7 +70,7 @@ extension Node {
                 found.evidence.deliveredRecipientCount += 1
                 outages.recordDelivery(
                     to: queue[key].recipients.read(Int(recipient)) { $0.address }, assignment.provider, now)
-                if queue[key].recipients.read(Int(recipient), { $0.accessRefusedSince != nil }) {
+                if queue[key].recipients.read(Int(recipient), { $0.hasEarlierTry && $0.hasUnbelievedRejection }) {
                     found.hasAccessAgain = true
                 }
                 reviewDenials(afterDeliveryTo: Int(recipient), of: key, by: lane)
@@ -144,6 +144,11 @@ extension Node {
             }
             waits.recordUndelivered(found, settlement, jobs.job(assignment.job), &queue, &router, now)
         }
+        if found.evidence.deliveredRecipientCount < results.count,
+            settlement.verdicts.contains(where: { $0.verdict.pendingRejection != nil })
+        {
+            waits.upstreams.add(key, of: &queue, awaiting: .only(lane))
+        }
         if limited != nil, !failsOver, !found.failoverCandidates.isEmpty {
             jobs.record(.rejectionSettled(at: lane), for: assignment.job)
         }
@@ -169,6 +174,7 @@ extension Node {
         queue.recordGreylisting(meaning, of: recipient, key, by: lane, from: source.sourceAddressIndex)
         let address = queue[key].recipients[Int(recipient)].address
         var context = router.failoverContext(of: recipient, job, source, queue, cluster, configuration, now)
+        context.isReport = queue[key].isOwnReport
         if meaning.attribution == .pace, !source.isDirect {
             context.throttledMail = recordThrottling(reply, at: stage, of: address, job, lane)
             context.hasOtherUpstream = router.hasOtherUpstream(for: job, than: lane, queue, now)
@@ -188,13 +194,13 @@ extension Node {
                     && queue[key].recipients[Int(recipient)].hasEarlierTry
         }
         // Denied access causes no bounce, so it does not count towards a bounce storm. Neither does mail that has already failed at
-        // another upstream: a fallback upstream may get only such mail, which would distort its rejection rate.
+        // another upstream, or was rejected before: an upstream may get only such mail, which would distort its rejection rate.
         if judgement.deniesAccess {
             egress.recordDenial(by: lane, reply, router, now)
             if stage == .rcpt, meaning.attribution == .access {
                 egress.recordRelayDenial(by: lane, reply, to: address, in: queue[key].journal, router, at: now.instant)
             }
-        } else if job.tried == 0 {
+        } else if job.tried == 0, !queue[key].recipients[Int(recipient)].hasUnbelievedRejection {
             // Verdicts on one sender after another suggest a broken filter. A message with many recipients counts once.
             let isSuspect =
                 judgement.mayBeUpstreamFault
@@ -218,9 +224,11 @@ extension Node {
             let verdict = bounceOrHold(failed, of: job, isChecked: false)
             if stage == .finalDot { found.contentVerdict = verdict }
             return verdict
-        case .hold:
-            found.contentVerdict = .heldAfterRejection(reply)
-            return found.contentVerdict
+        case .retrySameUpstream:
+            var rejection = queue[key].recipients[Int(recipient)].pendingRejection ?? PendingRejection()
+            rejection.onlyUpstream = outbound[lane].upstream.name
+            if stage == .finalDot { found.contentVerdict = .deferredAfterRejection(reply, rejection) }
+            return .deferredAfterRejection(reply, rejection)
         case .retryLater: return .deferred(reply)
         case .failOver(let cause, let isPermanent):
             found.failoverCandidates.append(

@@ -136,7 +136,7 @@ extension Outbound {
             transactions[SlabKey(number: assignment.id)].orphan = OrphanedTransaction(
                 journal: message.journal, epoch: epoch, message: message.id, attempt: assignment.attempt,
                 recipients: assignment.recipients, loggedMessage: LoggedMessage(message, epoch: epoch),
-                addresses: addresses)
+                addresses: addresses, isReport: message.isOwnReport)
         }
     }
 

@@ -7,7 +7,9 @@ enum Verdict: Sendable {
     case delivered(Reply)
     case deferred(Reply)
     case failed(Reply)
-    /// Rejected permanently but held for an operator: during a bounce storm, or as forbidden content with `softBounce`.
+    /// Rejected permanently, but retried.
+    case deferredAfterRejection(Reply, PendingRejection)
+    /// Rejected permanently but held for an operator, during a bounce storm.
     case heldAfterRejection(Reply)
     case expired(Reply)
     /// The final dot was sent, but the upstream never replied.
@@ -59,7 +61,7 @@ extension Verdict {
     var reply: Reply? {
         switch self {
         case .delivered(let reply), .deferred(let reply), .failed(let reply), .heldAfterRejection(let reply),
-            .expired(let reply),
+            .deferredAfterRejection(let reply, _), .expired(let reply),
             .stillWaiting(let reply), .suppressed(let reply):
             reply
         case .notSent(let reply, _): reply
@@ -68,10 +70,14 @@ extension Verdict {
         }
     }
 
+    var pendingRejection: PendingRejection? {
+        if case .deferredAfterRejection(_, let rejection) = self { rejection } else { nil }
+    }
+
     /// Whether the recipient is retried according to the retry schedule.
     var isDeferred: Bool {
         switch self {
-        case .deferred, .unanswered: true
+        case .deferred, .deferredAfterRejection, .unanswered: true
         default: false
         }
     }
@@ -87,7 +93,7 @@ extension Verdict {
     var status: Journal.RecipientResult.Status {
         switch self {
         case .delivered: .delivered
-        case .deferred, .heldAfterRejection: .deferred
+        case .deferred, .deferredAfterRejection, .heldAfterRejection: .deferred
         case .failed, .bouncedByOperator, .suppressed: .failed
         case .expired: .expired
         case .unanswered: .unanswered

@@ -14,7 +14,8 @@ extension Settlement {
         case .delivered:
             guard wanted.wantsNotification(.success), !upstreamSupportsDSN else { return nil }
             return .relayed
-        case .deferred, .stillWaiting: return isDelayWarningDue && wanted.wantsNotification(.delay) ? .delayed : nil
+        case .deferred, .deferredAfterRejection, .stillWaiting:
+            return isDelayWarningDue && wanted.wantsNotification(.delay) ? .delayed : nil
         // Do not bounce for an unsubscribed recipient: list software would conclude that the address is dead.
         case .suppressed(let reply) where reply == Unsubscription.refusal: return nil
         case .failed, .suppressed: cause = .refused

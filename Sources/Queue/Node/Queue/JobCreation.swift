@@ -14,8 +14,7 @@ struct JobGrouping: Hashable {
     /// The address has no ASCII form.
     let needsSMTPUTF8: Bool
     let greylisting: GreylistedSource?
-    /// The upstreams that accepted this recipient but did not deliver it. A resend must not use them.
-    let failedUpstreams: Router.UpstreamMask
+    let excludedUpstreams: Router.UpstreamMask
 }
 
 /// Groups due recipients into jobs, and counts those against their destinations' windows.
@@ -73,15 +72,30 @@ extension Node {
         let recipient = queue[key].recipients[position]
         let address = recipient.address
         queue[key].countTry(of: position)
+        let route = router.route(of: recipient, key, queue, rules, now)
         return JobGrouping(
-            route: router.route(of: recipient, key, queue, rules, now),
+            route: route,
             provider: router.providers.provider(of: address.domainKey),
             backedOffDestination: releasedBy
                 ?? (waits.destinations.isEmpty ? nil : waits.destinations.backedOffDestination(address)),
             isInternationalized: address.isInternationalized,
             needsSMTPUTF8: address.withASCIIDomain.isInternationalized, greylisting: recipient.greylisting,
-            failedUpstreams: queue[key].wasResent && recipient.redirectUpstream.isEmpty
-                ? router.mask(of: recipient.failedUpstreams) : 0)
+            excludedUpstreams: queue[key].wasResent || recipient.pendingRejection != nil
+                ? excludedUpstreams(for: position, of: key, on: route) : 0)
+    }
+
+    /// The upstreams that have accepted the recipient and not delivered it, and those that would take it past a rejection. An
+    /// operator's redirect overrides both.
+    private mutating func excludedUpstreams(for position: Int, of key: MessageKey, on route: Int) -> Router.UpstreamMask
+    {
+        let recipient = queue[key].recipients[position]
+        guard recipient.redirectUpstream.isEmpty else { return 0 }
+        let failed = router.mask(of: recipient.failedUpstreams)
+        guard let only = recipient.pendingRejection?.onlyUpstream, !only.isEmpty,
+            rules.redirection(to: recipient.address, at: now.wall) == nil
+        else { return failed }
+        let all = router.upstreamMask(route: route, isNullSender: queue[key].reversePath == nil)
+        return failed | all & ~router.mask(of: [only])
     }
 
     mutating func createJob(
@@ -92,7 +106,7 @@ extension Node {
         let destination = queue[key].recipients.read(first) { $0.address }.domainHash
         let job = Job(
             message: key, recipients: recipients, route: grouping.route, routingGeneration: waits.review.generation,
-            provider: grouping.provider, tried: grouping.failedUpstreams, isRetry: isRetry,
+            provider: grouping.provider, tried: grouping.excludedUpstreams, isRetry: isRetry,
             tryStartedAt: begun, optOutGeneration: suppressions.index.optOutGeneration, queued: now.instant,
             fairKey: queue[key].fairKey(to: destination),
             priority: router.priority(route: grouping.route) ?? queue[key].priority ?? 0,

@@ -54,6 +54,9 @@ extension Message {
             result.isSuppressed = true
             finish(recipient, .failed)
         case .expired: finish(recipient, .expired)
+        case .deferredAfterRejection(_, let rejection):
+            recipients[recipient].pendingRejection = rejection
+            fallthrough
         case .deferred:
             result.retryAt = now.wall + wait
             recipients[recipient].state = .waiting(until: now.instant + wait)
@@ -78,6 +81,7 @@ extension Message {
         if !recipients.state(recipient).isFinished {
             let line = reply?.description ?? String(decoding: text, as: UTF8.self)
             recipients[recipient].lastReply = String(line.prefix(256))
+            result.pendingRejection = recipients[recipient].pendingRejection
         }
         return result
     }
@@ -190,6 +194,7 @@ extension Message {
             }
             recipients[position].greylisting = greylisting
         }
+        recipients[position].pendingRejection = result.pendingRejection
         if result.status == .unanswered { isUncertain = true }
         if result.isHeld {
             hold(position, after: result)
@@ -248,6 +253,7 @@ extension Message {
         wasResent = true
         recipients[position].state = .waiting(until: now.instant)
         recipients[position].holds.endAll()
+        recipients[position].pendingRejection = nil
         recipients[position].becomeDue(at: command.time)
         recipients[position].failedUpstreams.append(upstream)
         recipients[position].lastReply = command.reason.truncated(toBytes: 256)

@@ -60,6 +60,7 @@ extension Recipient {
         var lastReply = ""
         var accessRefusedSince: Instant?
         var greylisting: GreylistedSource?
+        @BoxedOptional var pendingRejection: PendingRejection? = nil
         var redirectUpstream = ""
         var holds = RecipientHolds()
         var keptSince: WallTime?
@@ -110,7 +111,7 @@ extension Recipient {
     /// Begins the wait to leave anew, at the opening of a delivery window, a release or a resend.
     mutating func becomeDue(at time: WallTime) { updateRareState { $0.becameDueAgainAt = time } }
 
-    /// When an upstream first denied relaying to this recipient, or blocked it.
+    /// When an upstream first denied relaying to this recipient, blocked it, or rejected this report to it.
     var accessRefusedSince: Instant? {
         get { rareState?.accessRefusedSince }
         set { if newValue != accessRefusedSince { updateRareState { $0.accessRefusedSince = newValue } } }
@@ -121,6 +122,14 @@ extension Recipient {
         get { rareState?.greylisting }
         set { if newValue != greylisting { updateRareState { $0.greylisting = newValue } } }
     }
+
+    var pendingRejection: PendingRejection? {
+        get { rareState?.pendingRejection }
+        set { if newValue != pendingRejection { updateRareState { $0.pendingRejection = newValue } } }
+    }
+
+    /// Whether the recipient is still queued after a permanent rejection.
+    var hasUnbelievedRejection: Bool { accessRefusedSince != nil || pendingRejection != nil }
 
     /// The upstream that an operator chose instead of the route, until the next outcome; empty if there is none.
     var redirectUpstream: String {

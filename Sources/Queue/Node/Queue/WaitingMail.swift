@@ -120,7 +120,8 @@ struct WaitingMail: Sendable {
         else { return }
         for position in settlement.verdicts.indices {
             switch settlement.verdicts[position].verdict {
-            case .deferred(let reply): settlement.verdicts[position].verdict = .expired(reply)
+            case .deferred(let reply), .deferredAfterRejection(let reply, _):
+                settlement.verdicts[position].verdict = .expired(reply)
             case .unanswered(let reason) where configuration.uncertain == .resend:
                 settlement.verdicts[position].verdict = .expired(Reply(451, 4, 4, 2, reason))
                 queue[settlement.message].markUncertain()

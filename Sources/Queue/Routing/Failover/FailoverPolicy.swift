@@ -21,6 +21,8 @@ package enum FailoverPolicy {
         /// Whether canaries have taken the mail from another upstream, which might accept it.
         package var isDiverted = false
         package var softBounce = false
+        /// Whether the mail is Baton's own report, of whose failure nobody would be told.
+        package var isReport = false
         /// Whether another node could take the mail over.
         package var hasPeers = false
         /// The time since the first judgement of this recipient that had `startsBounceGracePeriod`.
@@ -37,7 +39,9 @@ package enum FailoverPolicy {
         case bounceUnknownUser, bounceUnknownDomain
         /// A final verdict: bounce without trying another upstream, but hold the mail during a bounce storm.
         case bounceUnlessStorm
-        case retryLater, hold
+        case retryLater
+        /// The rejection may neither bounce the recipient yet, nor fail over.
+        case retrySameUpstream
         /// `decide` says what comes next. With `isPermanent`, the recipient bounces if no other upstream accepts it.
         case failOver(TransactionFailure.Cause, isPermanent: Bool)
     }
@@ -61,32 +65,34 @@ package enum FailoverPolicy {
         package var objection: RejectedSenders.RejectionReason?
     }
 
-    /// After this time, "relaying denied" from an upstream that accepts other mail is blamed on the message, not the upstream.
-    private static let relayDeniedGracePeriod = Duration.hours(1)
-    /// How long a node defers a blocked recipient instead of bouncing it, so that a peer can take the mail over. The block may
-    /// apply only to this node's IP address, and the reply cannot show that, since NAT may hide the address.
+    /// After this time, "relaying denied", a block or the rejection of a report is believed, if the upstream accepts other mail.
+    private static let bounceGracePeriod = Duration.hours(1)
+    /// For how long a peer may take blocked mail over. The block may apply only to this node's IP address, and the reply cannot
+    /// show that, since NAT may hide the address.
     private static let blockHandoverGracePeriod = Duration.minutes(1)
 
     package static func judge(_ reply: Reply, at stage: Stage, _ meaning: Classification, _ context: Context)
         -> Judgement
     {
         let isDirect = context.isDirect
-        let isFinal = reply.isPermanent && !context.softBounce
         let concernsRecipient = meaning.concernsRecipient(reply, at: stage, isDirect: isDirect)
         var result = Judgement(
             mayBeUpstreamFault: !concernsRecipient, blamesDestination: meaning.blamesDestination(reply, at: stage))
         // With direct delivery, one domain's denial of access says nothing about other domains.
         result.deniesAccess = !isDirect && meaning.deniesAccess(reply, at: stage, needsProof: context.isAuthoritative)
+        let isDoubted =
+            result.deniesAccess || meaning.attribution == .upstream
+            || context.isReport && !meaning.callsRecipientBad(reply, at: stage, isDirect: isDirect)
+        let isGraceOver = context.elapsedGracePeriod >= bounceGracePeriod && context.hasDeliveredInGrace
+        let isFinal = reply.isPermanent && !context.softBounce && (!isDoubted || isGraceOver)
+        result.startsBounceGracePeriod = reply.isPermanent && isDoubted
         switch meaning.attribution {
         case .forbidden where reply.isPermanent:
-            // A retry could take another upstream.
             return Judgement(
-                action: isFinal ? .bounceUnlessStorm : .hold, mayBeUpstreamFault: false, objection: .forbiddenContent)
+                action: isFinal ? .bounceUnlessStorm : .retrySameUpstream, mayBeUpstreamFault: false,
+                startsBounceGracePeriod: isDoubted, objection: .forbiddenContent)
         case _ where result.deniesAccess:
-            result.startsBounceGracePeriod = isFinal
-            let isBelieved = context.elapsedGracePeriod >= relayDeniedGracePeriod && context.hasDeliveredInGrace
-            result.action = .failOver(
-                .permission, isPermanent: isFinal && isBelieved && meaning.attribution != .account)
+            result.action = .failOver(.permission, isPermanent: isFinal && meaning.attribution != .account)
         case _ where isDirect && meaning.attribution.isThrottling:
             // Only the site or the domain is slowed down.
             result.action = context.hasOtherUpstream ? .failOver(.permission, isPermanent: false) : .retryLater
@@ -108,14 +114,13 @@ package enum FailoverPolicy {
             result.mayBeUpstreamFault = meaning.attribution != .message
             result.objection =
                 meaning.mentionsSpam ? .spam : meaning.replyClass == .badRecipient && stage == .rcpt ? nil : .policy
-            result.action = isFinal ? .bounceUnlessStorm : .retryLater
+            result.action = isFinal ? .bounceUnlessStorm : .retrySameUpstream
         case .upstream:
             // A provider's customers can have blocks of their own.
             result.lowersReputation = !isDirect || meaning.blocksSourceIPAddress(reply, at: stage)
-            result.startsBounceGracePeriod = isFinal && context.hasPeers
             result.mayBlockOnlyThisNode =
-                !isFinal || context.hasPeers && context.elapsedGracePeriod < blockHandoverGracePeriod
-            result.action = .failOver(.block, isPermanent: !result.mayBlockOnlyThisNode)
+                reply.isTransient || context.hasPeers && context.elapsedGracePeriod < blockHandoverGracePeriod
+            result.action = .failOver(.block, isPermanent: isFinal)
         case .sender:
             result.objection = .sender
             result.action = .failOver(.sender, isPermanent: isFinal)

@@ -12,6 +12,12 @@ extension Classification {
         return isDirect || isCertain && (attribution == .recipient || reply.isPermanent)
     }
 
+    /// Whether the reply says that the address or its domain does not exist.
+    package func callsRecipientBad(_ reply: Reply, at stage: Stage, isDirect: Bool) -> Bool {
+        (replyClass == .badRecipient || replyClass == .badDomain)
+            && (stage == .rcpt || concernsRecipient(reply, at: stage, isDirect: isDirect))
+    }
+
     /// Whether a relay host rejects Baton's account, or denies relaying.
     ///
     /// - Parameter needsProof: Whether a vague "not allowed" for a recipient or a message counts as a verdict instead.

@@ -35,11 +35,28 @@ extension WorldComparison {
     }
 
     /// The attempts for mail that the plain relay has bounced, or has sent at another time. Baton may try such mail at both hosts,
-    /// from each node and once more.
+    /// from each node and once more, and then on the retry schedule if the block is permanent.
     private func extraAttempts(among own: [WorldServers.Hit], reference: [WorldServers.Hit]) -> Int {
         let deferred = Set(reference.filter { wording(of: $0)?.reply.isPermanent == false }.map(\.step.mailNumber))
-        let counts = Dictionary(grouping: own.compactMap(\.step.mailNumber).filter { !deferred.contains($0) }) { $0 }
-        return counts.map { min($1.count, 2 * (world.nodeCount + 1) * world.mail[$0].recipients.count) }.reduce(0, +)
+        let byMail = Dictionary(grouping: own.filter { !deferred.contains($0.step.mailNumber) }, by: \.step.mailNumber)
+        return byMail.map { number, hits in
+            guard let number else { return 0 }
+            let tries = world.nodeCount + 1 + scheduledRetries(among: hits)
+            return min(hits.count, 2 * tries * world.mail[number].recipients.count)
+        }.reduce(0, +)
+    }
+
+    /// How many retries the schedule has between the first and the last permanent rejection of one message.
+    private func scheduledRetries(among hits: [WorldServers.Hit]) -> Int {
+        let times = hits.filter { wording(of: $0)?.reply.isPermanent == true }.map(\.step.at)
+        guard var time = times.first, let last = times.last else { return 0 }
+        let schedule = world.configuration.retry
+        var count = 0
+        while true {
+            time += schedule[min(count, schedule.count - 1)] * 0.9
+            if time > last { return count }
+            count += 1
+        }
     }
 
     /// The idle checks, and the attempts that depend on timing.

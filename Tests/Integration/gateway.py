@@ -17,8 +17,10 @@ def start(stage, authoritative):
     gateway = postfix.Postfix(stage, relay_to=mailboxes.port, settings=CHECKS)
     node = stage.node([], routes=[{"upstreams": ["gateway"], "fallback": ["spare"]}])
     node.configuration["upstreams"] = [
-        {"name": "gateway", "address": [f"127.0.0.1:{gateway.port}"], "tls": "off", "authoritative": authoritative},
+        {"name": "gateway", "address": [f"127.0.0.1:{gateway.port}"], "tls": "off"},
         {"name": "spare", "address": [f"127.0.0.1:{spare.port}"], "tls": "off"}]
+    if authoritative is not None:
+        node.configuration["upstreams"][0]["authoritative"] = authoritative
     node.write()
     node.start()
     return node, gateway, mailboxes, spare
@@ -44,7 +46,7 @@ def check_final(node, mailboxes, spare, body):
 
 
 def virus():
-    """a virus bounces without any declaration, but a vague rejection fails over"""
+    """at a host that is declared not authoritative a virus bounces, but a vague rejection fails over"""
     with Stage() as stage:
         node, _, mailboxes, spare = start(stage, authoritative=False)
         check_final(node, mailboxes, spare, "SAMPLE")
@@ -60,6 +62,17 @@ def policy():
         gateway.postfix("stop")
         send(node, "during the outage")
         spare.find(b"during the outage")
+
+
+def undeclared():
+    """without a declaration, a vague rejection is final while the gateway accepts the sender's other mail"""
+    with Stage() as stage:
+        node, _, mailboxes, spare = start(stage, authoritative=None)
+        send(node, "clean")
+        until(lambda: mailboxes.mail and node.queued() == 0, "clean mail passes the gateway")
+        send(node, "PAYROLL")
+        until(lambda: any(not mail.sender for mail in mailboxes.mail), "the sender gets a bounce")
+        equal(spare.mail, [], "mail of the fallback")
 
 
 def false_positives():
@@ -93,4 +106,4 @@ def false_positives():
 
 
 if __name__ == "__main__":
-    main(virus, policy, false_positives)
+    main(virus, policy, undeclared, false_positives)

@@ -13,7 +13,7 @@ package enum HostedRelay: Sendable {
 
     /// - Parameter address: `HOST:PORT`.
     package init?(address: String) {
-        let host = (address.split(atLast: ":")?.before ?? address).lowercased().trimmingScalars { $0 == "." }
+        let host = HostedRelay.host(of: address)
         switch host {
         case "smtp.hve.mx.microsoft", "smtp-hve.office365.com": self = .microsoftHighVolume
         case "smtp-relay.gmail.com": self = .googleRelay
@@ -26,6 +26,10 @@ package enum HostedRelay: Sendable {
         default: return nil
         }
     }
+
+    fileprivate static func host(of address: String) -> String {
+        (address.split(atLast: ":")?.before ?? address).lowercased().trimmingScalars { $0 == "." }
+    }
 }
 
 extension Upstream {
@@ -33,6 +37,18 @@ extension Upstream {
         "Google's relay turns away a generic name in EHLO: set helo to a name in one of your Workspace domains"
 
     package var hostedRelay: HostedRelay? { addresses.lazy.compactMap(HostedRelay.init).first }
+
+    /// Whether Baton must find out by itself if the upstream's rejections are a filter's verdicts.
+    var mayBeFilter: Bool { isAuthoritative == nil && kind == .smtp && !isSendingService }
+
+    /// Microsoft 365 and Google do not count, because they apply a company's own rules.
+    private var isSendingService: Bool {
+        let otherServices = [".postmarkapp.com", ".mailjet.com", ".smtp2go.com"]
+        return isAmazonSES || hostedRelay == .sesMailManager || hostedRelay == .resend
+            || ControlProvider(of: self) != nil
+            || feedback.map { $0.form != .plain } == true
+            || addresses.contains { otherServices.contains(where: HostedRelay.host(of: $0).hasSuffix) }
+    }
 
     /// Resend mails each transaction to all addressees in the header, so a message must not be split. Its events concern a whole
     /// transaction.

@@ -45,7 +45,7 @@ package struct Upstream: Hashable, Sendable {
     /// The relative share of the mail, 0 or more. With 0, the upstream gets mail only when no other is usable.
     package var weight = 1.0
     /// The operator's declaration that the upstream's verdicts are final, and that no mail may bypass it while it works. Nil, for
-    /// no declaration, acts as false.
+    /// no declaration, acts as false, except that the upstream `mayBeFilter`.
     package var isAuthoritative: Bool?
     package var maximumConnections = 20
     package static let connectionRange = 1...10_000

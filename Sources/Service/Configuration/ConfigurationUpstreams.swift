@@ -98,7 +98,7 @@ extension Configuration {
             guard let other = others.first(where: { $0 != upstream.name }) else { continue }
             file.report.addWarning(
                 "upstreams[\(index)].authoritative", items[index].position,
-                "not set: mail that \(upstream.name) rejects or delays may leave by \(other); "
+                "not set: some mail that \(upstream.name) rejects or delays may leave by \(other); "
                     + "set true if \(upstream.name) filters mail, and false otherwise")
         }
     }

@@ -50,6 +50,8 @@ package struct IncidentRun {
             configuration.routes[0].fallback = names.dropFirst().map { [$0] }
         }
         for index in names.indices {
+            // These are sending services. Any other host that rejects a part of the mail is taken for a filter.
+            configuration.upstreams[index].isAuthoritative = false
             configuration.upstreams[index].pipelining = random.chance(0.8)
             if submissionInterval < .milliseconds(10) { configuration.upstreams[index].maximumConnections = 100 }
         }

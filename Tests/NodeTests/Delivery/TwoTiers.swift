@@ -8,7 +8,7 @@ func upstreamResult(_ code: Int, _ enhanced: String, _ text: String, at stage: S
     return UpstreamResult(reply.isPermanent ? .failed(reply) : .deferred(reply), at: stage)
 }
 
-/// For tests with the upstream `main` and its fallback `spare`.
+/// For tests with the sending service `main` and its fallback `spare`.
 protocol TwoTiers {}
 
 extension TwoTiers {
@@ -16,6 +16,7 @@ extension TwoTiers {
         NodeProbe("main", "spare") {
             $0.routes = [Route(upstreams: ["main"])]
             $0.routes[0].fallback = [["spare"]]
+            $0.upstreams[0].isAuthoritative = false
             $0.bounces.send = false
             change(&$0)
         }.started()

@@ -94,6 +94,9 @@ extension Node {
                 tries: tries, age: now.wall - queue[key].earliestSendTime,
                 route: settlement.job.map { jobs.job($0).route },
                 router, &random)
+            if settlement.verdicts.contains(where: { $0.verdict.pendingRejection?.isProvisional == true }) {
+                wait = router.monitor.filterObservationPeriod
+            }
             if egress.faulty != 0, let job = settlement.job {
                 egress.recordDeferred(jobs.job(job), at: settlement.upstream, queue, router)
             }

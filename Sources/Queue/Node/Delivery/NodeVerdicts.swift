@@ -145,7 +145,7 @@ extension Node {
             waits.recordUndelivered(found, settlement, jobs.job(assignment.job), &queue, &router, now)
         }
         if found.evidence.deliveredRecipientCount < results.count,
-            settlement.verdicts.contains(where: { $0.verdict.pendingRejection != nil })
+            settlement.verdicts.contains(where: { $0.verdict.pendingRejection?.isProvisional == false })
         {
             waits.upstreams.add(key, of: &queue, awaiting: .only(lane))
         }
@@ -175,6 +175,8 @@ extension Node {
         let address = queue[key].recipients[Int(recipient)].address
         var context = router.failoverContext(of: recipient, job, source, queue, cluster, configuration, now)
         context.isReport = queue[key].isOwnReport
+        context.filterEvidence = filterEvidence(
+            reply, at: stage, meaning, for: recipient, of: job, by: lane, isCounted: &found.isPossibleVerdictCounted)
         if meaning.attribution == .pace, !source.isDirect {
             context.throttledMail = recordThrottling(reply, at: stage, of: address, job, lane)
             context.hasOtherUpstream = router.hasOtherUpstream(for: job, than: lane, queue, now)
@@ -224,9 +226,10 @@ extension Node {
             let verdict = bounceOrHold(failed, of: job, isChecked: false)
             if stage == .finalDot { found.contentVerdict = verdict }
             return verdict
-        case .retrySameUpstream:
+        case .retrySameUpstream, .observeFilter:
             var rejection = queue[key].recipients[Int(recipient)].pendingRejection ?? PendingRejection()
             rejection.onlyUpstream = outbound[lane].upstream.name
+            rejection.isProvisional = judgement.action == .observeFilter
             if stage == .finalDot { found.contentVerdict = .deferredAfterRejection(reply, rejection) }
             return .deferredAfterRejection(reply, rejection)
         case .retryLater: return .deferred(reply)

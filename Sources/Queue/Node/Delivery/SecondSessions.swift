@@ -83,7 +83,7 @@ extension Node {
     // MARK: The address
 
     /// Replaces the second address's permanent rejections by the first one's deferral, because an address that is seldom used may be
-    /// misconfigured. A verdict on the content stands, and so does an authoritative upstream's.
+    /// misconfigured. A verdict on the content stands, and so does an authoritative upstream's or a filter's.
     func overrulingSecondAddress(
         _ results: [SMTP.RecipientResult], of key: JobKey, _ source: LaneConnection.ResultOrigin
     )
@@ -95,10 +95,12 @@ extension Node {
         let job = jobs.job(key)
         return zip(job.recipients, results).map { recipient, result in
             guard case .failed(let reply) = result.outcome else { return result }
-            let cause = router.classify(
-                reply, at: result.stage, job.provider, job.message, recipient, queue, configuration
-            ).attribution
-            return cause == .forbidden || cause == .message
+            let meaning = router.classify(
+                reply, at: result.stage, job.provider, job.message, recipient, queue, configuration)
+            let mayBeFiltered =
+                mayBeFilterVerdict(reply, at: result.stage, meaning, for: job, by: source.lane)
+                && router.monitor.acceptsOtherMail(source.lane, from: queue[job.message].senderKey, at: now.instant)
+            return meaning.attribution == .forbidden || meaning.attribution == .message || mayBeFiltered
                 ? result : SMTP.RecipientResult(.deferred(first.reply), at: result.stage)
         }
     }

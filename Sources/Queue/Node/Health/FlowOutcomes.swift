@@ -35,6 +35,7 @@ struct FlowFindings {
         let isVerdict =
             meaning.isFilterVerdict
             || meaning.attribution == .message && router.monitor.authoritativeUpstreams.has(upstream: lane)
+            || queue[key].recipients[Int(result.recipientIndex)].pendingRejection?.isProvisional == true
         let reason = FlowCounts.Reason(text: result.shortReply, upstream: router.upstreams[lane].name)
         let domain = queue[key].recipients[Int(result.recipientIndex)].address.domainHash
         if result.isHeld || !isRecipientsFault && !isVerdict {

@@ -88,6 +88,7 @@ extension Node {
     /// operator's redirect overrides both.
     private mutating func excludedUpstreams(for position: Int, of key: MessageKey, on route: Int) -> Router.UpstreamMask
     {
+        reviewProvisionalRejection(of: position, key)
         let recipient = queue[key].recipients[position]
         guard recipient.redirectUpstream.isEmpty else { return 0 }
         let failed = router.mask(of: recipient.failedUpstreams)

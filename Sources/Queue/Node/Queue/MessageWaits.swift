@@ -61,6 +61,11 @@ extension Message {
         recipients[position].greylisting = greylisting
     }
 
+    mutating func allowFailover(of position: Int) {
+        recipients[position].pendingRejection?.onlyUpstream = ""
+        recipients[position].pendingRejection?.isProvisional = false
+    }
+
     /// Starts the time for which denied access causes no bounce, unless it is running.
     mutating func beginAccessDenialGrace(of position: Int, at now: Instant) {
         if recipients[position].accessRefusedSince == nil { recipients[position].accessRefusedSince = now }

@@ -7,6 +7,14 @@ package enum FailoverPolicy {
     /// The mail that a relay host means when it says that mail comes too fast. A destination is a mailbox provider, or else a domain.
     package enum ThrottledMail: Hashable, Sendable { case mailbox, destination, account }
 
+    /// What shows that an upstream which is not declared authoritative has rejected the message as a filter.
+    package enum FilterEvidence: Sendable {
+        /// It has accepted the sender's mail before, but may just have begun to reject everything.
+        case provisional
+        /// The mail has waited, and the upstream has not turned out to reject everything.
+        case confirmed
+    }
+
     /// The circumstances of one recipient's rejection.
     package struct Context: Sendable {
         package var isDirect = false
@@ -16,6 +24,7 @@ package enum FailoverPolicy {
         /// What a throttling reply after `MAIL` concerns, by the upstream's other replies.
         package var throttledMail = ThrottledMail.destination
         package var isAuthoritative = false
+        package var filterEvidence: FilterEvidence?
         /// Whether the upstream still accepts other mail to this provider (`RejectionWatch`).
         package var deliversOtherMail = false
         /// Whether canaries have taken the mail from another upstream, which might accept it.
@@ -42,6 +51,8 @@ package enum FailoverPolicy {
         case retryLater
         /// The rejection may neither bounce the recipient yet, nor fail over.
         case retrySameUpstream
+        /// The same, but soon, and only until the upstream turns out to reject everything.
+        case observeFilter
         /// `decide` says what comes next. With `isPermanent`, the recipient bounces if no other upstream accepts it.
         case failOver(TransactionFailure.Cause, isPermanent: Bool)
     }
@@ -74,14 +85,19 @@ package enum FailoverPolicy {
     package static func judge(_ reply: Reply, at stage: Stage, _ meaning: Classification, _ context: Context)
         -> Judgement
     {
+        if context.filterEvidence == .provisional {
+            return Judgement(action: .observeFilter, mayBeUpstreamFault: false)
+        }
         let isDirect = context.isDirect
+        let isFiltered = context.filterEvidence == .confirmed
         let concernsRecipient = meaning.concernsRecipient(reply, at: stage, isDirect: isDirect)
         var result = Judgement(
             mayBeUpstreamFault: !concernsRecipient, blamesDestination: meaning.blamesDestination(reply, at: stage))
         // With direct delivery, one domain's denial of access says nothing about other domains.
-        result.deniesAccess = !isDirect && meaning.deniesAccess(reply, at: stage, needsProof: context.isAuthoritative)
+        result.deniesAccess =
+            !isDirect && meaning.deniesAccess(reply, at: stage, needsProof: context.isAuthoritative || isFiltered)
         let isDoubted =
-            result.deniesAccess || meaning.attribution == .upstream
+            result.deniesAccess || meaning.attribution == .upstream && !isFiltered
             || context.isReport && !meaning.callsRecipientBad(reply, at: stage, isDirect: isDirect)
         let isGraceOver = context.elapsedGracePeriod >= bounceGracePeriod && context.hasDeliveredInGrace
         let isFinal = reply.isPermanent && !context.softBounce && (!isDoubted || isGraceOver)
@@ -91,6 +107,10 @@ package enum FailoverPolicy {
             return Judgement(
                 action: isFinal ? .bounceUnlessStorm : .retrySameUpstream, mayBeUpstreamFault: false,
                 startsBounceGracePeriod: isDoubted, objection: .forbiddenContent)
+        case _ where isFiltered:
+            return Judgement(
+                action: isFinal ? .bounceUnlessStorm : .retrySameUpstream, mayBeUpstreamFault: false,
+                objection: meaning.mentionsSpam ? .spam : .policy)
         case _ where result.deniesAccess:
             result.action = .failOver(.permission, isPermanent: isFinal && meaning.attribution != .account)
         case _ where isDirect && meaning.attribution.isThrottling:

@@ -29,6 +29,23 @@ extension Classification {
                 "relay", "rcpthosts", "authenticat", "login", "logged", "credential", "account", "suspended")
     }
 
+    /// Whether a filter may have given this reply because of the message: a 5xx after the final dot that does not blame the
+    /// recipient, the host, the account, its limits, TLS or the sender's authentication.
+    package func mayBeFilterVerdict(_ reply: Reply, at stage: Stage) -> Bool {
+        guard stage == .finalDot, reply.isPermanent, !concernsRecipient(reply, at: stage, isDirect: false),
+            !deniesAccess(reply, at: stage, needsProof: true)
+        else { return false }
+        switch attribution {
+        // A filter's own wording may resemble anything, so a guess is not enough.
+        case .upstream, .account, .pace, .concurrency, .destination: return isGuessed
+        case .connection: return !reply.mentions("tls", "ssl", "encrypt", "secure")
+        case .sender, .access:
+            return !reply.isAboutAuthentication
+                && !reply.mentions("authenticat", "send as", "sendas", "send from", "not owned")
+        case .message, .forbidden, .recipient, .domain, .nothing: return replyClass != .sizeOrLimits
+        }
+    }
+
     /// Whether an MX host refuses the client's IP address, so that it may accept the same mail from another.
     package func blocksSourceIPAddress(_ reply: Reply, at stage: Stage) -> Bool {
         guard !attribution.isThrottling, replyClass != .greylisted else { return false }

@@ -28,6 +28,7 @@ extension UpstreamMonitor {
                 after: total, response: response, isConnectionUsable: isUsable, at: now)
         case .recipientResult(let isUnexplained): results[upstream].add(isUnexplained: isUnexplained, at: now)
         case .uncheckedRejection(let domain): results[upstream].recordUncheckedRejection(at: domain)
+        case .possibleVerdict(let sender): filterWatches[upstream].recordRejected(from: sender, at: now)
         case .uncheckedUnknownUser(let address): results[upstream].recordUnknownUser(address)
         case .undeliveredAfterFailure(let reply): results[upstream].recordFailure(reply, at: now)
         case .senderRejected(let objection, let reply, let sender, let name):
@@ -73,6 +74,9 @@ extension UpstreamMonitor {
                 if results[upstream].isRateLimiting(at: now.instant) { changes.insert(.isWithinRateLimit) }
                 if results[upstream].recordDelivery(at: now.instant) { changes.insert(.stoppedDeferring) }
                 rejections[upstream][provider].recordAccepted(from: mail.senderHash, began: evidence.began)
+                if possibleFilters.has(upstream: upstream) {
+                    filterWatches[upstream].recordAccepted(from: mail.senderHash)
+                }
             }
             rejectedSenders[upstream].recordAccepted(mail.senderHash)
             // The sender's new mail no longer queues behind the retries.

@@ -5,7 +5,7 @@ internal import SMTP
 package struct RejectedSenders: Sendable {
     package enum RejectionReason: Hashable, Sendable {
         case forbiddenContent, spam
-        /// Any other verdict of an authoritative upstream.
+        /// Any other verdict of an authoritative upstream or a filter.
         case policy
         /// The sender is not verified, not authenticated or not allowed.
         case sender

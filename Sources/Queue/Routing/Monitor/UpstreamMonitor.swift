@@ -19,6 +19,7 @@ package struct UpstreamMonitor: Sendable {
     package internal(set) var sourceAddressMonitors: [SourceAddressMonitor] = []
     /// By upstream and provider number, up to the highest provider in use.
     var rejections: [[RejectionWatch]] = []
+    var filterWatches: [FilterWatch] = []
     /// All upstreams share a provider's allowance, so that having more of them does not spread more spam.
     var faultChecks: [ProviderID: FaultCheckAllowance] = [:]
     package internal(set) var reputation: Reputation
@@ -30,6 +31,8 @@ package struct UpstreamMonitor: Sendable {
     /// The upstreams that deliver to MX hosts.
     package private(set) var directUpstreams: Router.UpstreamMask = 0
     package private(set) var authoritativeUpstreams: Router.UpstreamMask = 0
+    /// See `Upstream.mayBeFilter`.
+    package private(set) var possibleFilters: Router.UpstreamMask = 0
     /// The upstreams that refuse sessions, and are probed rarely until mail needs them.
     private(set) var upstreamsAwaitingDemand: Router.UpstreamMask = 0
     /// The upstreams that report on mail after accepting it.
@@ -61,6 +64,7 @@ package struct UpstreamMonitor: Sendable {
             rejectedSenders.append(RejectedSenders())
             sourceAddressMonitors.append(SourceAddressMonitor())
             rejections.append([])
+            filterWatches.append(FilterWatch())
             reputation.add(upstreams: [upstream.name])
         }
         for index in upstreams.upstreamIDs {
@@ -69,6 +73,7 @@ package struct UpstreamMonitor: Sendable {
         }
         directUpstreams = Router.UpstreamMask(upstreams.upstreamIDs) { upstreams[$0].kind == .mx }
         authoritativeUpstreams = Router.UpstreamMask(upstreams.upstreamIDs) { upstreams[$0].isAuthoritative == true }
+        possibleFilters = Router.UpstreamMask(upstreams.upstreamIDs) { upstreams[$0].mayBeFilter }
         upstreamsMailingWholeHeader = Router.UpstreamMask(upstreams.upstreamIDs) { upstreams[$0].mailsWholeHeader }
         upstreamsWithFeedback = Router.UpstreamMask(upstreams.upstreamIDs) { upstreams[$0].reportsDeliveryStatus }
     }

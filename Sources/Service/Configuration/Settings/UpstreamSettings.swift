@@ -86,7 +86,7 @@ extension Setting {
             // helo: "relay.example.net",     // default: smtp.hostname
             // sourceAddresses: ["10.0.1.9"], // local addresses to connect from
             weight: 70,                       // 0: used only when no other upstream is usable
-            authoritative: false,             // true for a filter: its 5xx is final, and mail does not bypass it when slow
+            // authoritative: true,           // for a filter: its 5xx is final, and mail does not bypass it when slow
             maximumConnections: 20,           // for the whole cluster, like every limit here
             maximumMessagesPerConnection: 100,
             idleTimeout: "5s",
@@ -117,7 +117,7 @@ extension Setting {
             // bounceMailbox: { type: "google" },
             // spf: ["include:spf.example.com"],             // SPF mechanisms that it needs, for baton domain check
           },
-          { name: "own", address: ["10.0.1.5:25"], weight: 30, authoritative: false },
+          { name: "own", address: ["10.0.1.5:25"], weight: 30, authoritative: true },
           // Direct delivery to each recipient domain's MX hosts, with DANE and MTA-STS unless tls is "off".
           { name: "direct", type: "mx", weight: 0, maximumConnections: 200,
             // maximumConnectionsPerDomain: 10, // for each MX site; overrides the providers' defaults

@@ -166,6 +166,36 @@ def settings():
             fail(node, option, "key", "add", "shop", "--replace", f"--{option}", "nonsense")
 
 
+def void_networks():
+    """A key's networks may not include a balancer that hides its HTTP clients, and an existing such key is reported"""
+    with Stage() as stage:
+        (node,) = start(stage)
+        office = "--network", "127.0.0.0/24"
+        succeed(node, "key", "add", "old", *SENDER, *office)
+        check("network-limit-void" not in node.problems(), "a problem without a balancer")
+        node.configuration["smtp"]["listeners"][0]["proxyProtocol"] = ["127.0.0.9"]
+        node.write()
+        succeed(node, "reload")
+        equal(node.problems()["network-limit-void"]["subject"], "old", "the reported key")
+        check("key old" in command(node, "doctor").stdout, "doctor does not report the key")
+
+        fail(node, "http.trustedProxies", "key", "add", "shop", *SENDER, *office)
+        key = query(node, "key", "add", "shop", *SENDER, "--network", "127.0.1.0/24")["key"]
+        fail(node, "127.0.0.9", "key", "add", "shop", "--replace", "--network", "127.0.1.0/24", "--network", "127.0.0.9")
+        until(lambda: not send(node.api, key, "127.0.1.5"), "a direct client sends")
+        check("may not be used" in send(node.api, key, "127.0.0.9"), "the refused change took effect")
+        succeed(node, "user", "add", "crm", *SENDER, *office)
+        succeed(node, "key", "add", "old", "--replace", *office, "--priority", "low")
+        succeed(node, "key", "rotate", "old")
+
+        node.configuration["http"] = {"trustedProxies": ["127.0.0.8/29"]}
+        node.write()
+        succeed(node, "reload")
+        check("network-limit-void" not in node.problems(), "the problem outlasts its remedy")
+        check("key old" not in command(node, "doctor").stdout, "doctor still reports the key")
+        succeed(node, "key", "add", "shop", "--replace", *office)
+
+
 @declare("basic")
 def removal():
     """Removing a key reports or holds its mail and broadcasts, and reusing its name warns"""
@@ -327,4 +357,4 @@ def stale_password():
 
 
 if __name__ == "__main__":
-    main(rotation, settings, removal, removal_in_outage, fields, refusals, refusal_reasons, stale_password)
+    main(rotation, settings, void_networks, removal, removal_in_outage, fields, refusals, refusal_reasons, stale_password)

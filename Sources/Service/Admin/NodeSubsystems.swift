@@ -96,7 +96,7 @@ extension NodeSubsystems {
         await canaries?.reportStatus(in: &status)
         let sources: [(any ProblemSource)?] = [
             complaints, domains, broadcasts, rescue, alerts, periodicChecks, canaries, bounceWatcher,
-            HistoryProblems(services: services),
+            HistoryProblems(services: services), VoidNetworkLimits(services),
         ]
         for case let source? in sources { status.problems += await source.problems(given: status) }
         return status

@@ -1,10 +1,28 @@
-import Primitives
+package import Primitives
 
 extension Configuration {
     func checkTrustedProxies(_ section: ConfigurationSection) {
         if let open = trustedProxies.first(where: { $0.prefixLength == 0 }) {
             section.addWarning(
                 "trustedProxies", "\(open) matches every address: any client could impersonate any other")
+        }
+    }
+
+    /// The load balancers whose own address the sending API sees in place of their clients'.
+    package var balancersHidingAPIClients: [AddressRange] {
+        guard let listen = api.listen else { return [] }
+        return smtp.listeners.flatMap(\.proxyProtocol).filter { balancer in
+            (!listen.isLoopback || balancer.base.isLoopback) && !trustedProxies.contains { $0.covers(balancer) }
+        }
+    }
+
+    /// A load balancer through which any HTTP client would appear to be in one of these networks.
+    package func balancer(voiding networks: [String]) -> AddressRange? {
+        let networks = networks.compactMap(AddressRange.init)
+        return balancersHidingAPIClients.first { balancer in
+            networks.contains { network in
+                network.overlaps(balancer) && !trustedProxies.contains { $0.covers(network) }
+            }
         }
     }
 

@@ -100,6 +100,8 @@ extension Configuration {
 extension AddressRange {
     /// Whether any address is in both ranges. Two CIDR blocks overlap only if one contains the other.
     func overlaps(_ other: AddressRange) -> Bool { contains(other.base) || other.contains(base) }
+
+    func covers(_ other: AddressRange) -> Bool { prefixLength <= other.prefixLength && contains(other.base) }
 }
 
 /// Whether the text consists of labels of up to 63 letters, digits and hyphens (RFC 1123 §2.1). A single label is

@@ -17,7 +17,7 @@ let keyCommands = [
         examples: [
             "baton key add shop --sender shop@example.com",
             "baton key add crm --sender example.com --take-over < present.key",
-            "baton key add shop --replace --network 10.0.0.0/8 --smtp on",
+            "baton key add shop --replace --network 10.0.1.0/24 --smtp on",
         ], run: CredentialCommands.key.add),
     CommandSpec(
         ["key", "list"], "lists the API keys", options: AdminClient.options, examples: ["baton key list"], run: listKeys

@@ -9,6 +9,7 @@ extension Problem {
         case certificateExpiry = "certificate-expiry"
         case certificateUnusable = "certificate-unusable"
         case credentialExpiring = "credential-expiring"
+        case networkLimitVoid = "network-limit-void"
         case mailRefused = "mail-refused"
         case foreignFrom = "foreign-from"
         case diskBroken = "disk-broken"
@@ -181,7 +182,7 @@ extension Problem.Kind {
 
         // Senders and features.
         case .mailRefused: Traits(pages: [.refusedMailOfSubject, .users])
-        case .credentialExpiring, .foreignFrom: Traits(pages: [.settingsOfSubject])
+        case .credentialExpiring, .networkLimitVoid, .foreignFrom: Traits(pages: [.settingsOfSubject])
         case .complaintRate, .senderReputation: Traits(pages: [.ratesByUser, .bouncedMail])
         case .senderHeld, .mailRescued: Traits(pages: [.heldMail])
         case .dkimUnpublished: Traits(pages: [.domains])

@@ -20,7 +20,9 @@ extension CredentialService {
                     "a key named \(asked.name) already exists; change its settings with --replace, or its secret with: "
                         + "baton key rotate \(asked.name.shellQuoted)", .conflict)
             }
+            let old = key
             try key.apply(asked, at: now)
+            try VoidNetworkLimits(services).check(key, replacing: old)
             return EnsureMode.isRequested && known.contains(key) ? SavedCredential(name: key.name) : try await save(key)
         }
         guard asked.replace != true || asked.senders != nil else {
@@ -35,6 +37,7 @@ extension CredentialService {
             recipients: asked.recipientsPerHour)
         var (key, secret) = try await newKey(asked, after: nil)
         try key.apply(asked, at: now)
+        try VoidNetworkLimits(services).check(key)
         var saved = try await save(key, isNew: true)
         (saved.key, saved.accessKeyId) = (secret, key.accessKeyID)
         return saved

@@ -1,5 +1,8 @@
+internal import Accounts
 internal import AdminTypes
 internal import ClusterStatus
+internal import Configuration
+internal import Node
 internal import NodeServices
 internal import Primitives
 
@@ -7,7 +10,8 @@ internal import Primitives
 /// the clock of the node that received the request.
 extension AdminAPI {
     func examination(_ request: RoutedRequest) async -> ExaminationAnswer {
-        let own = await subsystems.node.runDoctorChecks() + (subsystems.periodicChecks?.refreshDNSFindings() ?? [])
+        var own = await subsystems.node.runDoctorChecks() + (subsystems.periodicChecks?.refreshDNSFindings() ?? [])
+        own += await networkLimitFindings()
         guard !hasLocalScope(request) else { return ExaminationAnswer(lines: own, silent: []) }
         let peers = await services.gatherFromPeers(Endpoints.examination, timeout: PeerTimeout.doctorChecks)
         let others = peers.responses.flatMap(\.answer.lines)
@@ -20,6 +24,13 @@ extension AdminAPI {
                     "does not respond to \(all.from): is it running? \(addressHint(silent, all))")
             }
         return ExaminationAnswer(lines: lines.sorted { $0.node < $1.node }, silent: peers.silent)
+    }
+
+    private func networkLimitFindings() async -> [ExaminationAnswer.Line] {
+        let node = services.process.currentConfiguration.node.name
+        return await VoidNetworkLimits(services).problems().map {
+            .init(node, .warn, "keys", "\($0.summary); see: baton explain \($0.kind.rawValue)")
+        }
     }
 
     private func addressHint(_ node: String, _ status: StatusAnswer) -> String {

@@ -191,5 +191,65 @@ def identical_after_restart():
         equal(send("recent"), recent, "the id of the retry")
 
 
+def identical_after_clean_stop():
+    """after a clean restart or a drain, every node sends an identical keyless request"""
+    for count in 1, 3:
+        with Stage() as stage:
+            upstream = Upstream(stage)
+            cluster = stage.cluster([upstream.port], count)
+            node, apis = cluster.nodes[0], [APIClient(node) for node in cluster.nodes]
+            cluster.start()
+            succeed(node, "key", "add", "shop", "--sender", "example.com", "--take-over", stdin=KEY)
+            ids = []
+
+            def send(api, ids=ids):
+                status, text = api.post("/api/v1/messages", mail("ops"))
+                equal(status, 202, text)
+                ids.append(json.loads(text)["id"])
+
+            send(apis[0])
+            for _ in range(2):
+                node.stop()
+                node.start()
+                for api in apis:
+                    send(api)
+            succeed(node, "drain", "--yes")
+            succeed(node, "resume")
+            node.await_ready()
+            for api in apis:
+                send(api)
+            equal(len(set(ids)), len(ids), "different ids")
+            cluster.await_empty()
+            equal(len(upstream.mail), len(ids), "delivered messages")
+
+
+def smtp_subjects():
+    """over SMTP, every node sends another subject under a used key, and drops a rebuilt retry"""
+    with Stage() as stage:
+        upstream = Upstream(stage)
+        cluster = stage.cluster([upstream.port]).start()
+        settle(*cluster.nodes)
+        expected = []
+        # A tag sends the message through the sending API, and a long one is streamed.
+        for name, option, lines in ("plain", "", 1), ("tagged", "X-Baton-Tag: a\r\n", 1), ("long", "", 30_000):
+            for number, node in enumerate(cluster.nodes):
+                for subject in f"{name} confirmed", f"{name} failed":
+                    submit(node, rebuilt(f"Idempotency-Key: {name}\r\n{option}Subject: {subject}", number, lines))
+                submit(node, rebuilt(f"Idempotency-Key:\r\n{option}Subject: {name} keyless", number, lines))
+            expected += [f"{name} confirmed", f"{name} failed"] + [f"{name} keyless"] * 3
+        cluster.await_empty()
+        equal(sorted(one.parsed()["Subject"] for one in upstream.mail), sorted(expected), "delivered subjects")
+
+
+def rebuilt(header, number, lines):
+    text = "a line of forty characters, more or less\r\n" * lines
+    return (
+        f"From: {SHOP}\r\n{header}\r\nDate: Tue, 5 Jan 2027 12:00:0{number} +0000\r\nMessage-ID: <{number}@example.com>\r\n"
+        f"MIME-Version: 1.0\r\nContent-Type: multipart/mixed; boundary=b{number}\r\n\r\n"
+        f"--b{number}\r\n\r\n{text}--b{number}--\r\n"
+    )
+
+
 if __name__ == "__main__":
-    main(reused, released, latest_release, simultaneous, returning_node, identical_after_restart)
+    main(reused, released, latest_release, simultaneous, returning_node, identical_after_restart,
+         identical_after_clean_stop, smtp_subjects)

@@ -46,7 +46,7 @@ struct RandomRecords {
         case .release: return .release(holdCommand())
         case .cancel: return .cancel(command())
         case .discard: return .discard(command())
-        case .answered: return .answered(upTo: random.next() >> 2)
+        case .answered: return .answered(upTo: random.next() >> 2, isFinal: random.chance(0.5))
         case .note:
             return .note(NoteRecord(id: id(), topic: random.chance(0.5) ? .events : .response, payload: bytes(40)))
         case .uncertain: return .uncertain(command())

@@ -76,6 +76,41 @@ struct IdenticalRequestTests {
         expectRepeats(outage.nodes, of: id, at: outage.nodes, in: simulation)
     }
 
+    private func restartCleanly(_ node: Int, in simulation: Simulation) {
+        simulation.drain(node)
+        simulation.run(for: .seconds(8))
+    }
+
+    @Test(
+        "a message that was answered just before a clean restart may be sent again", arguments: [1, 3], [true, false])
+    func cleanRestart(nodes: Int, isRequest: Bool) throws {
+        let simulation = simulation(nodes: nodes)
+        let id = try #require(simulation.send(to: ["r@example.net"], isRequest: isRequest))
+        simulation.run(for: .milliseconds(500))
+        for node in 0..<nodes { restartCleanly(node, in: simulation) }
+        expectRepeats(0, of: id, at: nodes, in: simulation)
+    }
+
+    @Test("the restart of a replica casts no doubt on what a running node has just answered", arguments: [true, false])
+    func replicaRestart(isClean: Bool) throws {
+        let simulation = simulation(nodes: 3)
+        let id = try #require(simulation.send(to: ["r@example.net"], isRequest: true))
+        simulation.run(for: .milliseconds(500))
+        if isClean { restartCleanly(1, in: simulation) } else { Outage.replica.happen(in: simulation) }
+        expectRepeats(0, of: id, at: 3, in: simulation)
+    }
+
+    @Test("a request whose client left before the response is recognised after a clean restart", arguments: [1, 3])
+    func clientLeft(nodes: Int) throws {
+        let simulation = simulation(nodes: nodes)
+        let id = try #require(simulation.send(to: ["r@example.net"], mayStream: false, isRequest: true))
+        simulation.disconnectClient(id, at: 0)
+        simulation.send(to: ["other@example.net"], isRequest: true)
+        simulation.run(for: .milliseconds(500))
+        restartCleanly(0, in: simulation)
+        expectRepeats(nodes, of: id, at: nodes, in: simulation)
+    }
+
     @Test("a request that was stored but not answered is recognised after a long outage", arguments: [0, 1, 2])
     func unanswered(storedBy holder: Int) throws {
         let simulation = simulation(nodes: 3)

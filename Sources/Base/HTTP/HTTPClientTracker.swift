@@ -15,6 +15,8 @@ package final class HTTPClientTracker: Sendable {
         fileprivate let socket: Int32
         /// Since when the connection has been idle; nil during a request.
         fileprivate var silentSince: Instant?
+        /// Whether a complete request is being handled, or its response sent.
+        fileprivate var awaitsResponse = false
         fileprivate var idleDetector = ClientIdleDetector()
     }
 
@@ -38,6 +40,7 @@ package final class HTTPClientTracker: Sendable {
     }
 
     package var all: [Client] { state.withLock { Array($0.clients.values) } }
+    package var owesResponse: Bool { state.withLock { $0.clients.values.contains(where: \.awaitsResponse) } }
     /// The time of the last response, not counting readiness checks.
     package var lastResponseAt: Instant? { state.withLock { $0.lastResponseAt } }
 
@@ -77,6 +80,8 @@ package final class HTTPClientTracker: Sendable {
         }
     }
 
+    func handlingBegan(on key: Key) { state.withLock { $0.clients[key]?.awaitsResponse = true } }
+
     func recordResponse(on key: Key, with response: HTTPResponse) {
         let now = Clock.instant()
         state.withLock { state in
@@ -90,6 +95,7 @@ package final class HTTPClientTracker: Sendable {
     func requestEnded(on key: Key) {
         state.withLock { state in
             state.clients[key]?.requestCount += 1
+            state.clients[key]?.awaitsResponse = false
             state.clients[key]?.silentSince = Clock.instant()
         }
     }

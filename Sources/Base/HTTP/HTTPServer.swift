@@ -284,6 +284,7 @@ private func handle(
         return send(server.service.response(for: error, to: exchange.request), on: connection)
     }
     if let response = server.service.immediateAnswer(to: exchange.request) { return send(response, on: connection) }
+    server.clients.handlingBegan(on: Int(bitPattern: connection))
     return server.startHandling(exchange, on: connection) ? .YES : .NO
 }
 

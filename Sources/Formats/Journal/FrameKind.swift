@@ -149,6 +149,10 @@ enum CommandTag {
     static let holdChange: UInt64 = 3
 }
 
+enum AnsweredTag {
+    static let final: UInt64 = 1
+}
+
 enum OutcomeTag {
     static let notice: UInt64 = 1
 }

@@ -8,6 +8,8 @@ package struct MessageFingerprint: Hashable, Sendable {
     }
 
     package var kind: Kind
+    /// For SMTP mail with a key, until the node merges it into the hash; otherwise 0. It is never stored or sent.
+    package var subjectHash: UInt32 = 0
     /// `high` and `low` are the first 128 bits of a SHA-256 hash.
     package var high: UInt64
     package var low: UInt64

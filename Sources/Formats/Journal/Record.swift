@@ -18,7 +18,8 @@ package enum Record: Hashable, Sendable {
     /// The state of the journal's producer, such as a broadcast, which adds messages to it (`queue.md`, 'Producers').
     indirect case cursor(ProducerCursorRecord)
     /// Each message that begins below this offset has got its `250`, was cancelled, or has an `uncertain` frame.
-    case answered(upTo: UInt64)
+    /// `isFinal`: the owner is draining, and has seen every reply sent but those with an `uncertain` frame.
+    case answered(upTo: UInt64, isFinal: Bool = false)
     indirect case note(NoteRecord)
     // A chunk of a large message that is still being received, or the abort of such a transfer.
     case body(StreamID, [UInt8])

@@ -76,10 +76,11 @@ private struct RecordReader {
         case .gap:
             try skipFields()
             return .gap
-        case .position, .answered:
+        case .position:
             let offset = try bodyReader.readOffsetOrEpoch()
             try skipFields()
-            return kind == .position ? .position(offset) : .answered(upTo: offset)
+            return .position(offset)
+        case .answered: return try readAnswered()
         case .cursor:
             let cursor = ProducerCursorRecord(
                 try bodyReader.readBytes(), isPaused: try bodyReader.read(UInt8.self) != 0)
@@ -299,6 +300,16 @@ private struct RecordReader {
             }
         }
         return result
+    }
+
+    private mutating func readAnswered() throws(MalformedBytes) -> Record {
+        let offset = try bodyReader.readOffsetOrEpoch()
+        var isFinal = false
+        while !bodyReader.isAtEnd {
+            if try bodyReader.readVarint() == AnsweredTag.final { isFinal = true }
+            _ = try bodyReader.readStringRange()
+        }
+        return .answered(upTo: offset, isFinal: isFinal)
     }
 
     private mutating func readCommand() throws(MalformedBytes) -> CommandRecord {

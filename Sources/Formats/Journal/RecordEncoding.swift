@@ -20,7 +20,10 @@ extension Record {
         case .checkpoint(let retained):
             sink.writeVarint(UInt64(retained.count))
             for id in retained { sink.writeID(id.ulid) }
-        case .position(let offset), .answered(let offset): sink.writeVarint(offset)
+        case .position(let offset): sink.writeVarint(offset)
+        case .answered(let offset, let isFinal):
+            sink.writeVarint(offset)
+            sink.writeFlag(AnsweredTag.final, isFinal)
         case .note(let note):
             sink.writeID(note.id.ulid)
             sink.writeByte(note.topic.rawValue)

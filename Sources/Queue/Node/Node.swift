@@ -138,8 +138,8 @@ package struct Node: ~Copyable, Sendable {
             recordsDeltaReceived(delta, from: peer)
         case .cluster(.received(.possibleAccepts(let fingerprints, let accepter), from: let peer, _)):
             duplicates.acceptsReported(fingerprints, by: accepter, from: peer, journals, cluster, &turn)
-        case .cluster(.received(.taken(let journal, let messages), _, _)):
-            acceptsConfirmed(messages, in: journal)
+        case .cluster(.received(.taken(let journal, let messages), from: let peer, _)):
+            acceptsConfirmed(messages, in: journal, by: peer)
         case .cluster(.received(.findKey(let key), from: let peer, _)):
             duplicates.findKey(key, for: peer, journals, cluster, &turn)
         case .cluster(.received(.unknownKey(let key), from: let peer, _)): keyNotFound(key, at: peer)

@@ -246,13 +246,14 @@ package final class Submission: Sendable {
     }
 
     package func replacing(
-        prefix: [UInt8]? = nil, content: Content? = nil, suppressions: SuppressionLookupResult? = nil
+        prefix: [UInt8]? = nil, content: Content? = nil, suppressions: SuppressionLookupResult? = nil,
+        fingerprint: MessageFingerprint? = nil
     ) -> Submission {
         Submission(
             id: id, envelope: envelope, addedHeaders: prefix ?? self.addedHeaders, content: content ?? self.content,
             size: size,
             hasEightBit: hasEightBit,
-            messageIDField: messageIDField, headerFields: headerFields, fingerprint: fingerprint,
+            messageIDField: messageIDField, headerFields: headerFields, fingerprint: fingerprint ?? self.fingerprint,
             clientAddress: clientAddress, helo: helo, user: user, tls: tls, fromAddressHash: fromAddressHash,
             suppressions: suppressions ?? self.suppressions, suppressedRecipients: suppressedRecipients, holds: holds,
             requestPart: requestPart)

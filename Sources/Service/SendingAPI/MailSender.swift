@@ -27,6 +27,8 @@ struct MailSender: Sendable {
         /// The client's socket; nil for mail from SMTP.
         var socket: Int32?
         var idempotencyKey: String?
+        /// For mail from SMTP with an idempotency key: its subject, which is part of its identity.
+        var keyedSubject: [UInt8]?
         /// Whether the application chose the idempotency key itself (not its SDK), and so might reuse it for other content.
         var hasExplicitIdempotencyKey = false
         /// The envelope of mail from SMTP, whose options apply to every message.
@@ -117,8 +119,9 @@ struct MailSender: Sendable {
         }
     }
 
-    private static func storedName(of idempotencyKey: String, _ key: SendingKey) -> String {
-        hexadecimal(SHA256.hash(Array("\(key.name)\n\(idempotencyKey)".utf8)))
+    private static func storedName(of idempotencyKey: String, _ key: SendingKey, subject: [UInt8]? = nil) -> String {
+        let name = Array("\(key.name)\n\(idempotencyKey)".utf8)
+        return hexadecimal(SHA256.hash(subject.map { name + [0x0a] + $0 } ?? name))
     }
 
     private func submit(_ order: SendRequest, key: String, digest: String) async throws(RequestError) -> Results {
@@ -126,7 +129,7 @@ struct MailSender: Sendable {
         if order.hasExplicitIdempotencyKey, let refusal = await pipeline.admitMessage(), refusal.code != 452 {
             throw RequestError(refusal)
         }
-        let name = MailSender.storedName(of: key, order.key)
+        let name = MailSender.storedName(of: key, order.key, subject: order.keyedSubject)
         switch await inFlightKeys.begin(name, digest) {
         case .conflict: throw MailSender.idempotencyConflictError
         case .duplicate(let outcome): return try replay(outcome.get(), to: order)
@@ -179,7 +182,7 @@ struct MailSender: Sendable {
     /// The digest covers neither the route nor a batch's invalid entries, and cannot change between versions. So the earlier
     /// request may have had other entries, or may have been a batch although this request is all-or-nothing.
     private func replay(_ results: Results, to order: SendRequest) throws(RequestError) -> Results {
-        // Over SMTP, the content is not compared.
+        // Over SMTP, only the subject is compared, as part of the stored name.
         guard order.envelope == nil else { return results }
         guard results.count == order.call.messages.count else { throw MailSender.idempotencyConflictError }
         let replayed = try zip(results, order.call.messages).map { result, message throws(RequestError) in

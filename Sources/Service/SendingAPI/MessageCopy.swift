@@ -92,7 +92,8 @@ struct MessageCopy: Sendable {
         let writer = LazyMessageWriter(request)
         mail = RequestedMail(
             envelope, key: order.key, originators: request.originators, client: order.clientAddress,
-            retryIdentity: identity.map { .idempotencyKey(Array($0.utf8), digest: digest) } ?? .digest(digest),
+            retryIdentity: identity.map { .idempotencyKey(Array($0.utf8), digest: digest, subject: order.keyedSubject) }
+                ?? .digest(digest),
             nextChunk: { writer.next() })
         if let list = request.list { mail.storedFields.append((.list, list)) }
         if let reason = request.untrackedReason { mail.storedFields.append((.untracked, reason)) }

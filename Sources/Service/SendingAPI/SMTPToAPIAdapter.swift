@@ -76,15 +76,17 @@ struct SMTPToAPIAdapter: ControlHeaderHandler {
             }
         }.get()
         (order.envelope, order.receivedHeader) = (envelope, mail.receivedField)
-        guard !mail.idempotencyHeaderName.isEmpty,
-            let name = HeaderSection(ofStuffed: DotStuffing.stuffed(mail.content[0..<mail.headerSize]), limit: 1 << 20)
-                .values(of: mail.idempotencyHeaderName).first
+        guard !mail.idempotencyHeaderName.isEmpty else { return order }
+        let header = DotStuffing.stuffed(mail.content[0..<mail.headerSize])
+        guard let name = HeaderSection(ofStuffed: header, limit: 1 << 20).values(of: mail.idempotencyHeaderName).first
         else { return order }
-        // Identify SMTP mail only by its idempotency key and envelope, because a client may rebuild the content for a retry.
+        order.headerNamesToRemove = [mail.idempotencyHeaderName]
+        guard !name.isEmpty else { return order }
+        // Identify SMTP mail only by its idempotency key, envelope and subject, because a client may rebuild the content for a retry.
         let addresses = ([envelope.reversePath].compactMap(\.self) + envelope.recipients).map(\.description)
         order.idempotencyKey = hexadecimal(SHA256.hash(Array(([name] + addresses).joined(separator: "\n").utf8)))
+        order.keyedSubject = HeaderSection.normalizedSubject(inStuffed: header)
         order.digests = order.digests.map { _ in [] }
-        order.headerNamesToRemove = [mail.idempotencyHeaderName]
         return order
     }
 }

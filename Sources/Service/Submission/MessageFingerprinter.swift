@@ -18,6 +18,8 @@ struct MessageFingerprinter {
     private let removesExtraFields: Bool
     private var checksum = CRC32C()
     private var hasConsumedHeader = false
+    /// The subject of a long message, whose header is gone by the time of `finish`.
+    private var consumedSubject: [UInt8]?
 
     init(idempotencyHeaderName: [UInt8], removing names: [[UInt8]], and others: [[UInt8]] = []) {
         self.idempotencyHeaderName = idempotencyHeaderName
@@ -27,7 +29,10 @@ struct MessageFingerprinter {
 
     /// Processes a long message's next piece before it is journaled. The first piece contains the whole header.
     mutating func consume(_ piece: inout [UInt8]) {
-        if !hasConsumedHeader { HeaderSection.remove(removedFieldNames, fromStuffed: &piece) }
+        if !hasConsumedHeader {
+            HeaderSection.remove(removedFieldNames, fromStuffed: &piece)
+            if !idempotencyHeaderName.isEmpty { consumedSubject = HeaderSection.normalizedSubject(inStuffed: piece) }
+        }
         hasConsumedHeader = true
         checksum.update(piece.span.bytes)
     }
@@ -44,7 +49,10 @@ struct MessageFingerprinter {
         {
             HeaderSection.remove(removedFieldNames, fromStuffed: &content)
         }
-        if let key, !key.isEmpty { return MessageFingerprint(envelope, key: key, user: user) }
+        if let key, !key.isEmpty {
+            let subject = consumedSubject ?? HeaderSection.normalizedSubject(inStuffed: content)
+            return MessageFingerprint(envelope, key: key, user: user, subject: subject)
+        }
         guard !summary.messageID.isEmpty, summary.hasDate else { return nil }
         checksum.update(content.span.bytes)
         return MessageFingerprint(envelope, messageID: summary.messageID, size: summary.size, checksum: checksum.value)

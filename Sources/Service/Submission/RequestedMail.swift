@@ -11,7 +11,8 @@ package struct RequestedMail: Sendable {
     /// How a retry is recognised (`protocol.md`, 'Repeated messages').
     package enum RetryIdentity: Sendable {
         /// The client's key. The request's digest is compared too, so that a reused key does not match a different message.
-        case idempotencyKey([UInt8], digest: [UInt8])
+        /// For mail from SMTP, the subject is compared instead.
+        case idempotencyKey([UInt8], digest: [UInt8], subject: [UInt8]? = nil)
         /// The digest of the request. It matches only if the first response may have been lost.
         case digest([UInt8])
         /// From a producer such as a broadcast, whose stored position prevents duplicates. The producer queues the message itself.
@@ -74,7 +75,8 @@ package struct RequestedMail: Sendable {
 
     var fingerprint: MessageFingerprint? {
         switch retryIdentity {
-        case .idempotencyKey(let name, let digest): MessageFingerprint(envelope, key: name + digest, user: key.name)
+        case .idempotencyKey(let name, let digest, let subject):
+            MessageFingerprint(envelope, key: name + digest, user: key.name, subject: subject)
         case .digest(let digest): MessageFingerprint(envelope, messageID: digest, size: 0, checksum: 0)
         case .fromProducer: nil
         }

@@ -328,7 +328,7 @@ extension Record {
         case .seal: "seal"
         case .retire: "retire"
         case .checkpoint(let retained): "checkpoint, retaining \(retained.map(\.abbreviation))"
-        case .answered(let offset): "answered up to \(offset)"
+        case .answered(let offset, let isFinal): "answered up to \(offset)\(isFinal ? ", final" : "")"
         case .uncertain(let command): "uncertain \(command.message.abbreviation) \(command.recipientIndices)"
         case .note(let note): "note \(note.id.abbreviation) on \(note.topic)"
         case .gap: "gap"

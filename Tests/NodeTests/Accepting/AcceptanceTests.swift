@@ -78,6 +78,44 @@ struct AcceptanceTests {
         #expect(next.answer(ticket) == 250 && next.message(id) == nil)
     }
 
+    @Test("a key that 0.5.0 stored without a subject still matches its retry, and a new one only with its subject")
+    func keyWithSubject() throws {
+        func key(_ name: String, _ subject: String?) -> MessageFingerprint {
+            let envelope = Envelope(reversePath: nil, recipients: [])
+            return MessageFingerprint(
+                envelope, key: Array(name.utf8), user: "", subject: subject.map { Array($0.utf8) })
+        }
+        let before = NodeProbe("up").started()
+        before.submit { $0.fingerprint = key("old", nil) }
+        before.submit { $0.fingerprint = key("new", "one") }
+        let probe = try before.restarted()
+        func isQueued(_ fingerprint: MessageFingerprint) -> Bool {
+            let (id, ticket) = probe.submit { $0.fingerprint = fingerprint }
+            #expect(probe.answer(ticket) == 250)
+            return probe.message(id) != nil
+        }
+        #expect(!isQueued(key("old", "one")))
+        #expect(!isQueued(key("new", "one")))
+        #expect(isQueued(key("new", "two")))
+        #expect(!isQueued(key("new", "two")))
+    }
+
+    @Test("after a drain, an identical message is new unless the drain timed out", arguments: [false, true])
+    func identicalAfterDrain(timesOut: Bool) throws {
+        let fingerprint = MessageFingerprint(.content, high: 1, low: 2)
+        let probe = NodeProbe("up").started()
+        probe.submit { $0.fingerprint = fingerprint }
+        probe.diskAnswers = .onDemand
+        probe.feed(.drain)
+        if timesOut { probe.feed(.drainTimedOut) }
+        probe.answerDisk()
+        #expect(probe.isDrained)
+        let next = try probe.restarted()
+        let (id, ticket) = next.submit { $0.fingerprint = fingerprint }
+        #expect(next.answer(ticket) == 250)
+        #expect((next.message(id) == nil) == timesOut)
+    }
+
     @Test("a client that goes away does not take its message with it")
     func clientGone() {
         let probe = NodeProbe("up").started()

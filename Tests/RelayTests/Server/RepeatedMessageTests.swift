@@ -56,7 +56,7 @@ struct RepeatedMessageTests {
     }
 
     @Test(
-        "the client's key is taken out of the header, folded or not, and counts whatever the content is",
+        "the client's key is taken out of the header, folded or not, and counts whatever the body is",
         arguments: [
             "Idempotency-Key: order 17\r\n", "IDEMPOTENCY-KEY:order 17\r\n", "Idempotency-Key:\r\n order 17\r\n",
         ])
@@ -65,9 +65,24 @@ struct RepeatedMessageTests {
         let (fingerprint, content) = recognised([field + rest])
         #expect(fingerprint?.kind == .key)
         #expect(content == rest)
-        let inPieces = recognised(["X: 1\r\n" + field + "Subject: other\r\n\r\n", "body\r\n"])
+        let inPieces = recognised(["X: 1\r\n" + field + "Subject: hello\r\n\r\n", "body\r\n"])
         #expect(inPieces.0 == fingerprint)
-        #expect(inPieces.1 == "X: 1\r\nSubject: other\r\n\r\nbody\r\n")
+        #expect(inPieces.1 == "X: 1\r\nSubject: hello\r\n\r\nbody\r\n")
+    }
+
+    @Test("under one key the subject's text tells messages apart, but its encoding does not", arguments: [false, true])
+    func subject(isLong: Bool) {
+        func fingerprint(_ field: String) -> MessageFingerprint? {
+            let (header, body) = ("Idempotency-Key: 1\r\n\(field)\r\n", "Subject: in the body\r\n")
+            return recognised(isLong ? [header, body] : [header + body]).0
+        }
+        let first = fingerprint("Subject: Grüße aus Köln\r\n")
+        #expect(fingerprint("SUBJECT:Grüße\r\n\taus Köln \r\n") == first)
+        #expect(fingerprint("Subject: =?iso-8859-1?Q?Gr=FC=DFe_aus?=\r\n =?utf-8?B?IEvDtmxu?=\r\n") == first)
+        #expect(fingerprint("Subject: Grüße aus Bonn\r\n") != first)
+        #expect(fingerprint("") != first)
+        let long = "Subject: " + String(repeating: "word ", count: 100)
+        #expect(fingerprint(long + "1\r\n") != fingerprint(long + "2\r\n"))
     }
 
     @Test("with a key of the client's a message that comes twice is sent once, and both times has one id")
@@ -80,7 +95,7 @@ struct RepeatedMessageTests {
             let client = try await TestClient(address, on: loop)
             try await client.begin()
             let first = try await client.send(Array("Idempotency-Key: 1\r\nSubject: first\r\n\r\nbody\r\n".utf8))
-            let again = try await client.send(Array("Idempotency-Key: 1\r\nSubject: again\r\n\r\nbody\r\n".utf8))
+            let again = try await client.send(Array("Idempotency-Key: 1\r\nSubject: first\r\n\r\nagain\r\n".utf8))
             let other = try await client.send(Array("Idempotency-Key: 2\r\nSubject: other\r\n\r\nbody\r\n".utf8))
             #expect(first.hasPrefix("250 ") && again == first)
             #expect(other.hasPrefix("250 ") && other != first)

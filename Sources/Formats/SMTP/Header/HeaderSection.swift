@@ -42,6 +42,13 @@ package struct HeaderSection: Hashable, Sendable {
         fields(named: name, in: content).map(\.range)
     }
 
+    /// The whole subject, in a form that does not depend on how it was encoded and folded. Empty if there is none.
+    package static func normalizedSubject(inStuffed content: [UInt8]) -> [UInt8] {
+        guard let field = fields(named: Array("subject".utf8), in: content).first else { return [] }
+        let unfolded = content[field.value].filter { $0 != 0x0d && $0 != 0x0a }
+        return Array(EncodedWordDecoder.decoded(unfolded[...]).split(whereSeparator: isBlank).joined(separator: [0x20]))
+    }
+
     /// Removes the fields with these lower-case names, and an mbox separator before the header.
     package static func remove(_ names: [[UInt8]], fromStuffed content: inout [UInt8]) {
         for name in names {

@@ -19,7 +19,7 @@ struct AcceptReports: Sendable {
 
     private var lostPeers: [ReplicaID: LostPeer] = [:]
     /// Journals that were accepting mail before this process started. Other copies may end with accepts that this one lacks.
-    private(set) var journalsAwaitingTakeover: [JournalID] = []
+    private(set) var journalsAwaitingTakeover: [(id: JournalID, accepter: Int)] = []
 
     var hasLostPeers: Bool { !lostPeers.isEmpty }
     var nextDeadline: Instant? { hasLostPeers ? lostPeers.values.lazy.map(\.expiresAt).min() : nil }
@@ -57,6 +57,10 @@ struct AcceptReports: Sendable {
         }
     }
 
-    mutating func awaitTakeover(of id: JournalID) { journalsAwaitingTakeover.append(id) }
-    mutating func stopAwaitingTakeover(_ id: JournalID) { journalsAwaitingTakeover.removeAll { $0 == id } }
+    func awaitsTakeover(from accepter: Int) -> Bool { journalsAwaitingTakeover.contains { $0.accepter == accepter } }
+
+    mutating func awaitTakeover(of id: JournalID, from accepter: Int) {
+        journalsAwaitingTakeover.append((id, accepter))
+    }
+    mutating func stopAwaitingTakeover(_ id: JournalID) { journalsAwaitingTakeover.removeAll { $0.id == id } }
 }

@@ -70,14 +70,27 @@ struct Deduplicator: Sendable {
         accepts.expectResubmission(peer, lastAlive: silence.map { now + (.zero - $0) }, journals, at: now)
     }
 
+    /// Doubts the accepts that were read from disk, because their processes may have ended before the replies. A peer that
+    /// was still accepting may have kept running, so its accepts wait for `reviewPendingTakeovers`.
+    mutating func expectResubmissionsAfterStart(_ journals: JournalTable, _ cluster: ClusterNode, at now: Instant) {
+        for node in accepts.nodesWithPresumedAnswers {
+            let accepter = accepts.accepterIndex(of: node)
+            let mayBeRunning = node != cluster.settings.me && lostPeerReports.awaitsTakeover(from: accepter)
+            accepts.expectResubmission(by: accepter, journals, at: now) {
+                !mayBeRunning || cluster.journals[$0]?.copy.lastEpoch != 1
+            }
+        }
+    }
+
     /// Prepares for resubmissions of the mail that silent peers accepted. Such a peer may be dead, and its clients may have been
     /// redirected to other nodes.
     mutating func tick(_ journals: JournalTable, _ cluster: ClusterNode, _ turn: inout Turn) {
+        reviewPendingTakeovers(journals, cluster, turn.now)
         for peer in accepts.nodesWithPresumedAnswers where peer != cluster.settings.me {
-            let silence = cluster.gossip.timeSinceLastUpdate(of: peer, at: turn.now.instant)
-            guard silence.map({ $0 > cluster.settings.lease / 8 * Self.silenceThresholdInLeaseEighths }) ?? true else {
-                continue
-            }
+            // Just after a start, a running peer may not have gossiped yet.
+            let silence =
+                cluster.gossip.timeSinceLastUpdate(of: peer, at: turn.now.instant) ?? turn.now.instant - startedAt
+            guard silence > cluster.settings.lease / 8 * Self.silenceThresholdInLeaseEighths else { continue }
             expectResubmissions(toFailed: peer, journals, cluster, at: turn.now.instant)
             reportAcceptsOfSilent(peer, journals, cluster, &turn)
         }

@@ -18,12 +18,21 @@ extension MessageFingerprint {
     }
 
     /// The fingerprint of a message with an idempotency key. Keys are scoped to the user.
-    package init(_ envelope: borrowing Envelope, key: [UInt8], user: String) {
+    ///
+    /// - Parameter subject: For SMTP mail, where another subject under the same key is another message.
+    package init(_ envelope: borrowing Envelope, key: [UInt8], user: String, subject: [UInt8]? = nil) {
         var input = FingerprintInput(envelope)
         input.add(key)
         input.add(Array(user.utf8))
         self = input.fingerprint(.key)
+        guard let subject else { return }
+        input.add(subject)
+        subjectHash = max(1, UInt32(truncatingIfNeeded: input.fingerprint(.key).low))
     }
+
+    var withSubject: MessageFingerprint { MessageFingerprint(kind, high: high ^ UInt64(subjectHash), low: low) }
+    /// The fingerprint as 0.5.0 computes it.
+    var withoutSubject: MessageFingerprint { MessageFingerprint(kind, high: high, low: low) }
 }
 
 /// The input of the hash. Each part is prefixed with its length, so different parts never give the same bytes.

@@ -11,6 +11,22 @@ extension Deduplicator {
     /// The gossip key by which a node announces that it has enabled lookups.
     private static let keyLookupsGossipKey = "key-lookups"
 
+    /// The gossip key by which a node announces that its keys cover the subject. Nodes of 0.5.0 lack it.
+    static let keySubjectsGossipKey = "key-subjects"
+
+    /// The fingerprint under which SMTP mail with a key is looked up and accepted. It leaves the subject out if a node of
+    /// 0.5.0 may have accepted the original or may get the retry.
+    func resolveSubject(of key: MessageFingerprint, _ cluster: ClusterNode, at now: Instant) -> MessageFingerprint {
+        if accepts.originalAccept(key.withSubject, at: now) != nil { return key.withSubject }
+        // `keySubjectsGossipKey` arrives before `state`, so a peer that has not gossiped yet does not count.
+        let hasOldPeer = acceptReportPeers(cluster).contains {
+            cluster.gossip.value(Self.keySubjectsGossipKey, of: $0) == nil
+                && cluster.gossip.value("state", of: $0) != nil
+        }
+        return hasOldPeer || accepts.originalAccept(key.withoutSubject, at: now) != nil
+            ? key.withoutSubject : key.withSubject
+    }
+
     /// Announces the key of a message whose accept has just been committed.
     mutating func announceIdempotencyKey(
         _ key: MessageFingerprint, of message: MessageKey, _ queue: borrowing MessageQueue, _ cluster: ClusterNode,

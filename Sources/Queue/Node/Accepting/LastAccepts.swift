@@ -112,25 +112,28 @@ extension Deduplicator {
 
     func acceptReportPeers(_ cluster: ClusterNode) -> [ReplicaID] { cluster.otherNodes.filter(cluster.isConnected) }
 
-    /// Whether another node may still have to report accepts of a lost node to this one.
+    /// Whether another node may still have to report accepts of a lost node to this one. Call it before looking a
+    /// fingerprint up, because it may doubt accepts.
     mutating func awaitsAcceptReports(at now: Now, _ journals: JournalTable, _ cluster: ClusterNode) -> Bool {
-        if !lostPeerReports.journalsAwaitingTakeover.isEmpty, checkForPendingTakeovers(journals, cluster, now) {
-            return true
+        if !lostPeerReports.journalsAwaitingTakeover.isEmpty {
+            reviewPendingTakeovers(journals, cluster, now)
+            if !lostPeerReports.journalsAwaitingTakeover.isEmpty { return true }
         }
         return lostPeerReports.hasLostPeers
             && lostPeerReports.awaitsReport(from: acceptReportPeers(cluster), at: now.instant)
     }
 
-    /// Whether a journal still awaits a takeover. After a full cluster outage, the last accepts of a node that
-    /// starts late are only on its own disk. A takeover either copies them here or discards them.
-    private mutating func checkForPendingTakeovers(_ journals: JournalTable, _ cluster: ClusterNode, _ now: Now) -> Bool
-    {
+    /// Ends the wait for journals that were renewed or taken over. After a full cluster outage, the last accepts of a node
+    /// that starts late are only on its own disk. A takeover either copies them here or discards them.
+    mutating func reviewPendingTakeovers(_ journals: JournalTable, _ cluster: ClusterNode, _ now: Now) {
         let isOverdue = now.instant - startedAt > cluster.settings.lease * 2
-        for id in lostPeerReports.journalsAwaitingTakeover {
-            let awaitsTakeover =
-                journals[id]?.isSealed == false && cluster.journals[id]?.isLastWriterStillOwner == false
-            if isOverdue || !awaitsTakeover { lostPeerReports.stopAwaitingTakeover(id) }
+        for (id, accepter) in lostPeerReports.journalsAwaitingTakeover {
+            let isRenewed = cluster.journals[id]?.isLastWriterStillOwner
+            if !isOverdue, journals[id]?.isSealed == false, isRenewed == false { continue }
+            lostPeerReports.stopAwaitingTakeover(id)
+            // A first owner that still holds its journal has kept running, and has answered its clients.
+            if isRenewed == true, cluster.journals[id]?.copy.lastEpoch == 1 { continue }
+            accepts.expectResubmission(by: accepter, journals, at: startedAt) { $0 <= id }
         }
-        return !lostPeerReports.journalsAwaitingTakeover.isEmpty
     }
 }

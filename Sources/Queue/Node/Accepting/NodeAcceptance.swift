@@ -46,6 +46,10 @@ extension Node {
         {
             return refuse(ticket, submission, with: refusal)
         }
+        if let key = submission.fingerprint, key.subjectHash != 0 {
+            let resolved = duplicates.resolveSubject(of: key, cluster, at: now.instant)
+            return handleSubmission(ticket, submission.replacing(fingerprint: resolved))
+        }
         if duplicates.beginKeyLookup(ticket, submission, &turn) { return }
         if !interceptResubmission(ticket, submission) { accept(ticket, submission) }
     }

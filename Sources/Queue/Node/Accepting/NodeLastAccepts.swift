@@ -22,9 +22,25 @@ extension Node {
         }
     }
 
+    /// Called when a draining node's clients have all left. Without it, the end of this process would put its last
+    /// accepts in doubt, and identical messages would be dropped as repeats.
+    mutating func announceAllAnswered(in current: JournalID) {
+        let me = duplicates.accepts.accepterIndex(of: configuration.replica)
+        guard duplicates.accepts.confirmAnswers(by: me, upTo: current) else { return }
+        // Nodes without a copy of this journal may have one of the journal before it.
+        for peer in duplicates.acceptReportPeers(cluster) { turn.send(.taken(current, []), to: peer) }
+        // A frame that cannot be written would hold up the handover.
+        if !diskSpace.isLow { journals.appendFinalAnswered(to: current) }
+    }
+
     // MARK: Receiving reports
 
-    mutating func acceptsConfirmed(_ messages: [ConfirmedAccept], in journal: JournalID) {
+    mutating func acceptsConfirmed(_ messages: [ConfirmedAccept], in journal: JournalID, by peer: ReplicaID) {
+        // Only `announceAllAnswered` sends an empty list, which 0.5.0 ignores.
+        if messages.isEmpty {
+            let accepter = duplicates.accepts.accepterIndex(of: peer)
+            duplicates.accepts.confirmAnswers(by: accepter, upTo: journal)
+        }
         for message in messages {
             duplicates.accepts.addDeduplicationEntry(
                 RecentAccepts.Entry(

@@ -12,14 +12,13 @@ extension Node {
     /// waits until it is known whether the original was committed.
     mutating func interceptResubmission(_ ticket: Ticket, _ submission: Submission) -> Bool {
         guard let fingerprint = submission.fingerprint else { return false }
+        let awaitsReports = duplicates.awaitsAcceptReports(at: now, journals, cluster)
         if let first = duplicates.accepts.originalAccept(fingerprint, at: now.instant) {
             if duplicates.isCommitted(first, journals, cluster) {
                 answerResubmission(ticket, submission, first.id)
                 return true
             }
-        } else if !duplicates.accepts.isReportedByPeer(fingerprint, at: now.instant),
-            !duplicates.awaitsAcceptReports(at: now, journals, cluster)
-        {
+        } else if !duplicates.accepts.isReportedByPeer(fingerprint, at: now.instant), !awaitsReports {
             return false
         }
         duplicates.waitingResubmissions.add(ticket, submission, fingerprint, at: now.instant)

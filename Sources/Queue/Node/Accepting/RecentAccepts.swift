@@ -149,8 +149,20 @@ struct RecentAccepts: Sendable {
         _ node: ReplicaID, lastAlive: Instant? = nil, _ journals: JournalTable, at now: Instant
     ) {
         guard let number = accepters.firstIndex(where: { $0.node == node }) else { return }
+        expectResubmission(by: number, lastAlive: lastAlive, journals, at: now) { _ in true }
+    }
+
+    /// The same for the accepts of some journals. The others stay undoubted.
+    mutating func expectResubmission(
+        by number: Int, lastAlive: Instant? = nil, _ journals: JournalTable, at now: Instant,
+        in isMeant: (JournalID) -> Bool
+    ) {
         let answeredAfter = RecentAccepts.maximumReplyDelay + accepters[number].recordingDelay
         for entry in accepters[number].presumedAnsweredAccepts.drain() {
+            guard isMeant(entry.journal) else {
+                accepters[number].presumedAnsweredAccepts.append(entry)
+                continue
+            }
             if let lastAlive, lastAlive - entry.at > answeredAfter { continue }
             if entry.isKeylessRequest(pastReplyDelayAt: lastAlive ?? now), entry.isAnsweredRequest(journals) {
                 continue
@@ -185,8 +197,14 @@ struct RecentAccepts: Sendable {
         return nil
     }
 
-    mutating func expectResubmissionOfAll(_ journals: JournalTable, at now: Instant) {
-        for node in accepters.map(\.node) { expectResubmission(node, journals, at: now) }
+    /// Forgets a node's undoubted accepts in this journal and earlier ones, because it has sent all their replies.
+    ///
+    /// - Returns: Whether there were any.
+    @discardableResult
+    mutating func confirmAnswers(by accepter: Int, upTo journal: JournalID) -> Bool {
+        let count = accepters[accepter].presumedAnsweredAccepts.count
+        accepters[accepter].presumedAnsweredAccepts.removeAll { $0.journal <= journal }
+        return accepters[accepter].presumedAnsweredAccepts.count < count
     }
 
     /// The nodes that have recent accepts which are not doubted.

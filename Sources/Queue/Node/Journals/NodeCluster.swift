@@ -84,8 +84,9 @@ extension Node {
             turn.log(.ownershipLost(id, epoch: epoch, reason))
         }
         let isTransferred = transfers.end(id) != nil && reason == .released
-        // Expect resubmissions, unless the journal was retired (`buried`) or transferred, in which case no client awaits a reply.
-        if reason != .buried, !isTransferred {
+        let isHandedOverInTime = reason == .released && isDrainingInTime
+        // Expect resubmissions, unless the journal was retired (`buried`) or given up in good order, which costs no client its reply.
+        if reason != .buried, !isTransferred, !isHandedOverInTime {
             let lastAlive = reason == .released ? now.instant : nil
             duplicates.accepts.expectResubmission(
                 configuration.replica, lastAlive: lastAlive, journals, at: now.instant)

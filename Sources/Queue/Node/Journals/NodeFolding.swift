@@ -73,8 +73,19 @@ extension Node {
         case .checkpoint(let retained):
             fold(checkpoint: frame, retained: retained, of: id)
         case .cursor(let cursor): journals.setCursor(cursor, of: id)
-        case .answered(let offset): journals[id]?.clientReplyOffsets.record(upTo: offset)
-        case .uncertain(let command): duplicates.fold(uncertain: command.message, &queue)
+        case .answered(let offset, let isFinal):
+            journals[id]?.clientReplyOffsets.record(upTo: offset)
+            if isFinal, let accepter = journals[id]?.acceptingNodeIndex {
+                duplicates.accepts.confirmAnswers(by: accepter, upTo: id)
+            }
+        case .uncertain(let command):
+            duplicates.fold(uncertain: command.message, &queue)
+            // Only the first owner has seen the client leave. A final `answered` frame must not cover this message.
+            if frame.header.epoch == 1, command.reason == DuplicateCause.noReply.rawValue,
+                let accepter = journals[id]?.acceptingNodeIndex
+            {
+                _ = duplicates.accepts.expectResubmission(command.message, acceptedBy: accepter)
+            }
         case .note(let note): journals.fold(note, in: frame.offset..<frame.end, of: id)
         case .gap: journals[id]?.usage.recordGap()
         case .body: journals[id]?.usage.adjustUnreferencedBodyCount(1)

@@ -67,6 +67,9 @@ extension Node {
         ensureCurrentJournal()
     }
 
+    /// Whether a drain is in progress that has not had to cut off any client.
+    var isDrainingInTime: Bool { state == .draining && !draining.isOverdue }
+
     /// Releases every journal with nothing in flight. The node is drained when it owns none. If a claim sent before the drain wins
     /// a journal later, that journal is released too.
     mutating func handOverIdleJournals() {
@@ -79,8 +82,11 @@ extension Node {
                 && !busy.contains(id)
                 && (id != journals.current || draining.haveSessionsEnded || state == .stalled)
             guard isQuiet else { continue }
-            if !held.clientReplyOffsets.isRecorded, state == .draining, !draining.isOverdue, !diskSpace.isLow {
-                journals.appendAnswered(upTo: held.clientReplyOffsets.end, to: id)
+            if isDrainingInTime {
+                if id == journals.current { announceAllAnswered(in: id) }
+                if let replies = journals[id]?.clientReplyOffsets, !replies.isRecorded, !diskSpace.isLow {
+                    journals.appendAnswered(upTo: replies.end, to: id)
+                }
                 guard journals[id]?.pendingCommitActions.isEmpty == true else { continue }
             }
             draining.countReleased(held.retainedMessageCount)

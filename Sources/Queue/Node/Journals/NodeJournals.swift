@@ -60,6 +60,7 @@ extension Node {
     /// Publishes this node's state and features by gossip. Peers use them to choose replicas.
     mutating func publishState() {
         versions.announce(&cluster)
+        cluster.publishGossip(Deduplicator.keySubjectsGossipKey, Array("1".utf8))
         cluster.publishGossip("state", Array(state.rawValue.utf8))
         cluster.publishGossip("disk", Array((diskSpace.isLow ? "low" : "ok").utf8))
         cluster.publishGossip("zone", Array(configuration.zone.utf8))

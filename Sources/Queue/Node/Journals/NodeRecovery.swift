@@ -59,16 +59,15 @@ extension Node {
                 // A retired journal has no unfinished messages, even if damage hides their outcomes.
                 if found.isRetired { forgetMessages(of: id) }
                 cluster.recover(id, copy: found.copy, promise: found.promise, at: now.instant)
-                if journals[id]?.isSealed == false, found.copy.replicas?.count ?? 1 > 1 {
-                    duplicates.lostPeerReports.awaitTakeover(of: id)
+                if let held = journals[id], !held.isSealed, found.copy.replicas?.count ?? 1 > 1 {
+                    duplicates.lostPeerReports.awaitTakeover(of: id, from: held.acceptingNodeIndex)
                 }
                 if found.copy.isEmpty, configuration.replicas == 1, cluster.otherNodes.isEmpty {
                     perform(cluster.deleteEmptyJournal(id, at: now.instant))
                 }
             }
         }
-        // This process has restarted, and other nodes may have too, so any recent 250 reply may have been lost.
-        duplicates.accepts.expectResubmissionOfAll(journals, at: now.instant)
+        duplicates.expectResubmissionsAfterStart(journals, cluster, at: now.instant)
         state = .serving
         publishState()
         applyRecords()

@@ -117,6 +117,13 @@ extension JournalTable {
         append(.answered(upTo: offset), to: id, then: .nothing)
         withAnsweredOffsets(in: id) { $0.record(upTo: offset) }
     }
+
+    /// Also written if all messages are finished, because a restarted node reads their accepts too.
+    mutating func appendFinalAnswered(to id: JournalID) {
+        let offset = end(of: id)
+        append(.answered(upTo: offset, isFinal: true), to: id, then: .nothing)
+        withAnsweredOffsets(in: id) { $0.record(upTo: offset) }
+    }
 }
 
 extension CommandRecord {

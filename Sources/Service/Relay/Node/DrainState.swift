@@ -31,6 +31,11 @@ struct DrainState {
 
     init(timeout: Duration) { self.timeout = timeout }
 
+    /// Whether a client of the sending API still waits. The other listeners accept no mail, and serve `baton drain` itself.
+    fileprivate var owesAPIResponse: Bool {
+        httpListeners.contains { $0.listenerName == "api.listen" && $0.owesResponse }
+    }
+
     mutating func cancelTimer(on loop: Loop) {
         if let timer = timer.take() { loop.cancel(timer) }
     }
@@ -136,7 +141,8 @@ extension NodeHost {
             smtpServer?.interruptSessions()
             drainState.phase = .overdue(since: now)
             feed(.drainTimedOut)
-        case .handingOver: if smtpServer?.connectionCount ?? 0 == 0 { feed(.sessionsEnded) }
+        case .handingOver:
+            if smtpServer?.connectionCount ?? 0 == 0, !drainState.owesAPIResponse { feed(.sessionsEnded) }
         case .overdue(let since) where now - since < DrainState.finalCommitGracePeriod: break
         case .overdue, .drained:
             drainState.cancelTimer(on: loop)

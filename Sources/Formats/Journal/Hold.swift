@@ -13,7 +13,7 @@ package struct HoldCause: RawRepresentable, Hashable, Codable, Sendable {
     package static let message = HoldCause(rawValue: "message")
     /// The recipient may have the message already.
     package static let uncertain = HoldCause(rawValue: "uncertain")
-    /// An upstream's rejection needs an operator's decision.
+    /// Releases up to 0.5.0 held mail after a rejection, mostly in a bounce storm.
     package static let rejection = HoldCause(rawValue: "rejection")
     package static let quarantine = HoldCause(rawValue: "quarantine")
     /// The address was not in `recipients.allow`.

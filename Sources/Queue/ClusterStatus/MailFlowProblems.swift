@@ -58,8 +58,8 @@ struct MailFlowProblems {
         let usable = status.upstreams.filter { !$0.isOutOfService }
         guard status.copies.liveNodes >= status.copies.quorum, !usable.isEmpty else { return true }
         let isStuck = flow.all.stuck + flow.rejectedInRow >= FlowCounts.minimumSampleSize
-        let isAllHeld = status.queue.held > 0 && usable.allSatisfy { $0.bounceStorm != nil }
-        return isIdle && (isStuck || isAllHeld || outcomes.all.severity == .degraded)
+        let isAllRejected = status.queue.retrying > 0 && usable.allSatisfy { $0.bounceStorm != nil }
+        return isIdle && (isStuck || isAllRejected || outcomes.all.severity == .degraded)
     }
 
     /// Mail that has left late shows a present fault only while the next is on its way, and none has been in time.

@@ -126,10 +126,10 @@ struct FailoverTests {
     @Test("what refuses nearly everything is not believed, until a person says that it is mended")
     func storm() throws {
         let probe = NodeProbe("up").started()
-        let isBounceStorm = { probe.status.problems.contains { $0.name == "bounce-storm" } }
+        let isBounceStorm = { probe.status.upstreams[0].bounceStorm != nil }
         #expect(try Set(refused(50, probe)) == ["bounced"])
         #expect(!isBounceStorm())
-        #expect(try refused(1, probe) == ["held"])
+        #expect(try refused(1, probe) == ["deferred"])
         #expect(isBounceStorm())
         probe.feed(.resetTrust(upstream: "up", provider: "google"))
         #expect(isBounceStorm(), "one provider's word ends no storm")

@@ -81,8 +81,8 @@ struct IncidentTests: TwoTiers {
         #expect(probe.results(id) == ["deferred", "deferred"])
     }
 
-    @Test("without another upstream, a run of rejections holds the mail and withdraws its suppressions")
-    func holds() throws {
+    @Test("without another upstream, a run of rejections defers the mail and withdraws its suppressions")
+    func defers() throws {
         let probe = NodeProbe("main") { $0.bounces.send = false }.started()
         for number in [0, 0, 1, 1] { try send(probe, to: "ann@firm\(number).example", main: disabled) }
         probe.advance(.seconds(2))
@@ -91,9 +91,8 @@ struct IncidentTests: TwoTiers {
         #expect(probe.status.upstreams[0].bounceStorm == "554 5.7.1 Disabled by user from the control panel")
         #expect(probe.status.upstreams[0].state == .partial)
         try send(probe, to: "bob@firm0.example", main: .delivered)
-        probe.advance(.seconds(2))
-        #expect(probe.suppressionCount == 0 && probe.status.queue.held == 10)
-        #expect(probe.problems == ["bounce-storm"], "the held mail still needs the operator")
+        try answer(probe, for: .seconds(2), main: .delivered)
+        #expect(probe.suppressionCount == 0 && probe.status.upstreams[0].sent == 11 && probe.problems.isEmpty)
     }
 
     @Test("a fallback that sees only the mail that both reject has no bounce storm")

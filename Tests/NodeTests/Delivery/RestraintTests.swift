@@ -44,7 +44,7 @@ struct RestraintTests: TwoTiers {
         for number in 0..<60 {
             #expect(try send(probe, from: "s\(number)@a.example", to: "ann@firm.example", main: virus) == ["main"])
         }
-        #expect(probe.status.queue.held == 10 && probe.problems == ["bounce-storm"])
+        #expect(probe.status.queue.retrying == 10 && probe.problems == ["bounce-storm"])
     }
 
     @Test("an authoritative filter's verdict on the content suppresses nobody")
@@ -135,7 +135,7 @@ struct RestraintTests: TwoTiers {
             if deliversOtherMail { try send(probe, from: "app@b.example", to: "ann@firm.example", main: .delivered) }
         }
         #expect(probe.notices.count == (deliversOtherMail ? 80 : 50))
-        #expect(probe.status.queue.held == (deliversOtherMail ? 0 : 30))
+        #expect(probe.status.queue.retrying == (deliversOtherMail ? 0 : 30))
     }
 
     @Test("mail that is deferred as spam counts as waiting, unlike greylisted mail", arguments: [false, true])
@@ -182,7 +182,7 @@ struct RestraintTests: TwoTiers {
         #expect(try send(probe, from: otherSender, to: "bob@\(otherDomain)", main: .delivered) == ["main"])
     }
 
-    @Test("an authoritative upstream sees all mail first; only its deferrals fail over, and a bounce storm is held")
+    @Test("an authoritative upstream sees all mail first; only its deferrals fail over, and a bounce storm is deferred")
     func authoritative() throws {
         let probe = tiers { $0.upstreams[0].isAuthoritative = true }
         for _ in 0..<20 { #expect(try send(probe, to: "ann@gmail.com", main: deferral) == ["main", "spare"]) }
@@ -195,7 +195,7 @@ struct RestraintTests: TwoTiers {
                     main: upstreamResult(550, "5.7.1", "Rejected", at: .finalDot))
                     == ["main"])
         }
-        #expect(probe.status.upstreams[0].failed == 50 && probe.status.queue.held == 10)
+        #expect(probe.status.upstreams[0].failed == 50 && probe.status.queue.retrying == 10)
     }
 
     @Test(

@@ -50,14 +50,14 @@ struct LosingStreakTests: TwoTiers {
         #expect(probe.merged.problems == [])
     }
 
-    @Test("delivered bounces do not prevent a bounce storm's hold")
+    @Test("delivered bounces do not prevent a bounce storm")
     func storm() throws {
         let probe = single(bounces: true)
         for number in 0..<6 {
             try send(probe, to: "ann@b\(number).example", main: rejection)
             if number < 4 { probe.end(try probe.transaction(), .delivered) }
         }
-        #expect(probe.status.queue.held == 2)
+        #expect(probe.status.queue.retrying == 2)
     }
 
     @Test("one sender's streak outlasts other senders' deliveries, until a reset")

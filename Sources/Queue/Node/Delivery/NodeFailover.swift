@@ -1,3 +1,4 @@
+internal import Journal
 internal import Primitives
 internal import Routing
 internal import SMTP
@@ -28,7 +29,8 @@ extension Node {
         let isFiltered =
             failure.cause == .spam
             && router.monitor.deliversOtherMail(lane, to: job.provider, at: now.instant)
-        if decision == .bounce, !isChecked, !isFiltered, !outbound[lane].isDirect,
+        let isRepeated = queue[job.message].recipients[Int(failed[0].recipient)].hasUnbelievedRejection
+        if decision == .bounce, !isChecked, !isFiltered, !isRepeated, !outbound[lane].isDirect,
             failed.contains(where: \.isPermanent)
         {
             router.monitor.record(
@@ -40,7 +42,11 @@ extension Node {
                 settlement.verdicts.append((one.recipient, .notSent(reply, "")))
                 settlement.continuingRecipients.append(one.recipient)
             } else if decision == .bounce, one.isPermanent {
-                let verdict = bounceOrHold(one, of: job, isChecked: isChecked)
+                // Spam has had its second opinion, or may get none.
+                let spam = job.failures?.first { $0.cause == .spam }
+                let hasChoice = isChecked || router.hasOtherUpstream(for: job, than: lane, queue, now)
+                let verdict = bounceOrDefer(
+                    one, of: job, isChecked: isChecked, onlyUpstream: hasChoice ? spam?.upstream : nil)
                 settlement.verdicts.append((one.recipient, verdict))
             } else {
                 settlement.verdicts.append((one.recipient, .deferred(reply)))
@@ -82,27 +88,43 @@ extension Node {
         }
     }
 
-    /// The verdict for a permanent rejection that does not clearly concern the recipient. During a bounce storm the mail is held
-    /// instead of bounced, and the suppressions caused by the storm's first rejections are withdrawn.
-    mutating func bounceOrHold(_ failed: FailedRecipient, of job: Job, isChecked: Bool) -> Verdict {
-        let reply = failed.failure.reply
+    /// The verdict for a permanent rejection that does not clearly concern the recipient. Mail that has met a bounce storm is deferred
+    /// until its lifetime ends, because a restart or a pause in the traffic makes the node forget the storm.
+    ///
+    /// - Parameter onlyUpstream: Where the mail must be retried, if its rejection may not fail over.
+    mutating func bounceOrDefer(_ failed: FailedRecipient, of job: Job, isChecked: Bool, onlyUpstream: UpstreamID?)
+        -> Verdict
+    {
+        let (reply, lane) = (failed.failure.reply, failed.failure.upstream)
+        let recipient = queue[job.message].recipients[Int(failed.recipient)]
+        var rejection = recipient.pendingRejection ?? PendingRejection()
         let storm = ((job.failures ?? []) + [failed.failure]).first {
             router.monitor.results[$0.upstream].isBounceStorm(at: now.instant)
         }
-        let lane = (storm ?? failed.failure).upstream
-        guard storm != nil else {
-            guard failed.isUnknownUser else { return .failed(reply) }
-            let address = queue[job.message].recipients[Int(failed.recipient)].address
-            if !isChecked { router.monitor.record(.uncheckedUnknownUser(address), of: lane, at: now.instant) }
-            return verdict(forUnknownUser: address, reply, of: job, at: lane)
+        if let storm {
+            rejection.stormUpstream = outbound[storm.upstream].upstream.name
+            recordBounceStorm(at: storm.upstream)
         }
-        if router.monitor.results[lane].lastBounceStormHoldAt.map({ now.instant - $0 > .hours(1) }) ?? true {
+        guard rejection.stormUpstream.isEmpty else {
+            if let onlyUpstream {
+                rejection.onlyUpstream = outbound[onlyUpstream].upstream.name
+                rejection.isProvisional = false
+            }
+            return .deferredAfterRejection(reply, rejection)
+        }
+        guard failed.isUnknownUser else { return .failed(reply) }
+        if !isChecked { router.monitor.record(.uncheckedUnknownUser(recipient.address), of: lane, at: now.instant) }
+        return verdict(forUnknownUser: recipient.address, reply, of: job, at: lane)
+    }
+
+    /// Also withdraws the suppressions that the storm's first rejections have caused.
+    private mutating func recordBounceStorm(at lane: UpstreamID) {
+        if router.monitor.results[lane].lastBounceStormDeferralAt.map({ now.instant - $0 > .hours(1) }) ?? true {
             let name = outbound[lane].upstream.name
             turn.log(.bounceStorm(name, results: router.monitor.results[lane].rejectionSummary))
         }
-        let addresses = router.monitor.recordBounceStormHold(by: lane, at: now.instant)
+        let addresses = router.monitor.recordBounceStormDeferral(by: lane, at: now.instant)
         withdrawSuppressions(of: addresses)
-        return .heldAfterRejection(reply)
     }
 
     /// Bounces and suppresses an unknown address, unless an outage of its provider explains the reply.

@@ -223,7 +223,7 @@ extension Node {
             let failure = TransactionFailure(upstream: lane, reply: reply, stage: stage)
             let failed = FailedRecipient(
                 recipient: recipient, failure: failure, isUnknownUser: isUnknownUser && stage == .rcpt)
-            let verdict = bounceOrHold(failed, of: job, isChecked: false)
+            let verdict = bounceOrDefer(failed, of: job, isChecked: false, onlyUpstream: lane)
             if stage == .finalDot { found.contentVerdict = verdict }
             return verdict
         case .retrySameUpstream, .observeFilter:

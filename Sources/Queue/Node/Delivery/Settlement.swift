@@ -9,8 +9,6 @@ enum Verdict: Sendable {
     case failed(Reply)
     /// Rejected permanently, but retried.
     case deferredAfterRejection(Reply, PendingRejection)
-    /// Rejected permanently but held for an operator, during a bounce storm.
-    case heldAfterRejection(Reply)
     case expired(Reply)
     /// The final dot was sent, but the upstream never replied.
     case unanswered(String)
@@ -60,7 +58,7 @@ struct Settlement: Sendable {
 extension Verdict {
     var reply: Reply? {
         switch self {
-        case .delivered(let reply), .deferred(let reply), .failed(let reply), .heldAfterRejection(let reply),
+        case .delivered(let reply), .deferred(let reply), .failed(let reply),
             .deferredAfterRejection(let reply, _), .expired(let reply),
             .stillWaiting(let reply), .suppressed(let reply):
             reply
@@ -93,7 +91,7 @@ extension Verdict {
     var status: Journal.RecipientResult.Status {
         switch self {
         case .delivered: .delivered
-        case .deferred, .deferredAfterRejection, .heldAfterRejection: .deferred
+        case .deferred, .deferredAfterRejection: .deferred
         case .failed, .bouncedByOperator, .suppressed: .failed
         case .expired: .expired
         case .unanswered: .unanswered

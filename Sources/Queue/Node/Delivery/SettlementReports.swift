@@ -21,7 +21,7 @@ extension Settlement {
         case .failed, .suppressed: cause = .refused
         case .expired: cause = .expired
         case .bouncedByOperator(let reason): cause = .givenUp(reason)
-        case .heldAfterRejection, .unanswered, .notSent: return nil
+        case .unanswered, .notSent: return nil
         }
         return wanted.wantsNotification(.failure) ? cause : nil
     }

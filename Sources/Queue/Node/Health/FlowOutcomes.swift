@@ -30,7 +30,10 @@ struct FlowFindings {
             suppressedCount += 1
             loss = loss ?? MessageOutcome(.doubtful, of: queue[key].id, reason: .init(text: result.shortReply))
         }
-        guard result.status == .failed || result.isHeld, !result.isSuppressed, let lane else { return }
+        let isInStorm = result.code >= 500 && result.pendingRejection?.stormUpstream.isEmpty == false
+        guard result.status == .failed || isInStorm && result.attemptCount <= 1, !result.isSuppressed, let lane else {
+            return
+        }
         // A filter that does its job is no illness, unless a bounce storm casts doubt on it.
         let isVerdict =
             meaning.isFilterVerdict
@@ -38,7 +41,7 @@ struct FlowFindings {
             || queue[key].recipients[Int(result.recipientIndex)].pendingRejection?.isProvisional == true
         let reason = FlowCounts.Reason(text: result.shortReply, upstream: router.upstreams[lane].name)
         let domain = queue[key].recipients[Int(result.recipientIndex)].address.domainHash
-        if result.isHeld || !isRecipientsFault && !isVerdict {
+        if isInStorm || !isRecipientsFault && !isVerdict {
             failedCount += 1
             loss = MessageOutcome(.failed, of: queue[key].id, reason: reason)
         } else if failedCount == 0 {

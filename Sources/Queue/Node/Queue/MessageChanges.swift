@@ -60,9 +60,6 @@ extension Message {
         case .deferred:
             result.retryAt = now.wall + wait
             recipients[recipient].state = .waiting(until: now.instant + wait)
-        case .heldAfterRejection:
-            result.isHeld = true
-            hold(recipient, after: result)
         case .unanswered:
             isUncertain = true
             pendingCommand?.wasUnanswered = true

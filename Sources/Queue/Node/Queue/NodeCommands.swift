@@ -71,7 +71,7 @@ extension Node {
         }
     }
 
-    private mutating func retry(_ targets: [Int], of key: MessageKey) -> CommandAnswer {
+    mutating func retry(_ targets: [Int], of key: MessageKey) -> CommandAnswer {
         guard targets.contains(where: { queue[key].recipients.state($0) != .held }) else { return .nothingToDo }
         waits.makeDue(targets, of: key, &queue, now)
         // Forcing sends a parked recipient as a probe of its destination.

@@ -131,6 +131,21 @@ extension Recipient {
     /// Whether the recipient is still queued after a permanent rejection.
     var hasUnbelievedRejection: Bool { accessRefusedSince != nil || pendingRejection != nil }
 
+    /// Whether the recipient waits for a retry after a permanent rejection.
+    var isDeferredAfterRejection: Bool {
+        switch state {
+        case .waiting, .parked, .stalled: pendingRejection != nil || lastReply.hasPrefix(bytes: "5")
+        case .busy, .held, .finished: false
+        }
+    }
+
+    /// A pending rejection counts, because later tries may have reached another upstream, or none.
+    func wasLastAtOrRejected(by name: String) -> Bool {
+        upstream == name
+            || !isFinished && !name.isEmpty
+                && pendingRejection.map { $0.stormUpstream == name || $0.onlyUpstream == name } == true
+    }
+
     /// The upstream that an operator chose instead of the route, until the next outcome; empty if there is none.
     var redirectUpstream: String {
         get { rareState?.redirectUpstream ?? "" }

@@ -141,27 +141,11 @@ extension UpstreamSnapshot {
         }
     }
 
-    /// Reports a bounce storm that has held mail. The report stays while mail is held, up to a day after the storm's last hold.
-    func bounceStormProblem(hasHeldMail: Bool) -> Problem? {
+    /// Nil unless a bounce storm has deferred mail, and still lasts.
+    var bounceStorm: (results: String, reply: String?)? {
         let results = router.monitor.results[lane]
-        let isStorm = results.isBounceStorm(at: now.instant)
-        guard let hold = results.lastBounceStormHoldAt, isStorm || hasHeldMail && now.instant - hold < .days(1) else {
-            return nil
-        }
-        return Problem(
-            .bounceStorm, severity: hasHeldMail ? .degraded : .warning, subject: name,
-            summary: isStorm
-                ? "\(name) rejects nearly all mail: \(results.rejectionSummary) results are 5xx replies that do not clearly concern a recipient"
-                : "\(name) rejected nearly all mail for a while, and that mail is still held",
-            remoteReply: isStorm ? results.failureStreak.lastReply?.description : nil,
-            effect: "mail rejected this way is held, not bounced",
-            automaticAction: "keeps sending, and stops holding mail once deliveries succeed again",
-            remedy: [
-                .step("find the cause", run: "baton upstreams show \(name)"),
-                .step("once it is fixed", run: "baton upstreams reset \(name)"),
-                .step("then", run: "baton queue release --upstream \(name)"),
-                .step("if the rejections are correct", run: "baton queue bounce --upstream \(name)"),
-            ])
+        guard results.lastBounceStormDeferralAt != nil, results.isBounceStorm(at: now.instant) else { return nil }
+        return (results.rejectionSummary, results.failureStreak.lastReply?.description)
     }
 
     /// The problem is reported while the upstream is silent, and afterwards while unconfirmed mail from that period is kept.

@@ -3,20 +3,21 @@ internal import Routing
 
 /// Collects this node's problems for `status`.
 extension Node {
-    func problems(_ counts: QueueStatus, at now: Now) -> [Problem] {
+    func problems(_ counts: QueueStatus, _ stormMail: StormMail, at now: Now) -> [Problem] {
         let diskProblem = diskWatch.problem(isWithdrawn: state == .stalled)
         var problems: [Problem] = []
         for lane in outbound.upstreamIDs {
             let report = report(onUpstream: lane, at: now)
             let found = report.problems(
                 denial: egress.denialProblem(lane, peers: placement(at: now).candidates, router, at: now),
-                hasHeldMail: counts.held > 0, isDiskSlow: diskProblem != nil,
+                isDiskSlow: diskProblem != nil,
                 isOnlyUpstream: configuration.upstreams.count == 1)
             problems += found.map { $0.concerning(upstream: report.name) }
             if let problem = report.missingFeedbackProblem(counts) {
                 problems.append(problem.concerning(upstream: report.name))
             }
         }
+        problems += bounceStormProblems(stormMail, at: now)
         if configuration.upstreams.isEmpty {
             problems.append(
                 Problem(
@@ -54,6 +55,17 @@ extension Node {
                     remedy: ["reinstall the newer version"]))
         }
         return problems
+    }
+
+    /// A storm's mail is reported even if its upstream is disabled or removed, because it may have no other.
+    private func bounceStormProblems(_ mail: StormMail, at now: Now) -> [Problem] {
+        var storms: [String: (results: String, reply: String?)] = [:]
+        for lane in outbound.upstreamIDs where !router.monitor.health[lane].isDisabledOrRemoved {
+            storms[outbound[lane].upstream.name] = report(onUpstream: lane, at: now).bounceStorm
+        }
+        return Set(storms.keys).union(mail.byUpstream.keys).sorted().map {
+            .bounceStorm(at: $0, storms[$0], mail: mail.byUpstream[$0])
+        }
     }
 
     /// One problem for each upstream that a mailbox provider blocks, or that is recovering from a block.

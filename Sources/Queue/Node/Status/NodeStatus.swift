@@ -203,7 +203,7 @@ extension Node {
             bans: banCount(at: now),
             newJournalReplicaCount: replicasForNewJournal(now)?.count ?? 0,
             diskFree: diskSpace.free, diskTotal: diskSpace.total,
-            problems: problems(queue, at: now),
+            problems: problems(queue, count.stormMail, at: now),
             counters: statistics.allCounters(namedBy: router),
             flow: flow.report(with: count.overdue, limit: router.overdueThreshold, at: now.instant),
             outcomes: flow.outcomes(with: count.overdue, since: began, at: now.instant),

@@ -126,7 +126,7 @@ extension Problem.Kind {
             )
         case .upstreamLoginFailed: Self.outage(rank: 11, above: [.upstreamDown, .upstreamRefusing, .upstreamFailing])
         case .upstreamDown: Self.outage(rank: 12, above: [.upstreamRefusing, .upstreamFailing])
-        // Nothing explains a bounce storm, because its held mail needs the operator even after the outage. Without a reply, the storm
+        // Nothing explains a bounce storm, because its mail may still wait after the outage. Without a reply, the storm
         // is over.
         case .bounceStorm:
             Self.outage(

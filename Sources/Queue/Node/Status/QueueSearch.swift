@@ -235,7 +235,7 @@ package struct QueueSearch: Sendable {
             if let provider = filter.provider, !matchesDomainOrProvider(provider, recipient.address, providers) {
                 return false
             }
-            return filter.upstream.map { $0 == recipient.upstream } ?? true
+            return filter.upstream.map(recipient.wasLastAtOrRejected(by:)) ?? true
         }
     }
 

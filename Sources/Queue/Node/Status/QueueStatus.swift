@@ -90,6 +90,7 @@ package struct QueueStatus: Codable, Hashable, Sendable {
 package struct IncrementalQueueCount: Sendable {
     package fileprivate(set) var status = QueueStatus()
     fileprivate(set) var overdue = OverdueMail()
+    fileprivate(set) var stormMail = StormMail()
     fileprivate var oldest: MessageID?
     fileprivate var nextSlot = 0
 
@@ -110,6 +111,7 @@ extension Node {
         let listed = journals.journalsReportedHere(at: now, cluster)
         var status = count.status
         var overdue = count.overdue
+        var stormMail = count.stormMail
         var survey = OverdueClassifier(of: self, listed: listed, at: now)
         var cancelled = status.cancelled
         var oldest: (id: MessageID, key: MessageKey)?
@@ -126,12 +128,14 @@ extension Node {
                 return
             }
             survey.count(message, of: self, into: &overdue)
+            if message.attempts > 0 { stormMail.add(message) }
             let state = queue.state(of: message, jobs, at: now)
             status.add(message, in: state, at: now)
             if state != .scheduled, oldest.map({ message.id < $0.id }) ?? true { oldest = (message.id, key) }
         }
         status.cancelled = cancelled
         count.overdue = overdue
+        count.stormMail = stormMail
         if let oldest, count.oldest.map({ oldest.id < $0 }) ?? true {
             count.oldest = oldest.id
             status.oldest = QueueStatus.Oldest(queue[oldest.key], at: now)

@@ -7,13 +7,12 @@ extension UpstreamSnapshot {
     /// - Parameters:
     ///   - denial: The finding that the upstream refuses only this node.
     ///   - isDiskSlow: Whether the disk explains a growing queue.
-    func problems(denial: Problem?, hasHeldMail: Bool, isDiskSlow: Bool, isOnlyUpstream: Bool) -> [Problem] {
+    func problems(denial: Problem?, isDiskSlow: Bool, isOnlyUpstream: Bool) -> [Problem] {
         guard !health.isDisabledOrRemoved else { return [] }
         let problems: [Problem?] = [
             circuitProblem() ?? refusalProblem() ?? denial
                 ?? failureProblem(isOnlyUpstream: isOnlyUpstream) ?? failedCheckProblem() ?? pastFailureProblem(),
             isDiskSlow ? nil : saturationProblem(),
-            bounceStormProblem(hasHeldMail: hasHeldMail),
             budgetProblem() ?? quotaProblem(),
             certificateProblem(),
         ]

@@ -59,7 +59,7 @@ struct UpstreamSnapshot {
         status.trouble = trouble
         status.restraints = restraints.restraints
         status.omittedRestraints = restraints.omittedCount
-        status.bounceStorm = bounceStormProblem(hasHeldMail: false).map { $0.remoteReply ?? "" }
+        status.bounceStorm = bounceStorm.map { $0.reply ?? "" }
         let moves = router.monitor.reroutedMail[lane].jobCountsByUpstream.map {
             (router.upstreams[$0.key].name, $0.value)
         }
@@ -105,7 +105,7 @@ struct UpstreamSnapshot {
         if case .down = health.condition { return .down }
         if checks[lane]?.confirmedFailure != nil { return .down }
         if health.isRefusing { return .refusing }
-        if trouble != nil || bounceStormProblem(hasHeldMail: false) != nil {
+        if trouble != nil || bounceStorm != nil {
             return .partial
         }
         if router.monitor.confirmationWatches[lane].state.isWhollySilent { return .partial }

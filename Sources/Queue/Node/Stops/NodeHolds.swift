@@ -25,7 +25,8 @@ extension Node {
         journals.append(.hold, command, changes, of: key, answer, &queue, now)
     }
 
-    /// Ends the stops in the command's scope. A recipient leaves when none remains.
+    /// Ends the stops in the command's scope. A recipient leaves when none remains. Mail that is deferred after a
+    /// rejection is retried.
     mutating func release(_ key: MessageKey, _ pending: PendingCommand) {
         let asked = isMutationEnabled(.releaseEndsAll) ? .everything : pending.command.scope
         let scope = pending.command.verb == .restore ? .only(.cancelled) : asked
@@ -33,9 +34,16 @@ extension Node {
         let releasable = found.filter { position, stops in
             stops.contains(where: scope.ends) && queue[key].isReleasable(position)
         }
+        let rejected = found.filter { position, stops in
+            stops.isEmpty && scope.endsWaits && queue[key].recipients[position].isDeferredAfterRejection
+        }
+        if !rejected.isEmpty {
+            let answer = retry(rejected.map(\.position), of: key)
+            guard !releasable.isEmpty else { return turn.emit(.commandAnswer(pending.submissionTicket, answer)) }
+        }
         if queue[key].isScheduled {
             let isHeld = pending.recipientIndices.contains { queue[key].recipients.state($0) == .held }
-            if releasable.isEmpty, !isHeld, scope.endsSchedule, !pending.command.keepsSendTime {
+            if releasable.isEmpty, !isHeld, scope.endsWaits, !pending.command.keepsSendTime {
                 return sendEarly(key, pending)
             }
             // Only the release of a held recipient keeps its send time.

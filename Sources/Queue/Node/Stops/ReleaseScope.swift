@@ -23,8 +23,8 @@ package enum ReleaseScope: Sendable {
         }
     }
 
-    /// Whether the release also ends the wait for a send time, if nothing holds the message.
-    var endsSchedule: Bool {
+    /// Whether the release also ends the wait for a send time or after a rejection, if nothing holds the message.
+    var endsWaits: Bool {
         switch self {
         case .everything, .named: true
         case .rules, .only: false

@@ -46,7 +46,7 @@ package enum FailoverPolicy {
         case bounce
         /// Bounce, and count the address as bad.
         case bounceUnknownUser, bounceUnknownDomain
-        /// A final verdict: bounce without trying another upstream, but hold the mail during a bounce storm.
+        /// A final verdict: bounce without trying another upstream, but defer the mail during a bounce storm.
         case bounceUnlessStorm
         case retryLater
         /// The rejection may neither bounce the recipient yet, nor fail over.

@@ -147,9 +147,9 @@ extension UpstreamMonitor {
         refusedSenders.add(sender, at: place, now)
     }
 
-    /// Records that a bounce storm has held mail. Returns the addresses that the storm's first rejections called unknown.
-    package mutating func recordBounceStormHold(by upstream: UpstreamID, at now: Instant) -> [Address] {
-        results[upstream].lastBounceStormHoldAt = now
+    /// Records that a bounce storm has deferred mail. Returns the addresses that the storm's first rejections called unknown.
+    package mutating func recordBounceStormDeferral(by upstream: UpstreamID, at now: Instant) -> [Address] {
+        results[upstream].lastBounceStormDeferralAt = now
         defer { results[upstream].failureStreak.unknownUsers = [] }
         return results[upstream].failureStreak.unknownUsers
     }

@@ -55,8 +55,8 @@ package struct RecentResults: Sendable {
     private var count = 0
     private var lastResultAt = Instant(nanoseconds: 0)
     private var lastDelivery: Instant?
-    /// When a bounce storm last held mail.
-    package var lastBounceStormHoldAt: Instant?
+    /// When a bounce storm last deferred mail.
+    package var lastBounceStormDeferralAt: Instant?
     /// When mail may next fail over to the upstream, while it is refusing.
     var nextFailoverAllowedAt = Instant(nanoseconds: 0)
     /// The fraction of transactions whose failure made their mail fail over or be deferred.
@@ -95,7 +95,7 @@ package struct RecentResults: Sendable {
         }
     }
 
-    /// Whether the upstream permanently rejects an implausibly large share of mail. Rejected mail is then held, not bounced.
+    /// Whether the upstream permanently rejects an implausibly large share of mail. Rejected mail is then deferred, not bounced.
     package func isBounceStorm(at now: Instant) -> Bool {
         now - lastResultAt <= RecentResults.retention
             && (unexplainedRejectionBits.nonzeroBitCount > RecentResults.resultWindowSize / 2
@@ -108,9 +108,10 @@ package struct RecentResults: Sendable {
 
     // MARK: Transactions
 
-    /// Returns true if this ends a run of deferrals.
+    /// Returns true if this ends a run of deferrals, or of the rejections of a bounce storm.
     mutating func recordDelivery(at now: Instant) -> Bool {
-        let wasDeferring = defersEverything || failureStreak.deferrals >= RecentResults.bounceStormStreakThreshold
+        let longestRun = max(failureStreak.deferrals, failureStreak.uncheckedRejectionCount)
+        let wasDeferring = defersEverything || longestRun >= RecentResults.bounceStormStreakThreshold
         lastDelivery = now
         // This delivery ends an outage, so stop reporting the outage's last failure.
         if isRefusing { lastFailure = nil }

@@ -94,7 +94,7 @@ package struct UpstreamMonitor: Sendable {
     package mutating func reset(_ upstream: UpstreamID, provider: ProviderID?, at now: Instant) {
         reputation.reset(upstream: upstream, provider: provider, at: now)
         // A reset for one provider clears the upstream's failures too, unless it had a bounce storm or refuses all mail.
-        let isGeneral = results[upstream].lastBounceStormHoldAt != nil || health[upstream].isRefusing
+        let isGeneral = results[upstream].lastBounceStormDeferralAt != nil || health[upstream].isRefusing
         if provider == nil || !isGeneral { forgetFailures(of: upstream) }
         guard provider == nil else { return }
         health[upstream].restoreConnections()

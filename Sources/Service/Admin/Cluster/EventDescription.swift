@@ -41,7 +41,7 @@ struct EventDescription {
         case "upstream-unblocked": "\(fieldValue("provider")) accepts mail from \(fieldValue("upstream")) again"
         case "bounce-storm":
             "\(fieldValue("upstream")) rejects nearly all mail (\(fieldValue("refused"))): "
-                + "the rejected mail is held instead of bounced"
+                + "the rejected mail is deferred instead of bounced"
         case "rule-set": "mail \(fieldValue("mail")): \(fieldValue("action"))\(ruleDetails)"
         case "rule-ended": "mail \(fieldValue("mail")): \(fieldValue("action")) rule removed\(ruleDetails)"
         case "banned":

@@ -181,14 +181,16 @@ struct EgressTests {
         EgressTests.expectCleanEnd(simulation)
     }
 
-    @Test("if every node is on a blocklist, each tries once and the mail then bounces")
+    @Test("if every node is on a blocklist, each tries the mail, which then waits for the listing to end")
     func blocklistedEverywhere() throws {
         let simulation = EgressTests.cluster { $0.retry = [.seconds(20)] }
         for node in 0..<3 { simulation.setBarrier(.blocklisted, from: node, to: "up1") }
         let id = try #require(simulation.send(to: ["r@up1.example"]))
         simulation.run(for: .minutes(5))
-        #expect(simulation.isFinished(id) && simulation.deliveryCount(of: id) == 0)
-        #expect(simulation.totals.takeovers >= 2 && simulation.violation == nil)
+        #expect(!simulation.isFinished(id) && simulation.totals.takeovers >= 2)
+        for node in 0..<3 { simulation.setBarrier(nil, from: node, to: "up1") }
+        simulation.run(for: .minutes(3))
+        #expect(simulation.deliveryCount(of: id) == 1 && simulation.violation == nil)
     }
 
     @Test("peers with denied mail of their own still take mail from a node that cannot connect")

@@ -155,6 +155,7 @@ package struct Node: ~Copyable, Sendable {
                 duplicates.accepts.expectResubmission(peer, journals, at: now.instant)
             }
             duplicates.lostPeerReports.recordReturn(of: peer)
+            duplicates.connectedAt[peer] = now.instant
             // Redivide the sending limits at the next tick, so that this peer gets its share.
             sharing.schedule(at: now.instant)
             if !cluster.isConnected(peer) || cluster.isRestart(peer, incarnation) {

@@ -11,6 +11,8 @@ struct Deduplicator: Sendable {
     var possibleDuplicates = PossibleDuplicates()
     var idempotencyKeyLookups: KeyLookups
     let startedAt: Instant
+    /// When each peer last connected.
+    var connectedAt: [ReplicaID: Instant] = [:]
     private let layout = InPlaceAccessMarker()
 
     /// A peer that is silent for this many eighths of a lease may have left clients without a reply.
@@ -87,9 +89,10 @@ struct Deduplicator: Sendable {
     mutating func tick(_ journals: JournalTable, _ cluster: ClusterNode, _ turn: inout Turn) {
         reviewPendingTakeovers(journals, cluster, turn.now)
         for peer in accepts.nodesWithPresumedAnswers where peer != cluster.settings.me {
-            // Just after a start, a running peer may not have gossiped yet.
-            let silence =
-                cluster.gossip.timeSinceLastUpdate(of: peer, at: turn.now.instant) ?? turn.now.instant - startedAt
+            // After either node's start, a peer can accept mail before its first gossip arrives.
+            let sinceContact = turn.now.instant - (connectedAt[peer] ?? startedAt)
+            let sinceGossip = cluster.gossip.timeSinceLastUpdate(of: peer, at: turn.now.instant)
+            let silence = min(sinceContact, sinceGossip ?? sinceContact)
             guard silence > cluster.settings.lease / 8 * Self.silenceThresholdInLeaseEighths else { continue }
             expectResubmissions(toFailed: peer, journals, cluster, at: turn.now.instant)
             reportAcceptsOfSilent(peer, journals, cluster, &turn)

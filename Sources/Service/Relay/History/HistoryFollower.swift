@@ -109,7 +109,7 @@ package final class HistoryFollower: Sendable {
     }
 
     func reload(_ new: MailHistory.Limits) {
-        if limits.withLock({ exchange(&$0, with: new) }) != new { upkeep.limitsChanged() }
+        limits.withLock { $0 = new }
     }
 
     /// Does not wait for the backlog, which stays in the journals and trace files.

@@ -27,6 +27,7 @@ final class HistoryUpkeep: Sendable {
     private static let scrubbedBytesPerSecond = 5e6
 
     private struct Schedule {
+        var limits: MailHistory.Limits?
         var limitCheckDueAt = Instant(nanoseconds: 0)
         var diskPressure = MailHistory.DiskPressure.none
         /// The days that `maintainNextDay` has yet to visit; nil before the list is made.
@@ -73,6 +74,7 @@ final class HistoryUpkeep: Sendable {
 
     /// Runs the maintenance steps that are due. A failed step is logged, and retried after a minute.
     func run(_ limits: MailHistory.Limits, _ writer: HistoryWriter?, health: DatabaseHealth) {
+        notice(limits)
         let (now, pressure) = (Clock.instant(), diskPressure)
         // Until a majority of the nodes agrees on the time, delete only if disk space is low.
         let mayDelete = ClockWatch.timeForDeletion(retention: limits.retention ?? .zero) != nil || pressure > .none
@@ -109,8 +111,9 @@ final class HistoryUpkeep: Sendable {
         }
     }
 
-    /// Applies new limits at once. Any thread may call this.
-    func limitsChanged() {
+    /// Makes new limits due at once.
+    private func notice(_ limits: MailHistory.Limits) {
+        guard schedule.withLock({ exchange(&$0.limits, with: limits) }) != limits else { return }
         publishedCondition.withLock { $0.lastTrimForSize = nil }
         schedule.withLock { $0.limitCheckDueAt = Instant(nanoseconds: 0) }
     }

@@ -244,7 +244,8 @@ def smtp_subjects():
 def rebuilt(header, number, lines):
     text = "a line of forty characters, more or less\r\n" * lines
     return (
-        f"From: {SHOP}\r\n{header}\r\nDate: Tue, 5 Jan 2027 12:00:0{number} +0000\r\nMessage-ID: <{number}@example.com>\r\n"
+        f"From: {SHOP}\r\n{header}\r\nDate: Tue, 5 Jan 2027 12:00:0{number} +0000\r\n"
+        f"Message-ID: <{number}@example.com>\r\n"
         f"MIME-Version: 1.0\r\nContent-Type: multipart/mixed; boundary=b{number}\r\n\r\n"
         f"--b{number}\r\n\r\n{text}--b{number}--\r\n"
     )

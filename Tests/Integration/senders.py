@@ -181,7 +181,8 @@ def void_networks():
 
         fail(node, "http.trustedProxies", "key", "add", "shop", *SENDER, *office)
         key = query(node, "key", "add", "shop", *SENDER, "--network", "127.0.1.0/24")["key"]
-        fail(node, "127.0.0.9", "key", "add", "shop", "--replace", "--network", "127.0.1.0/24", "--network", "127.0.0.9")
+        fail(node, "127.0.0.9", "key", "add", "shop", "--replace", "--network", "127.0.1.0/24",
+             "--network", "127.0.0.9")
         until(lambda: not send(node.api, key, "127.0.1.5"), "a direct client sends")
         check("may not be used" in send(node.api, key, "127.0.0.9"), "the refused change took effect")
         succeed(node, "user", "add", "crm", *SENDER, *office)
@@ -357,4 +358,5 @@ def stale_password():
 
 
 if __name__ == "__main__":
-    main(rotation, settings, void_networks, removal, removal_in_outage, fields, refusals, refusal_reasons, stale_password)
+    main(rotation, settings, void_networks, removal, removal_in_outage, fields, refusals, refusal_reasons,
+         stale_password)

@@ -36,6 +36,7 @@ package struct NodeSubsystems: Sendable {
     var upstreamChecker: UpstreamChecker?
     var canaries: CanaryHost?
     var bounceWatcher: BounceWatcher?
+    var voidNetworkLimits: VoidNetworkLimits?
     private let rescue: MailRescue
 
     init(_ services: NodeServices, node: any NodeOperations) {
@@ -96,7 +97,7 @@ extension NodeSubsystems {
         await canaries?.reportStatus(in: &status)
         let sources: [(any ProblemSource)?] = [
             complaints, domains, broadcasts, rescue, alerts, periodicChecks, canaries, bounceWatcher,
-            HistoryProblems(services: services), VoidNetworkLimits(services),
+            HistoryProblems(services: services), voidNetworkLimits,
         ]
         for case let source? in sources { status.problems += await source.problems(given: status) }
         return status

@@ -1,3 +1,4 @@
+internal import Accounts
 internal import AdminTypes
 internal import Canaries
 package import Cluster
@@ -18,6 +19,7 @@ extension NodeSubsystems {
         let services = NodeServices(RelayNodeState(relay: relay), relay, log: relay.log)
         self.init(services, node: relay)
         periodicChecks = PeriodicDoctorChecks(services, relay)
+        voidNetworkLimits = VoidNetworkLimits(services)
         upstreamChecker = UpstreamChecker(relay)
         let mailboxes = MailboxReader(services, relay)
         canaries = CanaryHost(services, relay, mailboxes)

@@ -154,8 +154,7 @@ package struct Node: ~Copyable, Sendable {
             if cluster.isRestart(peer, incarnation) {
                 duplicates.accepts.expectResubmission(peer, journals, at: now.instant)
             }
-            duplicates.lostPeerReports.recordReturn(of: peer)
-            duplicates.connectedAt[peer] = now.instant
+            duplicates.recordConnection(of: peer, at: now.instant)
             // Redivide the sending limits at the next tick, so that this peer gets its share.
             sharing.schedule(at: now.instant)
             if !cluster.isConnected(peer) || cluster.isRestart(peer, incarnation) {

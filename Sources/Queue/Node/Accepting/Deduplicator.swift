@@ -12,7 +12,7 @@ struct Deduplicator: Sendable {
     var idempotencyKeyLookups: KeyLookups
     let startedAt: Instant
     /// When each peer last connected.
-    var connectedAt: [ReplicaID: Instant] = [:]
+    private var connectedAt: [ReplicaID: Instant] = [:]
     private let layout = InPlaceAccessMarker()
 
     /// A peer that is silent for this many eighths of a lease may have left clients without a reply.
@@ -22,6 +22,11 @@ struct Deduplicator: Sendable {
         waitingResubmissions = WaitingResubmissions(at: now)
         idempotencyKeyLookups = KeyLookups(me: me)
         startedAt = now
+    }
+
+    mutating func recordConnection(of peer: ReplicaID, at now: Instant) {
+        lostPeerReports.recordReturn(of: peer)
+        connectedAt[peer] = now
     }
 
     var nextDeadline: Instant? {

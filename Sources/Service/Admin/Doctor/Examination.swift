@@ -1,4 +1,3 @@
-internal import Accounts
 internal import AdminTypes
 internal import ClusterStatus
 internal import Configuration
@@ -27,8 +26,9 @@ extension AdminAPI {
     }
 
     private func networkLimitFindings() async -> [ExaminationAnswer.Line] {
+        guard let limits = subsystems.voidNetworkLimits else { return [] }
         let node = services.process.currentConfiguration.node.name
-        return await VoidNetworkLimits(services).problems().map {
+        return await limits.problems().map {
             .init(node, .warn, "keys", "\($0.summary); see: baton explain \($0.kind.rawValue)")
         }
     }

@@ -61,6 +61,16 @@ struct FilterTests: TwoTiers {
         #expect(probe.status.upstreams[0].failed == 20 && probe.status.upstreams[1].sent == 0)
     }
 
+    @Test("one message that needs many transactions does not look like a host that rejects everything")
+    func manyRecipients() throws {
+        let probe = try gateway { $0.maximumRecipients = 1 }
+        _ = probe.submit(
+            from: "shop@a.example", to: "a@firm.example", "b@firm.example", "c@firm.example", "d@firm.example",
+            "e@firm.example", "f@firm.example")
+        #expect(try Set(answer(probe, for: .seconds(20), main: rejection)) == ["main"])
+        #expect(probe.status.upstreams[0].failed == 6 && probe.status.queue.messages == 0)
+    }
+
     @Test("all mail fails over in time from a host that begins to reject everything", arguments: [1, 10])
     func brokenHost(senders: Int) throws {
         let probe = try gateway()

@@ -6,12 +6,9 @@ internal import SMTP
 /// Keeps mail from bypassing a filter that is not declared authoritative (`ops/docs/reference/failover.md`, 'Filters').
 extension Node {
     /// Nil if the rejection is judged like any other.
-    ///
-    /// - Parameter isCounted: Whether the transaction's rejection was recorded for another of its recipients.
     mutating func filterEvidence(
         _ reply: Reply, at stage: Stage, _ meaning: Classification, for recipient: UInt32, of job: Job,
-        by lane: UpstreamID,
-        isCounted: inout Bool
+        by lane: UpstreamID
     ) -> FailoverPolicy.FilterEvidence? {
         guard mayBeFilterVerdict(reply, at: stage, meaning, for: job, by: lane) else { return nil }
         let sender = queue[job.message].senderKey
@@ -23,9 +20,7 @@ extension Node {
                 pending.isProvisional && router.monitor.rejectsEverything(lane, from: sender, at: now.instant)
             return isBroken ? .provisional : .confirmed
         }
-        if !exchange(&isCounted, with: true) {
-            router.monitor.record(.possibleVerdict(sender: sender), of: lane, at: now.instant)
-        }
+        router.monitor.record(.possibleVerdict(queue[job.message].id, sender: sender), of: lane, at: now.instant)
         return router.monitor.acceptsOtherMail(lane, from: sender, at: now.instant) ? .provisional : nil
     }
 

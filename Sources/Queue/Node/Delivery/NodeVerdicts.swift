@@ -175,8 +175,7 @@ extension Node {
         let address = queue[key].recipients[Int(recipient)].address
         var context = router.failoverContext(of: recipient, job, source, queue, cluster, configuration, now)
         context.isReport = queue[key].isOwnReport
-        context.filterEvidence = filterEvidence(
-            reply, at: stage, meaning, for: recipient, of: job, by: lane, isCounted: &found.isPossibleVerdictCounted)
+        context.filterEvidence = filterEvidence(reply, at: stage, meaning, for: recipient, of: job, by: lane)
         if meaning.attribution == .pace, !source.isDirect {
             context.throttledMail = recordThrottling(reply, at: stage, of: address, job, lane)
             context.hasOtherUpstream = router.hasOtherUpstream(for: job, than: lane, queue, now)

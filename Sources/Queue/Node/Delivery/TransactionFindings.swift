@@ -20,8 +20,6 @@ struct TransactionFindings {
     var hasAccessAgain = false
     var senderRejection: (kind: RejectedSenders.RejectionReason, reply: Reply)?
     var contentVerdict: Verdict?
-    /// Whether the monitor knows of a rejection that may be a filter's.
-    var isPossibleVerdictCounted = false
 
     /// Gives a final verdict on the content to the recipients that were refused earlier in the transaction, or they would take the
     /// message elsewhere.

@@ -8,7 +8,16 @@ struct FilterWatch: Sendable {
     /// The rejections since the last accepted message.
     private struct Streak {
         let began: Instant
-        var count = 0
+        /// A message counts once, however many transactions its recipients need.
+        private var messages: Set<MessageID> = []
+
+        init(began: Instant) { self.began = began }
+
+        var isLong: Bool { messages.count == FilterWatch.streakThreshold }
+
+        mutating func add(_ message: MessageID) {
+            if !isLong { messages.insert(message) }
+        }
     }
 
     private static let streakThreshold = 5
@@ -34,14 +43,14 @@ struct FilterWatch: Sendable {
     }
 
     /// Other senders do not count, so that a spammer cannot make a filter look broken.
-    mutating func recordRejected(from sender: UInt64, at now: Instant) {
+    mutating func recordRejected(_ message: MessageID, from sender: UInt64, at now: Instant) {
         guard hasAccepted(sender) else { return }
         // One sender's mail says nothing about the others'.
         if streaksBySender[sender] == nil {
             streak = streak ?? Streak(began: now)
-            streak?.count += 1
+            streak?.add(message)
         }
-        streaksBySender[sender, default: Streak(began: now)].count += 1
+        streaksBySender[sender, default: Streak(began: now)].add(message)
     }
 
     func hasAccepted(_ sender: UInt64) -> Bool { senders.contains(sender) || earlierSenders.contains(sender) }
@@ -49,7 +58,7 @@ struct FilterWatch: Sendable {
     /// Whether the host has rejected several messages of this sender, or several senders, and accepted none for `period`.
     func rejectsEverything(from sender: UInt64, for period: Duration, at now: Instant) -> Bool {
         [streak, streaksBySender[sender]].contains {
-            $0.map { $0.count >= Self.streakThreshold && now - $0.began >= period } ?? false
+            $0.map { $0.isLong && now - $0.began >= period } ?? false
         }
     }
 }

@@ -28,7 +28,8 @@ extension UpstreamMonitor {
                 after: total, response: response, isConnectionUsable: isUsable, at: now)
         case .recipientResult(let isUnexplained): results[upstream].add(isUnexplained: isUnexplained, at: now)
         case .uncheckedRejection(let domain): results[upstream].recordUncheckedRejection(at: domain)
-        case .possibleVerdict(let sender): filterWatches[upstream].recordRejected(from: sender, at: now)
+        case .possibleVerdict(let message, let sender):
+            filterWatches[upstream].recordRejected(message, from: sender, at: now)
         case .uncheckedUnknownUser(let address): results[upstream].recordUnknownUser(address)
         case .undeliveredAfterFailure(let reply): results[upstream].recordFailure(reply, at: now)
         case .senderRejected(let objection, let reply, let sender, let name):

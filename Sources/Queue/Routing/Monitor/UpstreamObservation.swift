@@ -28,7 +28,7 @@ package enum UpstreamObservation {
     case uncheckedRejection(domain: UInt64)
     case uncheckedUnknownUser(Address)
     /// A relay host that may be a filter has rejected a message after its final dot.
-    case possibleVerdict(sender: UInt64)
+    case possibleVerdict(MessageID, sender: UInt64)
     /// A failure after which no upstream accepted the mail.
     case undeliveredAfterFailure(Reply)
     case senderRejected(RejectedSenders.RejectionReason, Reply, sender: UInt64, name: String)

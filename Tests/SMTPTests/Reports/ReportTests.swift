@@ -34,6 +34,21 @@ struct ReportTests {
         address("b@y.example"), .refused, reply: Reply(550, 5, 1, 1, "no such user\nsee https://y.example/help"),
         remote: "mx.y.example", lastAttempt: date)
 
+    @Test("a report returns no control fields, and everything else", arguments: [false, true])
+    func controlFields(isWhole: Bool) {
+        let fields = "X-Mailgun-Recipient-Variables: {\"bob@y.example\":\r\n {\"code\": 4711}}\r\n"
+        func content(returning text: String) -> DeliveryReport.Content {
+            let message = Array((text + "X-SMTPAPI: in the body\r\n").utf8)
+            return DeliveryReport(
+                id: Self.id, date: Self.date, from: Self.address("postmaster@relay.example"),
+                to: Self.address("a@x.example"), reportingHost: "relay.example", originalID: Self.originalID,
+                arrival: Self.date, recipients: [Self.refused], original: isWhole ? .whole(message) : .header(message)
+            ).content()
+        }
+        #expect(content(returning: fields + Self.header) == content(returning: Self.header))
+        #expect(content(returning: "X-Mailgun-Tag: a\r\n" + Self.header) != content(returning: Self.header))
+    }
+
     @Test("a bounce, whole")
     func whole() {
         let content = Self.report([Self.refused]).content()

@@ -51,6 +51,19 @@ package struct DeliveryReport: Hashable, Sendable {
         /// Only the header. Any bytes after the first empty line are left out.
         case header([UInt8])
         case whole([UInt8])
+
+        /// Control fields can hold other recipients' data, and a report may leave by any upstream.
+        fileprivate var withoutControlFields: ReturnedOriginal {
+            func stripped(_ content: [UInt8]) -> [UInt8] {
+                var content = content
+                HeaderSection.remove(fromStuffed: &content) { name, _ in ControlField(rawValue: name) != nil }
+                return content
+            }
+            switch self {
+            case .header(let content): return .header(stripped(content))
+            case .whole(let content): return .whole(stripped(content))
+            }
+        }
     }
 
     package struct Content: Hashable, Sendable {
@@ -102,7 +115,7 @@ package struct DeliveryReport: Hashable, Sendable {
         self.originalID = originalID
         self.arrival = arrival
         self.recipients = recipients
-        self.original = original
+        self.original = original.withoutControlFields
     }
 
     /// Shrinks the report by one step per call: first it truncates long replies, then drops the returned body, then drops the

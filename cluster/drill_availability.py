@@ -2,6 +2,7 @@
 
 import http.client
 import itertools
+import shutil
 import subprocess
 import sys
 import threading
@@ -135,8 +136,12 @@ def play_all(given: Namespace, new_cluster: Callable[[Namespace], Cluster]) -> b
         try:
             command = [*cluster.enter("out"), sys.executable, *sys.argv, "--nodes", str(event.nodes),
                        "--directory", cluster.directory, "--play", name]
-            passed += subprocess.run(command, check=False).returncode == 0
+            is_passed = subprocess.run(command, check=False).returncode == 0
         finally:
             cluster.down()
-    print(f"{passed} of {len(given.clients)} events passed. Logs: {given.directory}")
+        if is_passed:
+            passed += 1
+            # The nodes reserve disk space, which would add up to 25 GB.
+            shutil.rmtree(cluster.directory)
+    print(f"{passed} of {len(given.clients)} events passed. The files of a failed event stay in {given.directory}")
     return passed == len(given.clients)

@@ -43,6 +43,8 @@ class Operator:
     @property
     def stale_requests(self) -> int:
         """The requests that missed a confirmed change."""
+        if not self._tries:
+            sys.exit("cluster/drill: no change was confirmed, so none could be tried")
         return sum(one.result() for one in self._tries)
 
     def _change_each_second(self) -> None:

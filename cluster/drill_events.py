@@ -5,6 +5,7 @@ import os
 import shutil
 import signal
 import subprocess
+import sys
 import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
@@ -164,19 +165,24 @@ def miss_much(cluster: Cluster) -> None:
 
 
 def change_across_broken_link(cluster: Cluster) -> None:
-    def change(number: int) -> None:
-        node = "ab"[number % 2]
-        cluster.change(node, "keys", {"name": f"storm{number}", "senders": [SENDER]})
-        cluster.change(node, "suppressions", {"suppressions": [{"address": f"storm{number}@example.org"}]})
+    def change(number: int) -> bool:
         reader = {"address": f"left{number}@example.org", "user": USER, "list": "news"}
-        cluster.change(node, "unsubscribes", {"unsubscribes": [reader]})
+        changes = {
+            "keys": {"name": f"storm{number}", "senders": [SENDER]},
+            "suppressions": {"suppressions": [{"address": f"storm{number}@example.org"}]},
+            "unsubscribes": {"unsubscribes": [reader]},
+        }
+        return all(cluster.change("ab"[number % 2], collection, body) for collection, body in changes.items())
 
     impair(cluster, "ac ca", loss=1)
+    results = []
     with ThreadPoolExecutor(40) as pool:
         for number in range(300):
-            pool.submit(change, number)
+            results.append(pool.submit(change, number))
             time.sleep(0.04)
     cluster.set_rules([])
+    if not any(result.result() for result in results):
+        sys.exit("cluster/drill: the cluster refused the storm's changes")
 
 
 EVENTS = {

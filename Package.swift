@@ -145,7 +145,7 @@ let simulation: [Target] = [
 
 let service: [Target] = [
     .target(
-        name: "Store", dependencies: ["Primitives", "Platform", "SQLiteDatabase"], path: "Sources/Service/Store",
+        name: "Store", dependencies: ["Primitives", "Platform", "SQLiteDatabase"], path: "Sources/Service/Storage/Store",
         swiftSettings: strict),
     .target(
         name: "MailHistory",
@@ -153,7 +153,7 @@ let service: [Target] = [
         path: "Sources/Service/History/MailHistory", swiftSettings: strict),
     .target(
         name: "Coordination", dependencies: ["Primitives", "Store", "MailHistory"],
-        path: "Sources/Service/Coordination", swiftSettings: strict),
+        path: "Sources/Service/Storage/Coordination", swiftSettings: strict),
     .target(
         name: "Configuration",
         dependencies: [
@@ -169,7 +169,7 @@ let service: [Target] = [
     .target(
         name: "Logging",
         dependencies: ["Primitives", "SMTP", "Cluster", "Node", "Platform", "EventLoop", "Configuration"],
-        path: "Sources/Service/Logging", swiftSettings: strict),
+        path: "Sources/Service/Monitoring/Logging", swiftSettings: strict),
 
     // Accepting mail. These targets reach the node only through `NodeGateway`: they must not depend on Relay or Admin.
     .target(
@@ -177,19 +177,19 @@ let service: [Target] = [
         dependencies: [
             "Primitives", "Crashes", "SMTP", "Journal", "Cluster", "Routing", "Node", "Authentication", "Platform",
             "EventLoop", "Configuration", "Logging", "Tracking", "CLinux",
-        ], path: "Sources/Service/Submission", swiftSettings: strict),
+        ], path: "Sources/Service/Accepting/Submission", swiftSettings: strict),
     .target(
         name: "SMTPServer",
         dependencies: [
             "Primitives", "Crashes", "SMTP", "Node", "Authentication", "Platform", "EventLoop", "Configuration",
             "Logging", "Submission", "Routing",
-        ], path: "Sources/Service/SMTPServer", swiftSettings: strict),
+        ], path: "Sources/Service/Accepting/SMTPServer", swiftSettings: strict),
     .target(
         name: "SendingAPI",
         dependencies: [
             "Primitives", "Crashes", "SMTP", "Node", "MailAPI", "MailHistory", "Platform", "EventLoop", "HTTP",
             "Configuration", "Logging", "Submission", "Journal", "Tracking", "Templates", "MailEvents", "Store",
-        ], path: "Sources/Service/SendingAPI", swiftSettings: strict),
+        ], path: "Sources/Service/Accepting/SendingAPI", swiftSettings: strict),
 
     .target(
         name: "Relay",
@@ -213,7 +213,7 @@ let service: [Target] = [
         dependencies: [
             "Primitives", "SMTP", "HTTP", "SQLiteDatabase", "MailHistory", "Cluster", "Node", "Submission", "Relay",
             "NodeServices", "MailAPI", "Configuration", "Routing", "Journal", "EventLoop",
-        ], path: "Sources/Service/QueueControl", swiftSettings: strict),
+        ], path: "Sources/Service/Management/QueueControl", swiftSettings: strict),
     .target(
         name: "History",
         dependencies: [
@@ -241,40 +241,40 @@ let service: [Target] = [
             "MailEvents", "Templates", "MailAPI", "Cluster", "Routing", "Node", "MailHistory", "Configuration",
             "Submission", "SendingAPI", "Relay", "NodeServices", "QueueControl", "History", "Campaigns", "Events",
             "Store",
-        ], path: "Sources/Service/Accounts", swiftSettings: strict),
+        ], path: "Sources/Service/Management/Accounts", swiftSettings: strict),
     .target(
         name: "Backup",
         dependencies: [
             "Primitives", "Platform", "EventLoop", "HTTP", "SQLiteDatabase", "SMTP", "Journal", "Cluster", "Routing",
             "Node", "MailHistory", "Logging", "Submission", "Relay", "NodeServices", "QueueControl", "History",
-        ], path: "Sources/Service/Backup", swiftSettings: strict),
+        ], path: "Sources/Service/Management/Backup", swiftSettings: strict),
     .target(
         name: "Alerts",
         dependencies: [
             "Primitives", "Platform", "EventLoop", "HTTP", "SMTP", "MailAPI", "MailEvents", "Cluster", "Node",
             "Configuration", "EventStore", "Submission", "NodeServices", "ClusterStatus",
-        ], path: "Sources/Service/Alerts", swiftSettings: unoptimised),
+        ], path: "Sources/Service/Monitoring/Alerts", swiftSettings: unoptimised),
     .target(
         name: "Mailboxes",
         dependencies: [
             "Primitives", "Platform", "EventLoop", "Authentication", "SMTP", "IMAP", "Cluster", "Routing", "Node",
             "Configuration", "Logging", "Submission", "Relay", "NodeServices", "MailHistory", "History",
-        ], path: "Sources/Service/Mailboxes", swiftSettings: unoptimised),
+        ], path: "Sources/Service/Feedback/Mailboxes", swiftSettings: unoptimised),
     .target(
         name: "Canaries",
         dependencies: [
             "Primitives", "Platform", "EventLoop", "HTTP", "SMTP", "Feedback", "MailAPI", "Cluster", "Routing", "Node",
             "Configuration", "Logging", "Submission", "Relay", "NodeServices", "Mailboxes",
-        ], path: "Sources/Service/Canaries", swiftSettings: unoptimised),
+        ], path: "Sources/Service/Monitoring/Canaries", swiftSettings: unoptimised),
     .target(
         name: "AdminTypes",
         dependencies: [
             "Primitives", "SMTP", "Routing", "Node", "MailHistory", "Configuration", "Relay", "Backup", "ClusterStatus",
             "HTTP", "MailAPI", "NodeServices", "QueueControl",
-        ], path: "Sources/Service/AdminTypes", swiftSettings: unoptimised),
+        ], path: "Sources/Service/Management/AdminTypes", swiftSettings: unoptimised),
     .target(
         name: "SenderDomains", dependencies: ["Primitives", "EventLoop", "DNS", "SMTP", "Relay", "AdminTypes"],
-        path: "Sources/Service/SenderDomains", swiftSettings: unoptimised),
+        path: "Sources/Service/Monitoring/SenderDomains", swiftSettings: unoptimised),
     .target(
         name: "Admin",
         dependencies: [
@@ -282,7 +282,7 @@ let service: [Target] = [
             "Node", "MailHistory", "Configuration", "Submission", "SendingAPI", "Relay", "NodeServices", "QueueControl",
             "History", "Campaigns", "Events", "Accounts", "Backup", "ClusterStatus", "Alerts", "AdminTypes", "MailAPI",
             "EventStore", "DNS", "SenderDomains", "Mailboxes", "Canaries", "Logging",
-        ], path: "Sources/Service/Admin", exclude: ["Dashboard/Web"], swiftSettings: strict),
+        ], path: "Sources/Service/Management/Admin", exclude: ["Dashboard/Web"], swiftSettings: strict),
 ]
 
 let programs: [Target] = [

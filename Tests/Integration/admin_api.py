@@ -109,7 +109,7 @@ def audit():
 @declare("basic")
 def dashboard_files():
     """the program serves every file of the dashboard, and no other"""
-    directory = Path(ROOT, "Sources/Service/Admin/Dashboard/Web")
+    directory = Path(ROOT, "Sources/Service/Management/Admin/Dashboard/Web")
     with Stage() as stage:
         node = stage.node([Upstream(stage).port]).start()
         equal(node.get("/"), (200, (directory / "index.html").read_bytes()), "the first page")

@@ -105,7 +105,7 @@ def start_cluster(stage):
 
 def routes(method):
     """Read from the route table, so that a new route is tested too."""
-    files = ("Admin/AdminRoutes.swift", "Campaigns/CampaignRoutes.swift")
+    files = ("Management/Admin/AdminRoutes.swift", "Campaigns/CampaignRoutes.swift")
     table = "".join(Path(ROOT, "Sources/Service", file).read_text() for file in files)
     endpoints = "".join(path.read_text() for path in Path(ROOT, "Sources/Service").rglob("*Endpoints.swift"))
     paths = dict(re.findall(rf'let (\w+) = [^=(]+\.{method}\(\s*"([^"]+)"', endpoints))

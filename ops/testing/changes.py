@@ -52,6 +52,8 @@ def covering(paths: list[str]) -> list[str]:
                 names |= users(path)
             case ("Tests", target, *_):
                 names.add(target)
+            case ("Sources", "Service", subject, target, *_):
+                names |= {f"{subject}Tests", f"{target}Tests"}
             case ("Sources", _, target, *_):
                 names.add(f"{target}Tests")
     return [name for name in suites.NAMES if name in names]

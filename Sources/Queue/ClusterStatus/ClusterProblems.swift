@@ -3,7 +3,7 @@ internal import Node
 internal import Primitives
 
 /// Derives the problems of the cluster as a whole from its merged status. Each node reports its own problems
-/// (`Node/Status/NodeProblems.swift`).
+/// (`Node/Status/Problems/NodeProblems.swift`).
 package struct ClusterProblems {
     /// The tolerated clock offset in seconds. More makes timestamps and schedules visibly wrong, but does not affect ownership.
     package static let clockTolerance = 5.0

@@ -145,7 +145,8 @@ let simulation: [Target] = [
 
 let service: [Target] = [
     .target(
-        name: "Store", dependencies: ["Primitives", "Platform", "SQLiteDatabase"], path: "Sources/Service/Storage/Store",
+        name: "Store", dependencies: ["Primitives", "Platform", "SQLiteDatabase"],
+        path: "Sources/Service/Storage/Store",
         swiftSettings: strict),
     .target(
         name: "MailHistory",
@@ -160,12 +161,6 @@ let service: [Target] = [
             "Primitives", "SMTP", "Routing", "Authentication", "Feedback", "MailHistory", "Platform", "EventLoop",
             "DNS", "HTTP",
         ], path: "Sources/Service/Configuration", swiftSettings: unoptimised),
-    .target(
-        name: "EventStore",
-        dependencies: [
-            "Primitives", "Crashes", "MailEvents", "MailHistory", "Platform", "EventLoop", "HTTP", "SQLiteDatabase",
-            "Store",
-        ], path: "Sources/Service/Events/EventStore", swiftSettings: strict),
     .target(
         name: "Logging",
         dependencies: ["Primitives", "SMTP", "Cluster", "Node", "Platform", "EventLoop", "Configuration"],
@@ -191,13 +186,50 @@ let service: [Target] = [
             "Configuration", "Logging", "Submission", "Journal", "Tracking", "Templates", "MailEvents", "Store",
         ], path: "Sources/Service/Accepting/SendingAPI", swiftSettings: strict),
 
+    // What a node keeps beside its queue. `Relay` runs these targets; they reach it only through their gateway protocols.
+    .target(
+        name: "DataDirectory",
+        dependencies: [
+            "CLinux", "Primitives", "Platform", "EventLoop", "SQLiteDatabase", "SMTP", "Journal", "Cluster", "Store",
+            "Logging",
+        ], path: "Sources/Service/Storage/DataDirectory", swiftSettings: strict),
+    .target(
+        name: "Suppressions",
+        dependencies: ["Primitives", "EventLoop", "SQLiteDatabase", "Cluster", "Node", "Store", "MailHistory"],
+        path: "Sources/Service/Storage/Suppressions", swiftSettings: strict),
+    .target(
+        name: "EventStore",
+        dependencies: [
+            "Primitives", "Crashes", "MailEvents", "MailHistory", "Platform", "EventLoop", "HTTP", "SQLiteDatabase",
+            "Store", "SMTP", "Journal", "Tracking", "Routing", "Node", "Logging", "DataDirectory",
+        ], path: "Sources/Service/Events/EventStore", swiftSettings: strict),
+    .target(
+        name: "HistoryRecording",
+        dependencies: [
+            "CLinux", "Primitives", "Crashes", "Platform", "EventLoop", "Journal", "Routing", "Node", "MailHistory",
+            "Configuration", "Logging", "DataDirectory", "EventStore",
+        ], path: "Sources/Service/History/HistoryRecording", swiftSettings: strict),
+    .target(
+        name: "FeedbackRecording",
+        dependencies: [
+            "Primitives", "Crashes", "Platform", "EventLoop", "SQLiteDatabase", "SMTP", "Journal", "MailEvents",
+            "Feedback", "Cluster", "Routing", "Node", "MailHistory", "Configuration", "Logging", "Submission",
+            "DataDirectory", "Suppressions", "EventStore", "HistoryRecording",
+        ], path: "Sources/Service/Feedback/FeedbackRecording", swiftSettings: strict),
+    .target(
+        name: "Migration",
+        dependencies: [
+            "Primitives", "Platform", "EventLoop", "SQLiteDatabase", "MailEvents", "Feedback", "Cluster", "Routing",
+            "Node", "Store", "MailHistory", "Configuration", "Logging", "DataDirectory", "FeedbackRecording",
+        ], path: "Sources/Service/Storage/Migration", swiftSettings: strict),
+
     .target(
         name: "Relay",
         dependencies: [
             "Primitives", "Crashes", "SMTP", "Journal", "Cluster", "Routing", "Node", "Authentication", "Feedback",
             "MailHistory", "Platform", "EventLoop", "DNS", "HTTP", "Configuration", "Logging", "Submission",
-            "SMTPServer", "SQLiteDatabase", "Store", "MailEvents", "EventStore", "Tracking", "CLinux", "CCrash",
-            "Coordination",
+            "SMTPServer", "SQLiteDatabase", "Store", "MailEvents", "EventStore", "Tracking", "CCrash", "Coordination",
+            "DataDirectory", "Suppressions", "HistoryRecording", "FeedbackRecording", "Migration",
         ], path: "Sources/Service/Relay", swiftSettings: strict),
 
     // The features, as services that both HTTP APIs call.
@@ -206,47 +238,57 @@ let service: [Target] = [
         dependencies: [
             "Primitives", "Crashes", "Platform", "EventLoop", "HTTP", "SQLiteDatabase", "SMTP", "MailAPI", "Cluster",
             "Node", "Store", "MailHistory", "Logging", "Submission", "SMTPServer", "SendingAPI", "Relay",
-            "Configuration", "Coordination",
+            "Configuration", "Coordination", "DataDirectory", "HistoryRecording", "FeedbackRecording",
         ], path: "Sources/Service/NodeServices", swiftSettings: strict),
     .target(
         name: "QueueControl",
         dependencies: [
             "Primitives", "SMTP", "HTTP", "SQLiteDatabase", "MailHistory", "Cluster", "Node", "Submission", "Relay",
-            "NodeServices", "MailAPI", "Configuration", "Routing", "Journal", "EventLoop",
+            "NodeServices", "MailAPI", "Configuration", "Routing", "Journal", "EventLoop", "Suppressions",
+            "HistoryRecording",
         ], path: "Sources/Service/Management/QueueControl", swiftSettings: strict),
     .target(
-        name: "History",
+        name: "ClusterHistory",
         dependencies: [
-            "Primitives", "Platform", "EventLoop", "HTTP", "SQLiteDatabase", "Store", "SMTP", "MailHistory",
-            "EventStore", "Logging", "Node", "Relay", "NodeServices", "Submission", "Coordination",
-        ], path: "Sources/Service/History/History", swiftSettings: strict),
+            "Primitives", "Platform", "EventLoop", "HTTP", "SQLiteDatabase", "Store", "SMTP", "MailHistory", "Logging",
+            "Node", "Relay", "NodeServices", "Submission", "Suppressions", "HistoryRecording",
+        ], path: "Sources/Service/History/ClusterHistory", swiftSettings: strict),
     .target(
         name: "Campaigns",
         dependencies: [
             "Primitives", "Crashes", "Platform", "EventLoop", "HTTP", "SQLiteDatabase", "Journal", "MailEvents",
             "Templates", "Contacts", "MailAPI", "Node", "Store", "MailHistory", "EventStore", "Submission",
-            "SendingAPI", "Relay", "NodeServices", "History", "Configuration", "Coordination", "QueueControl",
+            "SendingAPI", "Relay", "NodeServices", "ClusterHistory", "Configuration", "Coordination", "QueueControl",
+            "Suppressions",
         ], path: "Sources/Service/Campaigns", swiftSettings: strict),
     .target(
-        name: "Events",
+        name: "EventAPI",
         dependencies: [
             "Primitives", "Platform", "EventLoop", "HTTP", "SQLiteDatabase", "SMTP", "MailEvents", "Tracking",
-            "Feedback", "Cluster", "Routing", "Node", "MailHistory", "Configuration", "EventStore", "Logging", "Relay",
-            "NodeServices", "History", "Campaigns",
-        ], path: "Sources/Service/Events/Events", swiftSettings: strict),
+            "Cluster", "Node", "MailHistory", "Configuration", "EventStore", "Relay", "NodeServices", "ClusterHistory",
+            "Campaigns", "Suppressions",
+        ], path: "Sources/Service/Events/EventAPI", swiftSettings: strict),
+    .target(
+        name: "FeedbackAPI",
+        dependencies: [
+            "Primitives", "Platform", "EventLoop", "HTTP", "Feedback", "Routing", "Configuration", "Logging",
+            "FeedbackRecording", "NodeServices",
+        ], path: "Sources/Service/Feedback/FeedbackAPI", swiftSettings: strict),
     .target(
         name: "Accounts",
         dependencies: [
             "Primitives", "Platform", "EventLoop", "DNS", "HTTP", "SQLiteDatabase", "Authentication", "SMTP",
             "MailEvents", "Templates", "MailAPI", "Cluster", "Routing", "Node", "MailHistory", "Configuration",
-            "Submission", "SendingAPI", "Relay", "NodeServices", "QueueControl", "History", "Campaigns", "Events",
+            "Submission", "SendingAPI", "Relay", "NodeServices", "QueueControl", "ClusterHistory", "Campaigns",
+            "EventAPI",
             "Store",
         ], path: "Sources/Service/Management/Accounts", swiftSettings: strict),
     .target(
         name: "Backup",
         dependencies: [
             "Primitives", "Platform", "EventLoop", "HTTP", "SQLiteDatabase", "SMTP", "Journal", "Cluster", "Routing",
-            "Node", "MailHistory", "Logging", "Submission", "Relay", "NodeServices", "QueueControl", "History",
+            "Node", "MailHistory", "Logging", "Submission", "Relay", "NodeServices", "QueueControl", "ClusterHistory",
+            "Store", "DataDirectory", "Suppressions",
         ], path: "Sources/Service/Management/Backup", swiftSettings: strict),
     .target(
         name: "Alerts",
@@ -258,19 +300,20 @@ let service: [Target] = [
         name: "Mailboxes",
         dependencies: [
             "Primitives", "Platform", "EventLoop", "Authentication", "SMTP", "IMAP", "Cluster", "Routing", "Node",
-            "Configuration", "Logging", "Submission", "Relay", "NodeServices", "MailHistory", "History",
+            "Configuration", "Logging", "Submission", "Relay", "NodeServices", "MailHistory", "ClusterHistory",
+            "FeedbackRecording",
         ], path: "Sources/Service/Feedback/Mailboxes", swiftSettings: unoptimised),
     .target(
         name: "Canaries",
         dependencies: [
             "Primitives", "Platform", "EventLoop", "HTTP", "SMTP", "Feedback", "MailAPI", "Cluster", "Routing", "Node",
-            "Configuration", "Logging", "Submission", "Relay", "NodeServices", "Mailboxes",
+            "Configuration", "Logging", "Submission", "Relay", "NodeServices", "Mailboxes", "FeedbackRecording",
         ], path: "Sources/Service/Monitoring/Canaries", swiftSettings: unoptimised),
     .target(
         name: "AdminTypes",
         dependencies: [
-            "Primitives", "SMTP", "Routing", "Node", "MailHistory", "Configuration", "Relay", "Backup", "ClusterStatus",
-            "HTTP", "MailAPI", "NodeServices", "QueueControl",
+            "Primitives", "SMTP", "Routing", "Node", "MailHistory", "Configuration", "Backup", "ClusterStatus", "HTTP",
+            "MailAPI", "NodeServices", "QueueControl",
         ], path: "Sources/Service/Management/AdminTypes", swiftSettings: unoptimised),
     .target(
         name: "SenderDomains", dependencies: ["Primitives", "EventLoop", "DNS", "SMTP", "Relay", "AdminTypes"],
@@ -280,8 +323,8 @@ let service: [Target] = [
         dependencies: [
             "CEmbeddedFiles", "Primitives", "Crashes", "Platform", "EventLoop", "HTTP", "SMTP", "Cluster", "Routing",
             "Node", "MailHistory", "Configuration", "Submission", "SendingAPI", "Relay", "NodeServices", "QueueControl",
-            "History", "Campaigns", "Events", "Accounts", "Backup", "ClusterStatus", "Alerts", "AdminTypes", "MailAPI",
-            "EventStore", "DNS", "SenderDomains", "Mailboxes", "Canaries", "Logging",
+            "ClusterHistory", "Campaigns", "EventAPI", "Accounts", "Backup", "ClusterStatus", "Alerts", "AdminTypes",
+            "MailAPI", "EventStore", "DNS", "SenderDomains", "Mailboxes", "Canaries", "Logging", "HistoryRecording",
         ], path: "Sources/Service/Management/Admin", exclude: ["Dashboard/Web"], swiftSettings: strict),
 ]
 
@@ -310,14 +353,15 @@ let programs: [Target] = [
             "DNS", "HTTP", "Configuration", "Logging", "Relay", "CEmbeddedFiles", "MailHistory", "SQLiteDatabase",
             "EventStore", "Submission", "Templates", "PostfixImport", "MailAPI", "MailEvents", "Contacts",
             "CommandSupport", "ListFiles", "LoadGenerator", "Sendmail", "CLinux", "NodeServices", "QueueControl",
-            "History", "Campaigns", "Events", "Accounts", "Backup", "ClusterStatus", "Alerts", "AdminTypes",
-            "SenderDomains", "Canaries",
+            "ClusterHistory", "Campaigns", "EventAPI", "Accounts", "Backup", "ClusterStatus", "Alerts", "AdminTypes",
+            "SenderDomains", "Canaries", "DataDirectory", "Migration", "FeedbackAPI",
         ], path: "Sources/Program/Commands", swiftSettings: unoptimised),
     .executableTarget(
         name: "baton",
         dependencies: [
-            "Primitives", "Platform", "EventLoop", "HTTP", "Configuration", "Logging", "SendingAPI", "Relay", "Events",
-            "ClusterStatus", "Admin", "CommandSupport", "Commands", "CJemalloc",
+            "Primitives", "Platform", "EventLoop", "HTTP", "Configuration", "Logging", "SendingAPI", "Relay",
+            "EventAPI", "ClusterStatus", "Admin", "CommandSupport", "Commands", "CJemalloc", "DataDirectory",
+            "FeedbackAPI",
         ], path: "Sources/Program/baton", swiftSettings: unoptimised),
 ]
 
@@ -328,7 +372,7 @@ let testTargets: [Target] = [
         dependencies: [
             "MailAPI", "Configuration", "Store", "Node", "Cluster", "Journal", "SMTP", "Primitives", "MailHistory",
             "Routing", "MailEvents", "Tracking", "Authentication", "Templates", "PostfixImport", "Contacts",
-            "ListFiles", "IMAP", "Relay", "Coordination",
+            "ListFiles", "IMAP", "Coordination", "FeedbackRecording",
         ],
         path: "Tests/Fuzzing", exclude: ["Corpora", "words.txt"], swiftSettings: strict),
     .target(name: "TestSupport", dependencies: ["Routing"], path: "Tests/TestSupport", swiftSettings: unoptimised),
@@ -399,15 +443,17 @@ let testTargets: [Target] = [
         dependencies: [
             "Relay", "Authentication", "Cluster", "Configuration", "Crashes", "DNS", "EventLoop", "EventStore",
             "Feedback", "HTTP", "Journal", "Logging", "MailEvents", "MailHistory", "Node", "Platform", "Primitives",
-            "Routing", "SMTP", "SMTPServer", "SQLiteDatabase", "Store", "Submission", "TestSupport",
+            "Routing", "SMTP", "SMTPServer", "SQLiteDatabase", "Store", "Submission", "TestSupport", "DataDirectory",
+            "HistoryRecording", "FeedbackRecording", "Migration",
         ], swiftSettings: testing),
     .testTarget(name: "HTTPTests", dependencies: ["HTTP", "Primitives", "TestSupport"], swiftSettings: testing),
     .testTarget(
         name: "AdminTests",
         dependencies: [
             "Crashes", "Cluster", "Feedback", "Relay", "Node", "EventLoop", "Primitives", "NodeServices",
-            "QueueControl", "Events", "ClusterStatus", "Alerts", "AdminTypes", "Admin", "MailHistory", "Configuration",
-            "EventStore", "HTTP", "Logging", "Routing", "SMTP", "Store", "Submission", "TestSupport",
+            "QueueControl", "ClusterStatus", "Alerts", "AdminTypes", "Admin", "MailHistory", "Configuration",
+            "EventStore", "HTTP", "Logging", "Routing", "SMTP", "Store", "Submission", "TestSupport", "DataDirectory",
+            "Suppressions", "HistoryRecording", "FeedbackAPI",
         ], swiftSettings: testing),
     .testTarget(
         name: "BatonTests",

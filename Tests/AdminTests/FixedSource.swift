@@ -8,6 +8,7 @@ import Synchronization
 @testable import Admin
 @testable import AdminTypes
 @testable import ClusterStatus
+@testable import HistoryRecording
 @testable import Logging
 @testable import Node
 @testable import NodeServices

@@ -5,8 +5,10 @@ import Primitives
 import Store
 import TestSupport
 
+@testable import DataDirectory
 @testable import MailHistory
 @testable import Relay
+@testable import Suppressions
 
 /// The real stores of a node without peers, in a temporary directory.
 final class FixedStores: Sendable {

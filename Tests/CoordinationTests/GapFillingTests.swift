@@ -1,4 +1,3 @@
-import Coordination
 import Primitives
 import TestSupport
 import Testing

@@ -1,4 +1,4 @@
-internal import Relay
+internal import FeedbackRecording
 
 /// A request or response that can be read survives being written and read again.
 func fuzzPeerFeedback(_ bytes: [UInt8]) throws(Broken) {

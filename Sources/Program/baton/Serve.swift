@@ -3,8 +3,10 @@ internal import ClusterStatus
 internal import CommandSupport
 internal import Commands
 internal import Configuration
+internal import DataDirectory
+internal import EventAPI
 internal import EventLoop
-internal import Events
+internal import FeedbackAPI
 internal import Glibc
 internal import HTTP
 internal import Logging

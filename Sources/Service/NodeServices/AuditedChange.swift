@@ -1,7 +1,7 @@
 internal import MailHistory
+package import Node
 internal import Platform
 internal import Primitives
-package import Relay
 internal import Synchronization
 
 /// What a request changed, for the audit log. The action's name comes from the route.

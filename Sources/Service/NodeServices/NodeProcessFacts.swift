@@ -1,4 +1,5 @@
 internal import EventLoop
+package import FeedbackRecording
 package import Node
 package import Primitives
 package import Relay

@@ -1,5 +1,8 @@
 package import Configuration
 package import Coordination
+package import DataDirectory
+package import FeedbackRecording
+package import HistoryRecording
 package import Logging
 package import MailHistory
 package import Node
@@ -32,7 +35,7 @@ package protocol NodeProcess: Sendable {
 package protocol NodeStorage: Sendable {
     /// Unlike `NodeState.history`, also set while the history is off, because its files and erasures remain.
     var historyEvenIfDisabled: HistoryFollower? { get }
-    var backup: BackupAccess { get }
+    var backup: any BackupAccess { get }
 
     func isStoreCaughtUp() async -> Bool
     func unreadableStopSources() async -> [StopSource]
@@ -75,7 +78,7 @@ package protocol RequestClaimService: Sendable {
 
 extension RelayHandle: NodeRuntime {
     package var historyEvenIfDisabled: HistoryFollower? { historyFollower }
-    package var backup: BackupAccess { BackupAccess(self) }
+    package var backup: any BackupAccess { self }
 
     package func allotJournalID() async -> (id: JournalID, time: WallTime) {
         await read { ($0.allotJournalID(at: $1), $1.wall) }

@@ -1,5 +1,6 @@
 package import Cluster
 package import Crashes
+package import HistoryRecording
 package import Logging
 package import MailHistory
 package import Node

@@ -1,4 +1,4 @@
-package import Relay
+package import Node
 
 /// Who calls a service, and why.
 package struct Caller: Sendable {

@@ -1,5 +1,6 @@
 internal import EventLoop
 internal import FoundationEssentials
+package import Node
 internal import Primitives
 package import Relay
 package import SQLiteDatabase

@@ -7,7 +7,7 @@ import Testing
 
 @testable import Admin
 @testable import Configuration
-@testable import Events
+@testable import FeedbackAPI
 
 /// The listener for events over real HTTP, asked by curl; SNS's certificate and confirmation come from a closure.
 @Suite("Feedback over HTTP", .timeLimited(minutes: 2), .needs("curl"))

@@ -8,7 +8,8 @@ import Primitives
 import TestSupport
 import Testing
 
-@testable import Relay
+@testable import DataDirectory
+@testable import HistoryRecording
 
 @Suite("Drafts of trace files", .timeLimited)
 struct TraceDraftTests {

@@ -6,7 +6,8 @@ import Primitives
 import TestSupport
 import Testing
 
-@testable import Relay
+@testable import DataDirectory
+@testable import HistoryRecording
 
 @Suite("Finding a message's frames", .timeLimited)
 struct TraceIndexTests {

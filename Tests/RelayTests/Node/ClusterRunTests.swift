@@ -8,7 +8,9 @@ import Testing
 
 @testable import Cluster
 @testable import Configuration
+@testable import DataDirectory
 @testable import EventLoop
+@testable import HistoryRecording
 @testable import Relay
 
 @Suite("Three nodes on loopback", .timeLimited)

@@ -7,6 +7,7 @@ import TestSupport
 import Testing
 
 @testable import Configuration
+@testable import DataDirectory
 @testable import EventLoop
 @testable import Relay
 

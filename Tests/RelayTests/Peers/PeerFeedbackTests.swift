@@ -4,7 +4,7 @@ import Primitives
 import TestSupport
 import Testing
 
-@testable import Relay
+@testable import FeedbackRecording
 
 @Suite("Feedback messages between nodes", .timeLimited)
 struct PeerFeedbackTests {

@@ -7,6 +7,7 @@ import TestSupport
 import Testing
 
 @testable import Cluster
+@testable import DataDirectory
 @testable import Platform
 @testable import Relay
 

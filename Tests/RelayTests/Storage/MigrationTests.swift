@@ -9,7 +9,8 @@ import TestSupport
 import Testing
 
 @testable import Configuration
-@testable import Relay
+@testable import DataDirectory
+@testable import Migration
 @testable import Store
 
 /// A directory at cluster version 1, with suppressions among its records and 2,500 entries in `audit.db`.

@@ -5,7 +5,7 @@ import Primitives
 import TestSupport
 import Testing
 
-@testable import Relay
+@testable import DataDirectory
 
 @Suite("The data directory", .timeLimited)
 struct DataDirectoryTests {

@@ -1,9 +1,9 @@
 internal import CommandSupport
 internal import Configuration
 internal import Glibc
+internal import Migration
 internal import NodeServices
 internal import Primitives
-internal import Relay
 
 /// `baton cluster finalize` on a host whose node does not run. It migrates this host's data directory.
 struct OfflineFinalization {

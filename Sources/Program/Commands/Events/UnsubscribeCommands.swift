@@ -1,6 +1,6 @@
 internal import Campaigns
 internal import Configuration
-internal import Events
+internal import EventAPI
 internal import Glibc
 internal import ListFiles
 internal import NodeServices

@@ -1,4 +1,4 @@
-internal import Events
+internal import EventAPI
 internal import MailEvents
 internal import NodeServices
 internal import Primitives

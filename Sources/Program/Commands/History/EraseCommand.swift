@@ -1,6 +1,6 @@
+internal import ClusterHistory
 internal import EventLoop
 internal import Glibc
-internal import History
 internal import NodeServices
 internal import Primitives
 

@@ -1,7 +1,7 @@
 internal import Accounts
+internal import ClusterHistory
 internal import EventLoop
 internal import Glibc
-internal import History
 internal import MailHistory
 internal import NodeServices
 internal import Primitives

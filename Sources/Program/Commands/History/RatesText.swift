@@ -1,4 +1,4 @@
-internal import History
+internal import ClusterHistory
 
 /// Formats `baton report --rates`.
 enum RatesText {

@@ -1,4 +1,4 @@
-internal import History
+internal import ClusterHistory
 internal import Primitives
 
 /// A report as a self-contained SVG chart, with one stacked bar per row.

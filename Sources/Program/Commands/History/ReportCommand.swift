@@ -1,5 +1,5 @@
+internal import ClusterHistory
 internal import Glibc
-internal import History
 internal import NodeServices
 internal import Primitives
 

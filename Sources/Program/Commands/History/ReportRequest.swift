@@ -1,5 +1,5 @@
+internal import ClusterHistory
 internal import EventLoop
-internal import History
 internal import NodeServices
 internal import Platform
 internal import Primitives

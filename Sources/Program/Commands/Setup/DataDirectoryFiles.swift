@@ -1,8 +1,8 @@
 internal import Configuration
+internal import DataDirectory
 internal import FoundationEssentials
 internal import Glibc
 internal import Platform
-internal import Relay
 
 /// What setup reads and moves in a node's data directory.
 struct DataDirectoryFiles {

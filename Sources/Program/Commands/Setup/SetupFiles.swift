@@ -1,5 +1,5 @@
 internal import Configuration
-internal import Events
+internal import FeedbackAPI
 internal import FoundationEssentials
 internal import Glibc
 internal import Platform

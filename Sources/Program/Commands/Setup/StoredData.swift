@@ -2,7 +2,7 @@ internal import Accounts
 internal import AdminTypes
 internal import Alerts
 internal import Campaigns
-internal import Events
+internal import EventAPI
 internal import NodeServices
 internal import QueueControl
 

@@ -198,6 +198,9 @@ package struct ConfirmedAccept: Hashable, Sendable {
 
 /// A query or command that one node forwards to another (`queue.md`, 'Commands').
 package struct Ask: Hashable, Sendable {
+    /// The largest payload of a request, and of each part of its `Answer`.
+    package static let maximumPartSize = 256 << 10
+
     package var id: ULID
     /// How long the sender waits for the answer.
     package var timeout: Duration

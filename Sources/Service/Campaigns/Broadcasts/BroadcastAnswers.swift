@@ -1,4 +1,4 @@
-package import History
+package import ClusterHistory
 
 /// The body of `POST /api/v1/broadcasts` and `broadcasts/test`.
 package struct BroadcastRequest: Encodable, Sendable {

@@ -1,7 +1,6 @@
 internal import Node
 package import NodeServices
 internal import Primitives
-internal import Relay
 
 /// Shows and controls broadcasts. Commands are written to the store, which the owner of the broadcast's journal polls.
 extension CampaignService {

@@ -2,9 +2,9 @@ internal import Contacts
 internal import Coordination
 internal import EventLoop
 internal import Journal
+internal import Node
 internal import NodeServices
 internal import Primitives
-internal import Relay
 
 /// Performs the steps of a `BroadcastLaunch`. No other code opens a broadcast's journal, so a broadcast has at most one journal,
 /// and a journal never exists without its stored broadcast.

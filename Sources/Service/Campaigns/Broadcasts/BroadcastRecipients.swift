@@ -1,5 +1,5 @@
+internal import ClusterHistory
 internal import Contacts
-internal import History
 internal import MailHistory
 internal import NodeServices
 internal import Primitives

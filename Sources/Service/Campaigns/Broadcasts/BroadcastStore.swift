@@ -1,8 +1,8 @@
+internal import ClusterHistory
 internal import Contacts
-internal import History
+package import Node
 package import NodeServices
 package import Primitives
-package import Relay
 internal import SQLiteDatabase
 internal import Store
 internal import Templates

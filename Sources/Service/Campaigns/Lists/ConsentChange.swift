@@ -1,7 +1,7 @@
 internal import Node
 internal import Primitives
-internal import Relay
 internal import SQLiteDatabase
+internal import Suppressions
 
 /// The opt-outs and opt-ins among the contacts of one request.
 struct ConsentChange {

@@ -2,9 +2,9 @@ internal import Contacts
 internal import Node
 internal import NodeServices
 internal import Primitives
-internal import Relay
 internal import SQLiteDatabase
 internal import Store
+internal import Suppressions
 
 /// The contacts of a list that pass a filter, at one moment.
 struct ContactSelection: Sendable {

@@ -2,9 +2,9 @@ internal import Contacts
 internal import Node
 package import NodeServices
 internal import Primitives
-internal import Relay
 internal import SQLiteDatabase
 internal import Submission
+internal import Suppressions
 
 extension CampaignService {
     private static let maximumLists = 100

@@ -3,7 +3,7 @@ internal import HTTP
 package import MailAPI
 package import NodeServices
 internal import Primitives
-internal import Relay
+internal import Suppressions
 
 extension Endpoints {
     package static let lists = Endpoint<Query<ListParameter>, ListsAnswer>.get(

@@ -3,9 +3,9 @@ internal import EventLoop
 internal import Node
 internal import NodeServices
 internal import Primitives
-internal import Relay
 internal import SQLiteDatabase
 internal import Store
+internal import Suppressions
 
 /// Identifies a list in the store (`store.md`, 'Lists').
 struct ListID: Codable, Hashable, Sendable {

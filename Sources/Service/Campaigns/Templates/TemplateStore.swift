@@ -1,6 +1,6 @@
+internal import Node
 package import NodeServices
 internal import Primitives
-internal import Relay
 internal import SQLiteDatabase
 package import Store
 internal import Synchronization

@@ -1,7 +1,8 @@
 internal import Cluster
+internal import ClusterHistory
 internal import Configuration
 internal import EventLoop
-internal import History
+internal import FeedbackRecording
 internal import MailHistory
 package import Node
 package import NodeServices
@@ -30,7 +31,8 @@ package struct BounceWatcher: ProblemSource {
             guard await duty.review(isConfigured: !mailboxes.isEmpty, services, relay).isHeld else { continue }
             for mailbox in mailboxes {
                 reader.poll(mailbox.watch, every: mailbox.interval) {
-                    await relay.record(mailboxMessage: $0.content, of: mailbox.upstream, from: mailbox.origin) {
+                    await relay.feedback.record(mailboxMessage: $0.content, of: mailbox.upstream, from: mailbox.origin)
+                    {
                         await lastRecipients(of: $0, at: mailbox.upstream)
                     }
                 }

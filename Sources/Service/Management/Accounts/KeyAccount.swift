@@ -1,7 +1,7 @@
 internal import Campaigns
-internal import Events
+internal import ClusterHistory
+internal import EventAPI
 internal import HTTP
-internal import History
 internal import MailAPI
 internal import MailEvents
 internal import MailHistory

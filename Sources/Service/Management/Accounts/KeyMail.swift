@@ -1,4 +1,4 @@
-internal import History
+internal import ClusterHistory
 internal import MailAPI
 internal import MailHistory
 internal import Node

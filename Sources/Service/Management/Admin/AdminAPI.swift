@@ -3,13 +3,13 @@ internal import AdminTypes
 internal import Alerts
 internal import Backup
 package import Campaigns
-internal import Events
+internal import ClusterHistory
+internal import EventAPI
 package import HTTP
-internal import History
+internal import Node
 package import NodeServices
 internal import Primitives
 internal import QueueControl
-internal import Relay
 
 /// The HTTP service for operators. `AdminRoutes.swift` lists its routes.
 ///

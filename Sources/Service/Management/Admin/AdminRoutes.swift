@@ -4,9 +4,9 @@ internal import Alerts
 internal import Backup
 internal import Campaigns
 internal import Canaries
-internal import Events
+internal import ClusterHistory
+internal import EventAPI
 internal import HTTP
-internal import History
 internal import Mailboxes
 internal import NodeServices
 internal import Primitives

@@ -4,9 +4,9 @@ internal import Alerts
 internal import Backup
 package import Campaigns
 internal import Canaries
+internal import ClusterHistory
+internal import EventAPI
 internal import EventLoop
-internal import Events
-internal import History
 internal import MailHistory
 internal import Mailboxes
 internal import Node

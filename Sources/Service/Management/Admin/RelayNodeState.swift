@@ -4,6 +4,7 @@ internal import Canaries
 package import Cluster
 internal import Crashes
 internal import EventLoop
+internal import HistoryRecording
 package import MailHistory
 internal import Mailboxes
 package import Node

@@ -3,7 +3,6 @@ internal import HTTP
 internal import NodeServices
 internal import Platform
 internal import Primitives
-internal import Relay
 internal import Submission
 
 /// The state of all nodes at the start of a backup or restore.
@@ -70,7 +69,7 @@ struct BackupPreflight: Sendable {
         let (deadline, sleeper) = (Clock.instant() + storeCatchUpTimeout, Sleeper("backup-timer"))
         var ahead = heads
         while !ahead.isEmpty, Clock.instant() < deadline {
-            let reached = try await services.backup.store.state().unwrapStoreResult().caughtUp
+            let reached = try await services.backupStore.state().unwrapStoreResult().caughtUp
             ahead = ahead.filter { reached[$0.key] ?? -1 < $0.value }
             if !ahead.isEmpty { await sleeper.sleep(seconds: 0.05) }
         }
@@ -79,10 +78,11 @@ struct BackupPreflight: Sendable {
 }
 
 extension NodeServices {
-    var backup: BackupAccess { storage.backup }
+    var backup: any BackupAccess { storage.backup }
+    var backupStore: BackupStore { BackupStore(store: stores.main) }
 
     func backupOverview() async throws(ServiceError) -> BackupPreflight.NodeOverview {
-        let (store, history) = (try await backup.store.state().unwrapStoreResult(), try await historyDays())
+        let (store, history) = (try await backupStore.state().unwrapStoreResult(), try await historyDays())
         let status = await state.status()
         let contents = [
             ("queued mail", status.journals.contains { $0.unfinished > 0 }), ("history", !history.days.isEmpty),

@@ -1,5 +1,5 @@
+internal import ClusterHistory
 internal import MailHistory
-internal import History
 internal import Cluster
 internal import FoundationEssentials
 package import HTTP
@@ -112,7 +112,7 @@ extension NodeServices {
         guard after.isEmpty || after.split(bytes: "_").compactMap({ Int64($0) }).count == 2 else {
             throw ServiceError("after: expected next from an earlier response, got \(after)")
         }
-        let page = try await backup.store.page(after: after).unwrapStoreResult()
+        let page = try await backupStore.page(after: after).unwrapStoreResult()
         return BackupStorePage(entries: Data(page.entries), next: page.next)
     }
 

@@ -72,7 +72,7 @@ package final class MailRescue: ProblemSource {
     }
 
     private func rescue(_ journal: JournalID, from path: String) async throws {
-        let store = services.backup.store
+        let store = services.backupStore
         let queue = try await thread.run { Result { try OfflineQueue([(journal, path)]) } }.get()
         let restore = MessageRestore(
             services: services, store: store, holdReasonPrefix: "recovered from a journal that a reverted node had lost"

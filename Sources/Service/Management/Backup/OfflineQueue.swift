@@ -1,10 +1,10 @@
 internal import Cluster
+internal import DataDirectory
 internal import EventLoop
 internal import Journal
 package import Node
 package import Platform
 package import Primitives
-internal import Relay
 internal import Routing
 internal import SMTP
 

@@ -1,7 +1,7 @@
 internal import Cluster
+package import ClusterHistory
 internal import FoundationEssentials
 internal import HTTP
-package import History
 internal import MailHistory
 package import NodeServices
 internal import Primitives
@@ -21,7 +21,7 @@ extension BackupService {
                 "a restore needs all nodes: \(survey.unreachableNodeReasons.joined(separator: "; ")). See baton status",
                 .unavailable)
         }
-        let store = services.backup.store
+        let store = services.backupStore
         let interceptRepeat = try await store.hasBegunRestore(manifest.id)
         let contents = Set(survey.overviews.values.flatMap(\.contents)).sorted()
         guard contents.isEmpty || interceptRepeat || asked.merge == true else {
@@ -49,7 +49,7 @@ extension BackupService {
 
     /// Throws unless `beginRestore` was called for this backup, so that no part can bypass the audit entry written there.
     private func requireRestoreStore(of backup: String) async throws(ServiceError) -> BackupStore {
-        let store = services.backup.store
+        let store = services.backupStore
         guard try await store.hasBegunRestore(backup) else {
             throw ServiceError("no restore of the backup \(backup) has begun", .conflict)
         }

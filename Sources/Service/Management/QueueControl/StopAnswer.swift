@@ -1,7 +1,7 @@
 internal import Journal
 package import Node
 package import Primitives
-internal import Relay
+internal import Suppressions
 
 /// One reason why a recipient gets no mail now, as JSON. The keys and kinds are stable.
 package struct StopAnswer: Codable, Hashable, Sendable {

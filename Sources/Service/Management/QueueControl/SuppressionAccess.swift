@@ -2,8 +2,8 @@ package import Cluster
 package import Node
 package import NodeServices
 package import Primitives
-internal import Relay
 internal import SQLiteDatabase
+internal import Suppressions
 
 extension NodeServices {
     package var suppressions: SuppressionAccess { SuppressionAccess(store: stores.suppressions) }

@@ -1,7 +1,7 @@
+internal import HistoryRecording
 internal import MailHistory
 internal import NodeServices
 package import Primitives
-internal import Relay
 
 extension QueueService {
     /// A message's events from each node's disk, merged. `trace` is nil if no node knows the message.

@@ -1,6 +1,6 @@
 internal import Feedback
+internal import FeedbackRecording
 internal import Primitives
-internal import Relay
 internal import SMTP
 
 extension CanaryLedger {

@@ -1,6 +1,8 @@
 internal import Configuration
 internal import DNS
+internal import DataDirectory
 internal import EventLoop
+internal import FeedbackRecording
 internal import Node
 internal import Platform
 internal import Primitives

@@ -1,5 +1,6 @@
 internal import Crashes
 internal import EventLoop
+internal import FeedbackRecording
 internal import Node
 internal import Primitives
 internal import Routing

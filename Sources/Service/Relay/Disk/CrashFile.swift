@@ -1,5 +1,6 @@
 internal import CCrash
 internal import Crashes
+internal import DataDirectory
 internal import Glibc
 internal import Platform
 

@@ -1,4 +1,6 @@
 internal import Cluster
+internal import DataDirectory
+internal import HistoryRecording
 internal import Journal
 internal import Node
 internal import Platform

@@ -1,4 +1,5 @@
 internal import Cluster
+internal import DataDirectory
 internal import Glibc
 internal import Journal
 internal import Node

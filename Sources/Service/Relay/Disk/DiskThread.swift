@@ -1,6 +1,8 @@
 internal import Cluster
+internal import DataDirectory
 internal import EventLoop
 internal import Glibc
+internal import HistoryRecording
 internal import Node
 internal import Platform
 internal import Primitives

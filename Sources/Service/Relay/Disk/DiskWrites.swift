@@ -1,4 +1,5 @@
 internal import Cluster
+internal import DataDirectory
 internal import EventLoop
 internal import Glibc
 internal import Platform

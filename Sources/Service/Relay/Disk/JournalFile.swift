@@ -1,3 +1,4 @@
+internal import DataDirectory
 internal import EventLoop
 internal import Journal
 internal import Platform
@@ -101,6 +102,3 @@ struct JournalFile {
         }
     }
 }
-
-/// Linux may cache the data of one write as one folio, and then accounts the whole folio to each small write into it.
-let zeros = [UInt8](repeating: 0, count: 64 << 10)

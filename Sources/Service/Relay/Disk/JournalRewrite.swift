@@ -1,3 +1,4 @@
+internal import DataDirectory
 internal import Glibc
 internal import Journal
 internal import Platform

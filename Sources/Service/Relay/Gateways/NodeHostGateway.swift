@@ -1,13 +1,15 @@
 package import Authentication
 internal import EventLoop
 package import Node
+internal import Platform
 package import Primitives
 package import SMTP
 package import Submission
+internal import Suppressions
 package import Tracking
 
 /// The node's interface for SMTP sessions and the submission pipeline. The methods that wait for the node are in
-/// `NodeHost.swift`, and those for incoming reports in `ReportMail.swift`.
+/// `NodeHost.swift`.
 extension NodeHost: NodeGateway {
     package func readinessRefusal() -> Reply? { withNode { $0.readinessRefusal(at: Clock.now()) } }
 
@@ -35,6 +37,12 @@ extension NodeHost: NodeGateway {
 
     package func lookUpSuppressions(_ keys: [String]) async -> SuppressionLookupResult {
         await storeHost.suppressions.lookUp(keys)
+    }
+
+    package func consent(of address: Address, toList list: String, user: String) async -> ListConsent {
+        let keys = withNode { $0.unsubscriptionKeys(of: [address.description], list: list, user: user) }
+        let found = keys.isEmpty ? [] : await lookUpSuppressions(keys).values.compactMap(OptOut.init(stored:))
+        return found.isEmpty ? .given : found.contains { $0.origin == .complaint } ? .complained : .unsubscribed
     }
 
     package func allotMessageID() -> MessageID { withNode { $0.allotMessageID(at: Clock.now()) } }
@@ -70,4 +78,23 @@ extension NodeHost: NodeGateway {
     package var trackingKeys: TrackingKeys { storeHost.trackingKeys.keys ?? TrackingKeys() }
 
     package var sendsDSNs: Bool { self.withNode { $0.sendsReports } }
+
+    package var reportDomain: String? { feedbackRecorder?.reportDomain }
+
+    package func reportAddressRefusal(for address: Address) -> Reply? {
+        EnvelopeTagKeys.tag(in: address, on: self) == nil ? .noSuchReportAddress : nil
+    }
+
+    package func receive(report content: [UInt8], _ envelope: Envelope) async -> Reply {
+        guard let address = envelope.recipients.first, let recorder = feedbackRecorder else {
+            return .onlyReportsAccepted
+        }
+        guard let tag = EnvelopeTagKeys.tag(in: address, on: self) else { return .noSuchReportAddress }
+        // Parsed off the loop, because the client controls how long that takes.
+        let report = await readerThread.run {
+            ReceivedReport(message: DotStuffing.unstuffed(content), hasNullSender: envelope.reversePath == nil)
+        }
+        guard let report else { return .onlyReportsAccepted }
+        return await recorder.receive(report, about: tag)
+    }
 }

@@ -5,7 +5,7 @@ internal import Primitives
 extension NodeHost {
     private static let deliveryReportRetries = 20
 
-    /// Applies delivery reports to mail that is kept for resending. Returns once the frames are committed. Call it on the loop.
+    /// See `FeedbackGateway`. Call it on the loop.
     func applyToKeptMail(_ matches: [RecipientReport]) async -> [KeptVerdict] {
         var verdicts = matches.map { _ in KeptVerdict.tryAgain }
         for round in 0...NodeHost.deliveryReportRetries where verdicts.contains(.tryAgain) && !isStopped {

@@ -1,4 +1,5 @@
 internal import Crashes
+internal import DataDirectory
 internal import Journal
 package import Node
 internal import Platform
@@ -41,6 +42,12 @@ extension RelayHandle {
             }
         }
         return details
+    }
+
+    /// Reads a message's list, tags and labels from its journal. Returns nil if the read fails.
+    package func storedFields(of message: MessageStatus) async -> [String]? {
+        guard let offset = message.acceptFrameOffset else { return [] }
+        return await onLoopAsync { await $0.storedFields(at: offset, of: message.content) }
     }
 }
 

@@ -1,7 +1,10 @@
 internal import Crashes
 package import Configuration
 internal import DNS
+package import DataDirectory
 package import EventLoop
+package import FeedbackRecording
+package import HistoryRecording
 package import Logging
 package import Node
 internal import Platform
@@ -194,7 +197,8 @@ package final class RelayHandle: @unchecked Sendable {
         return await traceThread.run { history.trace(id, until: end) }
     }
 
-    func finishedAddresses(of ids: Set<MessageID>) async throws -> [MessageID: Set<String>] {
+    /// The addresses whose mail this node's journals and traces show as delivered, failed or cancelled.
+    package func finishedAddresses(of ids: Set<MessageID>) async throws -> [MessageID: Set<String>] {
         let (history, end) = (traceFiles, Clock.instant() + RelayHandle.traceTimeout)
         return try await traceThread.run { Result { try history.finishedAddresses(of: ids, until: end) } }.get()
     }

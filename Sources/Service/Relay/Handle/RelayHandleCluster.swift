@@ -8,9 +8,6 @@ package import SQLiteDatabase
 internal import Synchronization
 
 extension RelayHandle {
-    /// How long a cluster-wide write waits for a majority.
-    static let majorityWriteTimeout = Duration.seconds(20)
-
     // MARK: Other nodes
 
     /// Sends a request to a peer; nil if the complete response does not arrive in time.
@@ -118,7 +115,7 @@ extension RelayHandle {
 
     /// Like `commit`, but also waits until every node that accepts requests uses the change.
     private func commitChange(_ event: @escaping @Sendable (Ticket) -> NodeEvent) async -> RecordOutcome {
-        let deadline = Clock.instant() + RelayHandle.majorityWriteTimeout
+        let deadline = Clock.instant() + RecordOutcome.timeout
         let outcome = await commit(event)
         guard outcome == .done else { return outcome }
         return await onLoopAsync { await $0.readLeases.confirmChange(of: .records, within: deadline - Clock.instant()) }
@@ -126,7 +123,7 @@ extension RelayHandle {
     }
 
     private func commit(_ event: @escaping @Sendable (Ticket) -> NodeEvent) async -> RecordOutcome {
-        await onLoopAsync { await $0.writeRecord(within: RelayHandle.majorityWriteTimeout, event) }
+        await onLoopAsync { await $0.writeRecord(within: RecordOutcome.timeout, event) }
     }
 
     // MARK: This node

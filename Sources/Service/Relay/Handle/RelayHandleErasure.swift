@@ -1,3 +1,4 @@
+internal import DataDirectory
 package import MailHistory
 internal import Node
 internal import Platform

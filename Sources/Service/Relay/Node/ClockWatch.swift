@@ -1,19 +1,11 @@
 internal import Cluster
 internal import EventLoop
+internal import HistoryRecording
 internal import Node
 internal import Primitives
-internal import Synchronization
 
 /// Compares the system's wall clock with the peers', and makes `Clock` follow the majority. Confined to the loop.
 final class ClockWatch {
-    private static let hasClockStepped = Atomic(false)
-
-    /// The current time for expiring records. Nil until a majority agrees on the time, and for a while after a clock step.
-    static func timeForDeletion(retention: Duration) -> WallTime? {
-        Clock.agreedWall(
-            grace: hasClockStepped.load(ordering: .acquiring) ? min(retention, WallTime.expiryGracePeriod) : .zero)
-    }
-
     private unowned let host: NodeHost
     /// The system clock's `Now.monotonicOrigin` at the last review.
     private var lastSystemClockOrigin = Clock.systemNow().monotonicOrigin
@@ -45,7 +37,7 @@ final class ClockWatch {
             return
         }
         let before = exchange(&majorityClockOrigin, with: origin)
-        if before?.agrees(with: origin) == false { ClockWatch.hasClockStepped.store(true, ordering: .releasing) }
+        if before?.agrees(with: origin) == false { RetentionClock.recordStep() }
         Clock.adopt(origin: origin)
         if before == nil { host.feed(.timeAgreed(true)) }
     }

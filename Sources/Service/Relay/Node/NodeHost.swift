@@ -1,6 +1,9 @@
 package import Crashes
 internal import Cluster
+internal import DataDirectory
 package import EventLoop
+internal import FeedbackRecording
+internal import HistoryRecording
 package import Journal
 internal import Logging
 package import Node
@@ -121,7 +124,7 @@ package final class NodeHost: @unchecked Sendable {
     func startFeedback(_ recorder: FeedbackRecorder, _ pipeline: Pipeline) {
         guard feedbackRecorder == nil else { return }
         feedbackRecorder = recorder
-        recorder.start(with: self, pipeline)
+        recorder.start(with: FeedbackHost(self, pipeline))
         loop.spawnLocal { await EnvelopeTagKeys.keepSigningKeyStored(for: recorder, on: self) }
     }
 

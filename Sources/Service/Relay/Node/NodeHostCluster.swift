@@ -1,16 +1,9 @@
 internal import Cluster
+internal import DataDirectory
 internal import EventLoop
 internal import Journal
 internal import Node
 internal import Primitives
-
-package enum RecordOutcome: Hashable, Sendable {
-    /// A majority of the members has the write on disk. An operator's or application's change is also in force on every node.
-    case done
-    case refused(String)
-    /// No majority has confirmed the write yet. The write remains in effect, and is replicated once other nodes respond.
-    case unanswered
-}
 
 extension NodeHost {
     func carryOut(_ request: ClusterRequest) {

@@ -2,9 +2,13 @@ internal import Cluster
 internal import Crashes
 package import Configuration
 internal import DNS
+internal import DataDirectory
 package import EventLoop
+internal import FeedbackRecording
 internal import Glibc
+package import HistoryRecording
 internal import Logging
+internal import Migration
 internal import Node
 package import Platform
 package import Primitives
@@ -81,7 +85,8 @@ package final class NodeRunner: Sendable {
         let loginWorker = WorkThread("logins")
         let tracer = WorkThread("traces")
         workers = [reader, background, loginWorker, tracer]
-        historyFollower = HistoryFollower(configuration, directory, quarantine, log)
+        let nodeConfiguration = configuration.nodeConfiguration(in: directory)
+        historyFollower = HistoryFollower(configuration, nodeConfiguration, directory, quarantine, log)
         let journalFiles = JournalFiles()
         let history = TraceFiles(
             directory: directory, limits: options.traceLimits, erasures: historyFollower.erasures,
@@ -90,7 +95,7 @@ package final class NodeRunner: Sendable {
             quarantine: quarantine, log: log,
             keepsSubjects: { [historyFollower] in historyFollower.keepsSubjects },
             oldestUnreadTime: { [historyFollower] in historyFollower.oldestUnreadTime })
-        var node = Node(configuration: configuration.nodeConfiguration(in: directory), at: Clock.now())
+        var node = Node(configuration: nodeConfiguration, at: Clock.now())
         let found = try NodeRunner.recover(directory, into: &node, progress, log)
         quarantine.replace(with: node.recover(crashes: crashFile?.crashes ?? [], at: Clock.now()))
         let relay = LateBound<NodeHost>()
@@ -182,7 +187,7 @@ package final class NodeRunner: Sendable {
             if handle.feedback.isFeedbackConfigured { host.startFeedback(handle.feedback, handle.pipeline) }
             host.hourlyLimits?.start()
             host.start()
-            host.historyFollower.start(with: host, traces: handle.traceFiles)
+            host.historyFollower.start(with: HistoryHost(host), traces: handle.traceFiles)
             handle.traceFiles.index.start()
             handle.deliveries.startTokenRenewal()
             host.dialGossipedPeers()

@@ -1,5 +1,6 @@
 internal import Cluster
 internal import Configuration
+internal import DataDirectory
 internal import EventLoop
 internal import Node
 internal import Platform

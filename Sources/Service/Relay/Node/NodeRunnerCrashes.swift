@@ -1,4 +1,5 @@
 internal import Crashes
+internal import DataDirectory
 internal import EventLoop
 internal import Logging
 internal import Node

@@ -1,5 +1,7 @@
 internal import Cluster
+internal import Configuration
 internal import EventLoop
+package import Migration
 internal import Primitives
 
 /// Asks a node for its cluster version, without becoming its peer.
@@ -60,5 +62,32 @@ struct PeerProbe: Sendable {
         var reader = WireReader()
         let theirs = try await reader.readHello(from: connection, deadline)
         return .running(node: theirs.from.node, version: theirs.protocols.lowerBound)
+    }
+}
+
+extension OfflineMigration {
+    /// Throws if a peer runs at a lower version, because this node would finalize it as soon as they meet.
+    ///
+    /// - Returns: The addresses that gave no sign at all.
+    package func requireStoppedPeers() async throws -> [String] {
+        guard let identity else { return [] }
+        let probe = PeerProbe(
+            as: ReplicaID(node: identity.node, disk: identity.diskID), of: identity.cluster,
+            secrets: try clusterSecrets(configuration))
+        var unreachable: [String] = []
+        for address in peerAddresses.sorted(by: { $0.description < $1.description }) {
+            let reason: String
+            switch try await probe.ask(address) {
+            case .absent: continue
+            case .unreachable:
+                unreachable.append(address.description)
+                continue
+            case .running(_, let version) where version >= Migration.version: continue
+            case .running(let node, let version): reason = "node \(node) still runs, at cluster version \(version)"
+            case .unknown(let failure): reason = "a process listens at \(address), but gave no version (\(failure))"
+            }
+            throw StartError("nothing was changed: \(reason); stop all nodes first")
+        }
+        return unreachable
     }
 }

@@ -1,5 +1,6 @@
 internal import Cluster
 internal import EventLoop
+internal import FeedbackRecording
 internal import Node
 internal import Platform
 internal import Primitives
@@ -11,7 +12,6 @@ internal import Primitives
 final class PeerRequests {
     typealias RequestHandler = @Sendable ([UInt8], ReplicaID) async -> [UInt8]
 
-    static let maximumPartSize = 256 << 10
     /// The maximum response size. The largest response is a backup page with a 1 GiB message (the maximum) in base64.
     static let maximumResponseSize = 1536 << 20
     /// The most bytes to queue for a slow peer, so that responses do not delay heartbeats and journal frames.
@@ -60,7 +60,7 @@ final class PeerRequests {
 
     /// Sends a request to a peer. Returns nil if the response is late or exceeds `maximumResponseSize`.
     func ask(_ peer: ReplicaID, _ what: [UInt8], timeout: Duration) async -> [UInt8]? {
-        guard !host.isStopped, host.peers != nil, what.count <= PeerRequests.maximumPartSize else { return nil }
+        guard !host.isStopped, host.peers != nil, what.count <= Ask.maximumPartSize else { return nil }
         let id = requestIDGenerator.next(at: Clock.wall())
         return await withUnsafeContinuation { continuation in
             let now = Clock.instant()
@@ -156,7 +156,9 @@ final class PeerRequests {
             var known =
                 await self.host.requestClaims.answer(ask.payload, from: peer)
                 ?? self.host.hourlyLimits?.answer(peer: ask.payload)
-            if known == nil { known = await self.host.answerFeedback(ask.payload) }
+            if known == nil {
+                known = await PeerFeedback.answer(ask.payload, with: self.host.feedbackRecorder, self.host.quarantine)
+            }
             let answer = if let known { known } else { await requestHandler(ask.payload, peer) }
             self.requestsInProgress -= 1
             self.responseCache.finish(ask.id, answer, at: Clock.instant())
@@ -184,7 +186,7 @@ final class PeerRequests {
                 guard Clock.instant() < deadline, !host.isStopped else { return }
                 do { try await host.loop.sleep(until: Clock.instant() + .milliseconds(5)) } catch { return }
             }
-            let end = min(answer.count, sent + PeerRequests.maximumPartSize)
+            let end = min(answer.count, sent + Ask.maximumPartSize)
             let message = Answer(id: id, part: part, hasMore: end < answer.count, payload: Array(answer[sent..<end]))
             host.peers?.send(.answer(message), to: peer)
             part += 1

@@ -1,4 +1,5 @@
 internal import Cluster
+internal import Migration
 internal import Primitives
 
 /// Remembers recent warnings about peers, so that each is logged at most once a minute.

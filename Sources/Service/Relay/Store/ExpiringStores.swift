@@ -1,3 +1,4 @@
+internal import DataDirectory
 internal import EventLoop
 internal import Node
 internal import Primitives

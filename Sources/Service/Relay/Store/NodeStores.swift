@@ -1,4 +1,5 @@
 package import Store
+package import Suppressions
 
 /// A node's replicated stores (`store.md`), apart from the event log. Any thread may use them.
 package struct NodeStores: Sendable {

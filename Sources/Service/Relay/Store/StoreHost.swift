@@ -7,6 +7,7 @@ internal import Primitives
 internal import SQLiteDatabase
 internal import Store
 internal import Submission
+internal import Suppressions
 internal import Synchronization
 
 /// Connects the store to the node's peers, log and status. Confined to the loop.

@@ -6,6 +6,7 @@ internal import Primitives
 internal import SQLiteDatabase
 internal import Store
 internal import Submission
+internal import Suppressions
 
 /// Carries out the node's lookups and automatic changes of the suppression list, and fills its Bloom filter.
 // Sendable: the mutable state is confined to the loop.

@@ -1,6 +1,6 @@
 internal import Campaigns
 internal import Configuration
-internal import Events
+internal import EventAPI
 internal import MailHistory
 internal import Node
 internal import NodeServices

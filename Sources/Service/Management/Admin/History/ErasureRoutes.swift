@@ -1,8 +1,8 @@
 internal import AdminTypes
 internal import Cluster
+internal import ClusterHistory
 internal import ClusterStatus
 internal import HTTP
-internal import History
 internal import MailHistory
 internal import Node
 internal import NodeServices

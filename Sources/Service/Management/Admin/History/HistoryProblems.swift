@@ -1,7 +1,7 @@
+internal import HistoryRecording
 internal import Node
 internal import NodeServices
 internal import Primitives
-internal import Relay
 
 extension HistoryFollower {
     var lagProblem: Problem? {

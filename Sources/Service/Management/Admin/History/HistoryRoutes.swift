@@ -1,6 +1,6 @@
 internal import Campaigns
+internal import ClusterHistory
 internal import HTTP
-internal import History
 internal import MailHistory
 internal import NodeServices
 internal import Primitives

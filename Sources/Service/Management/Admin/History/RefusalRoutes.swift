@@ -1,5 +1,5 @@
 internal import Accounts
-internal import History
+internal import ClusterHistory
 internal import NodeServices
 internal import Primitives
 internal import Submission

@@ -1,4 +1,4 @@
-internal import History
+internal import ClusterHistory
 internal import MailHistory
 internal import NodeServices
 internal import Primitives

@@ -1,0 +1,110 @@
+internal import CLinux
+internal import Cluster
+internal import Glibc
+package import Platform
+internal import Primitives
+
+/// A data directory that this process has locked. Locking it changes no data.
+package final class LockedDirectory {
+    package let path: String
+    let lock: OpenFile
+    /// Nil if the directory is new.
+    package private(set) var identity: DiskIdentity?
+
+    package init(_ path: String, newestVersion: UInt32) throws {
+        self.path = path
+        lock = try LockedDirectory.openLock(path + "/lock")
+        guard flock(lock.descriptor, LOCK_EX | LOCK_NB) == 0 else {
+            throw DataDirectoryError(
+                "data directory \(path) is in use by another process; stop that one, or give this node its own "
+                    + "directory (node.dataDirectory)")
+        }
+        identity = try DiskIdentity.load(in: path)
+        guard let identity else { return }
+        guard identity.version <= newestVersion else {
+            throw DataDirectoryError(
+                "data directory \(path) has format \(identity.format), but this version "
+                    + "supports only up to \(newestVersion + 1); start the newer version again")
+        }
+    }
+
+    /// Whether a node with any name would adopt the directory. False while a node runs in it, or if it cannot be read.
+    package static func isUnused(_ path: String) -> Bool {
+        guard let locked = try? LockedDirectory(path, newestVersion: VersionGate.readableVersions.upperBound) else {
+            return false
+        }
+        return locked.obstacleToAdoption() == nil
+    }
+
+    /// Throws if the directory belongs to another node.
+    ///
+    /// - Parameter detail: Added to the error.
+    package func requireOwner(cluster: String, node: String, detail: String = "") throws(DataDirectoryError) {
+        guard let identity else { return }
+        for (what, has, wants) in [("cluster", identity.cluster, cluster), ("node", identity.node, node)]
+        where has != wants {
+            throw DataDirectoryError(
+                "data directory \(path) belongs to \(what) \"\(has)\", not \"\(wants)\"\(detail); correct \(what).name or "
+                    + "node.dataDirectory in the configuration", isConfigurationError: true)
+        }
+    }
+
+    /// Empties a directory of another node that has never held anything, and throws if it has. Returns the folder that keeps
+    /// that node's files; nil if the directory needs no adoption.
+    func adoptIfNeeded(cluster: String, node: String) throws -> String? {
+        guard let identity, (identity.cluster, identity.node) != (cluster, node) || isAdoptionUnfinished else {
+            return nil
+        }
+        if let obstacle = obstacleToAdoption() {
+            try requireOwner(cluster: cluster, node: node, detail: ", and \(obstacle)")
+        }
+        let folder = setAsideFolder(for: identity)
+        func move(_ names: [String]) throws(FileError) {
+            for name in names where rename("\(path)/\(name)", "\(folder)/\(name)") != 0 && errno != ENOENT {
+                throw FileError("rename", "\(path)/\(name)")
+            }
+            try synchronizeDirectory(folder)
+            try synchronizeDirectory(path)
+        }
+        for name in ["reserve", "journals/spare"] { try removeFile(at: "\(path)/\(name)") }
+        try makeDirectory(folder)
+        // The first step marks the move as begun and the last as finished, so that the next start can complete it.
+        try move([DataDirectory.ledgerFileName])
+        try move(directoryEntries(path).filter { !DirectoryUse.isForeign($0) && !["lock", "node.json"].contains($0) })
+        try move(["node.json"])
+        self.identity = nil
+        return folder
+    }
+
+    private func setAsideFolder(for identity: DiskIdentity) -> String {
+        "\(path)/\(DirectoryUse.setAsidePrefix)\(identity.diskID)"
+    }
+
+    private var isAdoptionUnfinished: Bool {
+        func hasLedger(_ folder: String) -> Bool { access("\(folder)/\(DataDirectory.ledgerFileName)", F_OK) == 0 }
+        return identity.map { hasLedger(setAsideFolder(for: $0)) } == true && !hasLedger(path)
+    }
+
+    private func obstacleToAdoption() -> String? {
+        guard let identity, !isAdoptionUnfinished else { return nil }
+        let use = DirectoryUse(path: path, replica: ReplicaID(node: identity.node, disk: identity.diskID))
+        do { return try use.firstUsedEntry().map { "has been used (see \($0))" } } catch {
+            return "may have been used (\(error))"
+        }
+    }
+
+    /// Falls back to read-only, so that a node on a read-only file system can still start and report the problem.
+    private static func openLock(_ path: String) throws(FileError) -> OpenFile {
+        do throws(FileError) {
+            return try OpenFile(path, .create)
+        } catch {
+            guard error.code == EROFS else { throw error }
+            return try OpenFile(path, .read)
+        }
+    }
+
+    package func store(_ new: DiskIdentity) throws(FileError) {
+        try new.store(in: path)
+        identity = new
+    }
+}

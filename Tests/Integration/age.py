@@ -5,7 +5,7 @@ import re
 import urllib.parse
 from pathlib import Path
 
-from aged_nodes import NEW, AgedNode, Size, bounced, readings
+from helpers.aged_nodes import NEW, AgedNode, Size, bounced, readings
 from support import ROOT, Stage, check, equal, main, succeed, until
 from tiers import declare
 

@@ -4,8 +4,8 @@
 import json
 import ssl
 
-import small_disks
-from event_support import ANN, Endpoint, request
+from helpers import small_disks
+from helpers.service import ANN, Endpoint, request
 from reputation import HOLD, invoice, send_all
 from stage import can_connect
 from support import Stage, Upstream, certificate, check, command, equal, free_port, main, succeed, until, write_file

@@ -4,7 +4,7 @@
 import json
 from urllib.parse import urlencode
 
-from event_support import ANN, BOB, GONE, KEY, Endpoint, Service, links, request
+from helpers.service import ANN, BOB, GONE, KEY, Endpoint, Service, links, request
 from support import Stage, Upstream, check, equal, free_port, main, submit, until, write_file
 
 MAIL = {"from": "shop@example.com", "to": ANN, "subject": "Hello", "text": "Hello"}

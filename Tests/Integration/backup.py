@@ -12,7 +12,7 @@ import subprocess
 from contextlib import closing
 from pathlib import Path
 
-from api_client import API, MESSAGE
+from helpers.api_client import API, MESSAGE
 from history_storage import ANN, BOB, BUSY, GONE, PATIENCE, SETTINGS, add_day, damage, date, upstream
 from interactive import Running
 from stage import send

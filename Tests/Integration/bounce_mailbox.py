@@ -7,13 +7,13 @@ import shutil
 import subprocess
 from pathlib import Path
 
-from canary_support import FALLBACK, await_problem
-from dovecot import Dovecot
-from event_support import Endpoint, Service
-from machines import await_safe
+from helpers.canary_rounds import FALLBACK, await_problem
+from helpers.dovecot import Dovecot
+from helpers.machines import await_safe
+from helpers.service import Endpoint, Service
+from helpers.token_server import TokenServer
 from support import Stage, Upstream, check, equal, main, settle, submit, until
 from tiers import declare
-from token_server import TokenServer
 
 NEEDS = "root dovecot"
 OWNER = "relay@example.com"

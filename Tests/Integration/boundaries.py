@@ -24,10 +24,10 @@ from dataclasses import dataclass
 from fnmatch import fnmatch
 from itertools import cycle
 
-from boundary_admin import ADMIN_FIELD_WAYS, ADMIN_WAYS
-from boundary_calls import CALL_WAYS, FEEDBACK, FIELD_WAYS
-from boundary_mail import REQUESTS, WAYS
-from boundary_rig import MESSAGE_SIZE, RANDOM, KiB, MiB, Rejected, Rig
+from helpers.boundary_admin import ADMIN_FIELD_WAYS, ADMIN_WAYS
+from helpers.boundary_calls import CALL_WAYS, FEEDBACK, FIELD_WAYS
+from helpers.boundary_mail import REQUESTS, WAYS
+from helpers.boundary_rig import MESSAGE_SIZE, RANDOM, KiB, MiB, Rejected, Rig
 from stage import BATON, Failed, Stage, check, main
 from tiers import IS_MEASURING, IS_THOROUGH, SEED, declare
 

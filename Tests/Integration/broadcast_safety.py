@@ -8,7 +8,7 @@ from collections import Counter
 
 import dkim
 from broadcasts import SEND, await_broadcast, await_sent, prepare, recipients, start
-from event_support import ANN, BOB, GONE, HTML, REPLIES, Service, links
+from helpers.service import ANN, BOB, GONE, HTML, REPLIES, Service, links
 from lists import fails, load, matched
 from recipients import Mailboxes
 from support import BATON, Stage, Upstream, check, equal, main, settle, until, write_file

@@ -11,8 +11,8 @@ from collections import Counter
 from contextlib import closing
 from types import SimpleNamespace
 
-import small_disks
-from event_support import ANN, BOB, GONE, Service, links
+from helpers import small_disks
+from helpers.service import ANN, BOB, GONE, Service, links
 from lists import fails, load, matched, restore
 from pages import Page, converse
 from support import BATON, Stage, Upstream, check, command, equal, main, settle, until, write_file

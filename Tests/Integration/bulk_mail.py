@@ -3,7 +3,7 @@
 
 import json
 
-from event_support import request
+from helpers.service import request
 from support import Stage, Upstream, check, command, connect, equal, free_port, main, submit, until
 from tiers import declare
 

@@ -7,12 +7,12 @@ import subprocess
 import time
 from pathlib import Path
 
-import small_disks
-from canary_support import FALLBACK, SEED, SENDER, await_problem, await_rounds, carriers, reload, results, tested
-from dovecot import PASSWORD, Dovecot
-from event_support import Endpoint, Service
-from hosted_provider import FORMS, Provider
-from machines import Clock
+from helpers import small_disks
+from helpers.canary_rounds import FALLBACK, SEED, SENDER, await_problem, await_rounds, carriers, reload, results, tested
+from helpers.dovecot import PASSWORD, Dovecot
+from helpers.hosted_provider import FORMS, Provider
+from helpers.machines import Clock
+from helpers.service import Endpoint, Service
 from nameserver import NameServer
 from support import BATON, Stage, Upstream, check, command, equal, free_port, main, submit, until, write_file
 from tiers import declare

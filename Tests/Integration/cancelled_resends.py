@@ -5,8 +5,8 @@ import json
 import time
 
 import broadcasts
-from event_support import Service
-from hosted_provider import Provider
+from helpers.hosted_provider import Provider
+from helpers.service import Service
 from lists import fails
 from resending import BLOCK, ROUTES, await_kept
 from support import Stage, check, command, equal, free_port, main, until

@@ -9,7 +9,7 @@ import subprocess
 import time
 from pathlib import Path
 
-from event_support import Service
+from helpers.service import Service
 from support import (
     ROOT,
     Stage,

@@ -5,8 +5,8 @@ import time
 from datetime import UTC, datetime
 
 from broadcasts import SEND, await_sent, prepare, start
-from event_support import ANN, BUSY, Service
-from machines import DAY, Clock, await_safe
+from helpers.machines import DAY, Clock, await_safe
+from helpers.service import ANN, BUSY, Service
 from support import Stage, check, command, equal, main, submit, until
 from tiers import declare
 

@@ -12,7 +12,7 @@ import subprocess
 import sys
 
 sys.dont_write_bytecode = True
-from small_disks import SmallDisk, isolate  # noqa: E402
+from helpers.small_disks import SmallDisk, isolate  # noqa: E402
 from stage import send  # noqa: E402
 from support import BATON, Stage, Upstream, check, command, connect, equal, main, until  # noqa: E402
 from tiers import IS_THOROUGH, declare  # noqa: E402

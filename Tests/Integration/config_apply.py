@@ -9,7 +9,7 @@ import subprocess
 import time
 from pathlib import Path
 
-import small_disks
+from helpers import small_disks
 from releases import released_program, start_released
 from support import BATON, Stage, Upstream, check, command, equal, free_port, main, settle, submit, until, write_file
 from tiers import declare

@@ -8,7 +8,7 @@ import threading
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from event_support import ANN, BOB, Service, request
+from helpers.service import ANN, BOB, Service, request
 from store import rcpt
 from support import Stage, Upstream, check, command, equal, local_answer, main, submit, succeed, until
 from tiers import declare

@@ -6,7 +6,7 @@ import json
 
 import html5lib
 from broadcasts import await_sent, start
-from event_support import ANN, BOB, Service, links
+from helpers.service import ANN, BOB, Service, links
 from history_storage import complain
 from lists import load
 from support import Stage, check, equal, main, submit, until

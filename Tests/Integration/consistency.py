@@ -8,7 +8,7 @@ import subprocess
 import threading
 from pathlib import Path
 
-from event_support import ANN, BOB, GONE, Service
+from helpers.service import ANN, BOB, GONE, Service
 from releases import released_program, start_released
 from store import addresses, import_list, rcpt
 from support import BATON, Stage, Upstream, command, equal, main, submit, until

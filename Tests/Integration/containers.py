@@ -8,7 +8,7 @@ import ssl
 import subprocess
 from pathlib import Path
 
-from event_support import Endpoint, request
+from helpers.service import Endpoint, request
 from support import (
     BATON,
     ROOT,

@@ -9,7 +9,7 @@ import smtplib
 import subprocess
 from pathlib import Path
 
-import small_disks
+from helpers import small_disks
 from nameserver import NameServer
 from support import (
     BATON,

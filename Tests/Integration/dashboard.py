@@ -16,14 +16,14 @@ from datetime import UTC, datetime, timedelta
 from unittest import mock
 from urllib.parse import urlencode
 
-import dashboard_mail
 import quarantine
 import resending
-from browser import isolate
-from canary_support import reload
-from dashboard_support import ANN, BLOCK, BUSY, FORMULA, GONE, MARKUP, QUOTED, REPLIES, TOKENS, Dashboard
-from event_support import Endpoint, request
-from flowing_mail import Flow, expect_only
+from helpers import dashboard_mail
+from helpers.browser import isolate
+from helpers.canary_rounds import reload
+from helpers.dashboard_fixture import ANN, BLOCK, BUSY, FORMULA, GONE, MARKUP, QUOTED, REPLIES, TOKENS, Dashboard
+from helpers.flowing_mail import Flow, expect_only
+from helpers.service import Endpoint, request
 from selenium.common.exceptions import WebDriverException
 from selenium.webdriver import Keys
 from selenium.webdriver.common.by import By

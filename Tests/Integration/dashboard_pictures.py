@@ -12,7 +12,7 @@ from email.message import EmailMessage
 from email.policy import SMTP
 from pathlib import Path
 
-from browser import Browser, isolate
+from helpers.browser import Browser, isolate
 from support import ROOT, Stage, Upstream, connect, free_port, local_answer, preloading, submit, until, write_file
 
 TOKEN = "the-token-for-pictures-0123456789abcdefghij"

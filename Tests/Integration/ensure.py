@@ -6,7 +6,7 @@ import re
 import shlex
 import subprocess
 
-from event_support import KEY, Service
+from helpers.service import KEY, Service
 from support import BATON, Stage, check, command, equal, free_port, main, until, write_file
 from tiers import declare
 

@@ -9,7 +9,7 @@ import re
 import shlex
 from xml.etree import ElementTree
 
-from api_client import API, MESSAGE
+from helpers.api_client import API, MESSAGE
 from support import Stage, Upstream, check, command, equal, main, until
 
 JOINERS = "\u0301\u200d\u0600"

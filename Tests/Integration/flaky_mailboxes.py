@@ -7,7 +7,7 @@ import ssl
 import threading
 import time
 
-from canary_support import SEED, SENDER, tested
+from helpers.canary_rounds import SEED, SENDER, tested
 from support import Stage, Upstream, certificate, check, equal, free_port, main, until, write_file
 from tiers import declare
 

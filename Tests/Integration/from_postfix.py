@@ -10,9 +10,9 @@ import ssl
 import subprocess
 from pathlib import Path
 
+from helpers.postfix_comparison import Comparison, Delivery, Letter, convert
 from pages import commands
 from postfix import Postfix
-from postfix_comparison import Comparison, Delivery, Letter, convert
 from stage import can_connect
 from support import BATON, Stage, Upstream, certificate, check, equal, free_port, main, until, write_file
 from tiers import declare

@@ -9,7 +9,7 @@ import subprocess
 from collections import Counter
 from pathlib import Path
 
-from event_support import KEY, Endpoint, Service, request
+from helpers.service import KEY, Endpoint, Service, request
 from stored_nodes import StoredData
 from support import BATON, ROOT, Stage, Upstream, check, command, equal, free_port, main, submit, until, write_file
 from tiers import declare

@@ -14,7 +14,7 @@ from pathlib import Path
 from xml.etree import ElementTree
 
 from erasure import occurrences
-from event_support import ANN, BOB, GONE, KEY, Service, request
+from helpers.service import ANN, BOB, GONE, KEY, Service, request
 from history_storage import SETTINGS, add_day, await_rows, complain, date, query
 from releases import released_program, start_released
 from stage import send

@@ -11,7 +11,7 @@ import time
 from contextlib import closing, contextmanager
 from pathlib import Path
 
-from event_support import ANN, Service
+from helpers.service import ANN, Service
 from history_storage import SETTINGS, add_day, complain, date, query, totals
 from stage import send
 from stored_nodes import StoredData

@@ -13,7 +13,7 @@ from email.header import Header
 from pathlib import Path
 from unittest.mock import patch
 
-from api_client import API, MESSAGE
+from helpers.api_client import API, MESSAGE
 from stored_nodes import StoredData
 from support import (
     ROOT,

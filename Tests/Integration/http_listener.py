@@ -14,9 +14,9 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing
 from pathlib import Path
 
-from api_client import API, MESSAGE
-from machines import Clock
-from signed_client import Client
+from helpers.api_client import API, MESSAGE
+from helpers.machines import Clock
+from helpers.signed_client import Client
 from support import Skipped, Stage, Upstream, certificate, check, command, equal, free_port, main, until, write_file
 from tiers import declare
 

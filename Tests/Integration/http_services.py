@@ -6,7 +6,7 @@ import os
 import socket
 import subprocess
 
-from api_client import API, MESSAGE
+from helpers.api_client import API, MESSAGE
 from support import BATON, Stage, Upstream, command, equal, free_port, main, until, write_file
 
 

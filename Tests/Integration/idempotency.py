@@ -7,7 +7,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from urllib.parse import urlencode
 
-from api_client import API, KEY, APIClient
+from helpers.api_client import API, KEY, APIClient
 from releases import released_program, start_released
 from stored_nodes import StoredData
 from support import Stage, Upstream, check, command, equal, main, settle, submit, succeed, until

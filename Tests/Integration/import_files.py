@@ -9,7 +9,7 @@ import subprocess
 import zipfile
 from pathlib import Path
 
-from event_support import ANN, BOB, Service
+from helpers.service import ANN, BOB, Service
 from imports import IMPORTS, origins
 from interactive import Running
 from lists import exported, fails, load, matched

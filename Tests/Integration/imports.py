@@ -5,7 +5,7 @@ import csv
 import io
 from pathlib import Path
 
-from event_support import ANN, BOB, Service, links
+from helpers.service import ANN, BOB, Service, links
 from lists import exported, fails, load, matched
 from stored_nodes import StoredData
 from support import Stage, check, command, equal, main

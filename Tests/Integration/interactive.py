@@ -10,7 +10,7 @@ import subprocess
 import termios
 from pathlib import Path
 
-from event_support import Service
+from helpers.service import Service
 from support import BATON, Stage, Upstream, check, command, connect, equal, free_port, main, submit, until, write_file
 
 

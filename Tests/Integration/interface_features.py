@@ -11,8 +11,8 @@ from datetime import UTC, datetime, timedelta
 from html import unescape
 from pathlib import Path
 
-from event_support import BROWSER, Endpoint, request
-from signed_client import Client, Response
+from helpers.service import BROWSER, Endpoint, request
+from helpers.signed_client import Client, Response
 from stage import check, until
 
 SENDER = "news@example.com"

@@ -9,8 +9,8 @@ from concurrent.futures import ThreadPoolExecutor
 from types import SimpleNamespace
 from unittest.mock import patch
 
-from api_client import API, MESSAGE
-from event_support import Service, links
+from helpers.api_client import API, MESSAGE
+from helpers.service import Service, links
 from support import Stage, Upstream, check, connect, equal, free_port, main
 from tiers import IS_MEASURING, declare
 

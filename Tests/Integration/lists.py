@@ -10,9 +10,9 @@ import shutil
 import sqlite3
 from pathlib import Path
 
-import small_disks
 from erasure import contains
-from event_support import ANN, BOB, Service
+from helpers import small_disks
+from helpers.service import ANN, BOB, Service
 from support import Stage, check, command, equal, main, until, write_file
 from templates import save
 from tiers import declare

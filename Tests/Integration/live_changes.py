@@ -6,9 +6,9 @@ import random
 import smtplib
 import threading
 
+from helpers.tutorial_site import PASSWORD, SERVICES, Site
 from support import check, equal, main, until
 from tiers import IS_THOROUGH, SEED, declare
-from tutorial_site import PASSWORD, SERVICES, Site
 
 HOSTS = ("10.0.0.1", "10.0.0.2", "10.0.0.3")
 FILE = "/etc/baton/baton.json5"

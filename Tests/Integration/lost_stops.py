@@ -9,7 +9,7 @@ import time
 from pathlib import Path
 
 import broadcasts
-from event_support import Service
+from helpers.service import Service
 from support import ROOT, Stage, Upstream, check, command, equal, main, settle, submit, succeed, until
 from tiers import declare
 

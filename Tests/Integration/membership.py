@@ -6,7 +6,7 @@ import shutil
 import threading
 from collections import Counter
 
-from event_support import ANN, Service, links
+from helpers.service import ANN, Service, links
 from support import Stage, Upstream, check, command, connect, equal, free_port, main, submit, until, write_file
 from tiers import declare
 

@@ -16,10 +16,10 @@ import time
 from contextlib import closing
 from pathlib import Path
 
-import small_disks
-from api_client import APIClient
 from bounces import DAEMON, bounce
 from erasure import occurrences
+from helpers import small_disks
+from helpers.api_client import APIClient
 from history_storage import ANN, PATIENCE, SETTINGS, query
 from releases import NEWEST
 from store import addresses, await_list, exported, import_list, rcpt

@@ -6,8 +6,8 @@ import shutil
 import subprocess
 from collections import Counter
 
-from event_support import ANN, BOB
-from machines import await_safe
+from helpers.machines import await_safe
+from helpers.service import ANN, BOB
 from releases import NEWEST, launch_released, released_program, start_released
 from reputation import HOLD, holds, invoice, send_all
 from store import exported

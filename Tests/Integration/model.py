@@ -6,8 +6,8 @@ import random
 from collections import Counter
 
 from broadcasts import await_sent, recipients
-from event_support import Service
-from machines import DAY, Clock, await_safe, revert, take_snapshot
+from helpers.machines import DAY, Clock, await_safe, revert, take_snapshot
+from helpers.service import Service
 from support import Stage, check, command, equal, main, until
 from templates import save
 from tiers import SEED, declare

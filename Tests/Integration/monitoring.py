@@ -13,7 +13,7 @@ from pathlib import Path
 from urllib.parse import urlencode
 
 from alerts import notices
-from event_support import ANN, Endpoint, request
+from helpers.service import ANN, Endpoint, request
 from reputation import HOLD, Mailboxes, invoice, send_all
 from stage import can_connect
 from support import (

@@ -9,8 +9,8 @@ from pathlib import Path
 
 from broadcasts import recipients
 from erasure import occurrences
-from event_support import ANN, BOB, Service, links, request
-from machines import await_safe, paused, restart_all
+from helpers.machines import await_safe, paused, restart_all
+from helpers.service import ANN, BOB, Service, links, request
 from once import at_once, await_key, keyed
 from support import Stage, equal, main, preloading, settle, until, write_file
 from tiers import declare

@@ -8,8 +8,8 @@ from concurrent.futures import ThreadPoolExecutor
 from itertools import pairwise
 
 from broadcasts import await_sent, prepare, recipients
-from event_support import ANN, Service, links
-from machines import Clock, await_safe, paused
+from helpers.machines import Clock, await_safe, paused
+from helpers.service import ANN, Service, links
 from stage import can_connect
 from support import Stage, check, command, equal, main, preloading, until, write_file
 from tiers import declare

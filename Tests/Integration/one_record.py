@@ -10,10 +10,10 @@ from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
-from event_support import ANN, BOB, Endpoint, Service, links, request
+from helpers.service import ANN, BOB, Endpoint, Service, links, request
+from helpers.signed_client import Client
 from history_storage import SETTINGS, await_rows, query, replace, wait
 from releases import released_program, start_released
-from signed_client import Client
 from stage import Failed
 from stored_nodes import StoredData
 from support import Stage, Upstream, check, equal, free_port, main, settle, submit, until, write_file

@@ -7,7 +7,7 @@ import http.client
 import json
 from contextlib import closing
 
-from api_client import API, MESSAGE
+from helpers.api_client import API, MESSAGE
 from jsonschema import Draft202012Validator
 from openapi_spec_validator import OpenAPIV31SpecValidator
 from support import Stage, Upstream, check, command, equal, free_port, main, until, write_file

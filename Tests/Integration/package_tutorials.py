@@ -15,9 +15,9 @@ import tempfile
 from pathlib import Path
 
 import tutorial
+from helpers.tutorial_site import FIRST, Machine, Site
 from support import ROOT, check, main, until
 from tiers import declare
-from tutorial_site import FIRST, Machine, Site
 
 
 @functools.cache

@@ -8,7 +8,7 @@ import os
 import subprocess
 from pathlib import Path
 
-from machines import paused
+from helpers.machines import paused
 from releases import NEWEST, RELEASES, released_program, start_released
 from stored_nodes import StoredData
 from support import ROOT, Stage, check, command, equal, free_port, main, until, write_file

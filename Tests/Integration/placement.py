@@ -6,9 +6,9 @@ import json
 import shutil
 from pathlib import Path
 
-from canary_support import FALLBACK, SEED, SENDER, await_problem, await_rounds, carriers, tested
-from dovecot import Dovecot
-from hosted_provider import openssl
+from helpers.canary_rounds import FALLBACK, SEED, SENDER, await_problem, await_rounds, carriers, tested
+from helpers.dovecot import Dovecot
+from helpers.hosted_provider import openssl
 from nameserver import NameServer
 from postfix import Postfix
 from stage import can_connect

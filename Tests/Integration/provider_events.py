@@ -6,9 +6,9 @@ import re
 from dataclasses import dataclass
 from pathlib import Path
 
-from event_support import Endpoint, Service
-from hosted_provider import Provider
-from machines import Clock
+from helpers.hosted_provider import Provider
+from helpers.machines import Clock
+from helpers.service import Endpoint, Service
 from resending import BLOCK, ROUTES, await_kept, send, start
 from stage import ROOT, Stage, check, free_port, main, until
 from stored_nodes import StoredData

@@ -13,9 +13,9 @@ from collections import Counter
 from contextlib import contextmanager
 from pathlib import Path
 
-import small_disks
 from broadcasts import SEND, await_broadcast, await_sent
-from event_support import ANN, Endpoint, Service
+from helpers import small_disks
+from helpers.service import ANN, Endpoint, Service
 from lists import load
 from support import BATON, Stage, Upstream, check, command, connect, equal, main, until
 from templates import save

@@ -4,7 +4,7 @@
 import json
 import subprocess
 
-from api_client import API, MESSAGE
+from helpers.api_client import API, MESSAGE
 from support import BATON, Stage, Upstream, check, command, connect, equal, free_port, main, submit, until, write_file
 from tiers import declare
 

@@ -27,8 +27,8 @@ import one_record
 import provider_events
 import sending_formats
 import setup_command
-from api_client import APIClient
-from event_support import ANN, BOB, KEY, Service, links
+from helpers.api_client import APIClient
+from helpers.service import ANN, BOB, KEY, Service, links
 from released_data import NODES, ReleasedCluster
 from releases import released_program, start_released
 from store import addresses, import_list, run

@@ -17,7 +17,7 @@ from urllib.parse import urlsplit
 
 import dkim
 from clusters import OFFSETS, is_free
-from event_support import BROWSER, Endpoint, request
+from helpers.service import BROWSER, Endpoint, request
 from releases import NEWEST
 from stored_nodes import FORMAT, data_format, unmigrated
 from support import BATON, ROOT, check, equal, failing_name_server, until

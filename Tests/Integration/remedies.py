@@ -8,7 +8,7 @@ import subprocess
 import time
 from contextlib import suppress
 
-from event_support import ANN, BOB, Service
+from helpers.service import ANN, BOB, Service
 from pages import converse
 from support import BATON, Stage, check, command, connect, equal, main, submit, until
 

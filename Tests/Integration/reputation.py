@@ -9,7 +9,7 @@ from email.message import EmailMessage
 from email.utils import formatdate, make_msgid
 
 import broadcasts
-from event_support import ANN, BOB, HTML, Service, request
+from helpers.service import ANN, BOB, HTML, Service, request
 from provider_outage import Provider, send_to
 from support import Stage, Upstream, check, command, connect, equal, main, settle, submit, until
 from tiers import declare

@@ -9,9 +9,9 @@ import time
 from pathlib import Path
 
 import postfix
-from event_support import Service
-from hosted_provider import FORMS, Provider
-from machines import paused
+from helpers.hosted_provider import FORMS, Provider
+from helpers.machines import paused
+from helpers.service import Service
 from stage import BATON, Stage, can_connect, check, free_port, main, until
 from support import Upstream, command, equal, submit, succeed, write_file
 from tiers import declare

@@ -7,7 +7,7 @@ import subprocess
 from pathlib import Path
 
 from broadcasts import prepare, start
-from event_support import Service
+from helpers.service import Service
 from releases import released_program, start_released
 from support import BATON, Stage, Upstream, check, command, equal, free_port, main, submit, succeed, until
 from tiers import declare

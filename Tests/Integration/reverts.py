@@ -5,8 +5,8 @@ import shutil
 from collections import Counter
 from pathlib import Path
 
-from event_support import Service
-from machines import await_safe, revert, take_snapshot
+from helpers.machines import await_safe, revert, take_snapshot
+from helpers.service import Service
 from support import Stage, Upstream, command, equal, free_port, main, until
 from tiers import declare
 

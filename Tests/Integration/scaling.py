@@ -9,7 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from pathlib import Path
 
-from api_client import MESSAGE, APIClient
+from helpers.api_client import MESSAGE, APIClient
 from stage import send
 from support import Stage, Upstream, certificate, check, command, equal, free_port, main, settle, submit, until
 from tiers import declare

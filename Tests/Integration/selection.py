@@ -5,7 +5,7 @@ import json
 import smtplib
 
 import broadcasts
-from event_support import BUSY, KEY, Service, request
+from helpers.service import BUSY, KEY, Service, request
 from lists import load
 from releases import launch_released, released_program
 from support import Stage, check, command, equal, free_port, main, submit, until, write_file

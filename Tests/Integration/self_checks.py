@@ -11,7 +11,7 @@ import urllib.error
 import urllib.request
 from pathlib import Path
 
-from hosted_provider import SECRET, Provider
+from helpers.hosted_provider import SECRET, Provider
 from nameserver import NameServer
 from stage import free_port
 from support import BATON, Stage, Upstream, certificate, check, command, equal, main, submit, until, write_file

@@ -12,7 +12,7 @@ from contextlib import closing
 from pathlib import Path
 
 from credentials import MESSAGE, await_login, fail, login
-from signed_client import Client
+from helpers.signed_client import Client
 from stage import can_connect
 from support import Stage, Upstream, check, command, connect, equal, free_port, main, succeed, until, write_file
 from tiers import declare

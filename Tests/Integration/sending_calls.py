@@ -9,7 +9,7 @@ import urllib.request
 import uuid
 import xml.etree.ElementTree as ElementTree
 
-from signed_client import Client, quote
+from helpers.signed_client import Client, quote
 from support import Stage, Upstream, check, command, equal, free_port, main, until, write_file
 from tiers import declare
 

@@ -11,7 +11,7 @@ from contextlib import closing
 from types import SimpleNamespace
 from urllib.parse import urlencode
 
-from api_client import API, MESSAGE
+from helpers.api_client import API, MESSAGE
 from support import Stage, certificate, check, command, equal, free_port, main, submit, until, write_file
 from tiers import IS_MEASURING, declare
 

@@ -14,7 +14,7 @@ import uuid
 from contextlib import contextmanager
 from urllib.parse import urlencode
 
-from api_client import API, APIClient
+from helpers.api_client import API, APIClient
 from stored_nodes import StoredData
 from support import BATON, Stage, Upstream, check, command, connect, equal, free_port, main, until, write_file
 from tiers import IS_THOROUGH, declare

@@ -3,8 +3,8 @@
 
 import json
 
-from api_client import API, MESSAGE
-from event_support import Endpoint, Service
+from helpers.api_client import API, MESSAGE
+from helpers.service import Endpoint, Service
 from support import Stage, Upstream, check, equal, main, until
 
 BATCH = "/api/v1/messages/batch"

@@ -13,7 +13,7 @@ import tempfile
 from pathlib import Path
 from types import SimpleNamespace
 
-from event_support import request
+from helpers.service import request
 from releases import released_program
 from support import (
     BATON,

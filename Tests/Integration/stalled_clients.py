@@ -8,7 +8,7 @@ import time
 from contextlib import suppress
 from pathlib import Path
 
-from event_support import KEY, Service
+from helpers.service import KEY, Service
 from http_listener import TOKEN, unverified
 from support import Stage, certificate, check, free_port, main, until, write_file
 from tiers import IS_MEASURING, declare

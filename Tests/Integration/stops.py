@@ -6,7 +6,7 @@ import subprocess
 from concurrent.futures import ThreadPoolExecutor
 
 import broadcasts
-from event_support import BUSY, Service
+from helpers.service import BUSY, Service
 from lists import load
 from releases import released_program
 from support import Stage, Upstream, check, command, equal, main, submit, succeed, until

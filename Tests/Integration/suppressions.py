@@ -3,8 +3,8 @@
 
 import json
 
-from api_client import API
-from event_support import request
+from helpers.api_client import API
+from helpers.service import request
 from releases import released_program
 from support import Stage, Upstream, check, command, connect, equal, free_port, main, submit, succeed, until, write_file
 from tiers import declare

@@ -11,7 +11,7 @@ import random
 import subprocess
 from pathlib import Path
 
-from event_support import Service, request
+from helpers.service import Service, request
 from support import Skipped, Stage, check, equal, free_port, main, write_file
 from tiers import IS_THOROUGH, declare
 

@@ -7,9 +7,9 @@ import shutil
 import urllib.parse
 from textwrap import dedent
 
-import small_disks
-from event_support import Service
 from frameworks import PYTHON, relay
+from helpers import small_disks
+from helpers.service import Service
 from support import Stage, check, command, equal, main, until, write_file
 from tiers import declare
 

@@ -11,7 +11,7 @@ from contextlib import suppress
 from email.message import EmailMessage
 from urllib.parse import urlencode, urlsplit
 
-from event_support import ANN, BOB, BROWSER, GONE, HTML, Service, links, request
+from helpers.service import ANN, BOB, BROWSER, GONE, HTML, Service, links, request
 from history_storage import complain
 from support import BATON, Stage, check, command, connect, equal, free_port, main, submit, until, write_file
 from tiers import declare

@@ -6,9 +6,9 @@ import email.policy
 import json
 from pathlib import Path
 
-from browser import Browser, isolate
 from clusters import Scripts
-from event_support import ANN, Endpoint, request
+from helpers.browser import Browser, isolate
+from helpers.service import ANN, Endpoint, request
 from selenium.webdriver.common.by import By
 from support import Stage, Upstream, check, main, until
 from tiers import declare

@@ -7,15 +7,15 @@ import shlex
 from pathlib import Path
 
 import dkim
-from dovecot import Dovecot
 from event_shapes import SHAPES, Event
-from event_support import Endpoint
-from flowing_mail import Flow, expect_only
+from helpers.dovecot import Dovecot
+from helpers.flowing_mail import Flow, expect_only
+from helpers.service import Endpoint
+from helpers.tutorial_site import HOME, SERVICES, TENANT, Site
 from pages import Page
 from postfix import Postfix
 from support import ROOT, Upstream, check, equal, main, until
 from tiers import declare
-from tutorial_site import HOME, SERVICES, TENANT, Site
 
 NEEDS = "root knot dkimpy"
 PUBLIC = "--public-name mail.example.com --certificate-file fullchain.pem --key-file privkey.pem"

@@ -2,7 +2,7 @@
 
 import ssl
 
-from hosted_provider import Provider, openssl
+from helpers.hosted_provider import Provider, openssl
 
 HOSTS = {"ses": "email-smtp.eu-west-1.amazonaws.com", "sendgrid": "smtp.sendgrid.net"}
 

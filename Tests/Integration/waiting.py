@@ -8,7 +8,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing
 
-from event_support import KEY, Service
+from helpers.service import KEY, Service
 from support import Stage, check, connect, equal, main, submit, succeed, until
 from tiers import declare
 

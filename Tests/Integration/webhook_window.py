@@ -9,8 +9,8 @@ import time
 from pathlib import Path
 from unittest import mock
 
-import small_disks
-from event_support import ANN, BOB, Endpoint, EndpointHandler, Service
+from helpers import small_disks
+from helpers.service import ANN, BOB, Endpoint, EndpointHandler, Service
 from support import Skipped, Stage, certificate, check, command, equal, main, until
 from tiers import declare
 

@@ -10,11 +10,11 @@ import time
 from collections import Counter
 from urllib.parse import urlencode, urlsplit
 
-import small_disks
 from erasure import occurrences
-from event_support import ANN, BOB, BUSY, GONE, Endpoint, Service, links
+from helpers import small_disks
+from helpers.machines import DAY, Clock
+from helpers.service import ANN, BOB, BUSY, GONE, Endpoint, Service, links
 from history_storage import complain
-from machines import DAY, Clock
 from stage import send
 from support import BATON, Stage, Upstream, check, command, equal, main, submit, until
 from tiers import IS_THOROUGH, declare

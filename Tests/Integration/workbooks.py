@@ -4,7 +4,7 @@
 import json
 import subprocess
 
-from event_support import Service
+from helpers.service import Service
 from interactive import Running
 from lists import exported
 from support import Stage, check, command, equal, main

@@ -20,7 +20,7 @@ from service_network import Endpoint, Network, Reader, Writer, read_http
 
 sys.path.insert(0, os.path.abspath(f"{__file__}/../../../Tests/Integration"))
 support = importlib.import_module("support")
-events = importlib.import_module("event_support")
+events = importlib.import_module("helpers.service")
 
 PATHS = ("smtp", "http", "key", "template", "links", "report", "service", "https")
 SENDER = "shop@example.com"

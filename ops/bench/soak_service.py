@@ -16,7 +16,7 @@ from typing import Any
 from service_load import SENDER, TEMPLATE
 
 sys.path.insert(0, os.path.abspath(f"{__file__}/../../../Tests/Integration"))
-support, events, one_record = map(importlib.import_module, ("support", "event_support", "one_record"))
+support, events, one_record = map(importlib.import_module, ("support", "helpers.service", "one_record"))
 
 DOMAIN = "hotmail.com"
 ORDER_RATE = 2

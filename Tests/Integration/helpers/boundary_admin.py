@@ -8,9 +8,9 @@ from functools import partial
 from urllib.parse import quote
 
 import dkim
-from boundary_calls import WHO, each_field
-from boundary_mail import Draft, address, b64, decoded, manifest, mime, parse, restore_part, same, session, ulid
-from boundary_rig import Rejected
+from helpers.boundary_calls import WHO, each_field
+from helpers.boundary_mail import Draft, address, b64, decoded, manifest, mime, parse, restore_part, same, session, ulid
+from helpers.boundary_rig import Rejected
 from support import check, equal
 
 

@@ -8,8 +8,8 @@ from contextlib import suppress
 from functools import partial
 from urllib.parse import quote, urlencode
 
-from boundary_mail import REQUESTS, WAYS, Draft, b64, multipart, parse, session
-from boundary_rig import SECRET, TOPIC, Rejected, openssl
+from helpers.boundary_mail import REQUESTS, WAYS, Draft, b64, multipart, parse, session
+from helpers.boundary_rig import SECRET, TOPIC, Rejected, openssl
 from stage import Failed
 from support import check
 

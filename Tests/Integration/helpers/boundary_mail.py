@@ -15,7 +15,7 @@ from functools import partial
 from urllib.parse import urlencode
 
 import dkim
-from boundary_rig import RANDOM, SECRET, Rejected, chunks
+from helpers.boundary_rig import RANDOM, SECRET, Rejected, chunks
 from support import BATON, check, equal
 
 

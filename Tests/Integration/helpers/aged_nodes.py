@@ -16,7 +16,7 @@ from dataclasses import astuple, dataclass
 from http.client import HTTPConnection
 from pathlib import Path
 
-from signed_client import Client
+from helpers.signed_client import Client
 from stage import can_connect, send
 from support import BATON, ROOT, check, equal, failing_name_server, free_port, settle, succeed, until, write_file
 

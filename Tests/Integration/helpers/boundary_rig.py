@@ -13,8 +13,8 @@ import time
 from contextlib import closing, contextmanager, nullcontext, suppress
 from pathlib import Path
 
-from event_support import Endpoint
-from signed_client import Client, Response
+from helpers.service import Endpoint
+from helpers.signed_client import Client, Response
 from stage import Failed
 from support import BATON, Upstream, certificate, check, free_port, until, write_file
 from tiers import IS_MEASURING

@@ -5,8 +5,8 @@ import json
 import os
 from pathlib import Path
 
-from browser import Browser
-from event_support import request
+from helpers.browser import Browser
+from helpers.service import request
 from nameserver import NameServer
 from support import Upstream, check, command, equal, free_port, settle, submit, until, write_file
 

@@ -6,7 +6,7 @@ import threading
 from email.message import EmailMessage
 from email.policy import SMTP
 
-from dashboard_support import MARKUP
+from helpers.dashboard_fixture import MARKUP
 from support import free_port
 
 PIXEL = base64.b64decode("R0lGODlhAQABAIAAAAAAAAAAACH5BAEAAAAALAAAAAABAAEAAAIBRAA7")

@@ -14,8 +14,8 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from urllib.parse import quote
 
+from helpers.complaints import enable_feedback
 from helpers.service import Endpoint, Service
-from history_storage import enable_feedback
 from support import BATON, ROOT, Stage, Upstream, check, command, connect, equal, free_port, main, until, write_file
 from tiers import IS_THOROUGH, declare
 

@@ -5,8 +5,8 @@ import json
 import ssl
 
 from helpers import small_disks
-from helpers.service import ANN, Endpoint, request
-from reputation import HOLD, invoice, send_all
+from helpers.sender_holds import HOLD, invoice, send_all
+from helpers.service import ANN, Endpoint, notices, request
 from stage import can_connect
 from support import Stage, Upstream, certificate, check, command, equal, free_port, main, succeed, until, write_file
 from tiers import declare
@@ -14,12 +14,6 @@ from tiers import declare
 
 def add(node, kind, url):
     succeed(node, "alert", "add", kind, "--url", url, "--format", kind, "--allow-private")
-
-
-def notices(endpoint, name):
-    posts = [json.loads(post.body) for post in list(endpoint.posts) if post.path == "/" and post.status == 200]
-    alerts = [alert for post in posts for alert in post["alerts"]]
-    return [f"{alert.get('subject')} {alert['status']}" for alert in alerts if alert["name"] == name]
 
 
 class Alertmanager:

@@ -13,8 +13,9 @@ from contextlib import closing
 from pathlib import Path
 
 from helpers.api_client import API, MESSAGE
-from history_storage import ANN, BOB, BUSY, GONE, PATIENCE, SETTINGS, add_day, damage, date, upstream
-from interactive import Running
+from helpers.history_files import add_day, damage, date
+from helpers.mail_history import ANN, BOB, BUSY, GONE, PATIENCE, SETTINGS, upstream
+from helpers.terminal import Running
 from stage import send
 from support import (
     BATON,

@@ -1,12 +1,9 @@
 #!/usr/bin/env python3
 """Bounces without a delivery-status part that come back to a signed envelope sender."""
 
-import smtplib
-
-from support import Stage, Upstream, check, equal, main, settle, submit, until, write_file
+from helpers.mailed_bounces import DAEMON, bounce, deliver, reply_to
+from support import Stage, Upstream, check, equal, main, settle, until, write_file
 from tiers import declare
-
-DAEMON = "From: MAILER-DAEMON@example.net\nSubject: failure notice\n\n"
 
 
 def start(stage, count=1):
@@ -24,27 +21,6 @@ def start(stage, count=1):
         node.await_ready()
     settle(*nodes)
     return upstream, *nodes
-
-
-def deliver(upstream, node, *names):
-    """Sends a message and returns its signed sender."""
-    subject = f"Subject: for {names[0]}\r\n".encode()
-    submit(node, subject + b"\r\nHello\r\n", to=[f"{name}@example.net" for name in names])
-    tag = upstream.find(subject).sender
-    node.await_empty()
-    return tag
-
-
-def reply_to(node, tag, text):
-    with smtplib.SMTP("127.0.0.1", node.port, "mx.example.net", 30, ("127.0.0.3", 0)) as client:
-        client.ehlo()
-        client.mail("")
-        client.rcpt(tag)
-        return client.data(text.replace("\n", "\r\n").encode())[0]
-
-
-def bounce(node, tag, text):
-    until(lambda: reply_to(node, tag, text) == 250, "the bounce is accepted")
 
 
 def notified(upstream, *nodes):

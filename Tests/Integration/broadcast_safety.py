@@ -7,12 +7,12 @@ import subprocess
 from collections import Counter
 
 import dkim
-from broadcasts import SEND, await_broadcast, await_sent, prepare, recipients, start
-from helpers.service import ANN, BOB, GONE, HTML, REPLIES, Service, links
-from lists import fails, load, matched
-from recipients import Mailboxes
+from helpers.broadcasting import SEND, await_broadcast, await_sent, prepare, recipients, start
+from helpers.contact_lists import load, matched
+from helpers.dsn_upstream import Mailboxes
+from helpers.service import ANN, BOB, GONE, HTML, REPLIES, Service, fails, links
+from helpers.stored_templates import save
 from support import BATON, Stage, Upstream, check, equal, main, settle, until, write_file
-from templates import save
 from tiers import declare
 
 NEEDS = "dkimpy"

@@ -2,7 +2,6 @@
 """Broadcasts: the guide, personal messages, pacing, the commands, and failures of nodes."""
 
 import glob
-import json
 import os
 import re
 import shutil
@@ -12,39 +11,13 @@ from contextlib import closing
 from types import SimpleNamespace
 
 from helpers import small_disks
-from helpers.service import ANN, BOB, GONE, Service, links
-from lists import fails, load, matched, restore
+from helpers.broadcasting import SEND, await_broadcast, await_sent, prepare, recipients, start
+from helpers.contact_lists import load, matched
+from helpers.service import ANN, BOB, GONE, Service, fails, links, restore
+from helpers.stored_templates import save
 from pages import Page, converse
 from support import BATON, Stage, Upstream, check, command, equal, main, settle, until, write_file
-from templates import save
 from tiers import IS_THOROUGH, declare
-
-SEND = ("broadcast", "send", "--list", "news", "--template", "issue", "--from", "News <news@example.com>")
-
-
-def prepare(service, count):
-    load(service, "email,number\n" + "".join(f"c{number}@d{number % 9}.example,{number}\n" for number in range(count)))
-    save(service.node, "issue", "--subject", "Issue", text="Number {{number}}")
-
-
-def start(service, *options):
-    return service.json(*SEND, "--yes", *options)["id"]
-
-
-def await_broadcast(service, identifier, condition, what, patience=60, node=None):
-    def reached():
-        status, body = (node or service.node).get(f"/api/v1/broadcasts/{identifier}")
-        return status == 200 and condition(json.loads(body)) and json.loads(body)
-
-    return until(reached, what, patience)
-
-
-def await_sent(service, identifier, patience=60, node=None):
-    return await_broadcast(service, identifier, lambda found: found["state"] == "sent", "it is sent", patience, node)
-
-
-def recipients(service):
-    return Counter(mail.recipients[0] for mail in service.upstream.mail if mail.sender)
 
 
 @declare("basic")

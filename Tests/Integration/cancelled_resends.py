@@ -4,11 +4,10 @@
 import json
 import time
 
-import broadcasts
+from helpers import broadcasting, contact_lists
 from helpers.hosted_provider import Provider
-from helpers.service import Service
-from lists import fails
-from resending import BLOCK, ROUTES, await_kept
+from helpers.kept_mail import BLOCK, ROUTES, await_kept
+from helpers.service import Service, fails
 from support import Stage, check, command, equal, free_port, main, until
 from tiers import declare
 
@@ -123,9 +122,9 @@ def held_sender():
 
 
 def send_broadcast(rig, count):
-    broadcasts.prepare(rig, count)
-    identifier = broadcasts.start(rig)
-    broadcasts.await_sent(rig, identifier)
+    broadcasting.prepare(rig, count)
+    identifier = broadcasting.start(rig)
+    broadcasting.await_sent(rig, identifier)
     return identifier
 
 
@@ -133,7 +132,7 @@ def running_broadcast():
     """a broadcast that still has queued mail loses its kept mail too"""
     with Stage() as stage:
         rig = Rig(stage)
-        broadcasts.load(rig, f"email,number\n{FULL},0\n")
+        contact_lists.load(rig, f"email,number\n{FULL},0\n")
         identifier = send_broadcast(rig, 3)
         rig.run("broadcast", "cancel", identifier)
         await_kept(rig.node, 0)

@@ -4,7 +4,7 @@
 import time
 from datetime import UTC, datetime
 
-from broadcasts import SEND, await_sent, prepare, start
+from helpers.broadcasting import SEND, await_sent, prepare, start
 from helpers.machines import DAY, Clock, await_safe
 from helpers.service import ANN, BUSY, Service
 from support import Stage, check, command, equal, main, submit, until

@@ -9,7 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from helpers.service import ANN, BOB, Service, request
-from store import rcpt
+from helpers.suppression_list import rcpt
 from support import Stage, Upstream, check, command, equal, local_answer, main, submit, succeed, until
 from tiers import declare
 

@@ -5,8 +5,7 @@ import smtplib
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 
-from credentials import await_login
-from senders import SENDER, start
+from helpers.logins import SENDER, await_login, start
 from support import Stage, check, equal, main, succeed
 from tiers import declare
 

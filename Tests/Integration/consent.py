@@ -5,13 +5,13 @@ import base64
 import json
 
 import html5lib
-from broadcasts import await_sent, start
+from helpers.broadcasting import await_sent, start
+from helpers.complaints import complain
+from helpers.contact_lists import load
 from helpers.service import ANN, BOB, Service, links
-from history_storage import complain
-from lists import load
+from helpers.stored_templates import save
+from helpers.tracked_mail import SENDER, message, wire
 from support import Stage, check, equal, main, submit, until
-from templates import save
-from tracking import SENDER, message, wire
 
 NEEDS = "html5lib"
 

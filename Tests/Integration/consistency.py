@@ -9,8 +9,8 @@ import threading
 from pathlib import Path
 
 from helpers.service import ANN, BOB, GONE, Service
+from helpers.suppression_list import addresses, import_list, rcpt
 from releases import released_program, start_released
-from store import addresses, import_list, rcpt
 from support import BATON, Stage, Upstream, command, equal, main, submit, until
 from tiers import IS_THOROUGH, declare
 

@@ -5,35 +5,14 @@ import json
 import os
 import re
 import shutil
-import smtplib
 import subprocess
 from pathlib import Path
 
 from helpers import small_disks
+from helpers.logins import MESSAGE, await_login, fail, login
 from nameserver import NameServer
-from support import (
-    BATON,
-    Stage,
-    Upstream,
-    check,
-    command,
-    connect,
-    equal,
-    free_port,
-    main,
-    submit,
-    succeed,
-    until,
-    write_file,
-)
+from support import BATON, Stage, Upstream, check, connect, equal, free_port, main, submit, succeed, until, write_file
 from tiers import declare
-
-MESSAGE = b"From: app@example.com\r\nSubject: %s\r\n\r\nHello\r\n"
-
-
-def fail(node, text, *words, stdin=""):
-    done = command(node, *words, stdin=stdin)
-    check(done.returncode != 0 and text in done.stdout + done.stderr, f"{words}: {done.stdout}{done.stderr}")
 
 
 class Site:
@@ -92,18 +71,6 @@ class Site:
             selector: selector in published and dkim.DKIM(mail.content).verify(index, look_up)
             for index, selector in enumerate(selectors)
         }
-
-
-def login(node, name, password):
-    with connect(node) as client:
-        try:
-            return client.login(name, password)[0]
-        except smtplib.SMTPAuthenticationError as error:
-            return error.smtp_code
-
-
-def await_login(node, name, password):
-    until(lambda: login(node, name, password) == 235, f"{name} logs in at {node.name}")
 
 
 def keys(node, domain="example.com"):

@@ -16,9 +16,7 @@ from datetime import UTC, datetime, timedelta
 from unittest import mock
 from urllib.parse import urlencode
 
-import quarantine
-import resending
-from helpers import dashboard_mail
+from helpers import crashing_mail, dashboard_mail, kept_mail
 from helpers.browser import isolate
 from helpers.canary_rounds import reload
 from helpers.dashboard_fixture import ANN, BLOCK, BUSY, FORMULA, GONE, MARKUP, QUOTED, REPLIES, TOKENS, Dashboard
@@ -594,8 +592,8 @@ def silent_upstream(page):
     """the router shows confirmations and a silence, and the overview resends the unconfirmed mail"""
     shared_url, listen = page.url, f"127.0.0.1:{free_port()}"
     with Stage() as stage:
-        (node,), first, second = resending.start(stage, admin=page.node.configuration["admin"] | {"listen": listen})
-        lost = resending.fall_silent(node, first)
+        (node,), first, second = kept_mail.start(stage, admin=page.node.configuration["admin"] | {"listen": listen})
+        lost = kept_mail.fall_silent(node, first)
         try:
             page.url, page.user = f"http://{listen}/", None
             page.open("router")
@@ -619,10 +617,10 @@ def reported_delay(page):
     shared_url, listen = page.url, f"127.0.0.1:{free_port()}"
     people, full = [f"p{number}@example.net" for number in range(101)], "452 4.2.2 The mailbox is full, try again later"
     with Stage() as stage:
-        (node,), first, _ = resending.start(stage, admin=page.node.configuration["admin"] | {"listen": listen})
-        resending.send(node, ANN)
-        resending.send(node, *people)
-        resending.await_kept(node, 2)
+        (node,), first, _ = kept_mail.start(stage, admin=page.node.configuration["admin"] | {"listen": listen})
+        kept_mail.send(node, ANN)
+        kept_mail.send(node, *people)
+        kept_mail.await_kept(node, 2)
         first.report(node, ANN, "deferred", full)
         until(lambda: full in succeed(node, "find", ANN), "the delay is recorded")
         try:
@@ -992,7 +990,7 @@ def quarantined_message(page):
     shared_url, listen = page.url, f"127.0.0.1:{free_port()}"
     with Stage() as stage, mock.patch.dict(os.environ, BATON_INJECT_TRAPS="1"):
         node = stage.node([Upstream(stage).port], admin=page.node.configuration["admin"] | {"listen": listen}).start()
-        quarantine.smtp(node, "trap-at-delivery@example.net")
+        crashing_mail.smtp(node, "trap-at-delivery@example.net")
         until(lambda: node.process.poll() is not None, "the node crashes")
         node.start()
         try:

@@ -1,30 +1,17 @@
 #!/usr/bin/env python3
 """What leaves the data directory: erased people, and delivered content."""
 
-import errno
 import json
-import os
 import smtplib
 import subprocess
 import time
 from pathlib import Path
 
-from history_storage import (
-    ANN,
-    BOB,
-    BUSY,
-    PATIENCE,
-    SETTINGS,
-    add_released_request,
-    await_rows,
-    complain,
-    enable_feedback,
-    query,
-    replace,
-    totals,
-    upstream,
-    wait,
-)
+from helpers.complaints import complain, enable_feedback
+from helpers.data_files import contains, occurrences
+from helpers.history_files import add_released_request
+from helpers.machines import replace, wait
+from helpers.mail_history import ANN, BOB, BUSY, PATIENCE, SETTINGS, await_rows, query, totals, upstream
 from support import BATON, Stage, check, command, equal, main, until
 from tiers import declare
 
@@ -45,35 +32,6 @@ def send(node, name, text, *recipients, sender="app@example.com"):
         code, reply = client.data(f"{header}\r\n{body}\r\n")
         equal(code, 250, "the reply")
         return reply.decode().split()[-1]
-
-
-def written_blocks(file):
-    """Skips what was only preallocated, which is most of a data directory. Blocks overlap by 100 bytes."""
-    offset = 0
-    while True:
-        try:
-            offset = os.lseek(file.fileno(), offset, os.SEEK_DATA)
-        except OSError as error:
-            if error.errno == errno.ENXIO:
-                return
-            raise
-        yield os.pread(file.fileno(), (1 << 20) + 100, offset)
-        offset += 1 << 20
-
-
-def contains(path, texts):
-    try:
-        with path.open("rb") as file:
-            blocks = (block.lower() for block in written_blocks(file) if block != bytes(len(block)))
-            return {text for block in blocks for text in texts if text.encode() in block}
-    except FileNotFoundError:
-        return set()
-
-
-def occurrences(node, *texts):
-    """Every file of the node that contains one of these texts."""
-    paths = [path for path in Path(node.data).rglob("*") if path.is_file()]
-    return [f"{path.relative_to(node.data)}: {text}" for path in sorted(paths) for text in contains(path, texts)]
 
 
 def every_file():

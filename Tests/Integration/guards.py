@@ -9,6 +9,7 @@ import subprocess
 from collections import Counter
 from pathlib import Path
 
+from helpers.recorded_inputs import BROKEN_URLS
 from helpers.service import KEY, Endpoint, Service, request
 from stored_nodes import StoredData
 from support import BATON, ROOT, Stage, Upstream, check, command, equal, free_port, main, submit, until, write_file
@@ -175,10 +176,6 @@ def wrong_tokens():
         check(done.returncode == 0 and "guessed" in done.stdout + done.stderr, f"a short token: {done}")
         service.run("reload")
         equal(service.ask("me", "x").status, 200, "a short token")
-
-
-BROKEN_URLS = ["http://app:Hd7n/fJ6g@{}/in", "http://app:Hd7n#fJ6g@{}/in", "http://app:4711/fJ6g@{}/in",
-               "http://app:x@hd7n/fJ6g@{}/in"]
 
 
 def urls():

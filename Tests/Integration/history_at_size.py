@@ -11,8 +11,11 @@ import time
 from contextlib import closing, contextmanager
 from pathlib import Path
 
+from helpers.complaints import complain
+from helpers.data_files import file_size
+from helpers.history_files import add_day, date
+from helpers.mail_history import SETTINGS, query, totals
 from helpers.service import ANN, Service
-from history_storage import SETTINGS, add_day, complain, date, query, totals
 from stage import send
 from stored_nodes import StoredData
 from support import BATON, Stage, Upstream, check, command, equal, main, preloading, settle, until, write_file
@@ -270,10 +273,6 @@ def many_groups():
         equal([row["accepted"] for row in report["rows"]], [46] + [44] * 2_499, "the rows")
         equal(report["rows"][0]["key"], "firm0.example", "the largest row")
         check("and 2,480 more" in command(asked, "report", "--by", "domain").stdout, "the table's last line")
-
-
-def file_size(node):
-    return sum(path.stat().st_size for path in Path(node.data, "events").glob("*.db"))
 
 
 def event_limit(is_released):

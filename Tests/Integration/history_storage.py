@@ -1,86 +1,38 @@
 #!/usr/bin/env python3
 """The message history on disk: disk pressure, damage, subjects, erasure, and copies on replacement nodes."""
 
-import datetime
 import json
 import os
 import shutil
 import sqlite3
 import time
-import urllib.request
 from contextlib import closing
-from email.header import Header
 from pathlib import Path
 from unittest.mock import patch
 
 from helpers.api_client import API, MESSAGE
-from stored_nodes import StoredData
-from support import (
-    ROOT,
-    Stage,
-    Upstream,
-    check,
-    command,
-    equal,
-    free_port,
-    main,
-    settle,
-    submit,
-    until,
-    write_file,
+from helpers.complaints import complain, enable_feedback
+from helpers.history_files import add_day, add_released_request, damage, date
+from helpers.machines import replace, wait
+from helpers.mail_history import (
+    ANN,
+    BOB,
+    BUSY,
+    GONE,
+    PATIENCE,
+    REPLIES,
+    SETTINGS,
+    await_rows,
+    query,
+    send,
+    send_subjects,
+    stored,
+    totals,
+    upstream,
 )
+from stored_nodes import StoredData
+from support import Stage, Upstream, check, command, equal, main, settle, submit, until
 from tiers import IS_MEASURING, IS_THOROUGH, declare
-
-ANN, BOB, GONE, BUSY = "annabelle@example.net", "bob@example.org", "gone@example.net", "busy@example.org"
-REPLIES = {GONE: f"550 5.1.1 no such user <{GONE}>", BUSY: "450 4.2.1 mailbox busy"}
-# A nearly full test machine must not count as disk pressure.
-SETTINGS = {"history": {"subjects": True}, "node": {"minimumFree": "1MiB"}}
-DAY = 86_400
-PATIENCE = 120
-
-
-def add_released_request(node):
-    """Release eaf190e stored the recipients of a request."""
-    answer = json.dumps([{"taken": {"id": "x", "messageID": "<x@example.com>", "to": f"Ann <{ANN}>"}}])
-    with closing(sqlite3.connect(f"{node.data}/requests.db")) as file, file:
-        file.execute(
-            "CREATE TABLE IF NOT EXISTS requests (name TEXT PRIMARY KEY, digest TEXT NOT NULL, answer TEXT NOT NULL,"
-            " at INTEGER NOT NULL) WITHOUT ROWID"
-        )
-        file.execute("INSERT INTO requests VALUES ('old', '', ?, ?)", (answer, int(time.time() * 1000) - 1000))
-
-
-def upstream(stage):
-    return Upstream(stage, lambda _, step, to: REPLIES.get(to) if step == "RCPT" else None)
-
-
-def query(node, *words):
-    done = command(node, *words, "--json")
-    equal(done.returncode, 0, f"exit status of {words} ({done.stdout}{done.stderr})")
-    return json.loads(done.stdout)
-
-
-def send(node, subject, *recipients, sender="app@example.com"):
-    header = f"From: app@example.com\r\nSubject: {Header(subject, 'utf-8').encode(maxlinelen=900)}\r\n"
-    submit(node, f"{header}\r\nHello\r\n".encode(), sender, recipients)
-
-
-def stored(node):
-    """The node's own rows, without asking the others."""
-    return json.loads(node.get("/api/v1/mail?scope=local&limit=10000")[1] or "{}").get("mail", [])
-
-
-def await_rows(node, count):
-    until(
-        lambda: sum(row["state"] != "waiting" for row in stored(node)) == count,
-        f"{node.name} has {count} rows",
-        PATIENCE,
-    )
-
-
-def totals(node):
-    total = query(node, "report", "--since", "390d")["total"]
-    return {key: total[key] for key in ("accepted", "delivered", "bounced", "complained") if total[key]}
 
 
 def everything(node):
@@ -105,43 +57,6 @@ def check_same(node, expected):
         equal(value, expected[key], key)
 
 
-def wait(node):
-    done = command(node, "wait", "--for", "can-lose-one", "--timeout", "55s")
-    equal(done.returncode, 0, f"wait ({done.stdout}{done.stderr})")
-
-
-def replace(node):
-    node.kill()
-    shutil.rmtree(node.data)
-    node.start()
-
-
-def date(days_ago):
-    return datetime.datetime.fromtimestamp(time.time() - days_ago * DAY, datetime.UTC).date().isoformat()
-
-
-def add_day(nodes, days_ago, count, replicas="a b c"):
-    """Gives nodes the file of an earlier day with one journal's delivered mail, in the format of release eaf190e."""
-    start = (int(time.time()) // DAY - days_ago) * DAY * 1000
-    journal = (start << 80 | 1).to_bytes(16)
-    for node in nodes:
-        Path(node.data, "history").mkdir(parents=True, exist_ok=True)
-        with closing(sqlite3.connect(f"{node.data}/history/mail-{date(days_ago)}.db")) as file, file:
-            file.executescript(Path(ROOT, "Tests/Released/history-eaf190e.sql").read_text())
-            file.execute("INSERT INTO journals VALUES (1, ?, ?, ?)", (journal, 2 * count, replicas))
-            file.execute("INSERT INTO names VALUES (1, 'example.org'), (2, 'old@example.com')")
-            file.execute(
-                "INSERT INTO sums VALUES (1, ?, 'other', '', '', '', ?, ?, 0, 0, 0, 0, NULL, NULL)",
-                (start // 3_600_000, count, count),
-            )
-            file.executemany(
-                "INSERT INTO mail (key, id, journal, domain, local, sender, size, subject, state, delay, tries)"
-                " VALUES (?, ?, 1, 1, ?, 2, 1000, 'old invoice', 1, 5, 1)",
-                ((number << 36, (start + number << 80).to_bytes(16), f"person{number}") for number in range(count)),
-            )
-            file.execute("INSERT INTO subjects (subjects) VALUES ('rebuild')")
-
-
 def traces(node, *texts):
     """The SQLite files outside the store, with their logs and quarantined ones, that contain one of these texts."""
     found = []
@@ -153,14 +68,6 @@ def traces(node, *texts):
             continue
         found += [f"{path.name}: {text}" for text in texts if text.encode() in content]
     return found
-
-
-def damage(node, days_ago):
-    """Overwrites everything after the first page, so that the file still opens."""
-    path = Path(node.data, "history", f"mail-{date(days_ago)}.db")
-    with path.open("r+b") as file:
-        file.seek(4096)
-        file.write(b"\xff" * (path.stat().st_size - 4096))
 
 
 def disk_pressure():
@@ -209,14 +116,6 @@ def damaged_file():
         equal(traces(node, "person1"), [], "traces")
 
 
-SUBJECTS = {
-    "th": "ใบแจ้งหนี้ประจำเดือนมกราคม",
-    "hi": "आपका ऑर्डर भेज दिया गया है",
-    "ja": "ご注文AB1234の発送のお知らせ",
-    "ko": "주문이 발송되었습니다",
-    "ar": "تَمَّ شحن طلبك",
-    "fr": "Votre café ❤️ est prêt",
-}
 SEARCHES = {
     "แจ้งหนี้": ["th"],
     "มกราคม": ["th"],
@@ -234,12 +133,6 @@ SEARCHES = {
     "otre": [],
     "*": [],
 }
-
-
-def send_subjects(node):
-    for language, subject in SUBJECTS.items():
-        send(node, subject, f"{language}@example.net")
-    await_rows(node, len(SUBJECTS))
 
 
 def check_subjects(node):
@@ -368,27 +261,6 @@ def erasure():
         query(node, "suppressions", "remove", ANN)
         remains = query(node, "erase", ANN, "--yes")["remains"]
         equal(sum("store/store.db" in place for place in remains), 1, f"the removed entry in {remains}")
-
-
-def enable_feedback(stage, nodes):
-    """Returns the nodes' ports for feedback."""
-    ports, secret = [free_port() for _ in nodes], write_file(stage, "feedback.secret", "a-secret-for-feedback\n")
-    for node, port in zip(nodes, ports, strict=True):
-        node.configuration["feedback"] = {"listen": f"127.0.0.1:{port}"}
-        node.configuration["upstreams"][0]["feedback"] = {"type": "plain", "secretFile": secret}
-        node.write()
-    return ports
-
-
-def complain(port, message_id, recipient, kind="complained"):
-    event = {"event": kind, "messageId": message_id, "recipient": recipient}
-    request = urllib.request.Request(
-        f"http://127.0.0.1:{port}/feedback/up1",
-        json.dumps(event).encode(),
-        {"Authorization": "Bearer a-secret-for-feedback", "Content-Type": "application/json"},
-    )
-    with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request, timeout=60) as response:
-        return json.load(response)["unmatched"] == 0
 
 
 @declare("all")

@@ -17,7 +17,20 @@ from pathlib import Path
 from helpers.api_client import API, MESSAGE
 from helpers.machines import Clock
 from helpers.signed_client import Client
-from support import Skipped, Stage, Upstream, certificate, check, command, equal, free_port, main, until, write_file
+from support import (
+    Skipped,
+    Stage,
+    Upstream,
+    certificate,
+    check,
+    command,
+    equal,
+    free_port,
+    main,
+    until,
+    unverified,
+    write_file,
+)
 from tiers import declare
 
 warnings.simplefilter("ignore", DeprecationWarning)
@@ -51,12 +64,6 @@ def start(stage, tls):
 
     until(is_key_known, "the key is known")
     return node, ports
-
-
-def unverified():
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
-    return context
 
 
 def connect(port, tls=False):

@@ -8,27 +8,11 @@ from concurrent.futures import ThreadPoolExecutor
 from urllib.parse import urlencode
 
 from helpers.api_client import API, KEY, APIClient
+from helpers.keyed_requests import FIRST, FOREIGN, INVALID, SHOP, batch, first_requests, mail, once
 from releases import released_program, start_released
 from stored_nodes import StoredData
 from support import Stage, Upstream, check, command, equal, main, settle, submit, succeed, until
 from tiers import declare
-
-SHOP, FOREIGN = "shop@example.com", "shop@other.example.org"
-INVALID = {"from": SHOP, "text": "hello"}
-
-
-def mail(name, sender=SHOP):
-    return {"from": sender, "to": f"{name}@example.net", "text": "hello"}
-
-
-def once(name):
-    return {"Idempotency-Key": name}
-
-
-def batch(api, name, *entries):
-    """Each entry gets its own result."""
-    status, text = api.post("/api/v1/messages/batch", {"messages": entries}, once(name))
-    return status, json.loads(text)
 
 
 def alone(message):
@@ -43,16 +27,6 @@ def alone(message):
         "/v2/email/outbound-emails": {"FromEmailAddress": sender, "Destination": {"ToAddresses": [to]},
                                       "Content": {"Simple": {"Body": {"Text": {"Data": text}}}}},
     }.items()
-
-
-def first_requests(api):
-    return {name: batch(api, name, *entries) for name, entries in FIRST.items()}
-
-
-FIRST = {
-    "rejected": [mail("ann", FOREIGN)], "accepted": [mail("bob")], "second": [INVALID, mail("eve")],
-    "mixed": [mail("joe"), mail("joe", FOREIGN)], "shifted": [INVALID, mail("kim"), mail("lea", FOREIGN)],
-}
 
 
 def check_retries(api, first):

@@ -9,10 +9,9 @@ import subprocess
 import zipfile
 from pathlib import Path
 
-from helpers.service import ANN, BOB, Service
-from imports import IMPORTS, origins
-from interactive import Running
-from lists import exported, fails, load, matched
+from helpers.contact_lists import IMPORTS, exported, load, matched, origins
+from helpers.service import ANN, BOB, Service, fails
+from helpers.terminal import Running
 from support import Stage, check, command, equal, main, write_file
 from tiers import declare
 

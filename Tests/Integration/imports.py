@@ -1,12 +1,10 @@
 #!/usr/bin/env python3
 """Imports of contacts, unsubscribes and suppressions: consent and its origin, dates and encodings."""
 
-import csv
-import io
 from pathlib import Path
 
-from helpers.service import ANN, BOB, Service, links
-from lists import exported, fails, load, matched
+from helpers.contact_lists import IMPORTS, accepting, exported, load, matched, origins
+from helpers.service import ANN, BOB, Service, fails, links
 from stored_nodes import StoredData
 from support import Stage, check, command, equal, main
 from tiers import declare
@@ -42,15 +40,6 @@ LAYOUTS = {
     "ticks": ("Subscribed,Unsubscribed", "x,", ",", "x,✓"),
     "content": ("State", "Active", "Unsubscribed"),
 }
-IMPORTS = [
-    ("list", "import", "news"), ("unsubscribes", "import", "--user", "shop", "--list", "old"),
-    ("suppressions", "import", "--yes"),
-]
-
-
-def origins(service, name="news", node=None):
-    text = service.run("unsubscribes", "export", "--list", name, node=node)
-    return {row["address"]: row["origin"] for row in csv.DictReader(io.StringIO(text))}
 
 
 @declare("all")
@@ -198,10 +187,6 @@ def formats():
         fails(service, "is unknown", *IMPORTS[0], path, "--encoding", "klingon")
         for words in IMPORTS:
             fails(service, "--date-order", *words, "-", stdin=f"email,created\n{ANN},03/04/2026\n")
-
-
-def accepting(answer, *addresses):
-    return "Email,Accepts Email Marketing\n" + "".join(f"{address},{answer}\n" for address in addresses)
 
 
 def opting_in():

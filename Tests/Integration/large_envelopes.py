@@ -4,6 +4,7 @@
 import smtplib
 from collections import Counter
 
+from helpers.recorded_inputs import CYRILLIC, FULL, reject_full
 from stored_nodes import StoredData
 from support import Stage, Upstream, check, equal, main, submit, until
 from tiers import declare
@@ -11,16 +12,6 @@ from tiers import declare
 NEEDS = "optimised"
 
 HELLO = b"Subject: Hello\r\n\r\nHello\r\n"
-# The header is not ASCII, so a bounce returns the message as quoted-printable, three times as long.
-CYRILLIC = ("Subject: Отчёт\r\nContent-Type: text/plain; charset=utf-8\r\nContent-Transfer-Encoding: 8bit\r\n\r\n"
-            + ("Отчёт" * 8 + "\r\n") * 3180).encode()
-FULL = [f"full{number}@example.net" for number in range(50)]
-LONG_REJECTION = "550-5.2.2 The mailbox cannot take this message; see the postmaster pages for details.\r\n" * 26
-LONG_REJECTION += "550 5.2.2 full"
-
-
-def reject_full(_, step, argument):
-    return LONG_REJECTION if step == "RCPT" and argument.startswith("full") else None
 
 
 def department(name="first.last"):

@@ -1,8 +1,6 @@
 #!/usr/bin/env python3
 """Lists and segments: the commands, the API, erasure, and failures of nodes."""
 
-import csv
-import io
 import json
 import os
 import random
@@ -10,31 +8,13 @@ import shutil
 import sqlite3
 from pathlib import Path
 
-from erasure import contains
 from helpers import small_disks
-from helpers.service import ANN, BOB, Service
+from helpers.contact_lists import exported, load, matched
+from helpers.data_files import contains
+from helpers.service import ANN, BOB, Service, fails, restore
+from helpers.stored_templates import save
 from support import Stage, check, command, equal, main, until, write_file
-from templates import save
 from tiers import declare
-
-
-def load(service, text, *options, name="news", status=0, node=None):
-    done = command(node or service.node, "list", "import", name, "-", "--json", *options, stdin=text)
-    equal(done.returncode, status, f"exit status of list import ({done.stderr})")
-    return json.loads(done.stdout)
-
-
-def exported(service, name="news", node=None):
-    return list(csv.DictReader(io.StringIO(service.run("list", "export", name, node=node), newline="")))
-
-
-def matched(service, segment):
-    return service.json("segment", "preview", "news", segment)["matched"]
-
-
-def fails(service, text, *words, stdin=""):
-    done = command(service.node, *words, stdin=stdin)
-    check(done.returncode in (1, 2) and text in done.stderr, f"{words}: {done.returncode} {done.stdout}{done.stderr}")
 
 
 @declare("basic")
@@ -223,17 +203,6 @@ def erasure():
         service.run("unsubscribes", "remove", gone, "--user", "shop", "--list", "news")
         service.send("again", to=gone, list="news")
         equal(list(service.copies("again")), [gone], "mail after the unsubscribe was undone")
-
-
-def restore(stage, service, wipe):
-    """Replaces the whole cluster by its backup."""
-    until(lambda: command(service.node, "backup", f"{stage.directory}/backup").returncode == 0, "the backup", 60)
-    for node in service.nodes:
-        node.kill()
-        wipe(node)
-    for node in service.nodes:
-        node.launch()
-    until(lambda: command(service.node, "restore", f"{stage.directory}/backup").returncode == 0, "the restore", 90)
 
 
 @declare("all", needs="root e2fsprogs")

@@ -8,7 +8,7 @@ import shutil
 import time
 from pathlib import Path
 
-import broadcasts
+from helpers import broadcasting
 from helpers.service import Service
 from support import ROOT, Stage, Upstream, check, command, equal, main, settle, submit, succeed, until
 from tiers import declare
@@ -212,17 +212,17 @@ def broadcast():
     """A broadcast queues nothing during the wait, and continues afterwards"""
     with Stage() as stage:
         service = Service(stage).start()
-        broadcasts.prepare(service, 5)
+        broadcasting.prepare(service, 5)
         node = service.node
         node.stop()
         Path(node.data, "store.complete").rename(Path(node.data, "store.lost"))
         node.start()
-        identifier = broadcasts.start(service)
-        broadcasts.await_broadcast(service, identifier, lambda found: "opt-outs" in json.dumps(found), "it waits")
+        identifier = broadcasting.start(service)
+        broadcasting.await_broadcast(service, identifier, lambda found: "opt-outs" in json.dumps(found), "it waits")
         equal(service.json("queue", "list")["messages"], [], "queued mail")
         service.run("cluster", "accept-loss")
-        broadcasts.await_sent(service, identifier)
-        equal(len(broadcasts.recipients(service)), 5, "recipients")
+        broadcasting.await_sent(service, identifier)
+        equal(len(broadcasting.recipients(service)), 5, "recipients")
 
 
 if __name__ == "__main__":

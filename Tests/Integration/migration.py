@@ -16,51 +16,20 @@ import time
 from contextlib import closing
 from pathlib import Path
 
-from bounces import DAEMON, bounce
-from erasure import occurrences
 from helpers import small_disks
-from helpers.api_client import APIClient
-from history_storage import ANN, PATIENCE, SETTINGS, query
+from helpers.data_files import occurrences
+from helpers.mail_history import ANN, PATIENCE, query
+from helpers.mailed_bounces import bounce
+from helpers.migrating_node import REPORT, REPORTED, REQUEST, standalone
+from helpers.suppression_list import addresses, await_list, exported, import_list, rcpt
 from releases import NEWEST
-from store import addresses, await_list, exported, import_list, rcpt
 from stored_nodes import FORMAT, StoredData, data_format, unmigrated
 from support import BATON, Stage, Upstream, check, equal, main, preloading, submit, succeed, until, write_file
 from tiers import declare
 
-REQUEST = (
-    "/api/v1/messages", {"from": "shop@example.com", "to": f"Ann <{ANN}>", "text": "hello"}, {"Idempotency-Key": "1"})
-REPORTED = "reported@example.net"
-REPORT = DAEMON.replace("\n\n", f"""
-MIME-Version: 1.0
-Content-Type: multipart/report; report-type=delivery-status; boundary="x"
-
---x
-Content-Type: text/plain
-
-It could not be delivered.
---x
-Content-Type: message/delivery-status
-
-Reporting-MTA: dns; mx.example.net
-
-Final-Recipient: rfc822; {REPORTED}
-Action: failed
-Status: 5.1.1
-Diagnostic-Code: smtp; 550 5.1.1 no such user
-
---x--
-""")
 ALWAYS = f"0 {1 << 40}"
 # What a migration writes, in its order.
 STAGES = "/store/", "/audit/", "/requests/", "/history/", "/node.json", "/records"
-
-
-def standalone(stage, upstream):
-    """The client of a node that has the sending API and accepts mailed reports."""
-    feedback = {"domain": "b.example.com", "secretFile": write_file(stage, "tag.secret", "0123456789" * 4)}
-    node = stage.node([upstream.port], smtp={"relayFrom": ["127.0.0.1/32"]}, feedback=feedback, **SETTINGS)
-    node.configuration["upstreams"][0]["envelopeSender"] = "b+{id}@b.example.com"
-    return APIClient(node)
 
 
 class OldNode:

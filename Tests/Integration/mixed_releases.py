@@ -7,10 +7,10 @@ import subprocess
 from collections import Counter
 
 from helpers.machines import await_safe
+from helpers.sender_holds import HOLD, holds, invoice, send_all
 from helpers.service import ANN, BOB
+from helpers.suppression_list import exported
 from releases import NEWEST, launch_released, released_program, start_released
-from reputation import HOLD, holds, invoice, send_all
-from store import exported
 from stored_nodes import FORMAT, data_format
 from support import BATON, Stage, Upstream, check, command, connect, equal, main, submit, succeed, until
 

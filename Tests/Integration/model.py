@@ -5,11 +5,11 @@ import json
 import random
 from collections import Counter
 
-from broadcasts import await_sent, recipients
+from helpers.broadcasting import await_sent, recipients
 from helpers.machines import DAY, Clock, await_safe, revert, take_snapshot
 from helpers.service import Service
+from helpers.stored_templates import save
 from support import Stage, check, command, equal, main, until
-from templates import save
 from tiers import SEED, declare
 
 CONTACTS = "/api/v1/lists/news/contacts"

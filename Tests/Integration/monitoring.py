@@ -12,9 +12,8 @@ import time
 from pathlib import Path
 from urllib.parse import urlencode
 
-from alerts import notices
-from helpers.service import ANN, Endpoint, request
-from reputation import HOLD, Mailboxes, invoice, send_all
+from helpers.sender_holds import HOLD, Mailboxes, invoice, send_all
+from helpers.service import ANN, Endpoint, notices, request
 from stage import can_connect
 from support import (
     ROOT,

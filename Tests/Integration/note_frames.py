@@ -7,11 +7,11 @@ import time
 from collections import Counter
 from pathlib import Path
 
-from broadcasts import recipients
-from erasure import occurrences
+from helpers.broadcasting import recipients
+from helpers.data_files import occurrences
+from helpers.keyed_requests import at_once, await_key, keyed
 from helpers.machines import await_safe, paused, restart_all
 from helpers.service import ANN, BOB, Service, links, request
-from once import at_once, await_key, keyed
 from support import Stage, equal, main, preloading, settle, until, write_file
 from tiers import declare
 

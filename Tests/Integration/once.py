@@ -7,28 +7,13 @@ from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from itertools import pairwise
 
-from broadcasts import await_sent, prepare, recipients
+from helpers.broadcasting import await_sent, prepare, recipients
+from helpers.keyed_requests import at_once, await_key, keyed
 from helpers.machines import Clock, await_safe, paused
 from helpers.service import ANN, Service, links
 from stage import can_connect
 from support import Stage, check, command, equal, main, preloading, until, write_file
 from tiers import declare
-
-
-def keyed(service, node, key, text="Hello"):
-    """Returns the status and the body."""
-    message = {"from": "shop@example.com", "to": f"{key}@example.net", "subject": key, "text": text}
-    response = service.call("POST", "/api/v1/messages", message, node, {"Idempotency-Key": key})
-    return response.status, json.loads(response.body)
-
-
-def at_once(nodes, call):
-    with ThreadPoolExecutor(len(nodes)) as pool:
-        return list(pool.map(call, nodes))
-
-
-def await_key(service, node):
-    until(lambda: service.call("GET", "/api/v1/events", node=node).status == 200, f"{node.name} knows the key")
 
 
 def concurrent_keys():

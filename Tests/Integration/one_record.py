@@ -2,7 +2,6 @@
 """Commands, reports, APIs and webhooks tell the same story about what happened after the upstream's 250."""
 
 import itertools
-import json
 import random
 import threading
 from collections import Counter
@@ -10,20 +9,19 @@ from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
-from helpers.service import ANN, BOB, Endpoint, Service, links, request
+from helpers.machines import replace, wait
+from helpers.mail_history import SETTINGS, await_rows, query
+from helpers.reporting_provider import Provider, connect
+from helpers.service import ANN, BOB, Endpoint, Service, links
 from helpers.signed_client import Client
-from history_storage import SETTINGS, await_rows, query, replace, wait
 from releases import released_program, start_released
 from stage import Failed
 from stored_nodes import StoredData
-from support import Stage, Upstream, check, equal, free_port, main, settle, submit, until, write_file
+from support import Stage, check, equal, free_port, main, settle, submit, until
 from tiers import declare
 
 SEED = 7
-SECRET = "the secret of the test upstream"
-UNKNOWN = "550 5.1.1 no such user"
 BLOCK = "550 5.7.1 Service unavailable, client host [192.0.2.1] blocked using Spamhaus"
-REASONS = {"bounced": UNKNOWN, "deferred": "451 4.2.1 mailbox busy"}
 # What the provider reports. It refuses `rejected` at once, and for `resent` the first provider reports a block.
 FATES = {
     "rejected": [],
@@ -38,56 +36,6 @@ FATES = {
     "resent": ["delivered"],
 }
 PROVIDERS = {"gmail.com": "google", "outlook.com": "microsoft", "example.net": "other"}
-
-
-class Provider(Upstream):
-    """Gives each message an id, and posts events in the plain format."""
-
-    numbers = itertools.count(1000)
-
-    def __init__(self, stage, name="up1", before_reply=lambda _: None):
-        self.name, self.ids, self.seen, self.before_reply = name, {}, set(), before_reply
-        self.secret = write_file(stage, f"{name}.secret", SECRET)
-        super().__init__(stage, self.respond)
-
-    def respond(self, session, step, to):
-        self.seen.add(to)
-        if step != ".":
-            return UNKNOWN if step == "RCPT" and to.startswith("rejected") else None
-        id = f"Q{next(self.numbers)}"
-        self.ids.update(dict.fromkeys(session.recipients, id))
-        self.before_reply(session.recipients[0])
-        return f"250 2.0.0 Ok: queued as {id}"
-
-    def post(self, node, kind, to, reason=None):
-        """The counts in the response, or None if the event must be repeated."""
-        id = until(lambda: self.ids.get(to), f"{self.name} has the mail to {to}", 60)
-        event = {"event": kind, "recipient": to, "remoteId": id, "reason": reason or REASONS.get(kind, "")}
-        headers = {"Authorization": f"Bearer {SECRET}"}
-        response = request(node.feedback, "POST", f"/feedback/{self.name}", json.dumps([event]), headers)
-        check(response.status in (200, 503), response.body)
-        return json.loads(response.body) if response.status == 200 else None
-
-    def report(self, node, kind, to, expected="new", reason=None):
-        counts = until(lambda: self.post(node, kind, to, reason), f"{node.name} accepts {kind} for {to}", 60)
-        equal(counts[expected], 1, f"{expected} in {counts} for {kind} of {to}")
-
-
-def connect(nodes, *providers):
-    for node in nodes:
-        node.feedback = free_port()
-        node.configuration["feedback"] = {"listen": f"127.0.0.1:{node.feedback}"}
-        node.configuration["upstreams"] = [
-            {
-                "name": one.name,
-                "address": f"127.0.0.1:{one.port}",
-                "tls": "off",
-                "feedback": {"type": "plain", "secretFile": one.secret},
-            }
-            for one in providers
-        ]
-        node.write()
-    return nodes
 
 
 def eventually(find, expected, what):

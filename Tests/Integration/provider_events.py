@@ -7,9 +7,10 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from helpers.hosted_provider import Provider
+from helpers.kept_mail import BLOCK, ROUTES, await_kept, send, start
 from helpers.machines import Clock
+from helpers.recorded_inputs import HIDDEN, SPELLINGS
 from helpers.service import Endpoint, Service
-from resending import BLOCK, ROUTES, await_kept, send, start
 from stage import ROOT, Stage, check, free_port, main, until
 from stored_nodes import StoredData
 from support import Upstream, command, connect, equal, submit, succeed
@@ -18,8 +19,6 @@ from tiers import declare
 UNKNOWN_USER = "550 5.1.1 User unknown"
 THROTTLE = "451 4.7.650 The mail server [192.0.2.7] has been temporarily rate limited due to IP reputation"
 FULL = "452 4.2.2 The mailbox is over quota"
-SPELLINGS = ("bob@bücher.example", "BOB@xn--bcher-kva.example", "bob\u200b@bu\u0308cher.example")
-HIDDEN = "ann\u200b@example.net"
 
 
 @dataclass

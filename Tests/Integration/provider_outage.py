@@ -3,30 +3,11 @@
 
 import json
 
-from support import Stage, Upstream, command, connect, equal, main, until
+from helpers.failing_provider import Provider, send_to
+from support import Stage, command, equal, main, until
 from tiers import IS_THOROUGH, declare
 
 COUNT = 500 if IS_THOROUGH else 60
-
-
-class Provider(Upstream):
-    """Rejects addresses that begin with "gone", and during an outage all others too."""
-
-    def __init__(self, stage):
-        self.is_failing = False
-        super().__init__(stage, self.answer)
-
-    def answer(self, _, step, address):
-        if step == "RCPT" and (self.is_failing or address.startswith("gone")):
-            return "550 5.1.1 The email account that you tried to reach does not exist."
-        return None
-
-
-def send_to(nodes, name, count):
-    for offset, node in enumerate(nodes):
-        with connect(node) as client:
-            for number in range(offset, count, len(nodes)):
-                client.sendmail("app@example.com", [f"{name}{number}@gmail.com"], b"Subject: test\r\n\r\nHello\r\n")
 
 
 def results(nodes, status):

@@ -5,7 +5,6 @@ import json
 import os
 import re
 import signal
-import smtplib
 import subprocess
 import threading
 import time
@@ -13,15 +12,14 @@ from collections import Counter
 from contextlib import contextmanager
 from pathlib import Path
 
-from broadcasts import SEND, await_broadcast, await_sent
 from helpers import small_disks
+from helpers.broadcasting import SEND, await_broadcast, await_sent
+from helpers.contact_lists import load
+from helpers.crashing_mail import SECRET, smtp
 from helpers.service import ANN, Endpoint, Service
-from lists import load
-from support import BATON, Stage, Upstream, check, command, connect, equal, main, until
-from templates import save
+from helpers.stored_templates import save
+from support import BATON, Stage, Upstream, check, command, equal, main, until
 from tiers import declare
-
-SECRET = "words that no crash record may contain"
 
 
 class Supervisor:
@@ -74,18 +72,6 @@ def cluster(count=3):
         service.stage = stage
         with supervised(stage, service.nodes) as supervisor:
             yield service, supervisor
-
-
-def smtp(node, to, body=SECRET):
-    """Returns the reply code, or 0 if the connection fails."""
-    try:
-        with connect(node) as client:
-            client.sendmail("shop@example.com", [to], f"Subject: {to}\r\n\r\n{body}\r\n")
-        return 250
-    except smtplib.SMTPResponseException as error:
-        return error.smtp_code
-    except OSError:
-        return 0
 
 
 def items(node):

@@ -7,7 +7,7 @@ import subprocess
 from contextlib import contextmanager
 from textwrap import dedent
 
-from sendmail_spool import Sendmail, recipients
+from helpers.sendmail_command import Sendmail, recipients
 from support import Stage, Upstream, check, equal, main, write_file
 from tiers import declare
 

@@ -14,24 +14,23 @@ import sys
 import time
 from pathlib import Path
 
-import bounces
-import guards
-import history_answers
-import history_at_size
-import history_storage
-import idempotency
-import imports
-import large_envelopes
-import migration
-import one_record
-import provider_events
-import sending_formats
-import setup_command
+from helpers import (
+    contact_lists,
+    data_files,
+    keyed_requests,
+    mail_history,
+    mailed_bounces,
+    migrating_node,
+    provider_replies,
+    recorded_inputs,
+    reporting_provider,
+    setup_files,
+)
 from helpers.api_client import APIClient
 from helpers.service import ANN, BOB, KEY, Service, links
+from helpers.suppression_list import addresses, import_list, run
 from released_data import NODES, ReleasedCluster
 from releases import released_program, start_released
-from store import addresses, import_list, run
 from stored_nodes import RELEASED
 from support import BATON, Stage, Upstream, check, equal, submit, succeed, until
 
@@ -62,7 +61,7 @@ def start_api(stage, program):
 def spellings(stage, program):
     node = stage.node([Upstream(stage).port])
     start_released([node], program)
-    succeed(node, "suppressions", "add", provider_events.SPELLINGS[0], provider_events.HIDDEN, "@müll.example")
+    succeed(node, "suppressions", "add", recorded_inputs.SPELLINGS[0], recorded_inputs.HIDDEN, "@müll.example")
     node.stop()
 
 
@@ -71,19 +70,19 @@ def urls(stage, program):
     start_released([service.node], program)
     service.prepare()
     for kind in "webhook", "alert":
-        for index, url in enumerate(["http://{}/fJ6g?to=ann@example.net", *guards.BROKEN_URLS[:2]]):
+        for index, url in enumerate(["http://{}/fJ6g?to=ann@example.net", *recorded_inputs.BROKEN_URLS[:2]]):
             service.run(kind, "add", f"old{index}", "--url", url.format(f"127.0.0.1:{port}"), "--allow-private")
     service.node.stop()
     return {"port": port}
 
 
 def events(stage, program):
-    service = Service(stage, tracking=False, upstream=stage.sink(), **history_at_size.SETTINGS)
+    service = Service(stage, tracking=False, upstream=stage.sink(), **mail_history.SETTINGS)
     start_released([service.node], program)
     service.prepare()
     # Each event is incompressible, but the archive stays small.
     labels = {f"key{n}": random.randbytes(100).hex() for n in range(20)}
-    while history_at_size.file_size(service.node) < 4 << 20:
+    while data_files.file_size(service.node) < 4 << 20:
         service.send("news", labels=labels)
     service.node.await_empty()
     service.node.stop()
@@ -91,7 +90,7 @@ def events(stage, program):
 
 def batches(stage, program):
     api = start_api(stage, program)
-    first = idempotency.first_requests(api)
+    first = keyed_requests.first_requests(api)
     api.node.await_empty()
     api.node.stop()
     return {"responses": first}
@@ -99,30 +98,30 @@ def batches(stage, program):
 
 def sendgrid(stage, program):
     api = start_api(stage, program)
-    equal(api.post("/v3/mail/send", sending_formats.STORED_REQUEST, {"Idempotency-Key": "once"})[0], 202, "the status")
+    equal(api.post("/v3/mail/send", recorded_inputs.STORED_REQUEST, {"Idempotency-Key": "once"})[0], 202, "the status")
     api.node.await_empty()
     api.node.stop()
 
 
 def subjects(stage, program):
-    node = stage.node([Upstream(stage).port], **history_storage.SETTINGS)
+    node = stage.node([Upstream(stage).port], **mail_history.SETTINGS)
     start_released([node], program)
-    history_storage.send_subjects(node)
+    mail_history.send_subjects(node)
     node.kill()
 
 
 def replies(stage, program):
-    node = stage.node([history_answers.providers(stage).port], **history_storage.SETTINGS)
+    node = stage.node([provider_replies.providers(stage).port], **mail_history.SETTINGS)
     start_released([node], program)
-    history_answers.deliver(node, "exim", "gmail")
-    history_storage.await_rows(node, 2)
+    provider_replies.deliver(node, "exim", "gmail")
+    mail_history.await_rows(node, 2)
     node.stop()
 
 
 def crash(stage, program):
-    node = stage.node([Upstream(stage, large_envelopes.reject_full).port])
+    node = stage.node([Upstream(stage, recorded_inputs.reject_full).port])
     start_released([node], program)
-    submit(node, large_envelopes.CYRILLIC, to=large_envelopes.FULL, options=["RET=FULL", "BODY=8BITMIME"])
+    submit(node, recorded_inputs.CYRILLIC, to=recorded_inputs.FULL, options=["RET=FULL", "BODY=8BITMIME"])
     check(node.process.wait(60) < 0, "the release did not crash")
     again = stage.spawn([program, "serve", "--config", node.path], node.log_path)
     check(again.wait(60) < 0, "the release did not crash again")
@@ -137,14 +136,14 @@ def unsubscribes(stage, program):
     until(lambda: run(node, *words, program=program).returncode == 0, "the release stores an entry")
     node.stop()
     node.start()
-    succeed(node, *imports.IMPORTS[0], "-", stdin=imports.accepting("no", BOB))
+    succeed(node, *contact_lists.IMPORTS[0], "-", stdin=contact_lists.accepting("no", BOB))
     node.stop()
 
 
 def feedback(stage, program):
-    provider = one_record.Provider(stage)
-    service = Service(stage, upstream=provider, tracking={"clicks": ["*"]}, **history_storage.SETTINGS)
-    (node,) = one_record.connect(service.nodes, provider)
+    provider = reporting_provider.Provider(stage)
+    service = Service(stage, upstream=provider, tracking={"clicks": ["*"]}, **mail_history.SETTINGS)
+    (node,) = reporting_provider.connect(service.nodes, provider)
     start_released([node], program)
     service.await_links(node)
     html = b'X-Baton-Tag: news\r\nContent-Type: text/html\r\n\r\n<a href="https://example.com/a">a</a>\r\n'
@@ -157,7 +156,7 @@ def feedback(stage, program):
     node.write()
     start_released([node], program)
     submit(node, b"Subject: plain\r\n\r\nHello\r\n", to=[BOB])
-    history_storage.await_rows(node, 2)
+    mail_history.await_rows(node, 2)
     provider.report(node, "delivered", ANN)
     provider.report(node, "bounced", BOB)
     node.stop()
@@ -167,27 +166,27 @@ def feedback(stage, program):
 def mixture(stage, program, count=3000):
     """Everything that a migration moves, at cluster version 1. 0.2.0 adds a mailed report, and 0.5.0 a backup."""
     upstream = Upstream(stage, lambda _, step, to: "450 4.2.1 busy" if step == "RCPT" and "later" in to else None)
-    api = migration.standalone(stage, upstream)
+    api = migrating_node.standalone(stage, upstream)
     node = api.node
     start_released([node], program)
     add_key(node)
     until(lambda: api.post("/api/v1/messages", {})[0] != 401, "the key is known")
     import_list(node, addresses(count), program)
     succeed(node, "suppressions", "remove", addresses(1)[0])
-    response = api.post(*migration.REQUEST)
+    response = api.post(*migrating_node.REQUEST)
     equal(response[0], 202, "the status")
     node.await_empty()
     node.stop()
 
     start_released([node], released_program(stage, "35bd6ba"))
-    tag = bounces.deliver(upstream, node, "reported")
-    bounces.bounce(node, tag, migration.REPORT)
+    tag = mailed_bounces.deliver(upstream, node, "reported")
+    mailed_bounces.bounce(node, tag, migrating_node.REPORT)
     upstream.find(b"reported@", bounce=True)
     node.await_empty()
     for name in "held", "later":
         submit(node, f"Subject: {name}\r\n\r\nHello\r\n", to=[f"{name}-later@example.net"])
     deferred = "queue", "list", "--state", "deferred"
-    until(lambda: history_storage.query(node, *deferred)["matched"] == 2, "both are deferred")
+    until(lambda: mail_history.query(node, *deferred)["matched"] == 2, "both are deferred")
     succeed(node, "queue", "hold", "--to", "held-later@example.net", "--yes")
     node.stop()
 
@@ -253,7 +252,7 @@ def record_setups(*commits):
     written = {}
     for commit in commits:
         with Stage() as stage:
-            written[commit] = setup_command.released_setup(stage, released_program(stage, commit))
+            written[commit] = setup_files.released_setup(stage, released_program(stage, commit))
     (RELEASED / "setup.json").write_text(json.dumps(written, indent=1) + "\n")
 
 

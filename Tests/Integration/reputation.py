@@ -5,60 +5,13 @@ import json
 import re
 import threading
 from datetime import UTC, datetime, timedelta
-from email.message import EmailMessage
-from email.utils import formatdate, make_msgid
 
-import broadcasts
+from helpers import broadcasting
+from helpers.failing_provider import Provider, send_to
+from helpers.sender_holds import HOLD, Mailboxes, findings, holds, invoice, send_all
 from helpers.service import ANN, BOB, HTML, Service, request
-from provider_outage import Provider, send_to
-from support import Stage, Upstream, check, command, connect, equal, main, settle, submit, until
+from support import Stage, check, command, equal, main, settle, submit, until
 from tiers import declare
-
-HOLD = {"senderReputation": {"policy": "hold"}, "delivery": {"bounces": {"send": False}}}
-
-
-class Mailboxes(Upstream):
-    """Rejects the addresses that begin with `unknown`."""
-
-    def __init__(self, stage, unknown="gone"):
-        self.unknown, self.rejected = unknown, set()
-        super().__init__(stage, self.answer)
-
-    def answer(self, _, step, address):
-        if step != "RCPT" or not address.startswith(self.unknown):
-            return None
-        self.rejected.add(address)
-        return "550 5.1.1 no such user"
-
-    def count(self, address):
-        """Without the duplicates that a killed node causes."""
-        return len({mail.content for mail in list(self.mail) if address in mail.recipients})
-
-
-def invoice(text="Please pay.", date=None, size=10):
-    """Each copy has its own Message-ID, Date and MIME boundary."""
-    message = EmailMessage()
-    message["From"], message["Subject"] = "app@example.com", "Your invoice"
-    message["Message-ID"], message["Date"] = make_msgid(domain="example.com"), formatdate(date)
-    message.set_content(text)
-    message.add_attachment(bytes(size), "application", "pdf")
-    return message
-
-
-def send_all(node, to, messages):
-    with connect(node) as client:
-        for message in messages:
-            client.send_message(message, to_addrs=[to])
-
-
-def findings(node, name="sender-held"):
-    return [problem for problem in until(node.status, "the status")["problems"] if problem["name"] == name]
-
-
-def holds(node):
-    """Each hash of a content is replaced by True."""
-    scopes = [problem["action"]["body"] for problem in findings(node)]
-    return [{name: name == "content" or value for name, value in scope.items()} for scope in scopes]
 
 
 def await_rest(node):
@@ -166,12 +119,12 @@ def broadcast():
     with Stage() as stage:
         upstream = Mailboxes(stage, unknown="c")
         service = Service(stage, upstream=upstream, **HOLD).start()
-        broadcasts.prepare(service, 400)
+        broadcasting.prepare(service, 400)
         # All of it is queued before the hold begins, so only the hold keeps it from counting as sent.
         queued = threading.Event()
         stage.cleanups.append(queued.set)
         upstream.script = lambda *step: queued.wait() and upstream.answer(*step)
-        identifier = broadcasts.start(service)
+        identifier = broadcasting.start(service)
         until(lambda: service.node.queued() == 400, "the whole broadcast is queued")
         queued.set()
         equal(until(lambda: holds(service.node), "a hold", 120), [{"user": "shop", "broadcast": identifier}], "holds")
@@ -179,12 +132,13 @@ def broadcast():
         upstream.find(b"Receipt")
         check("the end of a hold" in service.run("broadcast", "show", identifier), "the hold is not shown")
         settle(service.node)
-        found = broadcasts.await_broadcast(
+        found = broadcasting.await_broadcast(
             service, identifier, lambda found: found["inQueue"] == service.node.queued(), "its progress is current")
         equal(found["state"], "sending", "the state of the held broadcast")
         said = service.run("reputation", "cancel", "--user", "shop", "--yes")
         check("broadcasts cancelled, with all their remaining mail: 1" in said, said)
-        broadcasts.await_broadcast(service, identifier, lambda found: found["state"] == "cancelled", "it is cancelled")
+        broadcasting.await_broadcast(
+            service, identifier, lambda found: found["state"] == "cancelled", "it is cancelled")
         check(len(upstream.rejected) <= 300, f"{len(upstream.rejected)} bounces")
 
 
@@ -192,17 +146,17 @@ def paused_broadcast():
     """A broadcast that stays paused after its hold is not sent until it is resumed"""
     with Stage() as stage:
         service = Service(stage, **HOLD).start()
-        broadcasts.prepare(service, 3)
+        broadcasting.prepare(service, 3)
         service.run("reputation", "hold", "--user", "shop")
-        cancelled, resumed = broadcasts.start(service), broadcasts.start(service, "--again")
+        cancelled, resumed = broadcasting.start(service), broadcasting.start(service, "--again")
         for identifier in cancelled, resumed:
-            broadcasts.await_broadcast(service, identifier, lambda found: found["inQueue"] == 3, "it is queued")
+            broadcasting.await_broadcast(service, identifier, lambda found: found["inQueue"] == 3, "it is queued")
             service.run("broadcast", "pause", identifier)
         service.run("reputation", "release", "--user", "shop", "--yes")
         service.run("broadcast", "resume", resumed)
-        broadcasts.await_sent(service, resumed)
+        broadcasting.await_sent(service, resumed)
         service.run("broadcast", "cancel", cancelled)
-        found = broadcasts.await_broadcast(service, cancelled, lambda found: "finished" in found, "it is finished")
+        found = broadcasting.await_broadcast(service, cancelled, lambda found: "finished" in found, "it is finished")
         service.node.await_empty()
         equal((found["state"], len(service.upstream.mail)), ("cancelled", 3), "its state, and the delivered messages")
 
@@ -212,9 +166,9 @@ def scheduled_broadcast():
     """Holding a key's queued mail warns of its broadcasts, and cancelling its hold includes scheduled ones"""
     with Stage() as stage:
         service = Service(stage).start()
-        broadcasts.prepare(service, 3)
+        broadcasting.prepare(service, 3)
         tomorrow = (datetime.now(UTC) + timedelta(days=1)).isoformat(timespec="seconds")
-        identifier = broadcasts.start(service, "--at", tomorrow)
+        identifier = broadcasting.start(service, "--at", tomorrow)
         said = command(service.node, "queue", "hold", "--user", "shop", "--yes").stderr
         check(identifier in said and "reputation hold --user shop" in said, said)
         service.run("reputation", "hold", "--user", "shop")

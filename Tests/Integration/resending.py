@@ -2,50 +2,18 @@
 """Tests/Integration/resending.py: mail that a provider accepts and does not deliver is kept, and sent by another."""
 
 import json
-import os
 import shutil
 import subprocess
-import time
 from pathlib import Path
 
 import postfix
 from helpers.hosted_provider import FORMS, Provider
+from helpers.kept_mail import BLOCK, ROUTES, await_kept, fall_silent, send, start
 from helpers.machines import paused
 from helpers.service import Service
 from stage import BATON, Stage, can_connect, check, free_port, main, until
 from support import Upstream, command, equal, submit, succeed, write_file
 from tiers import declare
-
-BLOCK = "550 5.7.1 Messages from [192.0.2.1] weren't sent, since part of their network is on our block list (S3140)"
-ROUTES = [{"upstreams": ["first"], "fallback": ["second"]}]
-
-
-def start(stage, count=1, form="plain", admin=None, **feedback):
-    """Nodes that prefer the first of two providers."""
-    providers = Provider(stage, "first", form), Provider(stage, "second")
-    nodes = stage.cluster([], count).nodes if count > 1 else [stage.node([])]
-    for node in nodes:
-        node.configuration |= {"upstreams": [provider.settings() for provider in providers], "routes": ROUTES,
-                               "admin": admin or {},
-                               "feedback": {"listen": f"127.0.0.1:{free_port()}", **feedback}}
-        node.write()
-        node.launch()
-    for node in nodes:
-        node.await_ready()
-    succeed(nodes[0], "wait", "--for", "can-lose-one" if count > 1 else "ready")
-    return nodes, *providers
-
-
-def send(node, *recipients, body="words"):
-    submit(node, f"From: app@example.com\r\nSubject: {os.urandom(8).hex()}\r\n\r\n{body}\r\n", to=recipients)
-
-
-def await_kept(node, count):
-    def is_settled():
-        queue = (node.status() or {}).get("queue")
-        return queue and (queue["messages"], queue.get("kept", 0)) == (0, count)
-
-    until(is_settled, f"nothing is queued and {count} messages are kept")
 
 
 @declare("basic")
@@ -261,21 +229,6 @@ def group_member():
         equal([mail.recipients for mail in second.mail], [["ann@example.net"]], "resent")
         for member in (b"carl@example.net", b"dora@example.net"):
             first.find(member, bounce=True)
-
-
-def fall_silent(node, first):
-    """The provider confirms twelve messages and then none of six, whose recipients are returned."""
-    for number in range(12):
-        send(node, f"early{number}@example.net")
-        first.report(node, f"early{number}@example.net", "delivered")
-    until(lambda: node.status()["upstreams"][0].get("confirmationSeconds"), "the usual time is learned")
-    # Mail that directly follows a report does not count towards a silence.
-    time.sleep(2.1)
-    lost = [f"lost{number}@example.net" for number in range(6)]
-    for recipient in lost:
-        send(node, recipient)
-    equal(until(lambda: node.problems().get("upstream-silent"), "silence is noticed", 60)["messages"], 6, "overdue")
-    return lost
 
 
 @declare("all")

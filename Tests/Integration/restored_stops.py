@@ -6,7 +6,7 @@ import shutil
 import subprocess
 from pathlib import Path
 
-from broadcasts import prepare, start
+from helpers.broadcasting import prepare, start
 from helpers.service import Service
 from releases import released_program, start_released
 from support import BATON, Stage, Upstream, check, command, equal, free_port, main, submit, succeed, until

@@ -4,9 +4,9 @@
 import json
 import smtplib
 
-import broadcasts
+from helpers import broadcasting
+from helpers.contact_lists import load
 from helpers.service import BUSY, KEY, Service, request
-from lists import load
 from releases import launch_released, released_program
 from support import Stage, check, command, equal, free_port, main, submit, until, write_file
 from tiers import declare
@@ -188,10 +188,10 @@ def broadcast():
     """The queue and find select one broadcast of a list"""
     with Stage() as stage:
         service = Service(stage).start()
-        broadcasts.prepare(service, 2)
+        broadcasting.prepare(service, 2)
         load(service, f"email,number\n{BUSY},2\n")
-        first = broadcasts.start(service)
-        broadcasts.start(service, "--again")
+        first = broadcasting.start(service)
+        broadcasting.start(service, "--again")
         until(lambda: service.json(*"queue list --state deferred --list news".split())["matched"] == 2, "two wait")
         equal(service.json("queue", "cancel", "--broadcast", first, "--yes")["outcomes"], {"done": 1}, "cancelled")
         until(lambda: len(service.json("find", "--broadcast", first)["mail"]) == 3, "find has the broadcast")

@@ -11,33 +11,13 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from pathlib import Path
 
-from credentials import MESSAGE, await_login, fail, login
+from helpers.logins import MESSAGE, SENDER, TOKEN, await_login, fail, login, start
 from helpers.signed_client import Client
 from stage import can_connect
-from support import Stage, Upstream, check, command, connect, equal, free_port, main, succeed, until, write_file
+from support import Stage, check, command, connect, equal, free_port, main, succeed, until, write_file
 from tiers import declare
 
-TOKEN = "the-admin-token-0123456789abcdefghij"
 TOMORROW = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(time.time() + 86_400))
-SENDER = "--sender", "example.com"
-
-
-def start(stage, count=1, **settings):
-    stage.upstream = Upstream(stage)
-    ports = [stage.upstream.port]
-    nodes = stage.cluster(ports, count, **settings).nodes if count > 1 else [stage.node(ports, **settings)]
-    token = write_file(stage, "token", TOKEN)
-    for node in nodes:
-        node.api, node.admin = free_port(), free_port()
-        node.configuration["api"] = {"listen": f"127.0.0.1:{node.api}"}
-        node.configuration["admin"] = {"listen": f"127.0.0.1:{node.admin}", "tokenFile": token}
-        node.configuration["tracking"] = {"listen": f"127.0.0.1:{free_port()}", "url": "https://t.example.com"}
-        node.configuration["smtp"]["listeners"][0].update(authentication="optional", authenticationWithoutTls=True)
-        node.write()
-        node.launch()
-    for node in nodes:
-        node.await_ready()
-    return nodes
 
 
 def query(node, *words):

@@ -15,11 +15,11 @@ from contextlib import contextmanager
 from urllib.parse import urlencode
 
 from helpers.api_client import API, APIClient
+from helpers.recorded_inputs import ANN, BOB, SHOP, STORED_REQUEST
 from stored_nodes import StoredData
 from support import BATON, Stage, Upstream, check, command, connect, equal, free_port, main, until, write_file
 from tiers import IS_THOROUGH, declare
 
-SHOP, ANN, BOB = "shop@example.com", "ann@example.net", "bob@example.net"
 EVENT = "BEGIN:VCALENDAR\r\nMETHOD:REQUEST\r\nEND:VCALENDAR\r\n"
 
 
@@ -168,13 +168,6 @@ def copies():
         until(lambda: api.get(f"/api/v1/messages/{first}")[1].get("labels"), "the message is known")
         equal(api.post(f"/emails/{first}/cancel", {})[0], 200, "the cancellation")
         equal(json.loads(api.node.get("/api/v1/queue?state=scheduled")[1])["matched"], 2, "the other request's copies")
-
-
-STORED_REQUEST = {
-    "from": {"email": SHOP, "name": "Shöp"}, "subject": "For -n-", "headers": {"X-Order": "42"},
-    "personalizations": [{"to": [{"email": to}], "substitutions": {"-n-": to}} for to in (ANN, BOB)],
-    "content": [{"type": "text/plain", "value": "Grüße\n-n-"}, {"type": "text/html", "value": "cid:a b"}],
-    "attachments": [{"filename": "a", "content": "eA==", "disposition": "inline", "content_id": "a b"}]}
 
 
 def released_keys():

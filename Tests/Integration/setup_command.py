@@ -14,6 +14,7 @@ from pathlib import Path
 from types import SimpleNamespace
 
 from helpers.service import request
+from helpers.setup_files import MEMBER, files, released_setup, setup
 from releases import released_program
 from support import (
     BATON,
@@ -33,19 +34,6 @@ from support import (
 )
 from tiers import declare
 from tutorial_support import SYSTEMCTL
-
-MEMBER = "--hosts a.example,b.example,c.example --node b.example --upstream old.example:587"
-
-
-def setup(stage, words, status=0, typed="", program=BATON):
-    done = subprocess.run([program, "setup", "--directory", stage.directory, *words.split()], input=typed,
-                          capture_output=True, text=True, check=False)
-    equal(done.returncode, status, f"setup {words} ({done.stderr})")
-    return done.stderr if status else done.stdout + done.stderr
-
-
-def files(stage):
-    return [Path(stage.directory, name).read_text() for name in ("baton.json5", "cluster.secret")]
 
 
 @declare("basic")
@@ -531,14 +519,6 @@ def many_rules():
         file.write_text(file.read_text().replace("  smtp: {", f"  rewrite: {json.dumps(rules)},\n  smtp: {{"))
         said = setup(stage, "--force-sender all@example.com --bounce-from all@example.com")
         equal({change.split(".")[0] for change in changes(said)}, {"+ rewrite[0]", "+ delivery"}, "the changes")
-
-
-def released_setup(stage, program):
-    """The files that this program's setup writes for a member, and its invitation. record_nodes.py stores these."""
-    said = setup(stage, f"{MEMBER} --balancer 10.0.0.9 --data {stage.directory}/d", program=program)
-    text, secret = files(stage)
-    invitation = re.search(r"baton setup (ey\S+)", said)[1]
-    return {"text": text.replace(stage.directory, "DIRECTORY"), "secret": secret, "invitation": invitation}
 
 
 def check_released_setup(stage, other, written):

@@ -9,8 +9,8 @@ from contextlib import suppress
 from pathlib import Path
 
 from helpers.service import KEY, Service
-from http_listener import TOKEN, unverified
-from support import Stage, certificate, check, free_port, main, until, write_file
+from http_listener import TOKEN
+from support import Stage, certificate, check, free_port, main, until, unverified, write_file
 from tiers import IS_MEASURING, declare
 
 POST = f"POST /api/v1/messages HTTP/1.1\r\nHost: a\r\nAuthorization: Bearer {KEY}\r\n".encode()

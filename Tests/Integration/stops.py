@@ -5,9 +5,9 @@ import json
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
 
-import broadcasts
+from helpers import broadcasting
+from helpers.contact_lists import load
 from helpers.service import BUSY, Service
-from lists import load
 from releases import released_program
 from support import Stage, Upstream, check, command, equal, main, submit, succeed, until
 from tiers import declare
@@ -153,9 +153,9 @@ def authors():
     """A broadcast's pause and an unsubscribe say who set them, and why"""
     with Stage() as stage:
         service = Service(stage).start()
-        broadcasts.prepare(service, 1)
+        broadcasting.prepare(service, 1)
         load(service, f"email,number\n{BUSY},1\n")
-        broadcast = broadcasts.start(service)
+        broadcast = broadcasting.start(service)
         deferred = until(lambda: service.json("queue", "list", "--state", "deferred")["messages"], "one is deferred")
         identifier = deferred[0]["id"]
 

@@ -243,3 +243,9 @@ class UpstreamSession(socketserver.StreamRequestHandler):
             if not line:
                 raise ConnectionAbortedError
             yield line.removeprefix(b".")
+
+
+def unverified():
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+    return context

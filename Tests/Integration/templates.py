@@ -7,24 +7,14 @@ import shutil
 import urllib.parse
 from textwrap import dedent
 
-from frameworks import PYTHON, relay
 from helpers import small_disks
+from helpers.framework_relay import PYTHON, relay
 from helpers.service import Service
-from support import Stage, check, command, equal, main, until, write_file
+from helpers.stored_templates import add, save
+from support import Stage, check, command, equal, main, until
 from tiers import declare
 
 HTML = "<p>Hello {{name}}</p>{{#each items}}<i>{{this}}</i>{{/each}}"
-
-
-def add(node, name, *options, **files):
-    paths = [word for part, text in files.items() for word in (f"--{part}", write_file(node.stage, part, text))]
-    return command(node, "template", "add", name, *options, *paths)
-
-
-def save(node, name, *options, **files):
-    done = add(node, name, "--json", *options, **files)
-    equal(done.returncode, 0, f"exit status of template add ({done.stderr})")
-    return json.loads(done.stdout)
 
 
 def contents(mails):

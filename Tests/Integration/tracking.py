@@ -8,15 +8,14 @@ import subprocess
 import threading
 from collections import Counter
 from contextlib import suppress
-from email.message import EmailMessage
 from urllib.parse import urlencode, urlsplit
 
+from helpers.complaints import complain
 from helpers.service import ANN, BOB, BROWSER, GONE, HTML, Service, links, request
-from history_storage import complain
+from helpers.tracked_mail import SENDER, message, wire
 from support import BATON, Stage, check, command, connect, equal, free_port, main, submit, until, write_file
 from tiers import declare
 
-SENDER = "shop@example.com"
 NEWSLETTER = """<!DOCTYPE html><html><head><title><a href="https://title.example/"></title>
 <style>a[href="https://style.example/"] > b { color: red }</style><link href="https://css.example/a.css"></head>
 <body><!-- <a href="https://comment.example/"> -->
@@ -33,20 +32,6 @@ ded ">white space</a><a href="https://example.com/?a=1&copy=2&utm_source=x&reg_y
 <textarea><a href="https://text.example/"></textarea><p>https://plain.example/ &amp; more
 .
 </p></body></html>"""
-
-
-def message(subject, html=HTML, **headers):
-    mail = EmailMessage()
-    mail["From"], mail["To"], mail["Subject"] = SENDER, ANN, subject
-    for name, value in headers.items():
-        mail[name.replace("_", "-")] = value
-    mail.set_content("See https://example.com/text.")
-    mail.add_alternative(html, subtype="html")
-    return mail
-
-
-def wire(mail):
-    return mail.as_bytes(policy=mail.policy.clone(linesep="\r\n"))
 
 
 def restored(service, html):

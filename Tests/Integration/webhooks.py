@@ -10,11 +10,11 @@ import time
 from collections import Counter
 from urllib.parse import urlencode, urlsplit
 
-from erasure import occurrences
 from helpers import small_disks
+from helpers.complaints import complain
+from helpers.data_files import occurrences
 from helpers.machines import DAY, Clock
 from helpers.service import ANN, BOB, BUSY, GONE, Endpoint, Service, links
-from history_storage import complain
 from stage import send
 from support import BATON, Stage, Upstream, check, command, equal, main, submit, until
 from tiers import IS_THOROUGH, declare

@@ -4,9 +4,9 @@
 import json
 import subprocess
 
+from helpers.contact_lists import exported
 from helpers.service import Service
-from interactive import Running
-from lists import exported
+from helpers.terminal import Running
 from support import Stage, check, command, equal, main
 from tiers import declare
 

@@ -16,7 +16,8 @@ from typing import Any
 from service_load import SENDER, TEMPLATE
 
 sys.path.insert(0, os.path.abspath(f"{__file__}/../../../Tests/Integration"))
-support, events, one_record = map(importlib.import_module, ("support", "helpers.service", "one_record"))
+support, events = map(importlib.import_module, ("support", "helpers.service"))
+reporting = importlib.import_module("helpers.reporting_provider")
 
 DOMAIN = "hotmail.com"
 ORDER_RATE = 2
@@ -46,7 +47,7 @@ class Application:
         self.clicked: set[str] = set()
         self.webhook, self.alerts = events.Endpoint(stage), events.Endpoint(stage)
         self.providers = [self.provider(name) for name in ("first", "second")]
-        secret, key = support.write_file(stage, "feedback.secret", one_record.SECRET), support.certificate(stage)[1]
+        secret, key = support.write_file(stage, "feedback.secret", reporting.SECRET), support.certificate(stage)[1]
         for node in nodes:
             node.api, node.tracking, node.feedback = (support.free_port() for _ in range(3))
             node.configuration["upstreams"] += [
@@ -115,7 +116,7 @@ class Application:
         while True:
             due, name, report = self.reports.get()
             time.sleep(max(0, due - time.monotonic()))
-            headers = {"Authorization": f"Bearer {one_record.SECRET}"}
+            headers = {"Authorization": f"Bearer {reporting.SECRET}"}
             if self.request("feedback", "POST", f"/feedback/{name}", json.dumps(report), headers) != 200:
                 self.reports.put((time.monotonic() + REPORT_SECONDS, name, report))
 

@@ -80,3 +80,14 @@ def restart_all(nodes):
 def await_safe(node):
     done = command(node, "wait", "--for", "can-lose-one", "--timeout", "55s")
     equal(done.returncode, 0, f"exit status of wait ({done.stdout}{done.stderr})")
+
+
+def wait(node):
+    done = command(node, "wait", "--for", "can-lose-one", "--timeout", "55s")
+    equal(done.returncode, 0, f"wait ({done.stdout}{done.stderr})")
+
+
+def replace(node):
+    node.kill()
+    shutil.rmtree(node.data)
+    node.start()

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from html import unescape
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
-from history_storage import enable_feedback
+from helpers.complaints import enable_feedback
 from support import Upstream, certificate, check, command, equal, free_port, until
 
 KEY = "a-key-for-the-sending-api"
@@ -203,3 +203,25 @@ class EndpointHandler(BaseHTTPRequestHandler):
 
     def log_message(self, *_):
         """The tests read `posts` instead."""
+
+
+def notices(endpoint, name):
+    posts = [json.loads(post.body) for post in list(endpoint.posts) if post.path == "/" and post.status == 200]
+    alerts = [alert for post in posts for alert in post["alerts"]]
+    return [f"{alert.get('subject')} {alert['status']}" for alert in alerts if alert["name"] == name]
+
+
+def fails(service, text, *words, stdin=""):
+    done = command(service.node, *words, stdin=stdin)
+    check(done.returncode in (1, 2) and text in done.stderr, f"{words}: {done.returncode} {done.stdout}{done.stderr}")
+
+
+def restore(stage, service, wipe):
+    """Replaces the whole cluster by its backup."""
+    until(lambda: command(service.node, "backup", f"{stage.directory}/backup").returncode == 0, "the backup", 60)
+    for node in service.nodes:
+        node.kill()
+        wipe(node)
+    for node in service.nodes:
+        node.launch()
+    until(lambda: command(service.node, "restore", f"{stage.directory}/backup").returncode == 0, "the restore", 90)

@@ -10,7 +10,7 @@ from pathlib import Path
 from helpers.complaints import complain, enable_feedback
 from helpers.data_files import contains, occurrences
 from helpers.history_files import add_released_request
-from helpers.machines import replace, wait
+from helpers.machines import await_safe, replace
 from helpers.mail_history import ANN, BOB, BUSY, PATIENCE, SETTINGS, await_rows, query, totals, upstream
 from support import BATON, Stage, check, command, equal, main, until
 from tiers import declare
@@ -82,7 +82,7 @@ def every_file():
 
         # After a restart, feedback is matched by the rewritten trace files.
         replace(b)
-        wait(b)
+        await_safe(b)
         a.stop()
         a.start()
         until(lambda: complain(ports[0], "<shared@example.com>", CAT, "delivered"), "feedback is matched", PATIENCE)

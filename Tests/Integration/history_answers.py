@@ -235,6 +235,8 @@ def international():
         c.start()
         for node in nodes:
             until(lambda node=node: not occurrences(node, "annabelle", "catherine"), f"{node.name} has no trace", 120)
+
+
 def tell(service, message, recipient, event, reason):
     body = json.dumps({"event": event, "messageId": message["messageId"], "recipient": recipient, "reason": reason})
     headers = {"Authorization": "Bearer a-secret-for-feedback", "Content-Type": "application/json"}

@@ -13,7 +13,7 @@ from unittest.mock import patch
 from helpers.api_client import API, MESSAGE
 from helpers.complaints import complain, enable_feedback
 from helpers.history_files import add_day, add_released_request, damage, date
-from helpers.machines import replace, wait
+from helpers.machines import await_safe, replace
 from helpers.mail_history import (
     ANN,
     BOB,
@@ -287,14 +287,14 @@ def replacement():
         c.stop()
         equal(command(a, "erase", ANN, "--yes").returncode, 1, "exit status of erase without c")
         c.start()
-        wait(a)
+        await_safe(a)
         until(lambda: not traces(c, "annabelle", "zygomatic"), "c applies the erasure that it missed", PATIENCE)
         sent = {"accepted": 31, "delivered": 30, "bounced": 1, "complained": 1}
         equal(totals(a), sent, "totals")
         expected = everything(a)
         for node in nodes:
             replace(node)
-            wait(node)
+            await_safe(node)
             equal(totals(node), sent, f"totals with a new {node.name}")
         check_same(b, expected)
         equal([traces(node, "annabelle", "zygomatic") for node in nodes], [[], [], []], "traces")
@@ -329,7 +329,7 @@ def compacted_journal():
         until(lambda: not any(journals_contain(node, BOB.encode()) for node in nodes), "all have compacted", PATIENCE)
         for node in nodes:
             replace(node)
-            wait(node)
+            await_safe(node)
         equal(totals(a), {"accepted": 11, "delivered": 10}, "totals")
         del replies[BUSY]
         (waiting,) = query(a, "find", "--to", BUSY)["mail"]
@@ -363,11 +363,11 @@ def five_nodes():
 
         for node in nodes[:4]:
             replace(node)
-            wait(node)
+            await_safe(node)
         check_copies(nodes)
         nodes[4].kill()
         until(lambda: command(nodes[0], "node", "forget", "e", "--yes").returncode == 0, "e is forgotten")
-        wait(nodes[0])
+        await_safe(nodes[0])
         check_copies(nodes[:4])
         check_same(nodes[1], expected)
 
@@ -417,13 +417,13 @@ def restarted_source():
     """wait covers the history that a peer offers only after its restart"""
     with Stage() as stage:
         a, b, c = stage.cluster([upstream(stage).port], **SETTINGS).start().nodes
-        wait(c)
+        await_safe(c)
         # Only a restart between two rounds of comparison could go unnoticed, so try several.
         for days in range(1, 6):
             b.stop()
             add_day([b], days, 10)
             b.start()
-            wait(c)
+            await_safe(c)
             equal(len(stored(c)), 10 * days, f"copied rows after restart {days}")
             await_rows(a, 10 * days)
 

@@ -9,7 +9,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
-from helpers.machines import replace, wait
+from helpers.machines import await_safe, replace
 from helpers.mail_history import SETTINGS, await_rows, query
 from helpers.reporting_provider import Provider, connect
 from helpers.service import ANN, BOB, Endpoint, Service, links
@@ -301,7 +301,7 @@ def sender_gone():
         provider.report(b, "delivered", ANN, "known")
         for node in a, b, c:
             replace(node)
-            wait(node)
+            await_safe(node)
         provider.report(a, "bounced", BOB, "known")
         provider.report(c, "bounced", cat)
         expected = {ANN: ("delivered", True), BOB: ("bounced", False), cat: ("bounced", False)}

@@ -1,7 +1,7 @@
 """Follows the first two tutorials with the .deb of .build/packages, the real apt and the real systemd.
 
-Each boots a fresh Debian with systemd-nspawn, in the closed network of tutorial_site.py. It needs root, mmdebstrap,
-systemd-container, Knot and dkimpy. The suite `packages` runs it with /usr/bin/python3.
+Each boots a fresh Debian with systemd-nspawn, in the closed network of helpers/tutorial_site.py. It needs root,
+mmdebstrap, systemd-container, Knot and dkimpy. The suite `packages` runs it with /usr/bin/python3.
 """
 
 import atexit
@@ -14,8 +14,9 @@ import subprocess
 import tempfile
 from pathlib import Path
 
-import tutorial
+from helpers.first_tutorials import follow_first_message, follow_one_node
 from helpers.tutorial_site import FIRST, Machine, Site
+from pages import Page
 from support import ROOT, check, main, until
 from tiers import declare
 
@@ -79,13 +80,15 @@ def site_with_systemd():
 @declare("all", minutes=20)
 def first_message():
     """ops/docs/start/first-message.md works under systemd"""
-    tutorial.first_message(site_with_systemd)
+    with site_with_systemd() as site:
+        follow_first_message(Page("start/first-message.md", site))
 
 
 @declare("all", minutes=20)
 def one_node():
     """ops/docs/start/one-node.md works under systemd"""
-    tutorial.one_node(site_with_systemd)
+    with site_with_systemd() as site:
+        follow_one_node(Page("start/one-node.md", site))
 
 
 if __name__ == "__main__":

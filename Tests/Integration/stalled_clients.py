@@ -9,7 +9,6 @@ from contextlib import suppress
 from pathlib import Path
 
 from helpers.service import KEY, Service
-from http_listener import TOKEN
 from support import Stage, certificate, check, free_port, main, until, unverified, write_file
 from tiers import IS_MEASURING, declare
 
@@ -117,7 +116,7 @@ def check_cost(node, stall):
 
 def check_http(tls):
     with Stage() as stage:
-        admin = {"listen": f"127.0.0.1:{free_port()}", "tokenFile": write_file(stage, "admin.token", TOKEN)}
+        admin = {"listen": f"127.0.0.1:{free_port()}", "tokenFile": write_file(stage, "admin.token", "0123456789" * 4)}
         service = Service(stage, feedback=True, admin=admin, health={"listen": f"127.0.0.1:{free_port()}"}).start()
         names = ["api", "tracking", "feedback", "admin"] + ([] if tls else ["health"])
         sections = [service.node.configuration[name] for name in names]

@@ -246,6 +246,7 @@ class UpstreamSession(socketserver.StreamRequestHandler):
 
 
 def unverified():
+    """A client's TLS context that accepts any certificate."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
     return context

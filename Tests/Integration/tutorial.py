@@ -6,9 +6,9 @@ import re
 import shlex
 from pathlib import Path
 
-import dkim
 from event_shapes import SHAPES, Event
 from helpers.dovecot import Dovecot
+from helpers.first_tutorials import follow_first_message, follow_one_node, publish
 from helpers.flowing_mail import Flow, expect_only
 from helpers.service import Endpoint
 from helpers.tutorial_site import HOME, SERVICES, TENANT, Site
@@ -60,12 +60,6 @@ def await_links(machine):
     until(lambda: machine.execute("curl https://mail.example.com/healthz")[0] == 0, "the node has its key for links")
 
 
-def publish(site, printed):
-    records = re.findall(r"(?m)^\S+ IN TXT .*\n", printed)
-    site.dns.zone("example.com", "@ MX 10 ns\n" + "".join(records))
-    return {line.split()[0].encode(): "".join(re.findall(r'"(.*?)"', line)).encode() for line in records}
-
-
 def reject(provider, reply, condition):
     provider.script = lambda *request: reply if condition(*request) else provider.answer(*request)
 
@@ -89,21 +83,16 @@ def install():
         equal(machine.run("find /etc /opt /usr/bin /usr/local/bin /var/lib -maxdepth 1 -name baton"), "", "remains")
 
 
-def first_message(make_site=Site):
+def first_message():
     """Two messages arrive without a provider, one of them after an outage and a restart"""
-    with make_site() as site:
-        Page("start/first-message.md", site).follow()
-        until(lambda: "must wait" in site.machine().run("cat inbox/*"), "the second message is in the inbox")
+    with Site() as site:
+        follow_first_message(Page("start/first-message.md", site))
 
 
-def one_node(make_site=Site):
+def one_node():
     """The tutorial leads from the installation to a message that dkimpy verifies"""
-    with make_site() as site, Page("start/one-node.md", site) as page:
-        page.follow("domain list")
-        published = publish(site, page.printed)
-        page.follow()
-        content = site.sendgrid.find(b"My first message").content
-        check(dkim.verify(content, dnsfunc=lambda name, **_: published[name]), "the signature is not valid")
+    with Site() as site:
+        follow_one_node(Page("start/one-node.md", site))
 
 
 @declare("all")

@@ -1,4 +1,4 @@
-"""Faults of whole machines: wrong clocks, and disks that go back to a snapshot."""
+"""Faults of whole machines: wrong clocks, and disks that go back to a snapshot or are replaced."""
 
 import shutil
 import struct
@@ -80,11 +80,6 @@ def restart_all(nodes):
 def await_safe(node):
     done = command(node, "wait", "--for", "can-lose-one", "--timeout", "55s")
     equal(done.returncode, 0, f"exit status of wait ({done.stdout}{done.stderr})")
-
-
-def wait(node):
-    done = command(node, "wait", "--for", "can-lose-one", "--timeout", "55s")
-    equal(done.returncode, 0, f"wait ({done.stdout}{done.stderr})")
 
 
 def replace(node):

@@ -14,7 +14,7 @@ from pathlib import Path
 from types import SimpleNamespace
 
 from helpers.service import request
-from helpers.setup_files import MEMBER, files, released_setup, setup
+from helpers.setup_files import MEMBER, files, invitation_in, released_setup, setup
 from releases import released_program
 from support import (
     BATON,
@@ -61,14 +61,14 @@ def refusals():
     with Stage() as stage, Stage() as other:
         setup(stage, f"{MEMBER} --user me --password-file {write_file(stage, 'password', 'secret')}")
         text, secret = files(stage)
-        invitation = re.search(r"baton setup (ey\S+)", setup(other, MEMBER))[1]
+        invitation = invitation_in(setup(other, MEMBER))
         for words, status in (
             (invitation, 1), ("--node a.example", 1), ("--relay-from invalid", 1), ("--upstream new.example:587", 2),
             (f"{invitation} --replace --node a.example --relay-from invalid", 1),
         ):
             setup(stage, words, status)
             equal(files(stage), [text, secret], words)
-        own_invitation = re.search(r"baton setup (ey\S+)", setup(stage, MEMBER))[1]
+        own_invitation = invitation_in(setup(stage, MEMBER))
         for edited, words, reason in (
             (text.replace("smtp: {", "smtp: { maximumRecipients: 500,"), own_invitation, "smtp.maximumRecipients"),
             (text.replace("user:", "serverName: 'old', user:"), "--upstream new.example:587 --user me", "serverName"),
@@ -183,7 +183,7 @@ def invitations():
     with Stage() as stage, Stage() as other:
         secret = write_file(stage, "secret", "secret")
         said = setup(stage, f"--hosts a.test,b.example --node a.test --provider sendgrid --password-file {secret}")
-        invitation = re.search(r"baton setup (ey\S+)", said)[1]
+        invitation = invitation_in(said)
         check('"30MB"' in setup(other, f"{invitation} --node b.example --dry-run"), "the limits are missing")
         plan = json.loads(base64.b64decode(invitation))
         del plan["provider"]
@@ -530,7 +530,7 @@ def check_released_setup(stage, other, written):
         setup(stage, "--upstream new.example:587")
         equal(files(stage), [start.replace("old.example", "new.example"), secret], "the changed files")
     setup(other, f"{written['invitation']} --node a.example")
-    return re.search(r"baton setup (ey\S+)", setup(other, "--hosts a.example,b.example,c.example"))[1]
+    return invitation_in(setup(other, "--hosts a.example,b.example,c.example"))
 
 
 @declare(needs="released")
@@ -626,12 +626,18 @@ def calm_start():
         equal(re.findall(r"warning:|degraded|mv /|WARN +\S+ +name", said), [], f"alarming words in {said}")
 
 
+def invite(stage):
+    """Returns the options that found a cluster of three, and the invitation of its second host."""
+    cluster = f"--hosts 127.0.0.1,127.0.0.2,127.0.0.3 --upstream 127.0.0.1:{Upstream(stage).port}"
+    with Stage() as other:
+        return cluster, invitation_in(setup(other, f"{cluster} --node 127.0.0.2"))
+
+
 @declare(needs="root fixed-ports")
 def stopped_package():
     """the package's node need not run to give way to a member, if it has never held anything"""
-    with Stage() as stage, Stage() as other:
-        cluster = f"--hosts 127.0.0.1,127.0.0.2,127.0.0.3 --upstream 127.0.0.1:{Upstream(stage).port}"
-        invitation = re.search(r"baton setup (ey\S+)", setup(other, f"{cluster} --node 127.0.0.2"))[1]
+    with Stage() as stage:
+        _, invitation = invite(stage)
         said = on_packaged_machine(stage, f"""
             until baton status >/dev/null 2>&1 || [ $? != 3 ]; do sleep 0.1; done
             systemctl stop baton
@@ -643,9 +649,8 @@ def stopped_package():
 @declare(needs="root fixed-ports")
 def packaged_data():
     """the package's node keeps its opt-outs and keys when it founds a cluster, and setup never leaves them behind"""
-    with Stage() as stage, Stage() as other:
-        cluster = f"--hosts 127.0.0.1,127.0.0.2,127.0.0.3 --upstream 127.0.0.1:{Upstream(stage).port}"
-        invitation = re.search(r"baton setup (ey\S+)", setup(other, f"{cluster} --node 127.0.0.2"))[1]
+    with Stage() as stage:
+        cluster, invitation = invite(stage)
         said = on_packaged_machine(stage, f"""
             until baton key add shop --sender example.com >/dev/null; do sleep 0.1; done
             baton suppressions add objected@example.net

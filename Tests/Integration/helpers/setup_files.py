@@ -20,9 +20,13 @@ def files(stage):
     return [Path(stage.directory, name).read_text() for name in ("baton.json5", "cluster.secret")]
 
 
+def invitation_in(said):
+    return re.search(r"baton setup (ey\S+)", said)[1]
+
+
 def released_setup(stage, program):
     """The files that this program's setup writes for a member, and its invitation. record_nodes.py stores these."""
     said = setup(stage, f"{MEMBER} --balancer 10.0.0.9 --data {stage.directory}/d", program=program)
     text, secret = files(stage)
-    invitation = re.search(r"baton setup (ey\S+)", said)[1]
+    invitation = invitation_in(said)
     return {"text": text.replace(stage.directory, "DIRECTORY"), "secret": secret, "invitation": invitation}

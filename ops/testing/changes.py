@@ -29,14 +29,21 @@ def rules() -> list[tuple[str, list[str]]]:
     return [(pattern, names.split()) for pattern, names in rows]
 
 
+def mention(path: Path) -> re.Pattern[str]:
+    name = re.escape(path.stem)
+    if path.parent == suites.HELPERS:
+        return re.compile(rf"^from helpers(?:\.| import (?:\([^)]*|.*)\b){name}\b", re.MULTILINE)
+    return re.compile(rf"^(?:from|import) {name}\b|[/\"]{name}(?:\.c|\.py)?\"", re.MULTILINE)
+
+
 def users(path: Path) -> set[str]:
     """The integration suites that import or name this file of theirs, directly or not."""
+    texts = {file: file.read_text() for file in suites.integration_files()}
     found, new = {path}, [path]
     while new:
-        name = re.escape(new.pop().stem)
-        mention = re.compile(rf"^(?:from|import) {name}\b|[/\"]{name}(?:\.c|\.py)?\"", re.MULTILINE)
-        for other in path.parent.iterdir():
-            if other.is_file() and other not in found and mention.search(other.read_text()):
+        pattern = mention(new.pop())
+        for other, text in texts.items():
+            if other not in found and pattern.search(text):
                 found.add(other)
                 new.append(other)
     return {name for name, file in suites.INTEGRATION.items() if file in found}
@@ -48,7 +55,7 @@ def covering(paths: list[str]) -> list[str]:
     for path in map(Path, paths):
         names.update(next((names for pattern, names in table if fnmatchcase(str(path), pattern)), []))
         match path.parts:
-            case ("Tests", "Integration", _):
+            case ("Tests", "Integration", *_):
                 names |= users(path)
             case ("Tests", target, *_):
                 names.add(target)

@@ -61,6 +61,7 @@ INTEGRATION = {
     path.stem: path for path in sorted(Path("Tests/Integration").iterdir())
     if path.is_file() and os.access(path, os.X_OK) and path.name != "interface.py"
 }
+HELPERS = Path("Tests/Integration/helpers")
 UNIT = sorted(path.name for path in Path("Tests").glob("*Tests"))
 # The unit tests of the deterministic layers, which use no sockets.
 CORE = [
@@ -78,6 +79,11 @@ GROUPS = {"core": ["simulations", *CORE], "unit": [name for name in UNIT if name
 # The needs that provide the programs which Swift tests name. The other programs are among those of cluster/up.
 NEED_OF_TOOL = {"promtool": "prometheus", "knotd": "knot"}
 declare = runpy.run_path("Tests/Integration/tiers.py")["declare"]
+
+
+def integration_files() -> list[Path]:
+    """The integration suites, and all that they use."""
+    return sorted(path for folder in (HELPERS.parent, HELPERS) for path in folder.glob("*") if path.is_file())
 
 
 @cache

@@ -188,6 +188,7 @@ struct ColumnLayout {
                 || isOwnExport
                     && survey.decimalSeparatorDetector.valueWithAmbiguousSeparator(among: survey.filledCount) != nil
             {
+                // Beside "Do Not Email", "Do Not Mail" is about letters. Baton's export has numbers as they were stored.
                 columns[index].declaredUse = .text
             } else if survey.heading.mayReferToPostalMail, survey.filledCount > 0 {
                 columns[index].warnings.append(

@@ -91,6 +91,7 @@ struct ColumnProfile {
         Set(sample.map { ConsentRule.normalizedValue(String($0.prefix(200))) }).subtracting([""])
     }
 
+    /// Whether the column is about another channel, such as letters or SMS, or only has a heading like a consent column's.
     private var isUnrelatedToConsent: Bool {
         // These columns of a Substack export are about payment and digests, not consent.
         if ["activesubscription", "preferdigests"].contains(heading.normalizedName) { return true }
@@ -184,6 +185,7 @@ struct ColumnProfile {
         let spelt = words.filter { Int($0) == nil && name != "state" }
         if answers == words.count || words.count < 8 && WordSet.yes.hasAny(of: spelt) && WordSet.no.hasAny(of: spelt) {
             if isDetail, words.allSatisfy({ Int($0) != nil }) { return false }
+            // A no in every row is usually an unused flag, so it counts only under a heading about mail or consent.
             if words.count == 1, blankCount == 0, WordSet.no.has(words[0]) {
                 return isAboutConsent || WordSet.permissionStems.anyWordOccurs(in: name)
             }

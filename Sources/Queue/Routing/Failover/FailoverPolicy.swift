@@ -142,6 +142,7 @@ package enum FailoverPolicy {
             && (isDirect && !context.hasOtherUpstream || meaning.isCertainGreylisting):
             result.action = .retryLater
         case _ where reply.isPermanent && meaning.mentionsSpam:
+            // An upstream that still delivers other mail is filtering, even if another accepts this message.
             result.mayBeUpstreamFault = !context.deliversOtherMail
             result.objection = .spam
             result.action = .failOver(.spam, isPermanent: isFinal)

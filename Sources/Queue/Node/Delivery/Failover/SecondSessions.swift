@@ -9,7 +9,8 @@ extension Node {
     /// After this time without an answer, the next address gets no further mail.
     private static let secondSessionPatience = Duration.seconds(3)
 
-    /// Prepares the job for a new session if this one allows no more messages, and returns true.
+    /// Prepares the job for a new session if this one allows no more messages, and returns true. A job gets only one such
+    /// session for each address, so that a server that always defers cannot cause a loop.
     ///
     /// - Parameter id: The transaction's connection, which may be closed by now.
     mutating func replaceUsedUpSession(

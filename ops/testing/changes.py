@@ -33,7 +33,9 @@ def mention(path: Path) -> re.Pattern[str]:
     name = re.escape(path.stem)
     if path.parent == suites.HELPERS:
         return re.compile(rf"^from helpers(?:\.| import (?:\([^)]*|.*)\b){name}\b", re.MULTILINE)
-    return re.compile(rf"^(?:from|import) {name}\b|[/\"]{name}(?:\.c|\.py)?\"", re.MULTILINE)
+    # Tests preload a C file by its name alone.
+    use = f'"{name}"' if path.suffix == ".c" else rf"^(?:from|import) {name}\b"
+    return re.compile(rf'{use}|Integration/{re.escape(path.name)}"', re.MULTILINE)
 
 
 def users(path: Path) -> set[str]:

@@ -69,6 +69,20 @@ struct LimitsClusterTests {
         #expect(simulation.windows(.seconds(10), from: .zero, to: simulation.time).most <= 1050)
     }
 
+    @Test("a node that was idle has a part of the unused rate before its demand is known", arguments: ["a", "b"])
+    func unusedRate(busy: String) {
+        var simulation = LimitsSimulation(nodes: 3, upstreams: [Self.upstream(rates: ["100/s"])], seed: 1)
+        simulation.startAll()
+        for _ in 0..<100 {
+            simulation.due[busy] = [0: 2]
+            simulation.run(.milliseconds(100))
+        }
+        let start = simulation.time
+        simulation.due["c"] = [0: 4]
+        simulation.run(.milliseconds(200))
+        #expect(simulation.count(from: start, to: simulation.time, node: "c") == 4)
+    }
+
     @Test("30 a minute in all, and no minute has more", .fullOnly, arguments: [1, 2, 3, 4] as [UInt64])
     func slow(seed: UInt64) {
         var simulation = LimitsSimulation(

@@ -41,6 +41,8 @@ struct LimitCoordinator: Sendable {
         var kind: Limiter.Kind
         var total: Int
         var day: Int
+        /// The limit per second, if it is a rate that this node knows.
+        var perSecond: Double?
         var nodeShares: [String: NodeShare] = [:]
         var lastDemandAt: Instant
         var changedAt: Instant
@@ -72,10 +74,12 @@ struct LimitCoordinator: Sendable {
     /// - Parameters:
     ///   - members: The live nodes, including this one, sorted by name.
     ///   - quorum: If at least this many known nodes are missing, their equal shares are not granted to others.
+    ///   - rates: The limit per second of each rate. It lacks those of providers to which this node has not sent.
     ///   - elsewhere: Given a daily limit's ID and a day, the amount that nodes outside `members` have used.
     /// - Returns: Whether the grants have changed.
     mutating func allocate(
-        to members: [LimitsMember], known: Int, quorum: Int, elsewhere: (UInt64, Int) -> Int, at now: Instant
+        to members: [LimitsMember], known: Int, quorum: Int, rates: [UInt64: Double], elsewhere: (UInt64, Int) -> Int,
+        at now: Instant
     ) -> Bool {
         applyAcknowledgements(members)
         let membership = members.map(\.name)
@@ -109,6 +113,7 @@ struct LimitCoordinator: Sendable {
             }
             guard var entry = allocations[id] else { continue }
             entry.total = whole.clusterTotal
+            entry.perSecond = rates[id]
             if wants.contains(where: { $0?.hasDemand ?? false }) { entry.lastDemandAt = now }
             let isIdle = entry.kind != .day && now - entry.lastDemandAt >= LimitCoordinator.idleTimeout
             let used = elsewhere(id, entry.day)
@@ -344,11 +349,7 @@ struct LimitCoordinator: Sendable {
         var targets = members.map { _ in 0 }
         switch entry.kind {
         case .rate:
-            let parts = Apportionment.sharesByDemand(
-                entry.total - elsewhere,
-                wants: responsive.map {
-                    Double(counted[$0]?.waitingCount ?? 0) + Double(counted[$0]?.currentUsage ?? 0) / 1000
-                })
+            let parts = rateShares(entry.total - elsewhere, responsive.map { counted[$0] }, of: entry)
             for (index, part) in zip(responsive, parts) { targets[index] = part }
         case .day:
             let used = members.indices.map {
@@ -371,6 +372,16 @@ struct LimitCoordinator: Sendable {
             for (index, part) in zip(responsive, parts) { targets[index] = part }
         }
         return targets
+    }
+
+    /// Divides a rate. The part that nobody wants is spread equally, because reports are a heartbeat or two old: a node that seems
+    /// idle may have mail by now.
+    private func rateShares(_ total: Int, _ wants: [NodeLimitReport?], of entry: Allocation) -> [Int] {
+        let wantedPerSecond = wants.reduce(0) { $0 + ($1?.wantedPerSecond ?? 0) }
+        let wantedPart = entry.perSecond.map { wantedPerSecond < $0 ? wantedPerSecond / $0 : 1 } ?? 1
+        let spareEach = max(0, total - Int(Double(entry.total) * wantedPart)) / max(1, wants.count)
+        return Apportionment.sharesByDemand(total - spareEach * wants.count, wants: wants.map { $0?.rateWeight ?? 0 })
+            .map { $0 + spareEach }
     }
 
     /// Divides a connection limit. If it is too low to give each node one, the nodes take turns: when a turn ends, the connection

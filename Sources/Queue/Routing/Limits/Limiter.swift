@@ -15,6 +15,8 @@ struct Limiter: Sendable {
 
     /// The share that represents 100% of a rate.
     static let fullRateShare = 1_000_000
+    /// How much more current demand for a rate weighs than the average use, which stays high for seconds after the mail has been sent.
+    static let rateDemandFactor = 10
 
     let key: String
     /// The hash of `key`, which identifies the limit on every node.
@@ -72,6 +74,9 @@ struct Limiter: Sendable {
     /// The sum of shares that the cluster can hand out, in the units of `kind`.
     var totalShares: Int { kind == .rate ? Limiter.fullRateShare : Int(min(max(limit, 0), 1e12)) }
 
+    /// For a rate, the cluster's limit per second.
+    var perSecond: Double { limit / period.inSeconds }
+
     /// The part of `totalShares` that the nodes can divide now.
     var availableShares: Int { max(0, totalShares - usageFromYesterday) }
 
@@ -96,7 +101,7 @@ struct Limiter: Sendable {
     mutating func set(share: Int, at now: Instant) {
         self.share = share
         guard kind == .rate else { return }
-        let rate = limit / period.inSeconds * min(1, Double(share) / Double(Limiter.fullRateShare))
+        let rate = perSecond * min(1, Double(share) / Double(Limiter.fullRateShare))
         bucket.set(rate: rate, capacity: max(1, rate * burstSeconds), at: now)
     }
 
@@ -149,11 +154,10 @@ struct Limiter: Sendable {
     }
 
     /// This node's demand for a rate limit, which the coordinator uses as its weight. A backlog counts as at most one second of the
-    /// rate, so that it cannot starve other nodes. The coordinator adds the average use, which stays high for seconds after the
-    /// mail has been sent, so the factor of 10 makes current demand outweigh that average.
+    /// rate, so that it cannot starve other nodes.
     func rateDemand(due: Int, at now: Instant) -> Int {
-        let secondsWorth = max(2, Int(limit / period.inSeconds))
-        return 10 * min(due + rateMeter.lastSecondCount(at: now), secondsWorth)
+        let secondsWorth = max(2, Int(perSecond))
+        return Limiter.rateDemandFactor * min(due + rateMeter.lastSecondCount(at: now), secondsWorth)
     }
 
     /// Returns the demand accumulated since the last call, and resets it.

@@ -146,8 +146,10 @@ extension Limits {
         }
         let present = Set(members.map(\.name))
         let keys = Dictionary(limiters.map { ($0.id, $0.key) }, uniquingKeysWith: { first, _ in first })
+        let rates = Dictionary(
+            limiters.filter { $0.kind == .rate }.map { ($0.id, $0.perSecond) }, uniquingKeysWith: min)
         _ = coordinator.allocate(
-            to: members, known: knownNodeCount, quorum: quorum,
+            to: members, known: knownNodeCount, quorum: quorum, rates: rates,
             elsewhere: { id, day in
                 guard let key = keys[id] else { return 0 }
                 return dailyUsageRecords[key]?[day]?.reduce(0) {

@@ -18,6 +18,10 @@ struct NodeLimitReport: Hashable, Sendable {
 
     var hasDemand: Bool { waitingCount > 0 || (kind != .day && currentUsage > 0) }
     var wantedConnections: Int { currentUsage + waitingCount }
+    var wantedPerSecond: Double { max(Double(waitingCount) / Double(Limiter.rateDemandFactor), usagePerSecond) }
+    var rateWeight: Double { Double(waitingCount) + usagePerSecond }
+
+    private var usagePerSecond: Double { Double(currentUsage) / 1000 }
 }
 
 /// The gossip record `limits/demand`: a node's demand for each limit, and which version of whose grants the node uses.

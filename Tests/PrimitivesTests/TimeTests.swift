@@ -29,6 +29,16 @@ struct TimeTests {
         #expect(time.timeOfDayText == rfc3339.dropFirst(11).dropLast())
     }
 
+    @Test(
+        "a partial time is completed in UTC",
+        arguments: [
+            ("2026-12-01T08:00:00+01:00", "07:00:00.000"), ("2026-12-01T08:00:00.5", "08:00:00.500"),
+            ("2026-12-01", "23:59:59.000"), ("2026-12-01T08:00", nil), ("2026-02-31", nil),
+        ])
+    func partialTimes(text: String, expected: String?) {
+        #expect(WallTime(partialRFC3339: text, timeOfDay: "23:59:59")?.timeOfDayText == expected)
+    }
+
     @Test("each day of four centuries follows the one before it")
     func everyDay() {
         var expected = WallTime(milliseconds: -5_364_748_800_000).civil

@@ -6,17 +6,25 @@ package enum IPAddress: Hashable, Sendable, CustomStringConvertible {
     /// `scope` is the interface index of a link-local address, and otherwise 0.
     case v6(high: UInt64, low: UInt64, scope: UInt32 = 0)
 
-    /// Parses `192.0.2.1` or `2001:db8::1`. Drops the interface of `fe80::1%eth0`, because resolving it needs a system
-    /// call.
-    package init?(withoutInterface text: some StringProtocol) {
+    /// Parses `192.0.2.1`, without leading zeros.
+    package init?(v4 text: String) {
         var four = in_addr()
-        if inet_pton(AF_INET, String(text), &four) == 1 {
-            self = .v4(UInt32(bigEndian: four.s_addr))
-            return
-        }
+        // C would stop reading at a NUL byte.
+        guard inet_pton(AF_INET, text, &four) == 1, !text.utf8.contains(0) else { return nil }
+        self = .v4(UInt32(bigEndian: four.s_addr))
+    }
+
+    /// Parses `2001:db8::1` or `::ffff:192.0.2.1`.
+    package init?(v6 text: String) {
         var six = in6_addr()
-        guard inet_pton(AF_INET6, String(text.prefix { $0 != "%" }), &six) == 1 else { return nil }
+        guard inet_pton(AF_INET6, text, &six) == 1, !text.utf8.contains(0) else { return nil }
         self.init(six)
+    }
+
+    /// Parses an address of either family. Drops the interface of `fe80::1%eth0`, because resolving it needs a system call.
+    package init?(withoutInterface text: some StringProtocol) {
+        guard let address = Self(v4: String(text)) ?? Self(v6: String(text.prefix { $0 != "%" })) else { return nil }
+        self = address
     }
 
     /// Parses a client's address, with or without a port: `10.0.3.9:51422`, `[2001:db8::7]:25`, `10.0.3.9`. Returns nil

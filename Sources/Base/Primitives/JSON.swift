@@ -1,7 +1,7 @@
 /// A generic JSON value, for documents without a `Codable` type: events, provider-compatible API responses, generated settings.
 ///
 /// It has its own writer, because every message has several events, and `JSONEncoder` would cost as much as relaying the
-/// message. Writing is recursive, so code that builds a value from outside data must limit its depth (see `JSONComplexity`).
+/// message. Writing is recursive, so code that builds a value from outside data must limit its depth (see `JSONDecoding.swift`).
 package enum JSON: Sendable {
     case text(String)
     /// A number, or other JSON that is already encoded. It is written unchanged.

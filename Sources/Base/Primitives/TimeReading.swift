@@ -52,4 +52,11 @@ extension WallTime {
     }
 
     package init?(rfc3339 text: String) { self.init(rfc3339: text.utf8) }
+
+    /// Like `init(rfc3339:)`, but a time without an offset is in UTC, and a date alone gets `timeOfDay`.
+    package init?(partialRFC3339 text: String, timeOfDay: String = "00:00:00") {
+        guard let time = Self(rfc3339: text) ?? Self(rfc3339: text + "Z") ?? Self(rfc3339: "\(text)T\(timeOfDay)Z")
+        else { return nil }
+        self = time
+    }
 }

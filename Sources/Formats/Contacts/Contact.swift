@@ -122,17 +122,13 @@ package struct Contact: Hashable, Sendable {
 extension Unicode.Scalar {
     var isNameCharacter: Bool {
         guard isASCII else { return properties.isXIDContinue }
-        return (0x61...0x7a).contains(UInt8(value).lowercased) || (0x30...0x39).contains(value) || self == "_"
+        return (0x61...0x7a).contains(lowercased(UInt8(value))) || (0x30...0x39).contains(value) || self == "_"
     }
-}
-
-extension UInt8 {
-    var lowercased: UInt8 { (0x41...0x5a).contains(self) ? self | 0x20 : self }
 }
 
 extension Collection<UInt8> {
     /// Ignores the case of ASCII letters only.
     func equalsIgnoringCase(_ other: some Collection<UInt8>) -> Bool {
-        count == other.count && zip(self, other).allSatisfy { $0.lowercased == $1.lowercased }
+        count == other.count && zip(self, other).allSatisfy { lowercased($0) == lowercased($1) }
     }
 }

@@ -1,4 +1,5 @@
 package import Primitives
+internal import SMTP
 
 /// Applies a filter to stored contacts. It reads their encoded bytes in place, because a list can have millions of contacts.
 package struct FilterMatcher {
@@ -21,7 +22,7 @@ package struct FilterMatcher {
 
     package init(_ filter: Filter, at now: WallTime) {
         (self.filter, self.now) = (filter, now)
-        attributeNames = filter.attributeNames.map { $0.utf8.map(\.lowercased) }
+        attributeNames = filter.attributeNames.map { $0.utf8.map(lowercased) }
         isAttributeSeen = attributeNames.map { _ in false }
         unparsableExamples = attributeNames.map { _ in nil }
         valueRanges = attributeNames.map { _ in 0..<0 }
@@ -64,7 +65,7 @@ package struct FilterMatcher {
     /// Ignores the case of ASCII letters only.
     private func isEqual(_ range: Range<Int>, toLowercase other: [UInt8]) -> Bool {
         guard range.count == other.count else { return false }
-        for index in other.indices where encodedContact[range.lowerBound + index].lowercased != other[index] {
+        for index in other.indices where lowercased(encodedContact[range.lowerBound + index]) != other[index] {
             return false
         }
         return true
@@ -109,7 +110,7 @@ package struct FilterMatcher {
             return isEqual(range, toLowercase: other)
         }
         lowercasedValue.removeAll(keepingCapacity: true)
-        for index in range { lowercasedValue.append(encodedContact[index].lowercased) }
+        for index in range { lowercasedValue.append(lowercased(encodedContact[index])) }
         if lowercasedValue.contains(where: { $0 >= 0x80 }) {
             lowercasedValue = Array(String(decoding: lowercasedValue, as: UTF8.self).lowercased().utf8)
         }

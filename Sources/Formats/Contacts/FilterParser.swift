@@ -1,4 +1,5 @@
 package import Primitives
+internal import SMTP
 
 /// A recursive-descent parser. `not` binds more tightly than `and`, and `and` more tightly than `or`.
 struct FilterParser {
@@ -188,8 +189,8 @@ extension WallTime {
     package init?(date text: [UInt8]) {
         guard text.count >= 10 else { return nil }
         let clock = text.dropFirst(11).prefix { (0x30...0x3a).contains($0) || $0 == 0x2e }
-        guard text.count == 10 || " t".utf8.contains(text[10].lowercased) && !clock.isEmpty else { return nil }
-        var zone = text[clock.endIndex...].filter { $0 != 0x20 && $0 != 0x3a }.map(\.lowercased)
+        guard text.count == 10 || " t".utf8.contains(lowercased(text[10])) && !clock.isEmpty else { return nil }
+        var zone = text[clock.endIndex...].filter { $0 != 0x20 && $0 != 0x3a }.map(lowercased)
         if zone.isEmpty || zone == [0x7a] || zone.elementsEqual("utc".utf8) { zone = Array("+00".utf8) }
         if zone.count == 3 { zone += "00".utf8 }
         guard zone.count == 5 else { return nil }

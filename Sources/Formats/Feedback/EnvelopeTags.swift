@@ -139,7 +139,7 @@ package struct EnvelopeTags: Sendable {
 
     /// Ignores the case of letters, because mail systems along the way may change it.
     private func isEqualIgnoringCase(_ a: ArraySlice<UInt8>, _ b: ArraySlice<UInt8>) -> Bool {
-        a.elementsEqual(b) { lower($0) == lower($1) }
+        a.elementsEqual(b) { lowercased($0) == lowercased($1) }
     }
 }
 
@@ -165,7 +165,7 @@ enum Base32 {
         var bytes: [UInt8] = []
         var group: UInt64 = 0
         for (position, character) in text.enumerated() {
-            guard let value = digits.firstIndex(of: lower(character)) else { return nil }
+            guard let value = digits.firstIndex(of: lowercased(character)) else { return nil }
             group = group << 5 | UInt64(value)
             guard position % 8 == 7 else { continue }
             for shift in stride(from: 32, through: 0, by: -8) {
@@ -176,5 +176,3 @@ enum Base32 {
         return bytes
     }
 }
-
-func lower(_ byte: UInt8) -> UInt8 { (0x41...0x5a).contains(byte) ? byte | 0x20 : byte }

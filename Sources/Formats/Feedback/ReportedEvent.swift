@@ -57,7 +57,7 @@ package struct ReportedEvent: Hashable, Sendable {
     /// Sets the codes and the text from a quoted reply, which may lack codes, and from a separate enhanced status code.
     mutating func set(reply: String, status: String = "") {
         var words = Array(reply.utf8.characterSafePrefix(ReportedEvent.maximumTextLength))[...]
-        if words.prefix(5).map(lower) == Array("smtp;".utf8) { words = words.dropFirst(5) }
+        if words.prefix(5).map(lowercased) == Array("smtp;".utf8) { words = words.dropFirst(5) }
         enhanced = EnhancedCode(leading: Array(status.utf8))
         if let spoken = QuotedReply(words) {
             code = spoken.code
@@ -110,43 +110,24 @@ package struct EventRequest: Sendable {
 }
 
 extension WallTime {
-    /// Parses a time such as `2026-11-30T12:00:00.655Z`, with any fraction and offset; nil if it is not one.
+    /// Parses a time such as `2026-11-30T12:00:00.655Z`. Any byte may stand for the `T` and the offset's colon, and a time without
+    /// an offset such as `+01:00` is in UTC.
     init?(timestamp text: String) {
         let bytes = Array(text.utf8)
-        func number(_ range: Range<Int>) -> Int64? {
-            guard range.upperBound <= bytes.count, bytes[range].allSatisfy({ (0x30...0x39).contains($0) }) else {
-                return nil
-            }
-            return bytes[range].reduce(0) { $0 * 10 + Int64($1 - 0x30) }
+        guard bytes.count >= 19 else { return nil }
+        let digits = UInt8(ascii: "0")...UInt8(ascii: "9")
+        let fraction =
+            bytes[19...].starts(with: ".".utf8) ? bytes[20...].prefix(while: digits.contains) : bytes[19..<19]
+        let zone = bytes[fraction.endIndex...]
+        let (hours, minutes) = (zone.dropFirst().prefix(2), zone.suffix(2))
+        var full = Array(bytes[..<(fraction.isEmpty ? 19 : fraction.endIndex)])
+        full[10] = UInt8(ascii: "T")
+        if zone.count == 6, "+-".utf8.contains(zone[zone.startIndex]), (hours + minutes).allSatisfy(digits.contains) {
+            full += zone.prefix(3) + ":".utf8 + minutes
+        } else {
+            full += "Z".utf8
         }
-        guard bytes.count >= 19, bytes[4] == 0x2d, bytes[7] == 0x2d, bytes[13] == 0x3a, bytes[16] == 0x3a,
-            let year = number(0..<4), let month = number(5..<7), let day = number(8..<10), let hour = number(11..<13),
-            let minute = number(14..<16), let second = number(17..<19), (1...12).contains(month), (1...31).contains(day)
-        else { return nil }
-        // Civil date to days (Howard Hinnant, 'chrono-Compatible Low-Level Date Algorithms', 2014).
-        let y = month <= 2 ? year - 1 : year
-        let era = y / 400
-        let yearOfEra = y - era * 400
-        let dayOfYear = (153 * (month + (month > 2 ? -3 : 9)) + 2) / 5 + day - 1
-        let days = era * 146_097 + yearOfEra * 365 + yearOfEra / 4 - yearOfEra / 100 + dayOfYear - 719_468
-        var seconds = days * 86_400 + hour * 3600 + minute * 60 + second
-        var rest = 19
-        var milliseconds: Int64 = 0
-        if rest < bytes.count, bytes[rest] == 0x2e {
-            var scale: Int64 = 100
-            rest += 1
-            while rest < bytes.count, let digit = number(rest..<rest + 1) {
-                milliseconds += digit * scale
-                scale /= 10
-                rest += 1
-            }
-        }
-        if rest + 6 == bytes.count, bytes[rest] == 0x2b || bytes[rest] == 0x2d, let hours = number(rest + 1..<rest + 3),
-            let minutes = number(rest + 4..<rest + 6)
-        {
-            seconds -= (bytes[rest] == 0x2b ? 1 : -1) * (hours * 3600 + minutes * 60)
-        }
-        self.init(milliseconds: seconds * 1000 + milliseconds)
+        self.init(rfc3339: full)
     }
 
     /// Converts Unix time; nil unless it is between 1970 and the year 10000.

@@ -129,11 +129,9 @@ extension [UInt8] {
         guard count >= words.count else { return false }
         for start in 0...(count - words.count) {
             var index = 0
-            while index < words.count, lower(self[start + index]) == words[index] { index += 1 }
+            while index < words.count, lowercased(self[start + index]) == words[index] { index += 1 }
             if index == words.count { return true }
         }
         return false
     }
-
-    private func lower(_ byte: UInt8) -> UInt8 { (0x41...0x5a).contains(byte) ? byte | 0x20 : byte }
 }

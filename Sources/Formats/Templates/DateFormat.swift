@@ -20,10 +20,7 @@ struct DateFormat {
         let text = String(value.text.prefix(64))
         // A number from 1e11 on is taken as milliseconds; as seconds it would be after the year 5000.
         let epoch = value.numeric.flatMap { abs($0) < 1e15 ? Int64(abs($0) < 1e11 ? $0 * 1000 : $0) : nil }
-        guard
-            let instant = epoch.map({ WallTime(milliseconds: $0) })
-                ?? ["", "Z", "T00:00:00Z"].lazy.compactMap({ WallTime(rfc3339: text + $0) }).first
-        else {
+        guard let instant = epoch.map({ WallTime(milliseconds: $0) }) ?? WallTime(partialRFC3339: text) else {
             throw TemplateError(
                 "formatDate: expected Unix time or a time such as 2026-12-24T08:00:00Z, got \"\(text)\"")
         }

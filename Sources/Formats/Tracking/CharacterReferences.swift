@@ -38,9 +38,9 @@ enum CharacterReferences {
     }
 
     private static func takeNumericReference(_ rest: inout ArraySlice<UInt8>) -> [UInt8]? {
-        let isHexadecimal = rest.dropFirst().first.map(lowercase) == 0x78
+        let isHexadecimal = rest.dropFirst().first.map(lowercased) == 0x78
         let digits = rest.dropFirst(isHexadecimal ? 2 : 1).prefix {
-            (0x30...0x39).contains($0) || isHexadecimal && (0x61...0x66).contains(lowercase($0))
+            (0x30...0x39).contains($0) || isHexadecimal && (0x61...0x66).contains(lowercased($0))
         }
         guard !digits.isEmpty else { return nil }
         rest = rest[digits.endIndex...]
@@ -57,7 +57,7 @@ enum CharacterReferences {
     private static let windows1252 = (UInt8(0x80)...0x9f).map { Charset.convert([$0], from: "windows-1252") }
 
     private static func takeNamedReference(_ rest: inout ArraySlice<UInt8>) -> [UInt8]? {
-        let name = rest.prefix { (0x30...0x39).contains($0) || (0x61...0x7a).contains(lowercase($0)) }
+        let name = rest.prefix { (0x30...0x39).contains($0) || (0x61...0x7a).contains(lowercased($0)) }
         let next = rest[name.endIndex...].first
         let text = String(decoding: name.prefix(32), as: UTF8.self)
         guard next == 0x3b || next != 0x3d && legacyNames.contains(text), let character = bytesByEntityName[text] else {

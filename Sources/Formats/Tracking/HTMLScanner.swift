@@ -1,4 +1,5 @@
 internal import Primitives
+internal import SMTP
 
 /// Finds the tags of an HTML document in one pass, as the tokenizer of the HTML Standard does (§13.2.5).
 ///
@@ -30,7 +31,7 @@ package struct HTMLScanner: Sequence, IteratorProtocol {
         /// The tag name in lower case. An end tag's name starts with `/`.
         package func name(in html: [UInt8]) -> String {
             let name = html[range.lowerBound + 1..<nameEnd].prefix(HTMLScanner.maximumNameLength)
-            return String(decoding: name.map(lowercase), as: UTF8.self)
+            return String(decoding: name.map(lowercased), as: UTF8.self)
         }
 
         package func attributes(in html: [UInt8]) -> Attributes {
@@ -166,7 +167,7 @@ package struct HTMLScanner: Sequence, IteratorProtocol {
         return position < html.count
     }
 
-    private func matches(_ text: String) -> Bool { html[position...].starts(with: text.utf8) { lowercase($0) == $1 } }
+    private func matches(_ text: String) -> Bool { html[position...].starts(with: text.utf8) { lowercased($0) == $1 } }
 
     private mutating func take(_ character: Unicode.Scalar) -> Bool {
         guard position < html.count, Unicode.Scalar(html[position]) == character else { return false }
@@ -181,12 +182,10 @@ package struct HTMLScanner: Sequence, IteratorProtocol {
     }
 }
 
-func lowercase(_ byte: UInt8) -> UInt8 { (0x41...0x5a).contains(byte) ? byte | 0x20 : byte }
-
 extension [UInt8] {
     /// Whether the range holds this lower-case word, in any case.
     func spells(_ word: String, at range: Range<Int>) -> Bool {
-        range.count == word.utf8.count && range.elementsEqual(word.utf8) { lowercase(self[$0]) == $1 }
+        range.count == word.utf8.count && range.elementsEqual(word.utf8) { lowercased(self[$0]) == $1 }
     }
 }
 

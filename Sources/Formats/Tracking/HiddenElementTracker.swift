@@ -1,4 +1,5 @@
 internal import Primitives
+internal import SMTP
 
 /// Follows the outermost hidden element while a document is scanned.
 struct HiddenElementTracker {
@@ -37,7 +38,7 @@ extension HTMLScanner.Tag {
             if range == nil, attribute.isNamed("style", in: html) { range = attribute.value }
         }
         guard let range, Self.mayHide(style: range, in: html) else { return false }
-        let style = html[range].filter { $0 > 0x20 }.map(lowercase) + [0x3b]
+        let style = html[range].filter { $0 > 0x20 }.map(lowercased) + [0x3b]
         func has(_ pattern: BytePattern) -> Bool { pattern.firstRange(in: style) != nil }
         return Self.hidingStyles.contains(where: has)
             || has(Self.overflowHiddenStyle) && Self.zeroHeightStyles.contains(where: has)
@@ -47,7 +48,7 @@ extension HTMLScanner.Tag {
     private static func mayHide(style: Range<Int>, in html: [UInt8]) -> Bool {
         var isAfterColon = false
         for index in style where html[index] > 0x20 {
-            if isAfterColon, case let letter = Unicode.Scalar(lowercase(html[index])), letter == "n" || letter == "h" {
+            if isAfterColon, case let letter = Unicode.Scalar(lowercased(html[index])), letter == "n" || letter == "h" {
                 return true
             }
             isAfterColon = html[index] == UInt8(ascii: ":")

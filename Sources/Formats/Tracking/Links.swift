@@ -1,4 +1,5 @@
 internal import Primitives
+internal import SMTP
 
 /// An HTTP or HTTPS link in a message's body.
 package struct Link: Hashable, Sendable {
@@ -38,7 +39,7 @@ package struct Link: Hashable, Sendable {
 
     private static func hasScheme(_ text: ArraySlice<UInt8>) -> Bool {
         ["http://", "https://"].contains {
-            text.count > $0.utf8.count && text.starts(with: $0.utf8) { lowercase($0) == $1 }
+            text.count > $0.utf8.count && text.starts(with: $0.utf8) { lowercased($0) == $1 }
         }
     }
 
@@ -65,7 +66,7 @@ package struct Link: Hashable, Sendable {
     /// The links of a plain text, without the punctuation and brackets around them.
     package static func all(inText text: [UInt8], isUTF8: Bool, limit: Int = .max) -> [Link] {
         var (links, position) = ([Link](), 0)
-        while links.count < limit, let start = text[position...].firstIndex(where: { lowercase($0) == 0x68 }) {
+        while links.count < limit, let start = text[position...].firstIndex(where: { lowercased($0) == 0x68 }) {
             position = start + 1
             guard hasScheme(text[start...]) else { continue }
             position = text[start...].firstIndex { $0 <= 0x20 || $0 == 0x3c || $0 == 0x3e || $0 == 0x22 } ?? text.count

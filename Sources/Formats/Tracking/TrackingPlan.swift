@@ -146,7 +146,7 @@ extension [UInt8] {
     func htmlBody(visitingTags visit: (HTMLScanner.Tag) -> Void = { _ in }) -> Range<Int> {
         var (start, end): (Int?, Int?) = (nil, nil)
         // Anything before the doctype would put browsers into quirks mode.
-        let hasDoctype = drop { $0 <= 0x20 || $0 >= 0x80 }.starts(with: "<!doctype".utf8) { lowercase($0) == $1 }
+        let hasDoctype = drop { $0 <= 0x20 || $0 >= 0x80 }.starts(with: "<!doctype".utf8) { lowercased($0) == $1 }
         var afterHead = hasDoctype ? firstIndex(of: 0x3e).map { $0 + 1 } ?? 0 : 0
         // Append a `<`, so that `lastSplitPoint` is the end of the document, or the start of an unclosed comment, tag or style.
         var scanner = HTMLScanner(self + [0x3c], readsConditionalComments: false)

@@ -91,4 +91,15 @@ struct FileTableTests {
             Array("code\ttext\n550\t\"Ann\" is gone\n550\t\"all \"\"of\"\" it\"\n".utf8), named: "x")
         #expect(table.replies.map(\.text) == ["\"Ann\" is gone", "all \"of\" it"])
     }
+
+    @Test("JSON values become cells, and one that does not decode stops the import")
+    func jsonValues() throws {
+        let json = #"[{"a": 4323372036854775807, "b": [2.0, 0.5, true], "c": {"d": null}, "email": "a@example.net"}]"#
+        let table = try FileTable(json: Array(json.utf8))
+        #expect(table?.headings == ["a", "b", "c.d", "email"])
+        #expect(table?.batchRows.first?.fields == ["4323372036854775807", "2, 0.5, true", "", "a@example.net"])
+        #expect(throws: FileTable.Malformed.self) {
+            try FileTable(json: Array(#"[{"email": "a@example.net"}, {"email": "\ud800b@example.net"}]"#.utf8))
+        }
+    }
 }

@@ -203,6 +203,9 @@ struct ConfigurationRoutingTests {
 
     @Test(
         "what is no day",
-        arguments: ["2026-13-01", "2026-00-01", "2026-01-32", "2100-02-29", "26-01-01", "2026-1-1", ""])
+        arguments: [
+            "2026-13-01", "2026-00-01", "2026-01-32", "2100-02-29", "26-01-01", "2026-1-1", "1969-12-31",
+            "2026-01-01T00:00:00Z", "",
+        ])
     func noDay(text: String) { #expect(WallTime(day: text) == nil) }
 }

@@ -19,6 +19,7 @@ struct AddressPathTests {
             ("<\"a..b\"@example.net>", "\"a..b\"@example.net"),
             // §4.1.3
             ("<a@[192.0.2.1]>", "a@[192.0.2.1]"),
+            ("<a@[192.000.002.001]>", "a@[192.000.002.001]"),
             ("<a@[IPv6:2001:db8::1]>", "a@[IPv6:2001:db8::1]"),
             ("<a@[ipv6:::ffff:192.0.2.1]>", "a@[ipv6:::ffff:192.0.2.1]"),
             // appendix C: 'Servers … MUST accept source route syntax … SHOULD ignore'
@@ -93,6 +94,8 @@ struct AddressPathTests {
             ("<a@[IPv6:1:2:3:4:5:6:7:8:9]>", .badAddressLiteral),
             ("<a@[IPv6:1::2::3]>", .badAddressLiteral),
             ("<a@[IPv6:]>", .badAddressLiteral),
+            ("<a@[IPv6:192.0.2.1]>", .badAddressLiteral),
+            ("<a@[IPv6:fe80::1%eth0]>", .badAddressLiteral),
             ("<a@[IPv6:12345::]>", .badAddressLiteral),
             ("<a@[IPv6:1:2:3:4:5:6:7:]>", .badAddressLiteral),
             ("<a@[IPv6]:::1>", .badAddressLiteral),
@@ -108,7 +111,7 @@ struct AddressPathTests {
         "IPv6 literals in every form are taken",
         arguments: [
             "::", "::1", "1::", "1:2:3:4:5:6:7:8", "1:2:3::6:7:8", "::2:3:4:5:6:7:8", "1:2:3:4:5:6:7::", "::192.0.2.1",
-            "1:2:3:4:5:6:192.0.2.1", "fe80::ABCD",
+            "1:2:3:4:5:6:192.0.2.1", "fe80::ABCD", "::ffff:192.000.002.001",
         ])
     func takesIPv6(text: String) throws {
         #expect(try Address(path: "<a@[IPv6:\(text)]>".utf8).description == "a@[IPv6:\(text)]")

@@ -63,6 +63,8 @@ struct ProxyHeaderTests {
             ("PROXY TCP4 1.1.1.1 1.1.1.1 65536 1\r\n", .fields), ("PROXY TCP4 1.1.1.1 1.1.1.1 1 -1\r\n", .fields),
             ("PROXY TCP4 1.1.1.1 1.1.1.1 1 \r\n", .fields), ("PROXY TCP6 1::2::3 ::1 1 1\r\n", .fields),
             ("PROXY TCP6 1:2:3:4:5:6:7 ::1 1 1\r\n", .fields), ("PROXY TCP6 12345:: ::1 1 1\r\n", .fields),
+            ("PROXY TCP4 1.1.1.1\0x 1.1.1.1 1 1\r\n", .fields), ("PROXY TCP6 ::1\0x ::1 1 1\r\n", .fields),
+            ("PROXY TCP6 ::ffff:1.1.1.01 ::1 1 1\r\n", .fields),
             ("PROXY TCP6 ::%1 ::1 1 1\r\n", .fields), ("PROXY TCP6 1:2:3:4:5:6:7:1.1.1.1 ::1 1 1\r\n", .fields),
             ("PROXY TCP4 1.1.1.1 1.1.1.1 1 1\n", .bareLineEnd), ("PROXY TCP4 1.1.1.1 1.1.1.1 1 1\rX", .bareLineEnd),
             ("PROXY UNKNOWN " + String(repeating: "x", count: 92) + "\r\n", .endless),

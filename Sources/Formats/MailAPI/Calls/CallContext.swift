@@ -42,9 +42,7 @@ struct CallContext: Sendable {
     func timeParameter(_ name: String, timeOfDay: String = "00:00:00") throws(RequestError) -> WallTime? {
         guard let text = queryValue(name) else { return nil }
         if let seconds = Double(text), abs(seconds) < 1e12 { return WallTime(milliseconds: Int64(seconds * 1000)) }
-        for candidate in [text, text + "Z", "\(text)T\(timeOfDay)Z"] {
-            if let time = WallTime(rfc3339: candidate) { return time }
-        }
+        if let time = WallTime(partialRFC3339: text, timeOfDay: timeOfDay) { return time }
         throw RequestError(.malformed, name, "expected a time such as 2026-12-01T08:00:00Z")
     }
 

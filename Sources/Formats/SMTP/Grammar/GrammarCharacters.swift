@@ -5,7 +5,7 @@ private let atextLow: UInt64 = 0xa3ff_acfa_0000_0000
 private let atextHigh: UInt64 = 0x7fff_ffff_c7ff_fffe
 
 /// `atext`, or a byte of a UTF-8 sequence (RFC 6531 §3.3).
-func isAtomText(_ byte: UInt8) -> Bool {
+package func isAtomText(_ byte: UInt8) -> Bool {
     if byte >= 0x80 { return true }
     return byte < 64 ? atextLow >> UInt64(byte) & 1 == 1 : atextHigh >> UInt64(byte - 64) & 1 == 1
 }
@@ -14,9 +14,7 @@ func isDigit(_ byte: UInt8) -> Bool { byte &- 0x30 < 10 }
 
 func isLetter(_ byte: UInt8) -> Bool { (byte | 0x20) &- 0x61 < 26 }
 
-func isHexadecimal(_ byte: UInt8) -> Bool { isDigit(byte) || (byte | 0x20) &- 0x61 < 6 }
-
-func lowercased(_ byte: UInt8) -> UInt8 { byte &- 0x41 < 26 ? byte | 0x20 : byte }
+@inlinable package func lowercased(_ byte: UInt8) -> UInt8 { byte &- 0x41 < 26 ? byte | 0x20 : byte }
 
 /// Space or tab.
 func isBlank(_ byte: UInt8) -> Bool { byte == 0x20 || byte == 0x09 }

@@ -222,9 +222,9 @@ struct PathScanner {
         guard let end = line[start...].firstIndex(of: 0x5d) else { throw .badAddressLiteral }
         let content = line[start..<end]
         if hasWord("IPV6:", in: line, at: start) {
-            guard isIPv6(line[(start + 5)..<max(end, start + 5)]) else { throw .badAddressLiteral }
+            guard isIPv6Literal(line[(start + 5)..<max(end, start + 5)]) else { throw .badAddressLiteral }
         } else {
-            guard isIPv4(content) else { throw .badAddressLiteral }
+            guard isIPv4Literal(content) else { throw .badAddressLiteral }
         }
         position = end + 1
     }

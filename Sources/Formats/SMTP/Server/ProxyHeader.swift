@@ -80,9 +80,9 @@ extension ProxyHeader {
         if name.elementsEqual("UNKNOWN".utf8) { return .success(.unknown) }
         let read: (Slice<UnsafeRawBufferPointer>) -> IPAddress?
         if name.elementsEqual("TCP4".utf8) {
-            read = { parseIPv4($0).map(IPAddress.v4) }
+            read = parseIPv4
         } else if name.elementsEqual("TCP6".utf8) {
-            read = { parseIPv6($0).map { IPAddress(high: $0.high, low: $0.low) } }
+            read = parseIPv6
         } else {
             return .fault(.protocolName)
         }
@@ -163,7 +163,7 @@ extension ProxyHeader {
 extension IPAddress {
     /// Converts `::ffff:192.0.2.1` to its IPv4 address. A balancer with a dual-stack socket reports IPv4 clients in
     /// that form.
-    init(high: UInt64, low: UInt64) {
+    fileprivate init(high: UInt64, low: UInt64) {
         let address = IPAddress.v6(high: high, low: low)
         self = address.ipv4MappedCounterpart ?? address
     }

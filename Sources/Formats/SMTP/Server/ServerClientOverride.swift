@@ -71,10 +71,7 @@ package struct ClientOverride: Hashable, Sendable {
 
     /// `192.0.2.7`, or `IPV6:2001:db8::7`.
     private static func address(_ text: [UInt8]) -> IPAddress? {
-        text.withUnsafeBytes { bytes in
-            guard hasWord("IPV6:", in: bytes, at: 0) else { return parseIPv4(bytes[...]).map { .v4($0) } }
-            return parseIPv6(bytes[5...]).map { IPAddress(high: $0.high, low: $0.low) }
-        }
+        text.withUnsafeBytes { hasWord("IPV6:", in: $0, at: 0) ? parseIPv6($0[5...]) : parseIPv4($0[...]) }
     }
 
     private static func port(_ text: [UInt8]) -> UInt16? { text.withUnsafeBytes { parsePort($0[...]) } }

@@ -14,10 +14,10 @@ package struct EchoedCommandText: Sendable {
 
     package init(addresses: [Address], names: [String]) {
         for address in addresses {
-            replacements.append((address.bytes.map(lower), EchoedCommandText.neutralAddress))
-            localParts.append(address.localPart.map(lower))
+            replacements.append((address.bytes.map(lowercased), EchoedCommandText.neutralAddress))
+            localParts.append(address.localPart.map(lowercased))
         }
-        for name in addresses.map({ $0.domain.map(lower) }) + names.map({ $0.utf8.map(lower) })
+        for name in addresses.map({ $0.domain.map(lowercased) }) + names.map({ $0.utf8.map(lowercased) })
         where name.contains(0x2e) {
             replacements.append((name, EchoedCommandText.neutralName))
         }
@@ -68,14 +68,12 @@ package struct EchoedCommandText: Sendable {
 
     private static func occurs(_ bytes: [UInt8], in text: [UInt8], at index: Int) -> Bool {
         guard text.count - index >= bytes.count else { return false }
-        for offset in bytes.indices where lower(text[index + offset]) != bytes[offset] { return false }
+        for offset in bytes.indices where lowercased(text[index + offset]) != bytes[offset] { return false }
         return true
     }
 
     private static func isPartOfName(_ byte: UInt8) -> Bool {
-        (0x30...0x39).contains(byte) || (0x61...0x7a).contains(lower(byte)) || byte == 0x2d || byte == 0x2e
+        (0x30...0x39).contains(byte) || (0x61...0x7a).contains(lowercased(byte)) || byte == 0x2d || byte == 0x2e
             || byte == 0x40 || byte >= 0x80
     }
 }
-
-private func lower(_ byte: UInt8) -> UInt8 { (0x41...0x5a).contains(byte) ? byte | 0x20 : byte }

@@ -131,19 +131,9 @@ extension Configuration {
 }
 
 extension WallTime {
-    /// Midnight UTC of a date such as `2026-12-01`; nil if the date is invalid.
+    /// Midnight UTC of a date such as `2026-12-01`; nil if the date is invalid or before 1970.
     init?(day text: String) {
-        let parts = text.split(separator: "-", omittingEmptySubsequences: false)
-        guard parts.count == 3, parts[0].count == 4, parts[1].count == 2, parts[2].count == 2,
-            parts.allSatisfy({ $0.utf8.allSatisfy { (0x30...0x39).contains($0) } }),
-            let year = Int(parts[0]), let month = Int(parts[1]), let day = Int(parts[2]), year >= 1970
-        else { return nil }
-        let isLeap = year.isMultiple(of: 4) && (!year.isMultiple(of: 100) || year.isMultiple(of: 400))
-        let lengths = [31, isLeap ? 29 : 28, 31, 30, 31, 30, 31, 31, 30, 31, 30, 31]
-        guard (1...12).contains(month), (1...lengths[month - 1]).contains(day) else { return nil }
-        let before = year - 1
-        let leaps = before / 4 - before / 100 + before / 400 - (1969 / 4 - 1969 / 100 + 1969 / 400)
-        let days = (year - 1970) * 365 + leaps + lengths[..<(month - 1)].reduce(0, +) + day - 1
-        self.init(milliseconds: Int64(days) * 86_400_000)
+        guard let midnight = WallTime(rfc3339: text + "T00:00:00Z"), midnight >= .epoch else { return nil }
+        self = midnight
     }
 }

@@ -157,7 +157,7 @@ extension UnsubscribesAnswer.Entry {
         guard let text = at?.replacing(bytes: " ", with: "T") else { return nil }
         if let seconds = UInt32(text) { return WallTime(milliseconds: Int64(seconds) * 1000) }
         let withColon = "\(text.dropLast(2)):\(text.suffix(2))"
-        return [text, text + "Z", text + "T00:00:00Z", withColon].lazy.compactMap { WallTime(rfc3339: $0) }.first
+        return WallTime(partialRFC3339: text) ?? WallTime(rfc3339: withColon)
     }
 }
 

@@ -43,7 +43,7 @@ package struct SearchPattern: Sendable {
         let last = text.count - bytes.count
         guard last >= 0 else { return false }
         func occurs(at start: Int) -> Bool {
-            bytes.indices.allSatisfy { SearchPattern.lower(text[start + $0]) == bytes[$0] }
+            bytes.indices.allSatisfy { lowercased(text[start + $0]) == bytes[$0] }
         }
         switch kind {
         case .whole: return last == 0 && occurs(at: 0)
@@ -51,6 +51,4 @@ package struct SearchPattern: Sendable {
         case .substring: return (0...last).contains(where: occurs)
         }
     }
-
-    private static func lower(_ byte: UInt8) -> UInt8 { byte >= 0x41 && byte <= 0x5a ? byte | 0x20 : byte }
 }

@@ -29,18 +29,22 @@ package struct Mailbox: Hashable, Sendable {
     /// Parses a list such as `"Ann, A." <ann@example.com>, bob@example.com`.
     static func parseList(_ text: String, _ field: String) throws(RequestError) -> [Mailbox] {
         var mailboxes: [Mailbox] = []
-        for piece in splitAtCommas(Array(try HeaderText.unfolded(text, field, limit: .max).utf8)) {
-            guard piece.count <= maximumTextBytes else { throw .tooLong(field, limit: maximumTextBytes) }
-            let addresses = MailboxList.addresses(in: piece)
+        var rest = Array(try HeaderText.unfolded(text, field, limit: .max).utf8)[...]
+        while let start = rest.firstIndex(where: { $0 != 0x20 && $0 != 0x09 && $0 != 0x2c }) {
+            let item = MailboxList.firstItem(in: rest[start...].prefix(maximumTextBytes + 1))
+            guard item.text.count <= maximumTextBytes else { throw .tooLong(field, limit: maximumTextBytes) }
+            rest = rest[item.text.endIndex...]
             // An empty group, such as `undisclosed-recipients:;`, adds no mailbox.
-            if addresses.isEmpty, piece.contains(0x3a), piece.last(where: { $0 != 0x20 }) == 0x3b { continue }
-            guard addresses.count == 1 else { throw .invalidAddress(String(decoding: piece, as: UTF8.self), field) }
-            var name = ""
-            if let angle = end(ofName: piece) {
-                name = EncodedWordDecoder.decoded(
-                    String(decoding: unquoted(piece[..<angle]), as: UTF8.self).trimmingBlanks)
+            if item.addresses.isEmpty, item.text.contains(0x3a), item.text.last(where: { $0 != 0x20 }) == 0x3b {
+                continue
             }
-            mailboxes.append(try Mailbox(name: name, address: addresses[0], field))
+            guard item.addresses.count == 1 else {
+                throw .invalidAddress(String(decoding: item.text, as: UTF8.self), field)
+            }
+            let name = String(decoding: unquoted(item.name), as: UTF8.self).trimmingBlanks
+            mailboxes.append(
+                try Mailbox(
+                    name: name.isEmpty ? "" : EncodedWordDecoder.decoded(name), address: item.addresses[0], field))
         }
         return mailboxes
     }
@@ -72,66 +76,11 @@ package struct Mailbox: Hashable, Sendable {
         return found[0]
     }
 
-    /// Splits a list at the commas that separate its mailboxes.
-    private static func splitAtCommas(_ text: [UInt8]) -> [[UInt8]] {
-        var pieces: [[UInt8]] = [[]]
-        var scan = QuotingState()
-        for byte in text {
-            if scan.consume(byte), byte == 0x2c { pieces.append([]) } else { pieces[pieces.count - 1].append(byte) }
-        }
-        return pieces.filter { $0.contains { $0 != 0x20 && $0 != 0x09 } }
-    }
-
-    private static func end(ofName piece: [UInt8]) -> Int? {
-        var scan = QuotingState()
-        return piece.firstIndex { byte in
-            let isPlain = scan.isAtTopLevel
-            _ = scan.consume(byte)
-            return byte == 0x3c && isPlain
-        }
-    }
-
     /// The mailbox as it is written in a header field, before it is encoded as ASCII.
     var text: String {
         guard !name.isEmpty else { return address.description }
-        let isWord = name.utf8.allSatisfy { $0 >= 0x80 || $0 == 0x20 || isAtomCharacter($0) }
+        let isWord = name.utf8.allSatisfy { $0 == 0x20 || isAtomText($0) }
         return "\(isWord ? name : name.doubleQuoted) <\(address)>"
-    }
-
-    /// Whether the byte may appear in an atom (RFC 5322 §3.2.3).
-    private func isAtomCharacter(_ byte: UInt8) -> Bool {
-        switch byte {
-        case 0x30...0x39, 0x41...0x5a, 0x61...0x7a: true
-        default: "!#$%&'*+-/=?^_`{|}~".utf8.contains(byte)
-        }
-    }
-}
-
-/// Tracks whether a position in a list of mailboxes is inside a quoted string, a comment or angle brackets.
-private struct QuotingState {
-    private var isQuoted = false
-    private var isEscaped = false
-    private var isInAngle = false
-    private var commentDepth = 0
-
-    var isAtTopLevel: Bool { !isQuoted && commentDepth == 0 && !isInAngle }
-
-    /// Advances by one byte, and returns whether it is outside quotes, comments and angle brackets.
-    mutating func consume(_ byte: UInt8) -> Bool {
-        if isEscaped {
-            isEscaped = false
-            return false
-        }
-        switch byte {
-        case 0x5c where isQuoted || commentDepth > 0: isEscaped = true
-        case 0x22 where commentDepth == 0: isQuoted.toggle()
-        case 0x28 where !isQuoted: commentDepth += 1
-        case 0x29 where !isQuoted && commentDepth > 0: commentDepth -= 1
-        case 0x3c where isAtTopLevel: isInAngle = true
-        case 0x3e where isInAngle && !isQuoted: isInAngle = false
-        default: return isAtTopLevel
-        }
-        return false
     }
 }
 

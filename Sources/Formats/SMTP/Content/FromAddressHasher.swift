@@ -1,7 +1,7 @@
 /// Hashes the first address of a `From` field as its lines arrive, without copying it (RFC 5322 §3.4).
 ///
 /// The scheduler uses the hash to share delivery capacity fairly between authors. Display names, comments, case and `+extensions`
-/// are ignored, because bulk senders vary them per recipient.
+/// are ignored, because bulk senders vary them per recipient. `MailboxList` would copy the field of every message.
 struct FromAddressHasher {
     private static let fnvOffsetBasis: UInt32 = 2_166_136_261
 

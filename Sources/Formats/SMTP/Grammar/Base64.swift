@@ -1,6 +1,7 @@
 internal import CCrypto
 
 /// Base64 (RFC 4648 §4) without line ends. Decoding is strict, and limited to short texts such as keys and signatures.
+/// `Base64Scanner` reads bodies and attachments.
 package enum Base64 {
     private static let maximumEncodedLength = 1 << 20
 

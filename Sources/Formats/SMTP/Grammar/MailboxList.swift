@@ -10,6 +10,16 @@ package enum MailboxList {
         var brackets: Range<Int>?
         /// The text before the angle brackets, without comments.
         var displayName: [UInt8] = []
+
+        fileprivate var addressText: String { String(decoding: address, as: UTF8.self) }
+    }
+
+    /// The text up to the comma that ends a mailbox. It has one address, unless it is malformed or an empty group.
+    package struct Item {
+        package let text: ArraySlice<UInt8>
+        /// The text before the angle brackets, as it is written; empty if there are none.
+        package let name: ArraySlice<UInt8>
+        package let addresses: [String]
     }
 
     /// The names of the header fields that hold addresses, in lower case.
@@ -20,12 +30,26 @@ package enum MailboxList {
 
     /// The addresses in order: `ann@example.com`, `"a b"@example.com`, also `root`. They are not validated.
     package static func addresses(in value: some Sequence<UInt8>) -> [String] {
-        entries(in: Array(value)[...]).map { String(decoding: $0.address, as: UTF8.self) }
+        entries(in: Array(value)[...]).map(\.addressText)
     }
 
     /// The first address in the `From` field of the message that begins with these bytes; nil if it has none.
     package static func author(of message: [UInt8]) -> String? {
         HeaderFields(message, in: 0..<message.count).value("from").flatMap { addresses(in: $0.utf8).first }
+    }
+
+    /// For callers that reject a malformed list, and so must see the text that `addresses` skips.
+    package static func firstItem(in value: ArraySlice<UInt8>) -> Item {
+        var (reader, end, nameEnd) = (Reader(), value.startIndex, nil as Int?)
+        while end < value.endIndex, value[end] != 0x2c || !reader.isAtTopLevel {
+            if value[end] == 0x3c, reader.isAtTopLevel { nameEnd = nameEnd ?? end }
+            reader.consume(value[end], at: end)
+            end += 1
+        }
+        reader.endMailbox(at: end)
+        let found = reader.unclosedComment == nil ? reader.entries : entries(in: value[..<end])
+        return Item(
+            text: value[..<end], name: value[..<(nameEnd ?? value.startIndex)], addresses: found.map(\.addressText))
     }
 
     static func entries(in value: ArraySlice<UInt8>) -> [Entry] {
@@ -61,6 +85,7 @@ package enum MailboxList {
         init(commentsEnd: Int = .max) { self.commentsEnd = commentsEnd }
 
         var unclosedComment: Int? { commentDepth > 0 ? commentStart : nil }
+        var isAtTopLevel: Bool { commentDepth == 0 && closingQuote == nil && openBracket == nil }
 
         mutating func consume(_ byte: UInt8, at index: Int) {
             if byte == 0x0d || byte == 0x0a { return isAfterSpace = closingQuote == nil }

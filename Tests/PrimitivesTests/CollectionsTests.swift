@@ -49,5 +49,8 @@ struct CollectionsTests {
             }
             #expect(heap.count == array.count)
         }
+        heap.removeAll { $0.isMultiple(of: 3) }
+        for least in array.filter({ !$0.isMultiple(of: 3) }).sorted() { #expect(heap.popFirst() == least) }
+        #expect(heap.first == nil)
     }
 }

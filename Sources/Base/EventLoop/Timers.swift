@@ -7,16 +7,15 @@ package struct TimerToken: Hashable, Sendable {
 
 /// A heap of precise timers, for schedules, heartbeats and pauses. Connection deadlines use `DeadlineWheel` instead.
 struct TimerHeap {
-    private struct Entry {
+    private struct Entry: Comparable {
         let instant: Instant
         let id: UInt64
+
         /// Timers of the same instant fire in the order in which they were set.
-        func isBefore(_ other: Entry) -> Bool {
-            instant == other.instant ? id < other.id : instant < other.instant
-        }
+        static func < (a: Entry, b: Entry) -> Bool { a.instant == b.instant ? a.id < b.id : a.instant < b.instant }
     }
 
-    private var heap: [Entry] = []
+    private var heap = MinimumHeap<Entry>()
     private var callbacksByID: [UInt64: () -> Void] = [:]
     private var lastID: UInt64 = 0
 
@@ -26,7 +25,7 @@ struct TimerHeap {
     mutating func nextInstant() -> Instant {
         while let first = heap.first {
             if callbacksByID[first.id] != nil { return first.instant }
-            removeFirst()
+            _ = heap.popFirst()
         }
         return .distantFuture
     }
@@ -34,12 +33,7 @@ struct TimerHeap {
     mutating func add(at instant: Instant, _ work: @escaping () -> Void) -> TimerToken {
         lastID += 1
         callbacksByID[lastID] = work
-        heap.append(Entry(instant: instant, id: lastID))
-        var child = heap.count - 1
-        while child > 0, heap[child].isBefore(heap[(child - 1) / 2]) {
-            heap.swapAt(child, (child - 1) / 2)
-            child = (child - 1) / 2
-        }
+        heap.insert(Entry(instant: instant, id: lastID))
         return TimerToken(id: lastID)
     }
 
@@ -47,31 +41,13 @@ struct TimerHeap {
         guard callbacksByID.removeValue(forKey: token.id) != nil else { return }
         // Rebuild the heap when most entries are cancelled, so that they cannot accumulate.
         if heap.count > 64, heap.count > 2 * callbacksByID.count {
-            let kept = heap.filter { callbacksByID[$0.id] != nil }.sorted { $0.isBefore($1) }
-            heap = kept
+            heap.removeAll { [callbacksByID] in callbacksByID[$0.id] == nil }
         }
     }
 
     mutating func popDue(at now: Instant) -> (() -> Void)? {
-        guard nextInstant() <= now, let first = heap.first else { return nil }
-        removeFirst()
+        guard nextInstant() <= now, let first = heap.popFirst() else { return nil }
         return callbacksByID.removeValue(forKey: first.id)
-    }
-
-    private mutating func removeFirst() {
-        heap.swapAt(0, heap.count - 1)
-        heap.removeLast()
-        var parent = 0
-        while true {
-            var least = parent
-            for child in [2 * parent + 1, 2 * parent + 2] where child < heap.count && heap[child].isBefore(heap[least])
-            {
-                least = child
-            }
-            if least == parent { return }
-            heap.swapAt(parent, least)
-            parent = least
-        }
     }
 }
 

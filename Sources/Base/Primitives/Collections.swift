@@ -128,6 +128,11 @@ public struct MinimumHeap<Element: Comparable> {
             parent = child
         }
     }
+
+    /// Removes the elements that pass the test. A sorted array is a heap.
+    @inlinable public mutating func removeAll(where isRemoved: (Element) -> Bool) {
+        items = items.filter { !isRemoved($0) }.sorted()
+    }
 }
 
 extension MinimumHeap: Sendable where Element: Sendable {}

@@ -1,5 +1,6 @@
 internal import CLinux
 internal import Glibc
+internal import Primitives
 
 /// The event loop of `baton send` and `baton sink`: one thread, callbacks that run to completion, no tasks.
 ///
@@ -105,46 +106,28 @@ enum NanosecondClock {
     }
 }
 
-/// A binary heap of timers, ordered by time and then by insertion.
+/// Timers, ordered by time and then by insertion.
 private struct TimerHeap {
-    private struct Entry {
+    private struct Entry: Comparable {
         let time: Int64
         let sequenceNumber: UInt64
         let work: () -> Void
 
-        func isBefore(_ other: Entry) -> Bool {
-            time != other.time ? time < other.time : sequenceNumber < other.sequenceNumber
-        }
+        static func < (a: Entry, b: Entry) -> Bool { (a.time, a.sequenceNumber) < (b.time, b.sequenceNumber) }
+        static func == (a: Entry, b: Entry) -> Bool { a.sequenceNumber == b.sequenceNumber }
     }
 
-    private var heap: [Entry] = []
+    private var heap = MinimumHeap<Entry>()
     private var sequenceNumber: UInt64 = 0
 
     mutating func add(at time: Int64, _ work: @escaping () -> Void) {
         sequenceNumber += 1
-        heap.append(Entry(time: time, sequenceNumber: sequenceNumber, work: work))
-        var child = heap.count - 1
-        while child > 0, heap[child].isBefore(heap[(child - 1) / 2]) {
-            heap.swapAt(child, (child - 1) / 2)
-            child = (child - 1) / 2
-        }
+        heap.insert(Entry(time: time, sequenceNumber: sequenceNumber, work: work))
     }
 
     mutating func popDue(at now: Int64) -> (() -> Void)? {
         guard let first = heap.first, first.time <= now else { return nil }
-        heap.swapAt(0, heap.count - 1)
-        heap.removeLast()
-        var parent = 0
-        while true {
-            var least = parent
-            for child in [2 * parent + 1, 2 * parent + 2] where child < heap.count && heap[child].isBefore(heap[least])
-            {
-                least = child
-            }
-            if least == parent { return first.work }
-            heap.swapAt(parent, least)
-            parent = least
-        }
+        return heap.popFirst()?.work
     }
 
     /// The timeout for `epoll_wait` in milliseconds, rounded up; -1 (no timeout) if there is no timer.

@@ -40,6 +40,7 @@ package final class HistoryFollower: Sendable {
     package let history: MailHistory
     let upkeep: HistoryUpkeep
     package let traceDrafts = TraceDrafts()
+    package let retirements = RetiringJournals.Signal()
     let exportThread = WorkThread("history-export")
     let readLimit = Mutex<HistoryReader.Limit?>(nil)
     let eventLog = Mutex<EventLog?>(nil)
@@ -208,7 +209,8 @@ package final class HistoryFollower: Sendable {
                         if reader == nil {
                             reader = try HistoryReader(
                                 history, classifier: classifier, directory: directory, drafts: traceDrafts,
-                                quarantine: quarantinedItems, log: log, completeness: completeness,
+                                retirements: retirements, quarantine: quarantinedItems, log: log,
+                                completeness: completeness,
                                 isStopping: { [self] in isStopping.load(ordering: .relaxed) })
                         }
                         reader?.writer.firstRetainedDay = firstRetainedDay

@@ -51,8 +51,8 @@ final class HistoryReader {
 
     init(
         _ history: MailHistory, classifier: ReplyClassifier, directory: DataDirectory, drafts: TraceDrafts,
-        quarantine: QuarantinedItems, log: LogWriter, completeness: HistoryCompleteness,
-        isStopping: @escaping () -> Bool
+        retirements: RetiringJournals.Signal, quarantine: QuarantinedItems, log: LogWriter,
+        completeness: HistoryCompleteness, isStopping: @escaping () -> Bool
     ) throws(DatabaseError) {
         self.history = history
         self.directory = directory
@@ -61,7 +61,7 @@ final class HistoryReader {
         self.quarantine = quarantine
         self.log = log
         self.completeness = completeness
-        retiring = RetiringJournals(in: directory)
+        retiring = RetiringJournals(in: directory, signal: retirements)
         self.isStopping = isStopping
         writer = try HistoryWriter(history, classifier: classifier)
         try writer.recordHistoryStart(at: Clock.wall())

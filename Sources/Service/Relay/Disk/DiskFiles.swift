@@ -59,8 +59,10 @@ extension DiskThread {
         compactions[journal]?.isObsolete = true
         guard let file = files[journal] else { return }
         pendingDeletions[journal] = false
-        let saveTraces = helpers.saveTraces
-        helpers.backgroundThread.enqueue { saveTraces(journal, file) }
+        helpers.backgroundThread.enqueue { [helpers] in
+            helpers.saveTraces(journal, file)
+            helpers.onRetirement()
+        }
         removeFile(of: journal)
     }
 
@@ -69,6 +71,7 @@ extension DiskThread {
         let path = directory.journalPath(journal)
         helpers.backgroundThread.enqueue { [self] in
             let isGone = unlink(path) == 0 || errno == ENOENT
+            helpers.onRetirement()
             enqueue(isGone ? .journalFileRemoved(journal) : .removalFailed(journal))
         }
     }
@@ -179,6 +182,7 @@ extension DiskThread {
     private func setAsideAsDamaged(_ journal: JournalID) throws(FileError) {
         let path = directory.journalPath(journal)
         guard rename(path, path + ".damaged") == 0 || errno == ENOENT else { throw FileError("rename", path) }
+        helpers.onRetirement()
         try synchronizeDirectory(directory.journalsPath)
         var new = ledger
         new.promises[journal] = nil
@@ -192,6 +196,7 @@ extension DiskThread {
         let path = directory.journalPath(journal)
         let target = "\(path).\(hexadecimal(randomBytes(4)))\(DataDirectory.rescuedSuffix)"
         guard rename(path, target) == 0 || errno == ENOENT else { throw FileError("rename", path) }
+        helpers.onRetirement()
         try synchronizeDirectory(directory.journalsPath)
         compactions[journal]?.isObsolete = true
         openJournals[journal] = nil

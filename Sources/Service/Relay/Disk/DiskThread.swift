@@ -26,6 +26,8 @@ final class DiskThread: @unchecked Sendable {
         var backgroundThread: WorkThread
         /// Saves the traces of a retired journal's messages. Called on the background thread.
         var saveTraces: @Sendable (JournalID, OpenJournal) -> Void = { _, _ in }
+        /// Called on any thread after a journal's traces have been saved, or its file has been deleted or set aside.
+        var onRetirement: @Sendable () -> Void = {}
         /// Selects what the history keeps of a journal that is compacted. Called on the background thread.
         var traceFilter: @Sendable (OpenJournal) -> TraceFilter = { _ in TraceFilter() }
         /// Enforces the history's limits after a compaction has added to it; on the background thread.

@@ -105,6 +105,7 @@ package final class NodeRunner: Sendable {
             zeroFillChunkSize: options.zeroFillChunkSize.bytes,
             helpers: DiskThread.Helpers(
                 readerThread: reader, backgroundThread: background, saveTraces: { history.save($0, $1) },
+                onRetirement: { [signal = historyFollower.retirements] in signal.notify() },
                 traceFilter: { history.filter(for: $0) }, trimTraces: { history.enforceLimits() },
                 report: { events in loop.post { _ in relay.value?.feed(events) } }, onDiskFailure: options.onDiskFailure
             ))

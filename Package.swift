@@ -343,7 +343,8 @@ let programs: [Target] = [
         name: "LoadGenerator", dependencies: ["Primitives", "Platform", "EventLoop", "CommandSupport", "CLinux"],
         path: "Sources/Program/LoadGenerator", swiftSettings: strict),
     .target(
-        name: "Sendmail", dependencies: ["Primitives", "SMTP", "Platform", "EventLoop", "CommandSupport", "CLinux"],
+        name: "Sendmail",
+        dependencies: ["Primitives", "SMTP", "Platform", "EventLoop", "Configuration", "CommandSupport", "CLinux"],
         path: "Sources/Program/Sendmail", swiftSettings: strict),
     // Code that loops over bulk data belongs in the targets above.
     .target(

@@ -1,4 +1,5 @@
 internal import CommandSupport
+internal import Configuration
 internal import Primitives
 internal import SMTP
 
@@ -21,7 +22,7 @@ struct SendmailOptions: Equatable {
     var dsnNotify: RecipientOptions.Notify?
     var dsnReturn: EnvelopeOptions.ReturnedContent?
     var envelopeID = ""
-    var settingsFile = "/etc/baton-sendmail.conf"
+    var settingsFile = SendmailSettingsFile.defaultPath
 
     /// Options that take a value, in the same argument or the next.
     private static let optionsWithValue = Set("ABCFLNORVXbefhopr")

@@ -1,4 +1,5 @@
 import CommandSupport
+import Configuration
 import Primitives
 @testable import SMTP
 import TestSupport
@@ -80,5 +81,13 @@ struct SendmailTests {
         letter.notify = 0
         #expect(SendmailSubmission(file: try letter.envelopeLine() + [0x0a] + letter.content) == letter)
         #expect(SendmailSubmission(file: Array("rubbish\n".utf8)) == nil)
+    }
+
+    @Test("the last valid line of the settings counts, and the first error is kept")
+    func settings() {
+        let file = SendmailSettingsFile("spool /a\n\nserver x\nspool /b # new\nserver h:25\naliases none\norigin\n")
+        #expect(file.spool == "/b" && file.aliasesFile == nil && file.origin == nil)
+        #expect(file.servers.map(\.description) == ["h:25"])
+        #expect(file.firstError == "line 3: expected HOST:PORT, got x")
     }
 }

@@ -1,4 +1,5 @@
 internal import AdminTypes
+internal import Configuration
 internal import EventLoop
 internal import Platform
 internal import Primitives
@@ -8,25 +9,27 @@ internal import SMTP
 struct SendmailExamination {
     /// The package's timer retries every minute.
     private static let stuckMessageAge = Duration.minutes(3)
-    private static let defaultPort: UInt16 = 2525
+    private static let defaultPort = SendmailSettingsFile.defaultServer.port
 
     /// The mailboxes that every organisation is expected to have (RFC 2142), and that stock aliases files give to root.
     private static let roleNames = [
         "postmaster", "abuse", "security", "webmaster", "hostmaster", "noc", "www", "info", "sales", "support",
     ]
 
-    var settingsFile = "/etc/baton-sendmail.conf"
+    private let settingsFile = SendmailSettingsFile.defaultPath
 
     /// Nil if the command has no spool here. It blocks.
     func checkSpool(listening ports: [UInt16], at now: WallTime = Clock.wall()) -> (ExaminationAnswer.Result, String)? {
-        let spool = setting("spool") ?? "/var/spool/baton"
+        // Without a readable file, the command uses its defaults.
+        let settings = SendmailSettingsFile(text(of: settingsFile) ?? "")
+        let spool = settings.spool ?? SendmailSettingsFile.defaultSpool
         let names: [String]
         do {
             names = try directoryEntries(spool).filter { !$0.hasPrefix(".") }
         } catch {
-            return setting("spool") == nil ? nil : (.warn, "unknown: \(error)")
+            return settings.spool == nil ? nil : (.warn, "unknown: \(error)")
         }
-        if setting("server") == nil, !ports.contains(Self.defaultPort) {
+        if settings.servers.isEmpty, !ports.contains(Self.defaultPort) {
             return (
                 .fail,
                 "sendmail submits to port \(Self.defaultPort), where this node does not listen: set server in \(settingsFile)"
@@ -44,11 +47,11 @@ struct SendmailExamination {
 
     /// Nil unless local aliases take mail that is meant for a domain's mailboxes. It blocks.
     func divertedMailWarning() -> String? {
-        let implied = setting("origin") == nil && text(of: settingsFile) != nil ? text(of: "/etc/mailname") : nil
-        guard let domain = (setting("domain") ?? implied)?.split(whereSeparator: \.isWhitespace).first?.lowercased(),
-            !isHostName(domain)
+        guard let settings = text(of: settingsFile).map(SendmailSettingsFile.init) else { return nil }
+        let implied = settings.origin == nil ? text(of: "/etc/mailname") : nil
+        guard let domain = (settings.domain ?? implied)?.split(whereSeparator: \.isWhitespace).first?.lowercased(),
+            !isHostName(domain), let file = settings.aliasesFile
         else { return nil }
-        let file = setting("aliases") ?? "/etc/aliases"
         let aliases = SendmailAliases(text(of: file) ?? "", domain: domain)
         let diverted = Self.roleNames.map { "\($0)@\(domain)" }.filter { address in
             !aliases.expand(address) { text(of: $0) ?? "" }.addresses.contains { $0.lowercased() == address }
@@ -68,14 +71,5 @@ struct SendmailExamination {
     private func text(of path: String) -> String? {
         guard case .success(let bytes) = readFile(path, limit: SmallFile.limit) else { return nil }
         return String(decoding: bytes.trimmingPrefix([0xef, 0xbb, 0xbf]), as: UTF8.self)
-    }
-
-    /// Without a readable file, the command uses its defaults.
-    private func setting(_ key: String) -> String? {
-        for line in (text(of: settingsFile) ?? "").split(whereSeparator: \.isNewline).reversed() {
-            let words = line.prefix { $0 != "#" }.split(whereSeparator: \.isWhitespace).map(String.init)
-            if words.count == 2, words[0] == key { return words[1] }
-        }
-        return nil
     }
 }

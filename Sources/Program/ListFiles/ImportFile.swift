@@ -1,9 +1,8 @@
 internal import CommandSupport
-internal import Contacts
 internal import Primitives
 
-/// The reader of contacts, unsubscribes and suppressions (`importing.md`). It examines the whole file when it is created, and
-/// throws `UnansweredImportQuestions` if its meaning is in doubt.
+/// One table of contacts, unsubscribes or suppressions (`importing.md`). It examines all rows when it is created, to find out what
+/// its columns mean. `SheetChooser` selects the table, and `RowInterpreter` reads each row.
 package struct ImportFile {
     package typealias Malformed = FileTable.Malformed
 
@@ -11,36 +10,6 @@ package struct ImportFile {
 
     /// A column with a fixed meaning.
     package enum Field: String { case address, user, list, at, origin, cause, reason, upstream, until }
-
-    /// A row has so few of these that searching them is faster than hashing.
-    package struct FieldValues {
-        private var pairs: [(field: Field, value: String?)] = []
-
-        package fileprivate(set) subscript(field: Field) -> String? {
-            get { pairs.last { $0.field == field }?.value }
-            set { pairs.append((field, newValue)) }
-        }
-    }
-
-    package struct Row {
-        package let line: Int
-        /// Why the row must be skipped.
-        package fileprivate(set) var skipReason: String?
-        /// The row's consent; nil if the file has no consent column.
-        package fileprivate(set) var consent: Consent?
-        /// The values of the columns with a fixed meaning. Times are in RFC 3339 format, and an unreadable `at` is omitted.
-        package fileprivate(set) var fields = FieldValues()
-        /// All cells of the row, with dates converted to ISO 8601, and numbers to the form that segments read.
-        var cells: [String]
-        /// Whether one of the row's cells is an explicit no, which withdraws an earlier opt-in.
-        var hasExplicitNo = false
-
-        package var address: String { fields[.address] ?? "" }
-        /// The origin of the row's opt-out.
-        package var optOutOrigin: String {
-            consent == .neverSubscribed ? "never-subscribed" : fields[.origin] ?? "import"
-        }
-    }
 
     /// Describes to the operator how a column is interpreted.
     package struct ColumnInterpretation: Codable, Sendable {
@@ -52,7 +21,7 @@ package struct ImportFile {
     }
 
     /// The sheet cannot be examined until its encoding is known.
-    private struct UndecodableText: Error { let defect: FileText.Defect }
+    struct UndecodableText: Error { let defect: FileText.Defect }
 
     static let skippedOptOutWarning =
         "; the row's opt-out was not recorded, so correct it and import again before sending"
@@ -62,12 +31,13 @@ package struct ImportFile {
     /// The first text such as "Unsubscribed contacts": the sheet's name, a title above the table, the heading of the
     /// address column, or a section title between the rows.
     private var titleSuggestingOptOuts: FileTable.Row?
-    private var questions: [ImportQuestion] = []
-    private let encodingWarning: String?
+    /// What the operator must answer before the rows can be read.
+    private(set) var questions: [ImportQuestion] = []
+    let encodingWarning: String?
     /// The first place whose bytes do not decode. With it, the table has placeholders for such bytes.
     private let textDefect: FileText.Defect?
     /// The contacts whose opt-out is on another sheet, by their ids.
-    private var idsOptedOutElsewhere: Set<String> = []
+    var idsOptedOutElsewhere: Set<String> = []
     /// The hidden rows to skip. In a file of contacts, their opt-outs still count.
     private var skippedLines: (all: Set<Int32>, keepsOptOuts: Bool) = ([], false)
     package private(set) var rowCount = 0
@@ -77,97 +47,7 @@ package struct ImportFile {
     /// For each column, the number of rows that it excludes although another column has their opt-in.
     private var overruledOptInsByColumn: [Int: Int] = [:]
 
-    package init(_ sheets: [Sheet], of content: RecordKind, _ options: ImportOptions) throws {
-        let names = sheets.prefix(50).map(\.name).joined(separator: ", ")
-        var chosen =
-            sheets.contains(where: \.containsAtSign) ? sheets.filter(\.containsAtSign) : Array(sheets.prefix(1))
-        if let name = options.sheet {
-            chosen = sheets.filter { $0.name == name }
-            if chosen.isEmpty { chosen = sheets.filter { $0.name.lowercased() == name.lowercased() } }
-            guard !chosen.isEmpty else {
-                throw UnreadableFile(
-                    "--sheet: no sheet is named \(name); the file has \(names.isEmpty ? "none" : names)")
-            }
-        }
-        guard chosen.count <= 1 else {
-            throw UnansweredImportQuestions(tables: try chosen.map { try Self.describe($0, of: content, options) })
-        }
-        guard let sheet = chosen.first else { throw UnreadableFile.damagedWorkbook("it has no sheet") }
-        do { try self.init(examining: sheet, of: content, options) } catch let error as UndecodableText {
-            let defect = error.defect
-            if defect.isMarked { throw UnreadableFile(defect.description) }
-            throw UnansweredImportQuestions(tables: [(nil, "", [ImportQuestion(defect)])])
-        }
-        if let place = columns.lazy.compactMap(\.missingFormulaResult).first {
-            throw UnreadableFile(
-                "the formula in \(sheet.name)!\(place) has no result yet; open and save the workbook in a spreadsheet program"
-            )
-        }
-        if content == .contacts, options.obeysOtherSheets != false {
-            try compare(with: sheets.filter { $0.name != sheet.name && $0.containsAtSign }, options)
-        }
-        guard questions.isEmpty else { throw UnansweredImportQuestions(tables: [(nil, "", questions)]) }
-    }
-
-    /// Looks for contacts who would get mail, although another sheet says that they have opted out.
-    private mutating func compare(with others: [Sheet], _ options: ImportOptions) throws {
-        var sheetsByID: [String: String] = [:]
-        for other in others {
-            for id in try Self.optedOutIDs(in: other, options.forOtherSheets) { sheetsByID[id] = other.name }
-        }
-        guard !sheetsByID.isEmpty else { return }
-        var ids: Set<String> = []
-        try forEachRow { row in
-            let id = Contact.id(of: row.address, key: "")
-            if row.consent ?? .unstated < .neverSubscribed, sheetsByID[id] != nil { ids.insert(id) }
-        }
-        guard options.obeysOtherSheets == nil, !ids.isEmpty else { return idsOptedOutElsewhere = ids }
-        let names = Set(ids.compactMap { sheetsByID[$0] }).sorted().prefix(5).map { "\"\($0)\"" }
-        questions.append(
-            ImportQuestion(
-                "\(countWithNoun(ids.count, "contact")) would get mail, although \(names.joinedAsList()) may list their opt-out; "
-                    + "read that as opt-out, or ignore it",
-                .choice(["opt-out", "ignore"].map { ImportOption("other-sheets", $0) })))
-    }
-
-    private static func optedOutIDs(in sheet: Sheet, _ options: ImportOptions) throws -> [String] {
-        let name = ColumnHeading(sheet.name)
-        let isNamedSo = name.suggestsOptOut && !name.words.contains("cleaned")
-        var ids: [String] = []
-        do {
-            let file = try ImportFile(examining: sheet, of: .unsubscribes, options)
-            let isAboutOptOuts = isNamedSo || file.titleSuggestingOptOuts != nil && !file.containsConsent(.unsubscribed)
-            try file.forEachRow { row in
-                guard isAboutOptOuts || row.consent == .unsubscribed else { return }
-                // `--encoding` was chosen for another file. A misread address would match no contact, who would then get mail.
-                if let warning = file.encodingWarning, !row.address.allSatisfy(\.isASCII) {
-                    throw UnreadableFile("\(sheet.name): \(warning); save all files of the archive in one encoding")
-                }
-                ids.append(Contact.id(of: row.address, key: ""))
-            }
-        } catch let error as UndecodableText {
-            throw UnreadableFile("\(sheet.name), \(error.defect.description)")
-        } catch is Malformed {
-            // It is no table of addresses, such as a sheet of instructions, and was not chosen.
-        }
-        return ids
-    }
-
-    private static func describe(_ sheet: Sheet, of content: RecordKind, _ options: ImportOptions) throws -> (
-        ImportOption?, String, [ImportQuestion]
-    ) {
-        let choice = ImportOption("sheet", sheet.name)
-        do {
-            let file = try ImportFile(examining: sheet, of: content, options)
-            return (choice, "\(sheet.name), rows: \(groupedDigits(file.rowCount))", file.questions)
-        } catch let error as Malformed {
-            return (choice, "\(sheet.name), line \(error.line): \(error.text)", [])
-        } catch let error as UndecodableText {
-            return (choice, sheet.name, [ImportQuestion(error.defect)])
-        }
-    }
-
-    private init(examining sheet: Sheet, of content: RecordKind, _ options: ImportOptions) throws {
+    init(examining sheet: Sheet, of content: RecordKind, _ options: ImportOptions) throws {
         let wanted = options.addressColumn.map { [FileTable.normalizedName($0)] } ?? ColumnLayout.addressHeadings
         func isHeader(_ names: [String]) -> Bool { names.contains(where: wanted.contains) }
         switch sheet.content {
@@ -333,6 +213,9 @@ package struct ImportFile {
         titleSuggestingOptOuts == nil && !has(.origin) && columns.allSatisfy { $0.consentRule == nil }
     }
 
+    /// Whether a title says that all its people have opted out, and no column tells them apart.
+    var isTitledAsOptOuts: Bool { titleSuggestingOptOuts != nil && !containsConsent(.unsubscribed) }
+
     package func has(_ field: Field) -> Bool { columns.contains { $0.field == field } }
 
     /// The heading of the field's column, if that column contains any value other than `value`.
@@ -341,11 +224,12 @@ package struct ImportFile {
     }
 
     package func forEachRow(_ visit: (Row) throws -> Void) throws {
+        let interpreter = RowInterpreter(columns: columns, idsOptedOutElsewhere: idsOptedOutElsewhere)
         try table.forEachRow { source in
             guard source.fields.contains(where: { !$0.isEmpty }) else { return }
             var source = source
             if textDefect != nil { source.fields = source.fields.map(FileText.withoutPlaceholders) }
-            let row = interpretRow(source)
+            let row = interpreter.interpret(source)
             let isKept = skippedLines.keepsOptOuts && row.consent == .unsubscribed
             if isKept || !skippedLines.all.contains(Int32(clamping: row.line)) { try visit(row) }
         }
@@ -362,22 +246,13 @@ package struct ImportFile {
             || WordSet.optOutStems.anyWordOccurs(in: ColumnHeading(titleSuggestingOptOuts?.text ?? "").normalizedName)
     }
 
-    /// Looks for an opt-out in a row with too many or too few cells, both in each consent column and shifted by the difference.
-    private func hasOptOut(misaligned cells: [String]) -> Bool {
-        guard cells.contains(where: FileTable.isAddress) else { return false }
-        return WordSet.unsubscribed.hasAny(of: cells.map(ConsentRule.normalizedValue))
-            || columns.enumerated().contains { index, column in
-                [index, index + cells.count - columns.count].filter(cells.indices.contains)
-                    .compactMap { column.consent(cells[$0]) }.contains { $0 >= .neverSubscribed }
-            }
-    }
-
     private mutating func countConsent() throws {
         let indices = columns.indices.filter { columns[$0].consentRule != nil }
         guard !indices.isEmpty, let address = columns.firstIndex(where: { $0.field == .address }) else { return }
+        let interpreter = RowInterpreter(columns: columns)
         try table.forEachRow { row in
             // A row without an address, such as a total, is skipped later.
-            guard hasRequiredCells(row), row.fields[address].contains(bytes: "@") else { return }
+            guard interpreter.hasRequiredCells(row), row.fields[address].contains(bytes: "@") else { return }
             for index in indices where row.type(at: index) != .error {
                 columns[index].countConsent(row.fields[index], line: row.line)
             }
@@ -386,82 +261,13 @@ package struct ImportFile {
                     overruledOptInsByColumn[index, default: 0] += 1
                 }
             }
-            let signs = indices.compactMap { resubscriptionEvidenceCount(after: $0, in: row.fields) }
+            let signs = indices.compactMap { interpreter.resubscriptionEvidenceCount(after: $0, in: row.fields) }
             if signs.contains(1) {
                 conflictingConsentLines.append(row.line)
             } else if signs.contains(2) {
                 resubscribedCount += 1
             }
         }
-    }
-
-    /// Exports keep the date of an opt-out when someone subscribes again. Counts the two signs of that: a status that says
-    /// subscribed, and a later opt-in. Nil unless the cell at the index is a dated opt-out.
-    private func resubscriptionEvidenceCount(after index: Int, in cells: [String]) -> Int? {
-        func time(_ index: Int) -> WallTime? {
-            columns[index].date(cells[index]).flatMap { WallTime(date: Array($0.utf8)) }
-        }
-        guard columns[index].consentRule?.kind == .optOut, let optOut = time(index) else { return nil }
-        let present = columns.indices.prefix(cells.count)
-        let isSubscribed = present.contains {
-            !columns[$0].isOptInTime && columns[$0].consent(cells[$0]) == .subscribed
-        }
-        let isLater = present.contains { columns[$0].isOptInTime && time($0) ?? optOut > optOut }
-        return (isSubscribed ? 1 : 0) + (isLater ? 1 : 0)
-    }
-
-    /// A row may omit trailing empty cells, unless they belong to a consent column or the address column.
-    private func hasRequiredCells(_ row: FileTable.Row) -> Bool {
-        row.fields.count == columns.count
-            || row.fields.count < columns.count && row.fields.contains(where: FileTable.isAddress)
-                && columns[row.fields.count...].allSatisfy { $0.consentRule == nil && $0.field != .address }
-    }
-
-    private func interpretRow(_ source: FileTable.Row) -> Row {
-        var row = Row(line: source.line, cells: source.fields)
-        if !hasRequiredCells(source) {
-            row.skipReason = "expected \(columns.count) columns, got \(source.fields.count)"
-            if hasOptOut(misaligned: source.fields) { row.skipReason?.append(Self.skippedOptOutWarning) }
-        }
-        var optedOutAt: String?
-        // Swift copies the whole column to call `date` or `consent`, so call them only where they apply.
-        for (index, cell) in zip(columns.indices, source.fields) {
-            let date = columns[index].hasDates ? columns[index].date(cell) : nil
-            var time: String? { date.flatMap { WallTime(date: Array($0.utf8)) }?.rfc3339 }
-            if let converted = date ?? (source.type(at: index) == .text ? columns[index].number(cell) : nil) {
-                row.cells[index] = converted
-            }
-            if let field = columns[index].field, !cell.isEmpty, field == .address || source.type(at: index) != .error {
-                row.fields[field] =
-                    field == .address ? columns[index].address(cell) : field == .at ? time : time ?? cell
-            }
-            if source.type(at: index) == .error {
-                row.cells[index] = ""
-                if columns[index].skipsRow(withError: cell) {
-                    row.skipReason = "the cell under \(columns[index].quotedHeading) is the error \(cell.prefix(20))"
-                    continue
-                }
-            }
-            guard columns[index].consentRule != nil, let consent = columns[index].consent(cell) else { continue }
-            if consent == .unsubscribed, resubscriptionEvidenceCount(after: index, in: source.fields) == 2 { continue }
-            row.consent = max(row.consent ?? consent, consent)
-            if consent == .neverSubscribed, columns[index].consentRule?.isExplicitNo(cell) == true {
-                row.hasExplicitNo = true
-            }
-            if consent == .unsubscribed { optedOutAt = optedOutAt ?? time }
-        }
-        if row.skipReason != nil, !source.types.isEmpty, row.consent == .unsubscribed {
-            row.skipReason?.append(Self.skippedOptOutWarning)
-        }
-        if !idsOptedOutElsewhere.isEmpty, idsOptedOutElsewhere.contains(Contact.id(of: row.address, key: "")) {
-            row.consent = .unsubscribed
-        }
-        if let optedOutAt { row.fields[.at] = optedOutAt }
-        if row.skipReason == nil, !row.address.contains(bytes: "@"), columns.contains(where: { $0.consentRule != nil })
-        {
-            row.skipReason = "expected an address, got \"\(row.address.prefix(100))\""
-        }
-        return row
     }
 }
 

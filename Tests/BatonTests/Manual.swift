@@ -30,7 +30,7 @@ func complaint(_ words: [String]) -> String? {
     // A group by itself lists what it has.
     if words.count == 1, Baton.commands.contains(where: { $0.nameWords[0] == words[0] }) { return nil }
     guard let command = matching else { return "baton \(words.joined(separator: " ")) is no command" }
-    // `send` and `sink` read their own options.
+    // `sendmail` reads its own options.
     if case .withRawArguments = command.action { return nil }
     for word in words where word.hasPrefix("--") && word != "--help" {
         let name = String(word.dropFirst(2).prefix { $0 != "=" })

@@ -1,4 +1,5 @@
 internal import CLinux
+internal import CommandSupport
 internal import EventLoop
 internal import Glibc
 
@@ -150,10 +151,10 @@ class BufferedSocket: WatchedDescriptor {
 
 extension SocketAddress {
     /// Parses `127.0.0.1:25`, `[::1]:25` or `name:25`. A name is resolved once, to its first address.
-    init?(lookingUp text: String) {
+    init(lookingUp text: String, option: String) throws(UsageError) {
         guard let (host, port) = SocketAddress.splitHostPort(text),
             let first = try? SocketAddress.lookUp(host, port: port).first
-        else { return nil }
+        else { throw UsageError("--\(option): expected HOST:PORT with a known host, got \(text)") }
         self = first
     }
 

@@ -10,10 +10,14 @@ final class MessageLog {
     private let descriptor: Int32
     private var bufferedBytes: [UInt8] = []
 
-    /// Opens the file for appending, and adds the header line if it is empty. Returns nil with `errno` set on failure.
-    init?(path: String, header: String) {
-        descriptor = baton_open(path, O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0o644)
-        guard descriptor >= 0 else { return nil }
+    /// Opens the file for appending, and adds the header line if it is empty.
+    init(path: String, header: String) throws(CommandFailure) {
+        let descriptor = baton_open(path, O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0o644)
+        guard descriptor >= 0 else {
+            let reason = BufferedSocket.errorDescription(of: errno)
+            throw CommandFailure("cannot write \(path): \(reason)", exitStatus: 2)
+        }
+        self.descriptor = descriptor
         if lseek(descriptor, 0, SEEK_END) == 0 { add(header + "\n") }
     }
 

@@ -1,7 +1,6 @@
 import Feedback
 import Foundation
 import HTTP
-import LoadGenerator
 import NodeServices
 import Sendmail
 import TestSupport
@@ -109,7 +108,7 @@ struct ReferenceTests {
 
 /// help.md with an index, and with each command's usage, examples and options.
 private enum CommandsPage {
-    private static let ownHelp = ["send": SendCommand.help, "sink": SinkCommand.help, "sendmail": SendmailCommand.help]
+    private static let ownHelp = ["sendmail": SendmailCommand.help]
 
     static var markdown: String {
         var page =

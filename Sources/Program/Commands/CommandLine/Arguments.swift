@@ -68,21 +68,22 @@ struct Arguments: Sendable {
     /// All values of an option that may be repeated.
     func texts(_ name: String) -> [String] { values[name] ?? [] }
 
-    func integer(_ name: String, in range: ClosedRange<Int>) throws(UsageError) -> Int? {
+    /// The parsed value of an option; nil if it is not given. Throws if `parse` returns nil.
+    func value<Value>(_ name: String, expected: String, _ parse: (String) -> Value?) throws(UsageError) -> Value? {
         guard let text = text(name) else { return nil }
-        guard let value = Int(text), range.contains(value) else {
-            throw UsageError(
-                "--\(name): expected a whole number from \(range.lowerBound) to \(range.upperBound), got \(text)")
-        }
+        guard let value = parse(text) else { throw UsageError("--\(name): expected \(expected), got \(text)") }
         return value
     }
 
-    func duration(_ name: String) throws(UsageError) -> Duration? {
-        guard let text = text(name) else { return nil }
-        guard let value = Duration(text: text) else {
-            throw UsageError("--\(name): expected a duration such as 2h, got \(text)")
+    func integer(_ name: String, in range: ClosedRange<Int>) throws(UsageError) -> Int? {
+        let bounds = "from \(range.lowerBound)" + (range.upperBound == .max ? "" : " to \(range.upperBound)")
+        return try value(name, expected: "a whole number \(bounds)") {
+            Int($0).flatMap { range.contains($0) ? $0 : nil }
         }
-        return value
+    }
+
+    func duration(_ name: String) throws(UsageError) -> Duration? {
+        try value(name, expected: "a duration such as 2h") { Duration(text: $0) }
     }
 
     /// Takes each parameter from the option of the same name, such as `messageId` from `--message-id`.

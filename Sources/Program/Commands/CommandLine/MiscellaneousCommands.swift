@@ -1,18 +1,8 @@
 internal import ClusterStatus
 internal import Configuration
 internal import FoundationEssentials
-internal import LoadGenerator
 internal import Relay
 internal import Sendmail
-
-let loadGeneratorCommands = [
-    CommandSpec(
-        ["send"], "sends test mail or load, and records what was accepted",
-        examples: ["baton send --server 127.0.0.1:2525 --count 1000 --sessions 10"], words: SendCommand.run),
-    CommandSpec(
-        ["sink"], "runs a test upstream with scripted replies",
-        examples: ["baton sink --listen 127.0.0.1:2600 --reply 'rcpt=450 4.7.1@20%'"], words: SinkCommand.run),
-]
 
 let miscellaneousCommands = [
     CommandSpec(

@@ -1,4 +1,3 @@
-import SMTP
 import TestSupport
 import Testing
 

@@ -110,20 +110,21 @@ package struct EventRequest: Sendable {
 }
 
 extension WallTime {
-    /// Parses a time such as `2026-11-30T12:00:00.655Z`. Any byte may stand for the `T` and the offset's colon, and a time without
-    /// an offset such as `+01:00` is in UTC.
+    /// Parses a time such as `2026-11-30T12:00:00.655Z`. Any byte may stand for the `T`, and a time without an offset such as `+01:00`,
+    /// `+0100` or `+01` is in UTC.
     init?(timestamp text: String) {
         let bytes = Array(text.utf8)
         guard bytes.count >= 19 else { return nil }
         let digits = UInt8(ascii: "0")...UInt8(ascii: "9")
         let fraction =
             bytes[19...].starts(with: ".".utf8) ? bytes[20...].prefix(while: digits.contains) : bytes[19..<19]
-        let zone = bytes[fraction.endIndex...]
-        let (hours, minutes) = (zone.dropFirst().prefix(2), zone.suffix(2))
+        let zone = bytes[fraction.endIndex...].drop { $0 == UInt8(ascii: " ") }
+        let offset = zone.filter(digits.contains)
         var full = Array(bytes[..<(fraction.isEmpty ? 19 : fraction.endIndex)])
         full[10] = UInt8(ascii: "T")
-        if zone.count == 6, "+-".utf8.contains(zone[zone.startIndex]), (hours + minutes).allSatisfy(digits.contains) {
-            full += zone.prefix(3) + ":".utf8 + minutes
+        if let sign = zone.first, "+-".utf8.contains(sign), offset.count == 2 || offset.count == 4 {
+            let minutes = offset.count == 4 ? Array(offset.suffix(2)) : Array("00".utf8)
+            full += [sign, offset[0], offset[1], UInt8(ascii: ":")] + minutes
         } else {
             full += "Z".utf8
         }

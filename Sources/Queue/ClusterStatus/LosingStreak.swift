@@ -1,70 +1,17 @@
 internal import Node
 
-/// The messages that have failed since the last one was delivered, on any node and however long ago.
-struct LosingStreak {
-    /// Fewer doubtful failures than this are what ordinary mail meets now and then.
-    private static let notableDoubtfulCount = 5
-
-    /// Less than the period of `MailFlow`, so that no moment is left between the two ways of judging.
-    private static let flowingSeconds = MailFlow.windowSeconds - 10
-
-    /// Newest first, and each message once, with its gravest fate.
-    private let losses: [MessageOutcome]
-
-    /// - Parameter outcomes: Newest first.
-    fileprivate init(_ outcomes: [MessageOutcome]) {
-        // A message that has reached some recipients shows that mail works.
-        var messages = Set(outcomes.filter { $0.fate == .delivered }.map(\.message))
-        let lastDelivery = outcomes.first { $0.fate == .delivered }
-        // While mail flows, its share in time tells more.
-        let isFlowing = lastDelivery.map { $0.secondsAgo < Self.flowingSeconds } ?? false
-        let streak = isFlowing ? [] : outcomes.prefix { $0.fate != .delivered }
-        let gravest = Dictionary(streak.map { ($0.message, $0.gravity) }, uniquingKeysWith: max)
-        losses = streak.filter { $0.gravity == gravest[$0.message] && messages.insert($0.message).inserted }
-    }
-
-    var count: Int { losses.count }
-    var failedCount: Int { losses.count { $0.fate == .failed } }
-    var rejectedCount: Int { losses.count { $0.fate == .failed && $0.isOverdue == nil } }
-    var overdueCount: Int { failedCount - rejectedCount }
-    var hasOverdueMail: Bool { losses.contains { $0.isOverdue == true } }
-    var hasLostMail: Bool { losses.contains { $0.isOverdue == nil } }
-    var secondsSinceLatest: Double { losses.first?.secondsAgo ?? 0 }
-
-    var reason: FlowCounts.Reason? {
-        let isFailed = failedCount >= FlowCounts.minimumSampleSize
-        return losses.first { $0.reason != nil && (!isFailed || $0.fate == .failed) }?.reason
-    }
-
-    /// Nil if it may be bad luck.
-    var severity: Problem.Severity? {
-        if failedCount >= FlowCounts.minimumSampleSize || hasImplausiblyManyPlaces(.doubtful) { return .degraded }
-        let isNotable = losses.count { $0.fate != .greylisted } >= Self.notableDoubtfulCount
-        return isNotable || hasImplausiblyManyPlaces(.greylisted) ? .warning : nil
-    }
-
-    private func hasImplausiblyManyPlaces(_ fate: MessageOutcome.Fate) -> Bool {
-        Set(losses.filter { $0.fate == fate }.compactMap(\.place)).count >= OutcomeReport.implausiblePlaceCount
-    }
-}
-
-extension MessageOutcome {
-    /// A recipient that is still overdue ranks above a rejected one, because a single such message degrades the cluster.
-    fileprivate var gravity: Int {
-        guard fate == .failed else { return 0 }
-        return isOverdue == true ? 2 : 1
-    }
-}
-
-/// The nodes' latest outcomes in one order.
+/// Puts the nodes' latest outcomes in one order, finds the losing streaks in them, and so builds each `OutcomeRecord`.
 struct ClusterOutcomes {
     private static let longestMemorySeconds = 7.0 * 86_400
     /// A delivery proves nothing until its bounce could have come, but this is the longest wait for that.
     private static let longestBounceDelaySeconds = 600.0
     private static let repairSeconds = 15.0
+    /// A delivery proves for this long that mail works. The counts of `MailFlow` last longer, so that no failure is missed.
+    private static let flowingSeconds = MailFlow.windowSeconds - 10
 
-    let all: LosingStreak
-    let bySender: [String: LosingStreak]
+    let all: OutcomeRecord
+    /// Sorted by name.
+    let bySender: [OutcomeRecord]
     /// Empty once deliveries have followed the last of its losses.
     let recent: RecentRecipients
     /// The latest reply after a 250.
@@ -73,7 +20,8 @@ struct ClusterOutcomes {
     /// - Parameters:
     ///   - answers: What each node that responded has said about itself.
     ///   - nodes: All nodes.
-    init(_ answers: [StatusAnswer], nodes: [StatusAnswer.NodeAnswer]) {
+    ///   - flow: The sum of the answers' counts.
+    init(_ answers: [StatusAnswer], nodes: [StatusAnswer.NodeAnswer], flow: MailFlow) {
         let reports = answers.compactMap(\.outcomes)
         // A node without a report may have delivered mail until it died.
         let observedSeconds = nodes.map { node in
@@ -97,9 +45,25 @@ struct ClusterOutcomes {
             sinceLoss > Self.repairSeconds
             && outcomes.values.joined().contains { $0.fate == .delivered && $0.secondsAgo < sinceLoss - 1 }
         recent = isRepaired ? RecentRecipients() : counts
-        bySender = outcomes.mapValues(LosingStreak.init)
-        all = LosingStreak(
-            outcomes.values.joined().sorted { ($0.secondsAgo, $0.message) < ($1.secondsAgo, $1.message) })
+
+        let isSending = answers.contains { $0.queue.sending > 0 }
+        let merged = outcomes.values.joined().sorted { ($0.secondsAgo, $0.message) < ($1.secondsAgo, $1.message) }
+        all = OutcomeRecord(of: nil, flow.all, losses: Self.losingStreak(in: merged), isSending: isSending)
+        bySender = Set(outcomes.keys).union(flow.senders.keys).sorted().map { name in
+            let losses = Self.losingStreak(in: outcomes[name] ?? [])
+            return OutcomeRecord(of: name, flow.senders[name] ?? FlowCounts(), losses: losses, isSending: isSending)
+        }
+    }
+
+    /// The messages that have failed since the last delivery, each once and with its gravest fate. Both lists are newest first.
+    private static func losingStreak(in outcomes: [MessageOutcome]) -> [MessageOutcome] {
+        let deliveries = outcomes.filter { $0.fate == .delivered }
+        guard deliveries.first?.secondsAgo ?? .infinity >= flowingSeconds else { return [] }
+        // A message that has reached some recipients shows that mail works.
+        var messages = Set(deliveries.map(\.message))
+        let streak = outcomes.prefix { $0.fate != .delivered }
+        let gravest = Dictionary(streak.map { ($0.message, $0.gravity) }, uniquingKeysWith: max)
+        return streak.filter { $0.gravity == gravest[$0.message] && messages.insert($0.message).inserted }
     }
 
     /// Replaces the deliveries whose recipients have all bounced, and leaves out the later ones that are too young to have done so.
@@ -121,5 +85,13 @@ struct ClusterOutcomes {
             late.secondsAgo = outcome.secondsAgo
             return late
         }
+    }
+}
+
+extension MessageOutcome {
+    /// A recipient that is still overdue ranks above a rejected one, because a single such message degrades the cluster.
+    fileprivate var gravity: Int {
+        guard fate == .failed else { return 0 }
+        return isOverdue == true ? 2 : 1
     }
 }

@@ -13,13 +13,13 @@ package struct MailFlowHealthAnswer: Codable, Hashable, Sendable {
     package var deferredSenders: [String]
     package var delayedSenders: [String]
 
-    init(_ found: MailFlowProblems, _ flow: MailFlow, isReady: Bool) {
-        acceptedShare = flow.all.acceptedShare
-        inTimeShare = flow.all.inTimeShare
+    init(_ found: MailFlowProblems) {
+        acceptedShare = found.status.flow.all.acceptedShare
+        inTimeShare = found.status.flow.all.inTimeShare
         deferredSenders = found.deferredSenders
-        delayedSenders = found.delayedSenders
+        delayedSenders = found.delayedSenders.compactMap(\.sender)
         let kinds = found.problems.map(\.kind)
-        acceptance = !isReady ? .stopped : kinds.contains(.submissionsDeferred) ? .impaired : .normal
+        acceptance = !found.status.ready ? .stopped : kinds.contains(.submissionsDeferred) ? .impaired : .normal
         delivery = kinds.contains(.deliveryStalled) ? .stopped : kinds.contains(.deliveryLate) ? .impaired : .normal
     }
 

@@ -39,11 +39,11 @@ package struct StatusMerge {
         all.disabledUpstreams = Set(reports.flatMap(\.disabledUpstreams)).sorted()
         all.version = VersionAnswer(reports.map(\.version), all.nodes)
         all.zones = ZonesAnswer(all)
-        let outcomes = ClusterOutcomes(reports, nodes: all.nodes)
-        let flow = mergedFlow(outcomes)
-        (all.flow, all.outcomes) = (flow, nil)
-        let mailProblems = MailFlowProblems(all, flow, outcomes)
-        let outcome = MailFlowHealthAnswer(mailProblems, flow, isReady: all.ready)
+        let flow = reports.reduce(into: MailFlow()) { $0.add($1.flow) }
+        let outcomes = ClusterOutcomes(reports, nodes: all.nodes, flow: flow)
+        (all.flow, all.outcomes) = (outcomes.all.correctingStreak(in: flow), nil)
+        let mailProblems = MailFlowProblems(status: all, outcomes: outcomes)
+        let outcome = MailFlowHealthAnswer(mailProblems)
         all.outcome = outcome
         // Under load the slowest copy often lags for a moment, or a node responds late, which is no problem.
         var lasting = all
@@ -244,16 +244,6 @@ package struct StatusMerge {
             sum.0 += journal.value.reduce(0, +) - most
             if !owned.contains(journal.key) { sum.1 += max(0, left[journal.key, default: 0] - most) }
         }
-    }
-
-    private func mergedFlow(_ outcomes: ClusterOutcomes) -> MailFlow {
-        var flow = reports.reduce(into: MailFlow()) { $0.add($1.flow) }
-        // One node's streak ends with a delivery at another.
-        if outcomes.all.rejectedCount < OutcomeReport.implausiblePlaceCount {
-            flow.rejectedInRow = outcomes.all.rejectedCount
-        }
-        if outcomes.all.failedCount < OutcomeReport.implausiblePlaceCount { flow.all.stuck = outcomes.all.overdueCount }
-        return flow
     }
 
     private func mergedRecentTotals() -> RecentTotals {

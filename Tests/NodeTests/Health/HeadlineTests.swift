@@ -73,8 +73,32 @@ struct HeadlineTests: TwoTiers {
         }
         probe.advance(.seconds(35))
         #expect(probe.headline == "degraded: accepting, mail is late or fails")
-        #expect(probe.merged.problems.map(\.summary) == ["0 of 3 messages from nas.example left in time"])
+        #expect(
+            probe.merged.problems.map(\.summary) == ["none of the last 3 messages from nas.example was delivered"])
         #expect(probe.merged.outcome?.inTimeShare == 90.0 / 93)
+    }
+
+    @Test("rejections between deliveries are illness if they are many", arguments: [4, 20])
+    func partialLoss(oneIn: Int) throws {
+        let probe = single()
+        let rejection = upstreamResult(554, "5.0.0", "Transaction failed", at: .finalDot)
+        for number in 0..<80 {
+            try send(probe, to: "r@b\(number).example", main: number % oneIn == 0 ? rejection : .delivered)
+        }
+        #expect(probe.merged.outcome?.delivery == (oneIn == 4 ? .impaired : .normal))
+    }
+
+    @Test("overdue mail and rejections add up, however far apart they are")
+    func overdueAndRejected() throws {
+        let probe = single()
+        for number in 0..<2 { try send(probe, to: "r@b\(number).example", main: outage) }
+        probe.advance(.seconds(1))
+        try send(probe, to: "ann@c.example", main: .delivered)
+        probe.advance(.minutes(2))
+        #expect(probe.merged.outcome?.delivery == .normal)
+        try send(probe, to: "bob@d.example", main: upstreamResult(554, "5.0.0", "Transaction failed", at: .finalDot))
+        probe.advance(.minutes(2))
+        #expect(probe.merged.outcome?.delivery == .impaired)
     }
 
     @Test(

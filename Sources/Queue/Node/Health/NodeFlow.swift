@@ -5,7 +5,6 @@ package import SMTP
 
 /// Feeds `RecentFlow` with the outcomes of clients' mail.
 extension Node {
-
     /// Records that an authorised client was told to try again later. Only the host knows who is authorised.
     package mutating func recordDeferredSubmission(
         user: String, sender: Address?, client: String, reply: String, at now: Now
@@ -18,7 +17,6 @@ extension Node {
             $0.deferrals.add(.init(text: reply.truncated(toBytes: 256)))
         }
     }
-
 }
 
 extension Journal.RecipientResult {

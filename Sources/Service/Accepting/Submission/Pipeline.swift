@@ -17,7 +17,7 @@ internal import Tracking
 ///
 /// This object holds the settings and resources that all messages share.
 // Sendable: its state is confined to `loop`. Methods that other threads may call switch to `loop` first.
-package final class Pipeline: @unchecked Sendable {
+package final class Pipeline: ProblemSource, @unchecked Sendable {
     /// The memory for all arriving messages together, in bytes. Above it, each message may buffer only `minimumBufferPerMessage`.
     private static let maximumBufferedContentBytes = 128 << 20
     private static let minimumBufferPerMessage = 8 << 10
@@ -116,9 +116,9 @@ package final class Pipeline: @unchecked Sendable {
         signer.stop()
     }
 
-    package var problems: [Problem] {
-        let foreignAuthors = settings.foreignFrom == .reject ? [] : foreignFromTracker.problems(at: Clock.instant())
-        return foreignAuthors + senderActivity.problems(at: Clock.now())
+    package func reportStatus(in status: inout NodeStatus) {
+        if settings.foreignFrom != .reject { status.problems += foreignFromTracker.problems(at: Clock.instant()) }
+        status.problems += senderActivity.problems(at: Clock.now())
     }
 
     package func isTracked(user: String) -> Bool {

@@ -11,7 +11,7 @@ internal import SendingAPI
 internal import Synchronization
 
 /// Runs the broadcasts whose journals this node owns, and the upkeep of lists and broadcasts.
-package final class BroadcastHost: ProblemSource {
+package final class BroadcastHost: ProblemSource, Sendable {
     /// The range of the pause between steps, in seconds. It doubles while no broadcast makes progress.
     private static let stepDelaySecondsRange = 0.004...0.25
     private static let stallCheckInterval = Duration.seconds(5)
@@ -26,7 +26,7 @@ package final class BroadcastHost: ProblemSource {
 
     package init(_ services: NodeServices) { self.services = services }
 
-    package func problems(given status: NodeStatus) -> [Problem] { stallProblems.withLock { $0 } }
+    package func reportStatus(in status: inout NodeStatus) { status.problems += stallProblems.withLock { $0 } }
 
     func wake() { sleeper.wake() }
 

@@ -8,7 +8,7 @@ internal import Primitives
 internal import Synchronization
 
 /// Warns before a sender's complaint rate at a mailbox provider reaches 0.3 %, at which Gmail and Yahoo stop accepting its mail.
-package final class ComplaintWatch: ProblemSource {
+package final class ComplaintWatch: ProblemSource, Sendable {
     private static let complaintRateThreshold = 0.002
     /// The minimum for a warning, because a rate based on fewer complaints is unreliable.
     private static let minimumComplaints = 3
@@ -21,7 +21,7 @@ package final class ComplaintWatch: ProblemSource {
 
     package init(_ services: NodeServices) { self.services = services }
 
-    package func problems(given status: NodeStatus) -> [Problem] { currentProblems.withLock { $0 } }
+    package func reportStatus(in status: inout NodeStatus) { status.problems += currentProblems.withLock { $0 } }
 
     /// Reviews the complaint rates periodically until the task is cancelled.
     package func run() async {

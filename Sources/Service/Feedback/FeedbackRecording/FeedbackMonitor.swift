@@ -1,4 +1,5 @@
 package import Configuration
+internal import EventLoop
 package import Node
 package import Primitives
 internal import Routing
@@ -94,7 +95,8 @@ package final class FeedbackMonitor: Sendable {
         statsByUpstream.withLock { $0 = $0.filter { $0.key != upstream ?? $0.key } }
     }
 
-    package func reportStatus(_ configuration: Configuration, in status: inout NodeStatus, at now: Instant) {
+    fileprivate func reportStatus(_ configuration: Configuration, in status: inout NodeStatus) {
+        let now = Clock.instant()
         status.problems += configuration.bounceMailboxes.compactMap { ignoredReportsProblem(of: $0.upstream, now) }
         for (index, upstream) in status.upstreams.enumerated() {
             guard let feedback = configuration.upstreams.first(where: { $0.name == upstream.name })?.feedback else {
@@ -166,4 +168,16 @@ package final class FeedbackMonitor: Sendable {
             automaticAction: "keeps sending; the problem ends with the first report that works", remedy: advice
         ).concerning(upstream: name)
     }
+}
+
+package struct FeedbackProblems: ProblemSource {
+    private let monitor: FeedbackMonitor
+    private let configuration: Configuration
+
+    package init(monitor: FeedbackMonitor, configuration: Configuration) {
+        self.monitor = monitor
+        self.configuration = configuration
+    }
+
+    package func reportStatus(in status: inout NodeStatus) { monitor.reportStatus(configuration, in: &status) }
 }

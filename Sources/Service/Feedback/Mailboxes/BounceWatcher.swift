@@ -12,7 +12,7 @@ package import Relay
 internal import Submission
 
 /// Passes the bounces in upstreams' sending mailboxes to the node (`ops/docs/reference/canaries.md`).
-package struct BounceWatcher: ProblemSource {
+package struct BounceWatcher: ProblemSource, Sendable {
     private let services: NodeServices
     private let relay: RelayHandle
     private let reader: MailboxReader
@@ -74,12 +74,10 @@ package struct BounceWatcher: ProblemSource {
         }
     }
 
-    package func problems(given status: NodeStatus) async -> [Problem] {
-        var problems: [Problem] = []
+    package func reportStatus(in status: inout NodeStatus) async {
         for mailbox in mailboxes {
-            if let problem = await reader.problem(of: mailbox.watch) { problems.append(problem) }
+            if let problem = await reader.problem(of: mailbox.watch) { status.problems.append(problem) }
         }
-        return problems
     }
 }
 

@@ -51,10 +51,10 @@ package struct HealthAPI: HTTPService {
     /// 200 while the node accepts mail, 404 while it drains (HAProxy then sends no new sessions), otherwise 503. Balancers
     /// call it twice a second, so it contacts no other node.
     private func readiness() async -> HTTPResponse {
-        let status = await subsystems.status()
+        let (status, facts) = await subsystems.status()
         let isDraining = status.state == .draining || status.state == .drained
         var text = isDraining ? "draining\n" : status.isReady ? "ready\n" : "not ready\n"
-        for problem in await AdminAPI.locallyKnownClusterStatus(status, services.state.processFacts()).problems {
+        for problem in AdminAPI.locallyKnownClusterStatus(status, facts).problems {
             guard describesProblems else {
                 text += ([problem.name] + (problem.includes ?? []).map(\.name)).map { "\($0)\n" }.joined()
                 continue
@@ -69,7 +69,7 @@ package struct HealthAPI: HTTPService {
     }
 
     private func metrics() async -> HTTPResponse {
-        let (status, facts) = await (subsystems.status(), services.state.processFacts())
+        let (status, facts) = await subsystems.status()
         let clocks = await services.clockOffsets(status, facts)
         let text = Metrics.render(
             status, facts, AdminAPI.locallyKnownClusterStatus(status, facts, clocks: clocks), clocks: clocks,

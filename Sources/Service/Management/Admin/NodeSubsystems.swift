@@ -91,15 +91,14 @@ protocol NodeOperations: Sendable {
 }
 
 extension NodeSubsystems {
-    /// The node's status, with the problems of all its features.
-    func status() async -> NodeStatus {
+    /// The node's status, with the problems of all its features, and the facts of its process.
+    func status() async -> (status: NodeStatus, facts: NodeProcessFacts) {
         var status = await services.state.status()
-        await canaries?.reportStatus(in: &status)
-        let sources: [(any ProblemSource)?] = [
+        let facts = await services.state.processFacts()
+        await status.collect(from: [
             complaints, domains, broadcasts, rescue, alerts, periodicChecks, canaries, bounceWatcher,
-            HistoryProblems(services: services), voidNetworkLimits,
-        ]
-        for case let source? in sources { status.problems += await source.problems(given: status) }
-        return status
+            HistoryProblems(services: services), voidNetworkLimits, facts,
+        ])
+        return (status, facts)
     }
 }

@@ -12,7 +12,7 @@ internal import Synchronization
 /// Requeues the messages that exist only in this node's `*.rescued` files, and holds them (`protocol.md`, 'Reverted disk').
 ///
 /// A file is deleted only after its messages are queued, and `MessageRestore` queues each once, so a failed run can be repeated.
-package final class MailRescue: ProblemSource {
+package final class MailRescue: ProblemSource, Sendable {
     private static let batchSize = 100
     private static let maximumBatchBytes: UInt64 = 8 << 20
 
@@ -30,27 +30,25 @@ package final class MailRescue: ProblemSource {
 
     deinit { thread.stopWithoutWaiting() }
 
-    package func problems(given status: NodeStatus) -> [Problem] {
+    package func reportStatus(in status: inout NodeStatus) {
         let state = state.withLock { $0 }
         let cause = "another node was reverted to a snapshot while this one was away"
         if let failure = state.failure {
-            return [
+            return status.problems.append(
                 Problem(
                     .mailRescued, severity: .degraded,
                     summary: "\(cause), and its mail is not recovered yet: \(failure)",
                     effect: "accepted messages may be missing from the queue", automaticAction: "keeps trying",
-                    remedy: ["keep this node's data directory, and start all nodes"])
-            ]
+                    remedy: ["keep this node's data directory, and start all nodes"]))
         }
-        guard let time = state.lastRescueAt, Clock.instant() - time < .days(1) else { return [] }
-        return [
+        guard let time = state.lastRescueAt, Clock.instant() - time < .days(1) else { return }
+        status.problems.append(
             Problem(
                 .mailRescued, severity: .warning, summary: cause, affectedMessageCount: state.heldMessageCount,
                 effect: "messages were recovered from this node's copies, and held",
                 automaticAction:
                     "does not send them by itself, because they may have been delivered or cancelled meanwhile",
-                remedy: [.run("baton queue list --uncertain"), .run("baton queue release --uncertain")])
-        ]
+                remedy: [.run("baton queue list --uncertain"), .run("baton queue release --uncertain")]))
     }
 
     /// Returns when its task is cancelled.

@@ -12,7 +12,7 @@ internal import Synchronization
 ///
 /// The first three live nodes by name watch the status and exchange their ledgers. For each channel, the watching node
 /// with the fewest failed attempts sends the alerts. Sending never waits for a disk or a majority.
-package final class AlertDispatcher: ProblemSource {
+package final class AlertDispatcher: ProblemSource, Sendable {
     private struct ChannelState {
         let name: String
         var ledger = AlertLedger()
@@ -36,8 +36,8 @@ package final class AlertDispatcher: ProblemSource {
     /// This node's ledgers by channel id, which peers fetch.
     package var ledgers: [String: AlertLedger] { states.withLock { $0.mapValues(\.ledger) } }
 
-    package func problems(given status: NodeStatus) -> [Problem] {
-        states.withLock { Array($0.values) }.filter(\.isFailing).map {
+    package func reportStatus(in status: inout NodeStatus) {
+        status.problems += states.withLock { Array($0.values) }.filter(\.isFailing).map {
             Problem(
                 .alertFailing, severity: .warning, subject: $0.name, summary: "alerts cannot be sent to \($0.name)",
                 remoteReply: $0.ledger.lastError, effect: "this channel does not hear of problems",

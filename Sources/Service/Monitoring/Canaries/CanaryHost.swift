@@ -14,7 +14,7 @@ internal import Synchronization
 ///
 /// One node of the cluster starts the rounds and reads the seed mailboxes. Every node records the reports that reach it, and
 /// applies the results to its own router.
-package final class CanaryHost: ProblemSource {
+package final class CanaryHost: ProblemSource, Sendable {
     static let tickSeconds = 1.0
 
     package let commands: CanaryCommands
@@ -81,30 +81,24 @@ package final class CanaryHost: ProblemSource {
             ])
     }
 
-    /// Adds the latest results to the upstreams.
+    /// Adds the latest results to the upstreams, and reports the failures among them.
     package func reportStatus(in status: inout NodeStatus) async {
-        let perDay = relay.currentConfiguration.canary.messagesPerDay
-        for (index, reports) in await reports(for: status) {
-            status.upstreams[index].add(reports.compactMap(\.status), perDay: perDay)
-        }
-    }
-
-    package func problems(given status: NodeStatus) async -> [Problem] {
         var unreadable: [Address: Problem] = [:]
-        let seeds = relay.currentConfiguration.canary.seeds
-        for seed in seeds {
+        let settings = relay.currentConfiguration.canary
+        for seed in settings.seeds {
             if let watch = seed.mailboxWatch { unreadable[seed.address] = await reader.problem(of: watch) }
         }
-        var problems: [Problem] = []
-        for (index, reports) in await reports(for: status) where status.upstreams[index].state != .disabled {
+        for (index, reports) in await reports(for: status) {
+            status.upstreams[index].add(reports.compactMap(\.status), perDay: settings.messagesPerDay)
+            guard status.upstreams[index].state != .disabled else { continue }
             var subjects: Set<String?> = []
             let movingFirst = reports.sorted { $0.verdict?.share ?? -1 > $1.verdict?.share ?? -1 }
             let unknown = reports.filter { unreadable[$0.seed.address] == nil }.compactMap(\.ignoranceProblem)
-            problems += (movingFirst.compactMap(\.failureProblem) + unknown).filter {
+            status.problems += (movingFirst.compactMap(\.failureProblem) + unknown).filter {
                 subjects.insert($0.subject).inserted
             }
         }
-        return problems + seeds.compactMap { unreadable[$0.address] }
+        status.problems += settings.seeds.compactMap { unreadable[$0.address] }
     }
 
     /// The reports on each upstream that gets canaries, with its index in `status`.

@@ -10,7 +10,7 @@ internal import Routing
 internal import SMTP
 
 /// Owns the connections to upstreams, and carries out the node's delivery effects. Confined to the loop.
-final class Deliveries {
+final class Deliveries: ProblemSource {
     let host: NodeHost
     let pool: LoopPool
     let readerThread: WorkThread
@@ -69,8 +69,8 @@ final class Deliveries {
         for route in routesByUpstream.values { route.accessTokens?.start() }
     }
 
-    var problems: [Problem] {
-        routesByUpstream.sorted { $0.key < $1.key }.compactMap { $0.value.accessTokens?.problem }
+    func reportStatus(in status: inout NodeStatus) {
+        status.problems += routesByUpstream.sorted { $0.key < $1.key }.compactMap { $0.value.accessTokens?.problem }
     }
 
     /// Validates the DNS settings for direct delivery and creates their resolver, without applying them yet.

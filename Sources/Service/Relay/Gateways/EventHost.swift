@@ -7,7 +7,7 @@ internal import FoundationEssentials
 internal import Logging
 package import MailEvents
 internal import MailHistory
-internal import Node
+package import Node
 internal import Platform
 internal import Primitives
 internal import SQLiteDatabase
@@ -17,7 +17,7 @@ internal import Synchronization
 
 /// Runs the event log on a node : replication, event collection, webhook delivery and maintenance (`events.md`).
 // Sendable: the properties without a lock are confined to the loop.
-package final class EventHost: @unchecked Sendable {
+package final class EventHost: ProblemSource, @unchecked Sendable {
     /// The gossip key under which a node announces whether it can send to webhooks.
     private static let gossipKey = "webhooks"
 
@@ -170,7 +170,7 @@ package final class EventHost: @unchecked Sendable {
         webhookProblems.withLock { [found] in $0 = found }
     }
 
-    func reportStatus(in status: inout NodeStatus) {
+    package func reportStatus(in status: inout NodeStatus) {
         status.problems += webhookProblems.withLock { $0 }
         storeLink.reportStatus(
             in: &status, otherFailure: eventLog.index.health.failure,

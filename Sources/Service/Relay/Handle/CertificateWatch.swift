@@ -8,7 +8,7 @@ internal import SMTPServer
 internal import Synchronization
 
 /// The state of loading renewed certificate files (ops/docs/operate/certificates.md).
-struct CertificateWatch {
+struct CertificateWatch: ProblemSource {
     static let pollInterval = Duration.seconds(2)
     /// How long files may be unusable before `status` reports it. A certificate and its key are rarely replaced atomically.
     static let failureGracePeriod = Duration.seconds(20)
@@ -16,9 +16,9 @@ struct CertificateWatch {
     var listeners: [ReloadableServer] = []
     var loadFailures: [CertificateFiles: (since: Instant, reason: String)] = [:]
 
-    var problems: [Problem] {
-        loadFailures.values.filter { Clock.instant() - $0.since >= Self.failureGracePeriod }.map(\.reason).sorted().map
-        {
+    func reportStatus(in status: inout NodeStatus) {
+        let lasting = loadFailures.values.filter { Clock.instant() - $0.since >= Self.failureGracePeriod }
+        status.problems += lasting.map(\.reason).sorted().map {
             Problem(
                 .certificateUnusable, severity: .warning, summary: "a changed certificate was not loaded: \($0)",
                 effect: "the renewal is not in effect, and the next start may fail",

@@ -35,19 +35,16 @@ package final class RelayHandle: @unchecked Sendable {
     package let stores: NodeStores
     private let disk: DiskThread
     /// Runs traces one at a time on a separate thread, because they read files that may not be indexed yet.
-    private let traceThread: WorkThread
+    let traceThread: WorkThread
     /// A trace is abandoned after this long, because its caller has timed out by then.
     private static let traceTimeout = Duration.seconds(25)
     let traceFiles: TraceFiles
     let certificateWatch = Mutex(CertificateWatch())
-    /// Why the saved configuration would not start; nil if no check has found a reason.
-    private let savedFileFault = Mutex<String?>(nil)
+    private let unappliedSettings = Mutex(UnappliedSettings())
     /// The current configuration, including reloads. `configuration` is the one from start-up.
     private let reloadedConfiguration: Mutex<Configuration>
     /// The configuration as last read from the file, including changes that need a restart.
     private let lastReadConfiguration: Mutex<Configuration>
-    /// The keys of the changed settings that need a restart.
-    private let keysAwaitingRestart = Mutex<[String]>([])
 
     struct Components {
         var pipeline: Pipeline
@@ -120,27 +117,22 @@ package final class RelayHandle: @unchecked Sendable {
     // MARK: Queries
 
     package func status() async -> NodeStatus {
-        let isDiskWritable = directory.writeTestFailure == nil
-        var status = await onLoopAsync { host -> NodeStatus in
+        var status = await onLoopAsync { [self] host -> NodeStatus in
             var status = await host.status()
             // A node with a broken disk has not started its stores.
-            guard isDiskWritable else { return status }
-            host.storeHost.reportStatus(in: &status)
-            host.eventHost.reportStatus(in: &status)
-            host.expiringStores.reportStatus(in: &status)
+            if directory.writeTestFailure == nil {
+                await status.collect(from: [host.storeHost, host.eventHost, host.expiringStores])
+            }
+            await status.collect(from: [directory, pipeline, deliveries])
             return status
         }
-        if let failure = directory.writeTestFailure {
-            status.isReady = false
-            status.problems.append(.diskBroken(failure))
-        }
-        status.problems += await certificateProblems() + secretFileProblems()
-        status.problems += await onLoop { [self] in pipeline.problems + deliveries.problems }
-        status.problems += health.problems
-        feedback.monitor.reportStatus(currentConfiguration, in: &status, at: Clock.instant())
-        if let reason = savedFileFault.withLock({ $0 }) { status.problems.append(.reloadRefused(reason)) }
-        let pending = keysAwaitingRestart.withLock { $0 }
-        if !pending.isEmpty { status.problems.append(.restartNeeded(pending)) }
+        // These do not need the loop, and some read files.
+        await status.collect(from: certificates())
+        await status.collect(from: [
+            certificateWatch.withLock { $0 }, SecretFileProblems(upstreams: currentConfiguration.upstreams), health,
+            FeedbackProblems(monitor: feedback.monitor, configuration: currentConfiguration),
+            unappliedSettings.withLock { $0 },
+        ])
         return status
     }
 
@@ -336,7 +328,7 @@ package final class RelayHandle: @unchecked Sendable {
             defer { configuration = file }
             return configuration
         }
-        keysAwaitingRestart.withLock { $0 = pending }
+        unappliedSettings.withLock { $0.keysAwaitingRestart = pending }
         let outcome = ReloadOutcome(changedKeys: before.changes(to: file), keysNeedingRestart: pending)
         log(
             "reloaded", .info,
@@ -354,7 +346,7 @@ package final class RelayHandle: @unchecked Sendable {
     package func logUnsavedRevision(_ reason: String) { log("revision-unsaved", .warning, [.init("reason", reason)]) }
 
     /// Sets or clears the reason why the saved configuration would not start, which `status` reports.
-    package func recordSavedFileFault(_ reason: String?) { savedFileFault.withLock { $0 = reason } }
+    package func recordSavedFileFault(_ reason: String?) { unappliedSettings.withLock { $0.savedFileFault = reason } }
 }
 
 package struct ReloadOutcome: Hashable, Sendable {
@@ -370,31 +362,42 @@ package struct ReloadRefusal: Error, Hashable, Sendable, CustomStringConvertible
     package init(text: String) { self.text = text }
 }
 
-extension Problem {
-    fileprivate static func reloadRefused(_ reason: String) -> Problem {
-        Problem(
-            .reloadRefused, severity: .warning, summary: "the saved configuration would not start: \(reason)",
-            effect: "its changes are not in effect, and the node would stay down after a restart",
-            automaticAction: "keeps the previous configuration while it runs",
-            remedy: [.step("correct the file, then run", run: "baton reload")])
-    }
+/// The changes to the configuration file that are not in effect.
+private struct UnappliedSettings: ProblemSource {
+    /// Why the saved configuration would not start; nil if no check has found a reason.
+    var savedFileFault: String?
+    var keysAwaitingRestart: [String] = []
 
-    fileprivate static func restartNeeded(_ changes: [String]) -> Problem {
-        let names = changes.joined(separator: ", ")
-        return Problem(
-            .restartNeeded, severity: .warning,
-            summary: "these changed settings take effect at the next start: \(names)",
-            effect: "the node uses their previous values; all other changes were applied",
-            automaticAction: "lists them until the restart",
-            remedy: [.step("restart the nodes one after another", run: "systemctl restart baton")])
+    func reportStatus(in status: inout NodeStatus) {
+        if let reason = savedFileFault {
+            status.problems.append(
+                Problem(
+                    .reloadRefused, severity: .warning, summary: "the saved configuration would not start: \(reason)",
+                    effect: "its changes are not in effect, and the node would stay down after a restart",
+                    automaticAction: "keeps the previous configuration while it runs",
+                    remedy: [.step("correct the file, then run", run: "baton reload")]))
+        }
+        guard !keysAwaitingRestart.isEmpty else { return }
+        let names = keysAwaitingRestart.joined(separator: ", ")
+        status.problems.append(
+            Problem(
+                .restartNeeded, severity: .warning,
+                summary: "these changed settings take effect at the next start: \(names)",
+                effect: "the node uses their previous values; all other changes were applied",
+                automaticAction: "lists them until the restart",
+                remedy: [.step("restart the nodes one after another", run: "systemctl restart baton")]))
     }
+}
 
-    fileprivate static func diskBroken(_ failure: FileError) -> Problem {
-        Problem(
-            .diskBroken, severity: .degraded,
-            summary: "the data directory cannot be written: \(failure)",
-            effect: "the node neither accepts nor delivers mail; accepted mail is still on the disk",
-            automaticAction: "keeps running after its write test at start-up failed, but takes over no journals",
-            remedy: ["repair the disk, then restart baton; baton journal export DIR recovers the queued mail"])
+extension DataDirectory: ProblemSource {
+    package func reportStatus(in status: inout NodeStatus) {
+        guard let failure = writeTestFailure else { return }
+        status.isReady = false
+        status.problems.append(
+            Problem(
+                .diskBroken, severity: .degraded, summary: "the data directory cannot be written: \(failure)",
+                effect: "the node neither accepts nor delivers mail; accepted mail is still on the disk",
+                automaticAction: "keeps running after its write test at start-up failed, but takes over no journals",
+                remedy: ["repair the disk, then restart baton; baton journal export DIR recovers the queued mail"]))
     }
 }

@@ -1,6 +1,6 @@
 package import EventLoop
 internal import HTTP
-internal import Node
+package import Node
 internal import Primitives
 package import SMTPServer
 internal import Synchronization
@@ -33,24 +33,21 @@ extension RelayHandle {
     package func tlsHandshakeCounts() async -> TLSHandshakeLimiter {
         await onLoop { [server] in server.handshakeLimiter }
     }
+}
 
-    func certificateProblems() async -> [Problem] {
-        let now = Clock.wall()
-        let expiring: [Problem] = await certificates().compactMap { shown in
-            guard let expiry = shown.certificate.expiry, expiry - now < shown.certificate.expiryWarningPeriod else {
-                return nil
-            }
-            let left = expiry - now
-            let file = shown.file
-            return Problem(
+extension PresentedCertificate: ProblemSource {
+    package func reportStatus(in status: inout NodeStatus) {
+        guard let left = certificate.expiry.map({ $0 - Clock.wall() }), left < certificate.expiryWarningPeriod else {
+            return
+        }
+        status.problems.append(
+            Problem(
                 .certificateExpiry, severity: left > .zero ? .warning : .degraded,
                 summary: left > .zero ? "\(file) expires in \(left.shortDescription)" : "\(file) has expired",
                 effect: (left > .zero ? "once it has expired, " : "")
-                    + (shown.upstream.map { "\($0) may reject connections from this relay" }
+                    + (upstream.map { "\($0) may reject connections from this relay" }
                         ?? "clients that verify it cannot connect"),
                 automaticAction: "keeps using the certificate",
-                remedy: ["renew it; Baton loads the new files by itself"])
-        }
-        return expiring + certificateWatch.withLock { $0.problems }
+                remedy: ["renew it; Baton loads the new files by itself"]))
     }
 }

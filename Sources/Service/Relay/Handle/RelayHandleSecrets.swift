@@ -28,10 +28,14 @@ extension RelayHandle {
             }
         }
     }
+}
 
-    /// Checks the upstreams' token and password files, so that `status` reports a broken file before a login fails.
-    func secretFileProblems() -> [Problem] {
-        currentConfiguration.upstreams.compactMap { upstream in
+/// Checks the upstreams' token and password files, so that `status` reports a broken file before a login fails.
+struct SecretFileProblems: ProblemSource {
+    let upstreams: [Upstream]
+
+    func reportStatus(in status: inout NodeStatus) {
+        status.problems += upstreams.compactMap { upstream in
             guard let file = upstream.login?.files.first?.path else { return nil }
             // `AccessTokens` reports the files of an OAuth client.
             if case .oauth = upstream.login?.secret { return nil }

@@ -1,13 +1,13 @@
 internal import EventLoop
 internal import Logging
-internal import Node
+package import Node
 internal import Platform
 internal import Primitives
 internal import Synchronization
 
 /// Monitors what the `Node` cannot see: event loop delay, file descriptor exhaustion and a blocked log reader. A timer on the loop
 /// takes the samples, and any thread can read them without waiting for the loop.
-package final class ProcessHealth: Sendable {
+package final class ProcessHealth: ProblemSource, Sendable {
     private static let sampleInterval = Duration.milliseconds(500)
     /// How long descriptor exhaustion stays reported once seen, because at the limit descriptors are constantly freed and reused.
     private static let exhaustionReportPeriod = Duration.seconds(5)
@@ -44,10 +44,9 @@ package final class ProcessHealth: Sendable {
             ?? false
     }
 
-    var problems: [Problem] {
-        var problems: [Problem] = []
+    package func reportStatus(in status: inout NodeStatus) {
         if lacksDescriptors {
-            problems.append(
+            status.problems.append(
                 Problem(
                     .descriptorsExhausted, severity: .degraded,
                     summary: "no file descriptors are left (the limit is \(FileDescriptors.limit))",
@@ -57,7 +56,7 @@ package final class ProcessHealth: Sendable {
         }
         let blocked = log.writeStallDuration
         if blocked >= ProcessHealth.logBlockedThreshold {
-            problems.append(
+            status.problems.append(
                 Problem(
                     .logBlocked, severity: .warning,
                     summary: "the log has not been read for \(blocked.shortDescription)",
@@ -67,6 +66,5 @@ package final class ProcessHealth: Sendable {
                         .step("check the program that reads Baton's output", run: "systemctl status systemd-journald")
                     ]))
         }
-        return problems
     }
 }

@@ -6,7 +6,7 @@ internal import SQLiteDatabase
 internal import Store
 
 /// The stores of the audit log and of the responses to idempotent requests (`store.md`, 'Expiring stores'). Confined to the loop.
-final class ExpiringStores {
+final class ExpiringStores: ProblemSource {
     private static let deletionInterval = Duration.seconds(10)
     /// The most entries that one transaction deletes.
     private static let deletionsPerTransaction = 1000

@@ -11,7 +11,7 @@ internal import Suppressions
 internal import Synchronization
 
 /// Connects the store to the node's peers, log and status. Confined to the loop.
-final class StoreHost {
+final class StoreHost: ProblemSource {
     static let tickInterval = Duration.milliseconds(500)
     private static let catchUpTimeout = Duration.seconds(8)
 

@@ -11,7 +11,7 @@ internal import Synchronization
 
 /// Looks up the DNS records of DKIM keys. Activates a pending key once its record is published, and reports a signing key whose
 /// record is missing or wrong. Keys from the configuration file are looked up only when the domains are listed.
-package final class DKIMRecordMonitor: ProblemSource {
+package final class DKIMRecordMonitor: ProblemSource, Sendable {
     struct DNSCheckResult: Sendable {
         var state: DomainsAnswer.DNSState
         var detail: String?
@@ -37,7 +37,7 @@ package final class DKIMRecordMonitor: ProblemSource {
 
     package init(_ services: NodeServices) { self.services = services }
 
-    package func problems(given status: NodeStatus) -> [Problem] { state.withLock { $0.problems } }
+    package func reportStatus(in status: inout NodeStatus) { status.problems += state.withLock { $0.problems } }
 
     func lastCheck(of key: DomainKey) -> DNSCheckResult? { state.withLock { $0.checks[key.dnsRecordIdentity] } }
 

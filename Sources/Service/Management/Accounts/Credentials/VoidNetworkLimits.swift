@@ -5,7 +5,7 @@ internal import Primitives
 internal import Submission
 
 /// Finds API keys whose networks include a load balancer that hides its HTTP clients. Such a key works from anywhere.
-package struct VoidNetworkLimits: ProblemSource {
+package struct VoidNetworkLimits: ProblemSource, Sendable {
     private static let excludingAdvice =
         "name only networks without the balancer, whose applications connect to the nodes directly"
     private static let forwardingAdvice =
@@ -26,7 +26,7 @@ package struct VoidNetworkLimits: ProblemSource {
                 + "An application that uses only SMTP can have this limit as a user: baton user add")
     }
 
-    package func problems(given status: NodeStatus) async -> [Problem] { await problems() }
+    package func reportStatus(in status: inout NodeStatus) async { status.problems += await problems() }
 
     package func problems() async -> [Problem] {
         let configuration = services.process.currentConfiguration

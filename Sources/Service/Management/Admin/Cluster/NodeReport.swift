@@ -1,6 +1,6 @@
 internal import ClusterStatus
-internal import Node
-internal import NodeServices
+package import Node
+package import NodeServices
 internal import Primitives
 
 extension StatusAnswer {
@@ -10,7 +10,6 @@ extension StatusAnswer {
             status, of: ReplicaID(node: facts.name, disk: facts.disk), cluster: facts.cluster,
             replicas: facts.replicaCount, upFor: facts.uptime)
         nodes[0].add(facts, at: status.time)
-        problems += ProblemAnswer.refusedPeerProblems(facts) + ProblemAnswer.packetLossProblems(facts)
     }
 }
 
@@ -29,30 +28,33 @@ extension StatusAnswer.NodeAnswer {
     }
 }
 
-extension ProblemAnswer {
+extension NodeProcessFacts: ProblemSource {
+    package func reportStatus(in status: inout NodeStatus) {
+        status.problems += refusedPeerProblems + packetLossProblems
+    }
+
     /// One problem for each link on which at least 5 % of the packets are retransmitted. Both ends use the same subject.
-    fileprivate static func packetLossProblems(_ facts: NodeProcessFacts) -> [ProblemAnswer] {
-        facts.packetLoss.filter { $0.value >= 0.05 }.sorted { $0.key < $1.key }.map { peer, share in
-            let problem = Problem(
-                .packetLoss, severity: .warning, subject: [facts.name, peer].sorted().joined(separator: " and "),
-                summary: "\(facts.name) retransmits \(Int((share * 100).rounded())) % of its packets to \(peer)",
+    private var packetLossProblems: [Problem] {
+        packetLoss.filter { $0.value >= 0.05 }.sorted { $0.key < $1.key }.map { peer, share in
+            Problem(
+                .packetLoss, severity: .warning, subject: [name, peer].sorted().joined(separator: " and "),
+                summary: "\(name) retransmits \(Int((share * 100).rounded())) % of its packets to \(peer)",
                 effect: "replication between them is slow, so clients may wait longer",
                 automaticAction: "acknowledges mail as soon as any majority has stored it",
-                remedy: ["check the network between \(facts.name) and \(peer): ping, mtr, ip -s link"])
-            return ProblemAnswer(problem, nodes: [facts.name])
+                remedy: ["check the network between \(name) and \(peer): ping, mtr, ip -s link"])
         }
     }
 
     /// One problem for each reason, however many peers are refused for it.
-    fileprivate static func refusedPeerProblems(_ facts: NodeProcessFacts) -> [ProblemAnswer] {
+    private var refusedPeerProblems: [Problem] {
         var reasons: [String] = []
-        for peer in facts.refusedPeers where !reasons.contains(peer.reason) { reasons.append(peer.reason) }
+        for peer in refusedPeers where !reasons.contains(peer.reason) { reasons.append(peer.reason) }
         return reasons.map { reason in
-            let peers = facts.refusedPeers.filter { $0.reason == reason }
+            let peers = refusedPeers.filter { $0.reason == reason }
             let more = peers.count > 1 ? " and \(peers.count - 1) more" : ""
             var first = peers[0]
             first.address += more
-            return ProblemAnswer(.refusedPeerProblem(first), nodes: [facts.name])
+            return .refusedPeerProblem(first)
         }
     }
 }

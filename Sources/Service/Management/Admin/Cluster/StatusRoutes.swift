@@ -78,7 +78,7 @@ extension AdminAPI {
 extension NodeSubsystems {
     /// The status of all nodes, within a second (`commands.md`, 'baton status').
     func clusterStatus(reach: QueryScope) async -> StatusAnswer {
-        let (own, members) = await ownReport(status())
+        let (own, members) = await ownReport()
         guard reach == .cluster else { return StatusMerge(own).mergedStatus }
         let now = await services.state.systemTime()
         let peers = await services.askPeers(Endpoints.status.request(), members, PeerTimeout.quickQuery)
@@ -100,14 +100,13 @@ extension NodeSubsystems {
     }
 
     fileprivate func reportForPeer() async -> StatusAnswer {
-        let status = await status()
-        var report = await ownReport(status).report
+        var report = await ownReport().report
         report.groupJournals()
         return report
     }
 
-    private func ownReport(_ status: NodeStatus) async -> (report: StatusAnswer, otherNodes: [Membership.Member]) {
-        let facts = await services.state.processFacts()
+    private func ownReport() async -> (report: StatusAnswer, otherNodes: [Membership.Member]) {
+        let (status, facts) = await status()
         let members = Membership(status, me: facts.name).others
         var report = StatusAnswer(status, facts)
         report.nodes[0].history = services.history.map { historyReplicator.progress(members, $0) }

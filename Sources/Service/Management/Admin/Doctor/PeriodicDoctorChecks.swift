@@ -10,7 +10,7 @@ internal import Routing
 internal import Synchronization
 
 /// Repeats those checks of `baton doctor` that no other problem covers, and reports their failures as `check-failed`.
-final class PeriodicDoctorChecks: ProblemSource {
+final class PeriodicDoctorChecks: ProblemSource, Sendable {
     private struct State {
         var isRunning = false
         var machineFindings: [ExaminationAnswer.Line] = []
@@ -37,10 +37,8 @@ final class PeriodicDoctorChecks: ProblemSource {
         self.relay = relay
     }
 
-    func problems(given status: NodeStatus) -> [Problem] {
-        guard state.withLock({ $0.isRunning }), relay.currentConfiguration.delivery.checkInterval != nil else {
-            return []
-        }
+    func reportStatus(in status: inout NodeStatus) {
+        guard state.withLock({ $0.isRunning }), relay.currentConfiguration.delivery.checkInterval != nil else { return }
         let peers = relay.currentConfiguration.cluster.peers
         let machine = state.withLock {
             $0.machineFindings + ($0.peerFindings.peers == peers ? $0.peerFindings.lines : [])
@@ -52,7 +50,8 @@ final class PeriodicDoctorChecks: ProblemSource {
             address, found in
             found.lines.last { $0.result == .fail }.map { problem($0, subject: address, remedy: "baton doctor") }
         }
-        return machine.filter { $0.result == .fail }.compactMap { machineProblem($0, status.upstreams) } + sources
+        status.problems +=
+            machine.filter { $0.result == .fail }.compactMap { machineProblem($0, status.upstreams) } + sources
             + domains.sorted { $0.key < $1.key }.prefix(Self.domainsPerRound).map {
                 problem($1.line, subject: $0, remedy: "baton domain check \($0)")
             }

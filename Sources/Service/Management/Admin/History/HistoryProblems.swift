@@ -59,8 +59,8 @@ extension HistoryFileStatus {
 struct HistoryProblems: ProblemSource {
     let services: NodeServices
 
-    func problems(given status: NodeStatus) -> [Problem] {
-        guard let history = services.history else { return [] }
+    func reportStatus(in status: inout NodeStatus) {
+        guard let history = services.history else { return }
         let failure = history.failure.map {
             Problem(
                 .databaseFailed, severity: .warning, summary: $0.description,
@@ -70,7 +70,8 @@ struct HistoryProblems: ProblemSource {
                     ? ["stop the node, move the file and its -wal and -shm files away, and start the node"]
                     : [.step("check the file's permissions and the free space", run: "df -h")])
         }
-        return [failure].compactMap(\.self) + history.condition.problems(at: status.time)
+        status.problems +=
+            [failure].compactMap(\.self) + history.condition.problems(at: status.time)
             + [history.lagProblem].compactMap(\.self)
     }
 }

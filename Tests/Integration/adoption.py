@@ -3,9 +3,10 @@
 
 import json
 import shutil
+import subprocess
 from pathlib import Path
 
-from support import Stage, Upstream, check, equal, free_port, main, submit, succeed, write_file
+from support import BATON, Stage, Upstream, check, equal, free_port, main, submit, succeed, write_file
 from tiers import declare
 
 MESSAGE = b"Subject: hello\r\n\r\nhello\r\n"
@@ -41,6 +42,21 @@ def unused():
         node.stop()
         status, said = packaged.run_to_end()
         check(status == 78 and "been used" in said, f"after mail was delivered: {status}, {said}")
+
+
+def renamed():
+    """status and config check call another name fatal only once the directory is used"""
+    with Stage() as stage:
+        node = stage.node([free_port()]).start()
+        node.configuration["node"]["name"] = "other"
+        node.write()
+        for is_used in False, True:
+            if is_used:
+                submit(node, MESSAGE)
+            succeed(node, "reload")
+            equal("reload-refused" in node.problems(), is_used, f"a refusal among {node.problems()}")
+            done = subprocess.run([BATON, "config", "check", node.path], capture_output=True, text=True, check=False)
+            equal((done.returncode, "been used" in done.stdout), (int(is_used), is_used), f"the check: {done.stdout}")
 
 
 def failed_start():
@@ -119,4 +135,4 @@ def doubtful():
 
 
 if __name__ == "__main__":
-    main(unused, failed_start, interrupted, used, doubtful)
+    main(unused, renamed, failed_start, interrupted, used, doubtful)

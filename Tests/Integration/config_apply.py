@@ -204,7 +204,7 @@ def rejected_file():
         a.configuration["node"]["name"] = "renamed"
         a.write()
         run(a, 0, "reload")
-        check_start_warnings(a, "node.name")
+        check_start_warnings(a, "data directory")
 
 
 @declare("all")

@@ -64,6 +64,11 @@ private func checkConfiguration(_ arguments: Arguments) async throws -> Int32 {
         try ServiceConfigurationCheck.loadAsServiceUser(
             installedPath, user: arguments.text("user"), isDraft: installedPath != path)
     }
+    if let refusal = reading.configuration.flatMap({ DataDirectoryFiles(path: $0.node.dataDirectory).refusal(of: $0) })
+    {
+        reading.errors.append(ConfigurationProblem(path: "node.dataDirectory", line: 0, text: refusal))
+        reading.configuration = nil
+    }
     let zones = reading.configuration.flatMap(zoneFailureTolerance)
     if let zones, zones.isWarning {
         reading.warnings.append(ConfigurationProblem(path: "node.zone", line: 0, text: zones.text))

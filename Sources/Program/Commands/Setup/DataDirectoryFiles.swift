@@ -4,9 +4,11 @@ internal import FoundationEssentials
 internal import Glibc
 internal import Platform
 
-/// What setup reads and moves in a node's data directory.
+/// What commands read and move in a node's data directory.
 struct DataDirectoryFiles {
     let path: String
+
+    init(path: String) { self.path = path }
 
     /// Nil if the text is invalid, and names no directory.
     init?(of file: ConfigurationEditor, in directory: String) {
@@ -23,10 +25,21 @@ struct DataDirectoryFiles {
     }
 
     /// Whether no node runs in the directory, and none has ever stored anything there. Any node adopts it by itself.
-    var isUnused: Bool {
-        // Read as the owner, who could have placed links there. If that fails, the directory counts as used.
-        guard owner != nil, let account = try? ServiceAccount(nil, orOwnerOf: path, nil) else { return false }
-        return (try? account.impersonate(remedy: "") { LockedDirectory.isUnused(path) }) == true
+    var isUnused: Bool { readAsOwner { LockedDirectory.isUnused(path) } == true }
+
+    /// Why a node with this configuration would refuse the directory; nil if no reason is known.
+    func refusal(of configuration: Configuration) -> String? {
+        readAsOwner { () -> String? in
+            let (cluster, node) = (configuration.cluster.name, configuration.node.name)
+            do { try LockedDirectory.checkOwner(of: path, cluster: cluster, node: node) } catch { return "\(error)" }
+            return nil
+        } ?? nil
+    }
+
+    /// The owner could have placed links there. Nil if the directory belongs to no node, or cannot be read as its owner.
+    private func readAsOwner<Value>(_ read: () -> Value) -> Value? {
+        guard owner != nil, let account = try? ServiceAccount(nil, orOwnerOf: path, nil) else { return nil }
+        return try? account.impersonate(remedy: "", read)
     }
 
     /// Moves everything into a new subdirectory, because the data directory may be a mount point. Returns its path.

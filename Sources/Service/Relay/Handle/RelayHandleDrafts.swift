@@ -1,21 +1,36 @@
 package import Configuration
+internal import DataDirectory
 internal import EventLoop
 internal import Node
+internal import Platform
 internal import Primitives
 internal import Routing
 internal import SMTP
 
 /// Checks of a configuration that is not in effect yet, beyond those of a reload.
 extension RelayHandle {
-    /// Throws if a setting that takes effect only at the next start would prevent it.
-    package func checkStart(with new: Configuration) async throws(ReloadRefusal) {
+    /// Throws if a draft has a setting that would prevent the next start. An unused data directory is no excuse for another
+    /// name, because mail may arrive before that start.
+    package func checkStart(withDraft new: Configuration) async throws(ReloadRefusal) {
         let old = startupConfiguration
         let names = [("cluster", old.cluster.name, new.cluster.name), ("node", old.node.name, new.node.name)]
         for (section, owner, name) in names where name != owner && new.node.dataDirectory == old.node.dataDirectory {
             throw ReloadRefusal(text: "\(section).name: the node's data belongs to \(owner); keep that name")
         }
+        try await checkClusterPort(of: new)
+    }
+
+    /// Throws if a node with this configuration would not start now.
+    package func checkStart(withSaved new: Configuration) async throws {
+        let (path, cluster, node) = (new.node.dataDirectory, new.cluster.name, new.node.name)
+        try await traceThread.run { Result { try LockedDirectory.checkOwner(of: path, cluster: cluster, node: node) } }
+            .get()
+        try await checkClusterPort(of: new)
+    }
+
+    private func checkClusterPort(of new: Configuration) async throws(ReloadRefusal) {
         // This process holds the old port until the restart.
-        guard let listen = new.cluster.listen, listen.port != old.cluster.listen?.port,
+        guard let listen = new.cluster.listen, listen.port != startupConfiguration.cluster.listen?.port,
             let address = SocketAddress(listen.description)
         else { return }
         let bound = await onLoop { [loop] in Result { try Listener(address: address, on: loop).close() } }

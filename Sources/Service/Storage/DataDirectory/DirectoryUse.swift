@@ -5,7 +5,7 @@ internal import Platform
 internal import Primitives
 internal import SQLiteDatabase
 
-/// Tells whether a locked data directory has ever held anything, so that a node with another name may adopt one that has not.
+/// Tells whether a data directory has ever held anything, so that a node with another name may adopt one that has not.
 ///
 /// It knows what a node writes merely by running. Everything else counts as use, also a file that is unknown or damaged.
 struct DirectoryUse {

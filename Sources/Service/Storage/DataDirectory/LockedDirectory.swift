@@ -33,32 +33,27 @@ package final class LockedDirectory {
         guard let locked = try? LockedDirectory(path, newestVersion: VersionGate.readableVersions.upperBound) else {
             return false
         }
-        return locked.obstacleToAdoption() == nil
+        return locked.identity?.obstacleToAdoption(in: path) == nil
+    }
+
+    /// Throws if a node with these names would refuse the directory. It takes no lock, so a node may be running there.
+    package static func checkOwner(of path: String, cluster: String, node: String) throws(DataDirectoryError) {
+        // An identity that the caller cannot read says nothing about the names.
+        try (try? DiskIdentity.load(in: path))?.requireOwnerIfUsed(of: path, cluster: cluster, node: node)
     }
 
     /// Throws if the directory belongs to another node.
-    ///
-    /// - Parameter detail: Added to the error.
-    package func requireOwner(cluster: String, node: String, detail: String = "") throws(DataDirectoryError) {
-        guard let identity else { return }
-        for (what, has, wants) in [("cluster", identity.cluster, cluster), ("node", identity.node, node)]
-        where has != wants {
-            throw DataDirectoryError(
-                "data directory \(path) belongs to \(what) \"\(has)\", not \"\(wants)\"\(detail); correct \(what).name or "
-                    + "node.dataDirectory in the configuration", isConfigurationError: true)
-        }
+    package func requireOwner(cluster: String, node: String) throws(DataDirectoryError) {
+        try identity?.requireOwner(of: path, cluster: cluster, node: node)
     }
 
     /// Empties a directory of another node that has never held anything, and throws if it has. Returns the folder that keeps
     /// that node's files; nil if the directory needs no adoption.
     func adoptIfNeeded(cluster: String, node: String) throws -> String? {
-        guard let identity, (identity.cluster, identity.node) != (cluster, node) || isAdoptionUnfinished else {
-            return nil
-        }
-        if let obstacle = obstacleToAdoption() {
-            try requireOwner(cluster: cluster, node: node, detail: ", and \(obstacle)")
-        }
-        let folder = setAsideFolder(for: identity)
+        guard let identity, (identity.cluster, identity.node) != (cluster, node) || identity.isBeingAdopted(in: path)
+        else { return nil }
+        try identity.requireOwnerIfUsed(of: path, cluster: cluster, node: node)
+        let folder = identity.setAsideFolder(in: path)
         func move(_ names: [String]) throws(FileError) {
             for name in names where rename("\(path)/\(name)", "\(folder)/\(name)") != 0 && errno != ENOENT {
                 throw FileError("rename", "\(path)/\(name)")
@@ -76,23 +71,6 @@ package final class LockedDirectory {
         return folder
     }
 
-    private func setAsideFolder(for identity: DiskIdentity) -> String {
-        "\(path)/\(DirectoryUse.setAsidePrefix)\(identity.diskID)"
-    }
-
-    private var isAdoptionUnfinished: Bool {
-        func hasLedger(_ folder: String) -> Bool { access("\(folder)/\(DataDirectory.ledgerFileName)", F_OK) == 0 }
-        return identity.map { hasLedger(setAsideFolder(for: $0)) } == true && !hasLedger(path)
-    }
-
-    private func obstacleToAdoption() -> String? {
-        guard let identity, !isAdoptionUnfinished else { return nil }
-        let use = DirectoryUse(path: path, replica: ReplicaID(node: identity.node, disk: identity.diskID))
-        do { return try use.firstUsedEntry().map { "has been used (see \($0))" } } catch {
-            return "may have been used (\(error))"
-        }
-    }
-
     /// Falls back to read-only, so that a node on a read-only file system can still start and report the problem.
     private static func openLock(_ path: String) throws(FileError) -> OpenFile {
         do throws(FileError) {
@@ -106,5 +84,38 @@ package final class LockedDirectory {
     package func store(_ new: DiskIdentity) throws(FileError) {
         try new.store(in: path)
         identity = new
+    }
+}
+
+extension DiskIdentity {
+    /// - Parameter detail: Added to the error.
+    fileprivate func requireOwner(of path: String, cluster: String, node: String, detail: String = "")
+        throws(DataDirectoryError)
+    {
+        for (what, has, wants) in [("cluster", self.cluster, cluster), ("node", self.node, node)] where has != wants {
+            throw DataDirectoryError(
+                "data directory \(path) belongs to \(what) \"\(has)\", not \"\(wants)\"\(detail); correct \(what).name or "
+                    + "node.dataDirectory in the configuration", isConfigurationError: true)
+        }
+    }
+
+    fileprivate func requireOwnerIfUsed(of path: String, cluster: String, node: String) throws(DataDirectoryError) {
+        guard (self.cluster, self.node) != (cluster, node), let obstacle = obstacleToAdoption(in: path) else { return }
+        try requireOwner(of: path, cluster: cluster, node: node, detail: ", and \(obstacle)")
+    }
+
+    fileprivate func setAsideFolder(in path: String) -> String { "\(path)/\(DirectoryUse.setAsidePrefix)\(diskID)" }
+
+    fileprivate func isBeingAdopted(in path: String) -> Bool {
+        func hasLedger(_ folder: String) -> Bool { access("\(folder)/\(DataDirectory.ledgerFileName)", F_OK) == 0 }
+        return hasLedger(setAsideFolder(in: path)) && !hasLedger(path)
+    }
+
+    fileprivate func obstacleToAdoption(in path: String) -> String? {
+        guard !isBeingAdopted(in: path) else { return nil }
+        let use = DirectoryUse(path: path, replica: ReplicaID(node: node, disk: diskID))
+        do { return try use.firstUsedEntry().map { "has been used (see \($0))" } } catch {
+            return "may have been used (\(error))"
+        }
     }
 }

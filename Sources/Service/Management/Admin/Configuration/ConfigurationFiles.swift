@@ -59,7 +59,7 @@ package actor ConfigurationFiles {
         var fault: String?
         do {
             let configuration = try Self.requireValid(Configuration.load(path: path))
-            try await handle.checkStart(with: configuration)
+            try await handle.checkStart(withSaved: configuration)
             _ = try await activate(configuration, true)
         } catch {
             fault = "\(error)"
@@ -182,7 +182,7 @@ package actor ConfigurationFiles {
                     answer.loginRejected = true
                     throw ServiceError("\(rejection). The present login works; to replace it anyway, add --force")
                 }
-                if step.action != .reload { try await handle.checkStart(with: configuration) }
+                if step.action != .reload { try await handle.checkStart(withDraft: configuration) }
             }
             if step.isCheck || step.isLocal {
                 answer.restart = try await activate(configuration, true).keysNeedingRestart

@@ -30,7 +30,7 @@ package struct MessageOutcome: Codable, Hashable, Sendable {
     }
 }
 
-/// One node's latest outcomes, from which the cluster finds out whether the last messages have failed (`LosingStreak.swift`).
+/// One node's latest outcomes, from which the cluster finds out whether the last messages have failed (`ClusterOutcomes`).
 package struct OutcomeReport: Codable, Hashable, Sendable {
     /// The number of different mailboxes or domains that cannot all be at fault.
     package static let implausiblePlaceCount = 20

@@ -30,9 +30,7 @@ package struct NodeConfiguration: Hashable, Sendable {
     package var upstreams: [Upstream]
     package var routes: [Route]
     /// The retry intervals after the first, second, … failed try. The last one repeats.
-    package var retry: [Duration] = [
-        .minutes(1), .minutes(5), .minutes(15), .minutes(30), .hours(1), .hours(2), .hours(4),
-    ]
+    package var retry = NodeConfiguration.defaultRetry
     package var lifetime = Duration.days(3)
     package var nullSenderLifetime = Duration.days(1)
     /// How long a message is queued before its sender gets a delay warning; nil for no warnings.
@@ -99,22 +97,6 @@ package struct NodeConfiguration: Hashable, Sendable {
         let first = bounces.upstreams.isEmpty ? 0 : 1
         if position < first { return .bounces }
         return position - first < routes.count ? .configured(position - first) : .none
-    }
-
-    /// The retry interval after this many tries on a route, with ±10 % jitter.
-    ///
-    /// - Parameter age: The message's age. It caps the interval, so that extra tries, as after a reload, do not lengthen the wait.
-    func retryWait(tries: UInt32, age: Duration, route: Int?, _ router: Router, _ random: inout SeededRandom)
-        -> Duration
-    {
-        let steps = route.flatMap { router.retrySchedule(route: $0) } ?? retry
-        var (step, earliest) = (steps.first ?? .minutes(5), Duration.zero)
-        for next in steps.prefix(Int(tries)).dropFirst() {
-            earliest += step * 0.9
-            if age < earliest { break }
-            step = next
-        }
-        return step * (0.9 + 0.2 * random.fraction())
     }
 
     var drainingReply: Reply {

@@ -148,17 +148,15 @@ struct LoopTests {
         }
     }
 
-    @Test("hooks run once a turn, after the turn's jobs; work for the end of the turn runs once, before them")
+    @Test("hooks run once a turn, after the turn's jobs")
     func hooks() async throws {
         try await onLoop { loop in
             var log: [String] = []
             loop.addTurnHook { log.append("hook") }
             log.removeAll()
-            loop.atEndOfTurn { log.append("end") }
             loop.spawnLocal { log.append("job") }
             try await loop.sleep(until: Clock.instant() + .milliseconds(2))
-            #expect(Array(log.prefix(3)) == ["job", "end", "hook"])
-            #expect(log.filter { $0 == "end" }.count == 1)
+            #expect(Array(log.prefix(2)) == ["job", "hook"])
         }
     }
 

@@ -16,10 +16,8 @@ struct EventSourceTable {
     private var sources: [Source] = []
     private var generations: [UInt32] = []
     private var firstFree = -1
-    private(set) var count = 0
 
     mutating func add(_ source: Source) -> UInt64 {
-        count += 1
         if firstFree >= 0, case .free(let next) = sources[firstFree] {
             let index = firstFree
             firstFree = next
@@ -37,7 +35,6 @@ struct EventSourceTable {
         generations[index] = (generations[index] &+ 1) & 0x7FFF_FFFF
         sources[index] = .free(next: firstFree)
         firstFree = index
-        count -= 1
     }
 
     /// The source for a token; nil if it has been removed.

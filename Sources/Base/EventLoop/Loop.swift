@@ -81,8 +81,6 @@ package actor Loop {
         }
     }
 
-    package nonisolated func now() -> Now { Clock.now() }
-
     // MARK: On the loop
 
     /// Like `spawn`, but called on the loop itself, so the body may capture values that are confined to it.
@@ -106,9 +104,6 @@ package actor Loop {
 
     /// Runs `work` at the end of every turn, after its events and jobs, for example to pass on a batch or flush output.
     package nonisolated func addTurnHook(_ work: @escaping () -> Void) { core.turnHooks.append(work) }
-
-    /// Runs `work` once, at the end of the current turn, before the hooks.
-    package nonisolated func atEndOfTurn(_ work: @escaping () -> Void) { core.endOfTurnCallbacks.append(work) }
 
     /// Runs `work` at `instant` or soon after. This suits small numbers of timers; connections use the deadline wheel
     /// instead.
@@ -139,16 +134,7 @@ package actor Loop {
         if Task.isCancelled { throw CancellationError() }
     }
 
-    // MARK: Variants for work that is isolated to the loop
-
-    package nonisolated func addTurnHook(_ work: @escaping (isolated Loop) -> Void) {
-        addTurnHook(assumingIsolation(work))
-    }
-
-    package nonisolated func atEndOfTurn(_ work: @escaping (isolated Loop) -> Void) {
-        atEndOfTurn(assumingIsolation(work))
-    }
-
+    /// A variant for work that is isolated to the loop.
     @discardableResult
     package nonisolated func scheduleTimer(at instant: Instant, _ work: @escaping (isolated Loop) -> Void) -> TimerToken
     {
@@ -177,11 +163,6 @@ package actor Loop {
         executor.runReadyJobs(limit: Loop.jobsPerTurn)
         assumeIsolated { loop in
             let core = loop.core
-            while !core.endOfTurnCallbacks.isEmpty {
-                let works = core.endOfTurnCallbacks
-                core.endOfTurnCallbacks.removeAll(keepingCapacity: true)
-                for work in works { work() }
-            }
             for hook in core.turnHooks { hook() }
         }
         core.flushPendingOutput()

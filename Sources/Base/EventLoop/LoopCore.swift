@@ -12,7 +12,6 @@ final class LoopCore {
     private var wheel = DeadlineWheel(now: Clock.instant())
     private var dueDeadlineTokens: [UInt64] = []
     var turnHooks: [() -> Void] = []
-    var endOfTurnCallbacks: [() -> Void] = []
     /// Tasks that used up their budget for this turn, and resume in the next.
     private var postponedTasks: [UnsafeContinuation<Void, Never>] = []
     /// Connections that read through `whenReadable` and used up their budget for this turn.

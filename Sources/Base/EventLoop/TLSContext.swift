@@ -7,7 +7,6 @@ package struct TLSInfo: Hashable, Sendable {
     package let protocolVersion: String
     /// For example `TLS_AES_256_GCM_SHA384`.
     package let cipher: String
-    package let cipherBits: Int
     /// The server name that the client sent (SNI). It is set on both the client and the server.
     package let serverName: String?
     /// Whether this side required verification of the peer's certificate, and it succeeded.

@@ -163,7 +163,6 @@ package final class TLSStream {
         info = TLSInfo(
             protocolVersion: String(cString: SSL_get_version(ssl)),
             cipher: SSL_CIPHER_get_name(cipher).map { String(cString: $0) } ?? "?",
-            cipherBits: Int(SSL_CIPHER_get_bits(cipher, nil)),
             serverName: SSL_get_servername(ssl, TLSEXT_NAMETYPE_host_name).map { String(cString: $0) },
             verified: isVerified, resumed: SSL_session_reused(ssl) == 1, peerCertificate: peer)
         return .done

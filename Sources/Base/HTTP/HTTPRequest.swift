@@ -32,8 +32,6 @@ package struct HTTPRequest: Sendable {
         self.body = body
     }
 
-    package func queryValue(_ name: String) -> String? { query.first { $0.name == name }?.value }
-
     /// The client's address: the last one in `X-Forwarded-For` that is not a trusted proxy. Each proxy appends its peer's address,
     /// so the client can forge only the addresses before its own.
     package func clientAddress(behind proxies: [AddressRange]) -> String {

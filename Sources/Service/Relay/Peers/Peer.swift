@@ -18,20 +18,15 @@ final class Peer {
     var incomingConnection: PeerConnection?
     /// When data last arrived from the peer, on either connection.
     var lastReceivedAt = Instant(nanoseconds: 0)
-    /// When the peer last connected or disconnected.
-    var stateChangedAt: WallTime
-    var protocolVersions: ClosedRange<UInt32>?
-    var formatVersions: ClosedRange<UInt32>?
     /// The `Now.monotonicOrigin` of the wall clock in the peer's last `Hello`.
     var clockOrigin: WallTime?
     /// Links that wait for the dialed connection to end.
     private var disconnectWaiters: [Waiter] = []
 
-    init(_ id: ReplicaID, address: String, stateChangedAt: WallTime) {
+    init(_ id: ReplicaID, address: String) {
         self.id = id
         self.address = address
         verifiedEndpoint = SocketAddress(address)
-        self.stateChangedAt = stateChangedAt
     }
 
     var isConnected: Bool { outgoingConnection != nil || incomingConnection != nil }
@@ -75,11 +70,7 @@ package struct PeerStatus: Hashable, Sendable {
     package var hasOutgoingConnection: Bool
     /// The incoming connection is established.
     package var hasIncomingConnection: Bool
-    /// When the peer last connected or disconnected; nil if no node has answered at this address.
-    package var stateChangedAt: WallTime?
     package var incarnation: UInt64?
-    package var protocolVersions: ClosedRange<UInt32>?
-    package var formatVersions: ClosedRange<UInt32>?
     /// How far the peer's wall clock is ahead of ours, according to its last `Hello`.
     package var clockOffset: Duration?
     /// Why this node cannot connect to the peer.

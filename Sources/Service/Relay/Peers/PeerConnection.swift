@@ -13,7 +13,6 @@ final class PeerConnection {
 
     let peer: Peer
     let incarnation: UInt64
-    let origin: Origin
     let connection: Connection
     /// The fingerprint of the cluster secret that authenticated this connection.
     let secretFingerprint: String
@@ -29,15 +28,12 @@ final class PeerConnection {
     /// Why this node closed the connection. It overrides whatever the reading task observes.
     private var closeReason: PeerDeathDetector.DisconnectReason?
 
-    init(
-        _ greeted: GreetedConnection, with peer: Peer, origin: Origin, _ peers: Peers
-    ) {
+    init(_ greeted: GreetedConnection, with peer: Peer, _ peers: Peers) {
         connection = greeted.connection
         secretFingerprint = greeted.secretFingerprint
         incarnation = greeted.hello.incarnation
         reader = greeted.reader
         self.peer = peer
-        self.origin = origin
         self.peers = peers
     }
 

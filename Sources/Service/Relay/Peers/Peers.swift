@@ -132,7 +132,7 @@ package final class Peers {
         else {
             return
         }
-        if peers[peer] == nil { peers[peer] = Peer(peer, address: address, stateChangedAt: Clock.wall()) }
+        if peers[peer] == nil { peers[peer] = Peer(peer, address: address) }
         dial(target, of: peer)
     }
 
@@ -256,10 +256,9 @@ package final class Peers {
     /// Attaches a connection to its peer after the handshake, replacing any older one in the same direction.
     func adopt(_ greeted: GreetedConnection, _ origin: PeerConnection.Origin) -> PeerConnection {
         let (now, hello) = (Clock.now(), greeted.hello)
-        let peer = peers[hello.from] ?? Peer(hello.from, address: hello.address, stateChangedAt: now.wall)
+        let peer = peers[hello.from] ?? Peer(hello.from, address: hello.address)
         peers[hello.from] = peer
         let isNew = !peer.isConnected
-        if isNew || hello.incarnation > peer.incarnation { peer.stateChangedAt = now.wall }
         closeSuperseded(peer, hello.incarnation, origin, now.instant)
         if let endpoint = endpoint(greeted, origin) {
             peer.verifiedEndpoint = endpoint
@@ -268,10 +267,8 @@ package final class Peers {
         }
         peer.incarnation = hello.incarnation
         peer.address = hello.address
-        peer.protocolVersions = hello.protocols
-        peer.formatVersions = hello.formats
         peer.lastReceivedAt = now.instant
-        let adopted = PeerConnection(greeted, with: peer, origin: origin, self)
+        let adopted = PeerConnection(greeted, with: peer, self)
         switch origin {
         case .dialed: peer.outgoingConnection = adopted
         case .accepted: peer.incomingConnection = adopted
@@ -342,7 +339,6 @@ package final class Peers {
 
     func handleRepeatedHello(_ peer: Peer, _ hello: Hello) {
         guard hello.from == peer.id, hello.incarnation == peer.incarnation else { return }
-        peer.protocolVersions = hello.protocols
         adoptPeerClusterVersion(hello)
         compareClocks(peer, hello)
     }
@@ -378,7 +374,6 @@ package final class Peers {
             return  // already replaced or detached
         }
         guard !peer.isConnected, !isStopped else { return }
-        peer.stateChangedAt = Clock.wall()
         logHandler("peer-lost", .warning, [.init("peer", peer.id.node), .init("reason", end.displayText)])
         feed(.disconnected(peer.id, end))
     }
@@ -431,8 +426,7 @@ package final class Peers {
             PeerStatus(
                 id: peer.id, address: peer.address, hasOutgoingConnection: peer.outgoingConnection != nil,
                 hasIncomingConnection: peer.incomingConnection != nil,
-                stateChangedAt: peer.stateChangedAt, incarnation: peer.incarnation == 0 ? nil : peer.incarnation,
-                protocolVersions: peer.protocolVersions, formatVersions: peer.formatVersions,
+                incarnation: peer.incarnation == 0 ? nil : peer.incarnation,
                 clockOffset: peer.clockOrigin.map { $0 - Clock.systemNow().monotonicOrigin },
                 dialFailure: peer.outgoingConnection != nil
                     ? nil : HostPort(text: peer.address).flatMap { dialers[$0]?.lastDialFailure },

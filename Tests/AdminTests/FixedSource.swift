@@ -283,7 +283,7 @@ extension FixedSource {
                 NodeStatus.DestinationStatus(
                     domain: "example.net", parked: 2, since: time, gap: .seconds(40), lastReply: "451 4.4.1 no answer")
             ], journals: [], peers: [], takeovers: [],
-            drainedNodes: [], disabledUpstreams: [], newJournalReplicaCount: 1, diskFree: .gibibytes(70),
+            drainedNodes: [], disabledUpstreams: [], diskFree: .gibibytes(70),
             diskTotal: .gibibytes(100),
             problems: [], counters: counters)
     }
@@ -367,7 +367,6 @@ final class FixedCluster: Sendable {
                 state.status.journals = replicas.enumerated().map { number, owner in
                     FixedSource.journal(UInt64(number), number == index ? .owner : .replica, owner: owner, on: replicas)
                 }
-                state.status.newJournalReplicaCount = 3
                 state.status.queue.messages = 1
             }
         }

@@ -13,9 +13,7 @@ struct ScanTests {
                 for mode in [DamagePolicy.stop, .resynchronize] {
                     let scanned = try scan(recorded.bytes + [UInt8](repeating: 0, count: zeros), mode, window: window)
                     #expect(scanned.offsets == recorded.offsets.dropLast())
-                    #expect(
-                        scanned.result.intactPrefixEnd == UInt64(recorded.bytes.count)
-                            && scanned.result.highestEpoch == 2)
+                    #expect(scanned.result.intactPrefixEnd == UInt64(recorded.bytes.count))
                     #expect(scanned.result.damagedRanges.isEmpty && !scanned.result.hasFramesAfterDamage)
                     for (index, frame) in scanned.frames.enumerated() {
                         #expect(frame.record == recorded.located(index) && frame.end == recorded.offsets[index + 1])

@@ -69,8 +69,6 @@ package struct Damage: Hashable, Sendable, CustomStringConvertible {
 package struct ScanResult: Hashable, Sendable {
     /// The end of the unbroken run of intact frames from the start. The file is truncated or appended to here.
     package var intactPrefixEnd: UInt64
-    /// The highest epoch of the frames before `end`.
-    package var highestEpoch: UInt64
     /// The damaged ranges in file order. Without `resynchronize` there is at most one.
     package var damagedRanges: [Damage]
     /// The end of the last intact frame, which may lie beyond the damage.
@@ -111,7 +109,7 @@ package func scanJournal(
     var scanner = Scanner(
         journal: journal, maximumReadSize: max(window, FrameHeader.size), fileLength: length, epoch: epoch)
     var progress = Progress(
-        result: ScanResult(intactPrefixEnd: start, highestEpoch: epoch, damagedRanges: [], lastIntactFrameEnd: start))
+        result: ScanResult(intactPrefixEnd: start, damagedRanges: [], lastIntactFrameEnd: start))
     var position = start
     scan: while true {
         switch try scanner.examine(position, read) {
@@ -198,10 +196,7 @@ private struct Progress {
             pendingPunchedFrames = []
         }
         result.lastIntactFrameEnd = scanned.end
-        if result.damagedRanges.isEmpty {
-            result.intactPrefixEnd = scanned.end
-            result.highestEpoch = scanned.header.epoch
-        }
+        if result.damagedRanges.isEmpty { result.intactPrefixEnd = scanned.end }
         try frame(scanned)
     }
 

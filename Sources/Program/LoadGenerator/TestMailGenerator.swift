@@ -9,7 +9,6 @@ struct TestMailGenerator {
     let runName: String
     private let from: String
     private let to: [String]
-    private let size: Int
     /// Several different bodies, so that a message delivered with another's body is detected.
     private var bodies: [[UInt8]] = []
     private static let bodyVariantCount = 8
@@ -18,7 +17,6 @@ struct TestMailGenerator {
         self.runName = runName
         self.from = from
         self.to = to
-        self.size = size
         var random = SeededRandom(seed: seed)
         for _ in 0..<TestMailGenerator.bodyVariantCount { bodies.append(TestMailGenerator.body(size: size, &random)) }
     }

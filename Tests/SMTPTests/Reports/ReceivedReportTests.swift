@@ -15,7 +15,6 @@ struct ReceivedReportTests {
     func postfix() throws {
         let report = try report(ReportSamples.postfix)
         #expect(report.kind == .deliveryStatus)
-        #expect(report.reportingHost == "mx.example.org")
         #expect(text(report.originalMessageID) == "<8f1c@shop.example>")
         #expect(text(report.originalSender) == "b+tag@b.example.net")
         let recipient = try #require(report.recipients.first)
@@ -40,7 +39,6 @@ struct ReceivedReportTests {
         #expect(report.recipients[0].status == EnhancedCode(5, 2, 2))
         #expect(report.recipients[1].code == nil)
         #expect(text(report.recipients[1].text) == "no route to host")
-        #expect(report.originalEnvelopeID == "QQ314159")
     }
 
     @Test("a complaint (RFC 5965 §B)")

@@ -93,11 +93,6 @@ extension Node {
         applyDrainRequest(record: records.value(RecordKey.drain(configuration.replica.node), at: now.wall))
     }
 
-    /// The record with this key, including its writer and time; nil if it is missing, removed or expired.
-    package func visibleRecord(_ key: String, at now: Now) -> ClusterRecord? {
-        records.visibleRecord(key, at: now.wall)
-    }
-
     /// Writes records for which nobody waits. Returns false if there is no room; status then reports `records-full`.
     @discardableResult
     mutating func writeInternalRecords(_ writes: [RecordWrite], logging event: LogEvent? = nil) -> Bool {

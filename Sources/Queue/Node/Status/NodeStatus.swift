@@ -117,8 +117,6 @@ package struct NodeStatus: Sendable {
     package var versions = VersionGate()
     /// The number of addresses that are banned from logging in.
     package var bans = 0
-    /// The number of replicas that a new journal would have; 0 if none can be opened.
-    package var newJournalReplicaCount: Int
     package var diskFree: ByteCount
     package var diskTotal: ByteCount
     package var problems: [Problem]
@@ -187,7 +185,6 @@ extension Node {
             disabledUpstreams: records.names(prefix: RecordKey.upstreamPrefix, suffix: "/off", at: now),
             rules: rulesInForce(at: now), versions: versions.gate,
             bans: banCount(at: now),
-            newJournalReplicaCount: replicasForNewJournal(now)?.count ?? 0,
             diskFree: diskSpace.free, diskTotal: diskSpace.total,
             problems: problems(queue, count.stormMail, at: now),
             counters: statistics.allCounters(namedBy: router),

@@ -93,24 +93,18 @@ struct ResultKind: Hashable, Sendable {
     func hash(into hasher: inout Hasher) { hasher.combine((lane?.number ?? -1) << 16 | Int(provider.number)) }
 }
 
-/// An upstream's results of each kind since the start of the process.
+/// An upstream's sent, deferred and bounced results since the start of the process.
 struct ResultTotals: Sendable {
     private(set) var sent: UInt64 = 0
     private(set) var deferred: UInt64 = 0
     private(set) var bounced: UInt64 = 0
-    private(set) var expired: UInt64 = 0
-    private(set) var uncertain: UInt64 = 0
-    private(set) var suppressed: UInt64 = 0
 
     mutating func add(_ status: LogEvent.Result.Status) {
         switch status {
         case .sent: sent += 1
         case .deferred: deferred += 1
         case .bounced: bounced += 1
-        case .expired: expired += 1
-        case .uncertain: uncertain += 1
-        case .suppressed: suppressed += 1
-        case .held, .cancelled: break
+        case .expired, .uncertain, .suppressed, .held, .cancelled: break
         }
     }
 }

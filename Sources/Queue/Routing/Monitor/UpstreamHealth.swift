@@ -394,8 +394,6 @@ package struct UpstreamHealth: Sendable {
     /// Sets the names of the live nodes, including this one.
     package mutating func updateNodes(alive: [String]) { probes.liveNodeNames = alive.sorted() }
 
-    package mutating func forget(node: String) { probes.forget(node) }
-
     /// Each peer's latest report on the upstream, sorted by node name, for display.
     package func peerReports() -> [(node: String, isDown: Bool, reason: String)] {
         probes.peerReports.sorted { $0.key < $1.key }.map { ($0.key, $0.value.downSince != nil, $0.value.reason) }

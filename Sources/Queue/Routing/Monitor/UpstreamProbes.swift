@@ -167,11 +167,6 @@ struct UpstreamProbes: Hashable, Sendable {
         peerReports[node] = view
         return view
     }
-
-    mutating func forget(_ node: String) {
-        encodedPeerReports[node] = nil
-        peerReports[node] = nil
-    }
 }
 
 extension UpstreamProbes.NodeReport {

@@ -79,8 +79,6 @@ package struct Reputation: Sendable {
     /// Per upstream, the current weight of an unconfirmed 250.
     var unconfirmedAcceptWeights: [Double]
     var nodes: [KnownNode] = []
-    /// Hashes of the names of the live nodes, including this one. Empty until `nodes(alive:)` is called.
-    var liveNodeHashes: [UInt64] = []
     var publications: [PublishState]
     var nextSweep = Instant(nanoseconds: .min)
     private var pendingEvents: [ReputationEvent] = []

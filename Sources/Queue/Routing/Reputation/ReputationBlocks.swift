@@ -71,8 +71,7 @@ extension Reputation {
             return chance.next()
         }
         let mine = rank(myHash)
-        let others =
-            liveNodeHashes.isEmpty ? nodes.filter { now - $0.lastHeardAt < .minutes(1) }.map(\.hash) : liveNodeHashes
+        let others = nodes.filter { now - $0.lastHeardAt < .minutes(1) }.map(\.hash)
         var turn = 0
         for hash in others where hash != myHash && rank(hash) < mine {
             turn += 1

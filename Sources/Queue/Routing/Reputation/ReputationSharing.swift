@@ -11,9 +11,6 @@ extension Reputation {
     /// A pair whose counts are below this is not published.
     private static let minimumPublishedCount = 0.1
 
-    /// Sets the live nodes, including this one, which take turns at probing.
-    package mutating func updateNodes(alive names: [String]) { liveNodeHashes = names.map { Reputation.hash($0.utf8) } }
-
     // MARK: Publishing
 
     /// The gossip records `reputation/UPSTREAM` that are due for an update. Call this at every heartbeat.

@@ -38,8 +38,6 @@ final class Deliveries: ProblemSource {
         reload(upstreams, try Deliveries.loadTLSSettings(upstreams), hostname: hostname)
     }
 
-    var connectionCount: Int { connections.count }
-
     /// Reads each upstream's certificate, key and CA files for `reload`. May be called from any thread.
     static func loadTLSSettings(_ upstreams: [Upstream]) throws(TLSConfigurationError) -> [String: UpstreamTLS] {
         var result: [String: UpstreamTLS] = [:]

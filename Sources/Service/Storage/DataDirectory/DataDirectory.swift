@@ -68,7 +68,6 @@ package final class DataDirectory: Sendable {
 
     package var journalsPath: String { path + "/journals" }
     package var historyPath: String { path + "/history" }
-    package var adminSocketPath: String { path + "/admin.sock" }
     package var reservePath: String { path + "/reserve" }
 
     /// Creates the directory if necessary, and locks it.

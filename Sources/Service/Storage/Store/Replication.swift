@@ -137,11 +137,6 @@ struct Replication: Sendable {
         1 + peers.values.count(where: agrees) > (peers.count + 1) / 2
     }
 
-    /// The peers that have announced changes, but whose log this node has never read to its end.
-    var peersInInitialSync: Set<String> {
-        Set(peers.filter { $0.value.behindSince != nil && $0.value.appliedHead == ChangeLogCursor() }.keys)
-    }
-
     /// The peers whose announced changes this node has applied completely.
     var caughtUpPeers: Set<String> { Set(peers.filter { $0.value.head == $0.value.appliedHead }.keys) }
 

@@ -38,8 +38,6 @@ package final class Store: @unchecked Sendable {
         package var entryCounts: [String: Int] = [:]
         /// The peers whose changes this node has applied completely.
         package var caughtUpPeers: Set<String> = []
-        /// The peers whose logs this node is still reading for the first time since it opened its file.
-        package var peersInInitialSync: Set<String> = []
         /// An upper bound on the changes still to fetch from the peer that is furthest ahead.
         package var changesToFetch = 0
         /// An upper bound on the changes still to fetch, for each peer that has been ahead for `backlogReportDelay`.
@@ -395,12 +393,12 @@ package final class Store: @unchecked Sendable {
         }
         for (message, peer) in replica.outbox { environment.send(message.encoded, peer) }
         (replica.changedEntries, replica.outbox) = ([], [])
-        let (caughtUp, unread) = (replica.replication.caughtUpPeers, replica.replication.peersInInitialSync)
+        let caughtUp = replica.replication.caughtUpPeers
         let backlog = replica.replication.backlog(since: now.instant + (.zero - Store.backlogReportDelay))
         let changesToFetch = replica.replication.backlog(since: now.instant).values.max() ?? 0
         publishedStatus.withLock {
             $0.changesToFetch = changesToFetch
-            ($0.caughtUpPeers, $0.peersInInitialSync, $0.backlogByPeer) = (caughtUp, unread, backlog)
+            ($0.caughtUpPeers, $0.backlogByPeer) = (caughtUp, backlog)
         }
     }
 

@@ -11,8 +11,7 @@ extension Simulation {
         let count = transaction.request.recipients.count
         onTransaction?(
             StartedTransaction(
-                messageStatus: transaction.message, upstream: settings.name, recipientCount: count, at: scheduler.now,
-                attempt: transaction.attempt))
+                messageStatus: transaction.message, upstream: settings.name, recipientCount: count, at: scheduler.now))
         onTransactionBegun?(transaction, link.machine)
         if count == 0 || count > settings.maximumRecipients { fail("\(name) with \(count) recipients") }
         if link.transactions.count >= 2 { fail("\(name) behind two others") }

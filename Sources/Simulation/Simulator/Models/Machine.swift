@@ -10,8 +10,6 @@ final class Machine {
     struct Peer {
         var connectionNumber: UInt64
         var replica: ReplicaID
-        /// The incarnation in the peer's `Hello`.
-        var incarnation: UInt64
         /// The active cluster version in the peer's latest `Hello`.
         var version: UInt32
         /// The arrival time of the last message sent, which keeps messages in order unless reordering is enabled.

@@ -173,7 +173,6 @@ extension Simulation {
         link.server.reversePath = path
         let words = String(decoding: line, as: UTF8.self).split(separator: " ")
         link.server.isEightBit = words.contains("BODY=8BITMIME")
-        link.server.isInternationalized = words.contains("SMTPUTF8")
         link.server.requiresTLS = words.contains("REQUIRETLS")
         let offers = link.server.offeredCapabilities
         for word in words.dropFirst(2) {

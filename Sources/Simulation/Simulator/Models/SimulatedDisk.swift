@@ -73,7 +73,6 @@ final class SimulatedDisk {
     var isNewCluster = true
     /// The store's suppressions by key, including removed ones.
     var suppressions: [String: ClusterRecord] = [:]
-    private(set) var setAsideJournals: Set<JournalID> = []
     private(set) var queue: [Operation] = []
     private(set) var operationsInProgress: [Operation]?
     /// The operations that wait for free space on a full disk.
@@ -249,7 +248,6 @@ extension SimulatedDisk {
         case .setAsideForRequeue(let journal): files[journal] = nil
         case .setAsideAsDamaged(let journal):
             if files[journal] == nil { recordInvalidRequest("\(journal.abbreviation) set aside, which does not exist") }
-            setAsideJournals.insert(journal)
             files[journal] = nil
             promises[journal] = nil
         case .read(let request):

@@ -91,8 +91,7 @@ extension Simulation {
         let connection = random.next()
         for (near, far) in [(a, b), (b, a)] {
             near.peers[far.index] = Machine.Peer(
-                connectionNumber: connection, replica: far.replica, incarnation: far.incarnation,
-                version: far.advertisedVersions.lowerBound)
+                connectionNumber: connection, replica: far.replica, version: far.advertisedVersions.lowerBound)
             enqueueEvent(near, .cluster(.peerConnected(far.replica, incarnation: far.incarnation)))
             replicate(Array(far.disk.suppressions.values), to: near)
         }

@@ -134,7 +134,6 @@ struct ServerSessionState {
     var reversePath: [UInt8]?
     var hasMailCommand = false
     var isEightBit = false
-    var isInternationalized = false
     var offeredCapabilities = Capabilities()
     /// MAIL had REQUIRETLS.
     var requiresTLS = false
@@ -153,7 +152,6 @@ struct ServerSessionState {
         content = []
         transaction = nil
         isEightBit = false
-        isInternationalized = false
         requiresTLS = false
         recipientParameters = [:]
     }

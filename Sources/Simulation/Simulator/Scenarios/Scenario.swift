@@ -10,7 +10,6 @@ extension Simulation {
         package var upstream: String
         package var recipientCount: Int
         package var at: Instant
-        package var attempt: UInt32
     }
 
     /// Creates a run without random clients or faults.

@@ -42,9 +42,6 @@ package struct ReceivedReport: Hashable, Sendable {
     package var originalMessageID: [UInt8] = []
     /// The original message's envelope sender; empty if the report omits it.
     package var originalSender: [UInt8] = []
-    /// The original message's ENVID (RFC 3461); empty if the report omits it.
-    package var originalEnvelopeID = ""
-    package var reportingHost = ""
     /// `abuse`, `not-spam`, `auto-reply` …; empty for a delivery status.
     package var feedbackType = ""
     /// The original message's header as returned, unstuffed; at most `DeliveryReport.maximumReturnedHeaderSize` bytes.
@@ -113,9 +110,6 @@ package struct ReceivedReport: Hashable, Sendable {
                 || group.value("action") != nil
             {
                 recipients.append(ReceivedReport.recipient(group))
-            } else if let host = group.value("reporting-mta") {
-                reportingHost = String(ReceivedReport.withoutTypePrefix(host).prefix(255))
-                originalEnvelopeID = group.value("original-envelope-id") ?? ""
             }
         }
     }
@@ -158,8 +152,6 @@ package struct ReceivedReport: Hashable, Sendable {
         feedbackType = String(type.lowercased().prefix(64))
         kind = ReceivedReport.isComplaint(feedbackType: feedbackType) ? .complaint : .informational
         originalSender = ReceivedReport.mailbox(fields.value("original-mail-from") ?? "")
-        originalEnvelopeID = fields.value("original-envelope-id") ?? ""
-        reportingHost = ReceivedReport.host(ReceivedReport.withoutTypePrefix(fields.value("reporting-mta") ?? ""))
         for named in fields.values("original-rcpt-to").prefix(ReceivedReport.maximumRecipients) {
             var recipient = Recipient()
             recipient.original = ReceivedReport.mailbox(named)

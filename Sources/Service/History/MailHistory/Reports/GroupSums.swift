@@ -6,7 +6,6 @@ package struct GroupSums: Hashable, Sendable {
 
     package init() {}
 
-    package var count: Int { encodedSums.count }
     package var isEmpty: Bool { encodedSums.isEmpty }
 
     package var all: some Sequence<(name: String, sums: OutcomeSums)> {

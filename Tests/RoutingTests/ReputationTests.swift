@@ -272,8 +272,6 @@ struct ReputationTests {
         #expect(abs(factor(a, at: later) - halved * halved) < 1e-6)
         tell(&b, "b", &a, at: later)
         #expect(abs(factor(a, at: later) - halved * halved) < 1e-2, "the same, not twice")
-        a.forget(node: "b")
-        #expect(factor(a, at: later) == 1)
     }
 
     @Test("a record that is told twice is no news: its evidence keeps its age")

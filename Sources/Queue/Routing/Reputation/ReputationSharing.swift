@@ -167,28 +167,8 @@ extension Reputation {
             name: node, hash: Reputation.hash(node.utf8), lastHeardAt: now,
             lastRecordHashes: Array(repeating: 0, count: upstreams.count),
             publishedSlots: Array(repeating: [], count: upstreams.count))
-        // Reuse the entry of a forgotten node.
-        if let gone = nodes.firstIndex(where: { $0.name.isEmpty }) {
-            nodes[gone] = new
-            return gone
-        }
         guard nodes.count < Reputation.maximumNodes else { return nil }
         nodes.append(new)
         return nodes.count - 1
-    }
-
-    /// Removes the counts of a node that has left the cluster permanently. A node that is only down keeps its counts, which decay.
-    package mutating func forget(node: String) {
-        guard let number = nodes.firstIndex(where: { $0.name == node }), !node.isEmpty else { return }
-        for slots in nodes[number].publishedSlots {
-            for slot in slots {
-                pairs[Int(slot)].replace(
-                    node: number, with: nil, halfLivesPerNanosecond, at: pairs[Int(slot)].clusterTallyUpdatedAt)
-                refreshFactorCache(Int(slot))
-            }
-        }
-        nodes[number].name = ""
-        nodes[number].publishedSlots = upstreams.map { _ in [] }
-        nodes[number].lastRecordHashes = upstreams.map { _ in 0 }
     }
 }

@@ -19,6 +19,9 @@ let strict: [SwiftSetting] = [
     // Functions that have grown to this many blocks take nothing more in. With the default of 400 the compiler needs 226 s of
     // processor time for `Node`, with this 138 s. It costs at most 3 % of a message's instructions (2026-12).
     .unsafeFlags(["-Xllvm", "-sil-inline-overall-caller-block-limit=40"], .when(configuration: .release)),
+    // By default the compiler saves code size by copying a struct of medium size as a whole, with every reference in it, even to
+    // read one field.
+    .unsafeFlags(["-Xfrontend", "-disable-aggressive-reg2mem"], .when(configuration: .release)),
     // Keeps LLVM's dead store elimination within one basic block. Across blocks, Swift 6.3.1 can drop the first store to an async
     // function's result: `var all = …; for await … { all[i] = … }; return all` returned garbage if the loop did not run.
     .unsafeFlags(["-Xllvm", "-dse-memoryssa-otherbb-cost=1000"], .when(configuration: .release)),

@@ -2,6 +2,8 @@ internal import Primitives
 
 /// How a connection moves its socket to a `LoopPool`, and then reads and writes through a `SocketProxy`.
 extension Connection {
+    package var isPooled: Bool { proxy != nil }
+
     /// Moves the socket to `workerPool`, if possible. Returns the socket's proxy, or nil if the socket is still on this loop.
     @discardableResult
     func moveToPool() -> SocketProxy? {
@@ -18,11 +20,11 @@ extension Connection {
     /// Runs `work` on the loop that has the socket, which saves passing each read between two threads. `work` receives a connection
     /// that holds this connection's unread input, and must not write to it.
     ///
-    /// - Precondition: No read is outstanding. A read that has timed out is still outstanding, because the pool keeps waiting.
+    /// - Precondition: `isPooled`, and no read is outstanding. One that has timed out still is, because the pool keeps waiting.
     package func runOnSocketLoop<Value: Sendable>(
         _ work: @escaping @Sendable (Connection) async throws(ConnectionError) -> Value
     ) async throws(ConnectionError) -> Value {
-        guard let proxy else { return try await work(self) }
+        guard let proxy else { preconditionFailure("the socket is on this loop") }
         precondition(!proxy.isReading, "an earlier read would take the input")
         sendQueued()
         let unread = PooledSocket.Input(.wouldBlock, from: self)

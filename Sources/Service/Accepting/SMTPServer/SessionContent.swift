@@ -65,12 +65,18 @@ extension SMTPSession {
         (reader.message, reader.remainingChunkBytes) = (message, chunk)
         reader.activity = quarantine.activityScope.activity
         defer { reader.message = nil }
-        @Sendable func receive(_ connection: Connection) async throws(ConnectionError) -> Bool {
-            try await reader.receive(from: connection, until: end, pipeline)
-        }
         do throws(ConnectionError) {
-            // Read untrusted clients on the session's own loop, because `closeIfSlowDuringOverload` checks their data rate there.
-            while try await !(isUntrusted ? receive(connection) : connection.runOnSocketLoop(receive)) {
+            while true {
+                // Read untrusted clients on the session's own loop, because `closeIfSlowDuringOverload` checks their data rate there.
+                let isComplete =
+                    if isUntrusted || !connection.isPooled {
+                        try await reader.receive(from: connection, until: end, pipeline)
+                    } else {
+                        try await connection.runOnSocketLoop { socket throws(ConnectionError) in
+                            try await reader.receive(from: socket, until: end, pipeline)
+                        }
+                    }
+                if isComplete { return }
                 await message.spillToSpoolIfNeeded()
             }
         } catch {

@@ -14,7 +14,7 @@ func fuzzReply(_ bytes: [UInt8]) throws(Broken) {
         _ = ReplyClassifier.standard.classify(reply, at: .rcpt, provider: nil, quoting: quoted)
     }
     guard let id = QuotedReply.remoteID(ofAccepting: bytes[...]) else { return }
-    try expect(!id.isEmpty && !id.contains(0x20), "the queue id \(id) is not one word")
+    try expect(!id.isEmpty && !id.utf8.contains(0x20), "the queue id \(id) is not one word")
 }
 
 private func replies(in reads: [[UInt8]]) -> (replies: [Reply], failure: String) {

@@ -147,9 +147,7 @@ struct SpokenReplyTests {
             ("Ok: queued as <AbC-1_x>", "AbC-1_x"), ("Great success", nil), ("OK", nil), ("", nil), ("queued as", nil),
         ] as [(String, String?)])
     func remoteID(_ text: String, _ expected: String?) {
-        #expect(
-            QuotedReply.remoteID(ofAccepting: ArraySlice(text.utf8)).map { String(decoding: $0, as: UTF8.self) }
-                == expected)
+        #expect(QuotedReply.remoteID(ofAccepting: ArraySlice(text.utf8)) == expected)
     }
 
     @Test("any queue id is found in each form of reply", arguments: 1...20 as ClosedRange<UInt64>)
@@ -163,7 +161,7 @@ struct SpokenReplyTests {
             "<a@example.com> [InternalId=\(text)] Queued mail for delivery", "OK <\(text)> [Hostname=mx.example]",
             "\(text) Message accepted for delivery",
         ] {
-            #expect(QuotedReply.remoteID(ofAccepting: ArraySlice(reply.utf8)) == id, "\(reply)")
+            #expect(QuotedReply.remoteID(ofAccepting: ArraySlice(reply.utf8)) == text, "\(reply)")
         }
     }
 

@@ -207,12 +207,10 @@ package final class FeedbackRecorder: Sendable {
         if !isTagged, form.echoesMessageIDHeader { names.append(.message(sent.message)) }
         let remoteID = QuotedReply.remoteID(ofAccepting: reply[...])
         if form.reportsPerTransaction {
-            let id = remoteID ?? messageID
-            return names + (id.isEmpty ? [] : [.transaction(String(decoding: id, as: UTF8.self), upstream: upstream)])
+            let id = remoteID ?? String(decoding: messageID, as: UTF8.self)
+            return names + (id.isEmpty ? [] : [.transaction(id, upstream: upstream)])
         }
-        if form != .mailgun, let remoteID {
-            names.append(.remoteID(String(decoding: remoteID, as: UTF8.self), upstream: upstream))
-        }
+        if form != .mailgun, let remoteID { names.append(.remoteID(remoteID, upstream: upstream)) }
         if !hasMailbox, !messageID.isEmpty {
             names.append(.messageID(String(decoding: messageID, as: UTF8.self), upstream: upstream))
         }

@@ -72,9 +72,7 @@ package struct MailRow: Hashable, Sendable {
         var text = Array(reply.utf8)[...]
         if text.starts(with: "2.".utf8) { text = text.drop { $0 != 0x20 }.dropFirst() }
         // "Great success" is Mailgun's reply. Its logs and events identify a message by the Message-ID.
-        guard text.elementsEqual("Great success".utf8) else {
-            return QuotedReply.remoteID(ofAccepting: text).map { String(decoding: $0, as: UTF8.self) }
-        }
+        guard text.elementsEqual("Great success".utf8) else { return QuotedReply.remoteID(ofAccepting: text) }
         return messageID.isEmpty ? nil : MailRow.withoutBrackets(messageID)
     }
 

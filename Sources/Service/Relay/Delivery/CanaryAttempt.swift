@@ -21,7 +21,7 @@ package struct CanaryAttempt: Codable, Hashable, Sendable {
         switch result.outcome {
         case .delivered(let reply):
             (state, text) = (.accepted, reply.description)
-            remoteID = QuotedReply.remoteID(ofAccepting: reply.text[...]).map { String(decoding: $0, as: UTF8.self) }
+            remoteID = QuotedReply.remoteID(ofAccepting: reply.text[...])
         case .failed(let reply): (state, text) = (.refused, "\(result.stage): \(reply)")
         case .deferred(let reply): text = "\(result.stage): \(reply)"
         case .notSent(let reason, let reply): text = "\(result.stage): \(reply?.description ?? reason.description)"

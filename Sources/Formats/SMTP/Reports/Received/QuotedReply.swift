@@ -39,7 +39,7 @@ package struct QuotedReply: Hashable, Sendable {
     /// | `OK <ID> [Hostname=…]` | Microsoft 365 submission |
     /// | `ID Message accepted for delivery` | Sendmail, OpenSMTPD |
     /// | a UUID alone | Resend |
-    package static func remoteID(ofAccepting reply: ArraySlice<UInt8>) -> [UInt8]? {
+    package static func remoteID(ofAccepting reply: ArraySlice<UInt8>) -> String? {
         // Fast path for the most common reply, that of Postfix and SendGrid.
         let rest = reply.prefix(512).dropFirst(queuedAs.count)
         if reply.starts(with: queuedAs), rest.allSatisfy({ $0 > 0x20 }) { return trimmedID(rest) }
@@ -74,9 +74,9 @@ package struct QuotedReply: Hashable, Sendable {
     private static let queuedAs = Array("Ok: queued as ".utf8)
 
     /// The id in this word, without brackets and punctuation.
-    private static func trimmedID(_ word: ArraySlice<UInt8>) -> [UInt8]? {
+    private static func trimmedID(_ word: ArraySlice<UInt8>) -> String? {
         let bare = word.drop { $0 == 0x3c }
-        return bare.lastIndex { !isClosingPunctuation($0) }.map { Array(bare[...$0]) }
+        return bare.lastIndex { !isClosingPunctuation($0) }.map { String(decoding: bare[...$0], as: UTF8.self) }
     }
 
     private static func isClosingPunctuation(_ byte: UInt8) -> Bool {

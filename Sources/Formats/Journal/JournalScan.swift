@@ -305,31 +305,32 @@ private struct Scanner {
             let isIntact = checksum == header.bodyChecksum
             return (isIntact, !isIntact && !body.isEmpty && body.allSatisfy { $0 == 0 })
         }
-        var frame = ScannedFrame(offset: position, header: header, record: .unknown(kind: header.kind))
+        let end = position + UInt64(header.frameLength)
         guard isIntact else {
             guard isZero, header.kind == FrameKind.body.rawValue, header.flags == 0 else {
-                return .bad(.badBody, kind: header.kind, next: position + UInt64(header.frameLength))
+                return .bad(.badBody, kind: header.kind, next: end)
             }
-            frame.record = .body(StreamID(0), [])
-            frame.isPunched = true
-            return .frame(frame)
+            return .frame(
+                ScannedFrame(offset: position, header: header, record: .body(StreamID(0), []), isPunched: true))
         }
-        guard header.flags == 0 else { return .frame(frame) }
+        guard header.flags == 0 else {
+            return .frame(ScannedFrame(offset: position, header: header, record: .unknown(kind: header.kind)))
+        }
+        let record: Record
         do {
-            frame.record = try Frame.decodeRecord(
+            record = try Frame.decodeRecord(
                 kind: header.kind, body: bytes, in: body, at: bodyOffset, content: .located)
         } catch {
-            return .bad(.malformed(error.reason), kind: header.kind, next: frame.end)
+            return .bad(.malformed(error.reason), kind: header.kind, next: end)
         }
-        switch frame.record {
+        var contentRange: Range<UInt64>?
+        switch record {
         case .accept(let accept):
-            if case .range(let offset, let count) = accept.content { frame.contentRange = offset..<offset + count }
-        case .body:
-            let number = Frame.streamNumberLength(bytes, in: body)
-            frame.contentRange = bodyOffset + UInt64(number)..<frame.end
+            if case .range(let offset, let count) = accept.content { contentRange = offset..<offset + count }
+        case .body: contentRange = bodyOffset + UInt64(Frame.streamNumberLength(bytes, in: body))..<end
         default: break
         }
-        return .frame(frame)
+        return .frame(ScannedFrame(offset: position, header: header, record: record, contentRange: contentRange))
     }
 
     /// The offset of the next magic number after `position`, or the file's length if there is none.

@@ -28,19 +28,20 @@ package struct ReceivedField: Hashable, Sendable {
         }
     }
 
+    // `Optional<T>` instead of `T?` saves a copy in the initializers, as in `AcceptRecord`.
     package var hello: [UInt8]
     package var clientAddress: [UInt8]
     /// The client's reverse DNS name; empty if unknown.
     package var clientName: [UInt8]
     package var hostname: [UInt8]
     package var transport: Transport
-    package var tls: TLSInfo?
+    package var tls: Optional<TLSInfo>
     package var id: ULID
     /// Set only if the message has a single recipient: `for` must not reveal one recipient to another (RFC 5321 §7.6).
-    package var recipient: Address?
+    package var recipient: Optional<Address>
     package var time: WallTime
     /// The MT-PRIORITY that the client requested (RFC 6710 §4.1).
-    package var priority: Int8?
+    package var priority: Optional<Int8>
     /// The domain of the `Message-ID` that is generated for a message without one.
     package var messageIDDomain: [UInt8]
 
@@ -66,6 +67,7 @@ package struct ReceivedField: Hashable, Sendable {
         clientAddress = Array(client.utf8)
         clientName = []
         self.hostname = Array(hostname.utf8)
+        tls = nil
         transport = Transport(isExtended: true, isTLS: false, isAuthenticated: true, smtputf8: false, isHTTP: true)
         self.id = id
         recipient = envelope.recipients.count == 1 ? envelope.recipients[0].withASCIIDomain : nil

@@ -152,8 +152,8 @@ package struct RecentResults: Sendable {
         lastFailure = (String(reply.description.prefix(256)), now, true)
     }
 
-    /// Whether the upstream takes some mail, and refuses the rest as too fast.
-    func isRateLimiting(at now: Instant) -> Bool {
+    /// Whether the upstream takes some mail, and refuses the rest as too fast. It is `mutating` to avoid a copy for each delivery.
+    mutating func isRateLimiting(at now: Instant) -> Bool {
         failureStreak.isRateLimited && hasDelivered(since: now + (.zero - RecentResults.recentPeriod))
     }
 

@@ -96,8 +96,10 @@ extension LaneConnection {
     var mayPipeline: Bool { pipelinedAssignment == nil && capabilities.pipelining && transactionCount < messageLimit }
 
     /// The rejection to report if the upstream lacks a capability that this message needs; nil if it can carry the
-    /// message.
-    func missingCapabilityReply(for message: borrowing Message, to recipients: [UInt32], mayDowngrade: Bool) -> Reply? {
+    /// message. It is `mutating` to avoid a copy of the connection.
+    mutating func missingCapabilityReply(
+        for message: borrowing Message, to recipients: [UInt32], mayDowngrade: Bool
+    ) -> Reply? {
         if !capabilities.smtputf8, message.needsSMTPUTF8(for: recipients),
             !mayDowngrade || !message.hasASCIIEnvelope(for: recipients)
         {

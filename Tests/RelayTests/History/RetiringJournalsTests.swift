@@ -3,7 +3,8 @@ import Primitives
 import TestSupport
 import Testing
 
-@testable import Relay
+@testable import DataDirectory
+@testable import HistoryRecording
 
 @Suite("Waiting for the trace of a retired journal", .timeLimited)
 struct RetiringJournalsTests {

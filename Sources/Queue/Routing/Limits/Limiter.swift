@@ -50,6 +50,8 @@ struct Limiter: Sendable {
     /// How many requests had to wait since the last `publish`. `need` is the largest of their amounts.
     private(set) var refusalCount = 0
     private(set) var largestRefusedAmount = 0
+    /// When refused mail will ask again. Until then it counts as waiting, even if it has left its lane.
+    private var expectedDemandAt: Instant?
     /// When this node last had demand for the limit. Only limits with recent demand or a grant are published.
     var lastDemandAt: Instant?
     /// The demand and the largest refused amount at the last `publish`.
@@ -160,14 +162,17 @@ struct Limiter: Sendable {
         return Limiter.rateDemandFactor * min(due + rateMeter.lastSecondCount(at: now), secondsWorth)
     }
 
+    mutating func expectDemand(at time: Instant) { expectedDemandAt = max(expectedDemandAt ?? time, time) }
+
     /// Returns the demand accumulated since the last call, and resets it.
-    mutating func takeDemand() -> (due: Int, need: Int) {
+    mutating func takeDemand(at now: Instant) -> (due: Int, need: Int) {
         defer {
             waitingCount = 0
             refusalCount = 0
             largestRefusedAmount = 0
         }
-        lastPublishedDemand = max(waitingCount, refusalCount)
+        let isExpected = expectedDemandAt.map { now < $0 } ?? false
+        lastPublishedDemand = max(waitingCount, refusalCount, isExpected ? 1 : 0)
         lastPublishedNeed = largestRefusedAmount
         return (lastPublishedDemand, lastPublishedNeed)
     }

@@ -263,11 +263,12 @@ package struct Limits: Sendable {
         if limiters[index].kind == .day, isDailyLimitExhausted(index), let end = dayEnd {
             wait = max(wait, min(end, now + .minutes(1)))
         }
-        // Cap the wait, because the coordinator may soon enlarge this node's share in response to its demand.
+        // Cap the wait, because the coordinator may soon give this node the whole rate in response to its demand.
         if limiters[index].kind == .rate, limiters[index].share < limiters[index].totalShares {
-            let part = min(1, Double(limiters[index].share) / Double(limiters[index].equalShare(known: knownNodeCount)))
+            let part = Double(limiters[index].share) / Double(limiters[index].totalShares)
             let expected = max(min(wait - now, .days(1)) * part, Limits.retryInterval)
             wait = min(wait, now + min(expected, .minutes(1)))
+            limiters[index].expectDemand(at: wait)
         }
         until = max(until ?? wait, wait)
     }

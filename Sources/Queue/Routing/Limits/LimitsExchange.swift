@@ -54,7 +54,7 @@ extension Limits {
         var wants: [UInt64: NodeLimitReport] = [:]
         var spare: [(due: Int, id: UInt64)] = []
         for index in limiters.indices {
-            let (due, need) = limiters[index].takeDemand()
+            let (due, need) = limiters[index].takeDemand(at: now)
             guard knownNodeCount > 1 else { continue }
             let limiter = limiters[index]
             let rate = limiter.rateMeter.rate(at: now)

@@ -119,6 +119,11 @@ extension Configuration {
                     name, "expected a provider name such as \"google\", or \"*\" for each provider, got \"\(name)\"")
                 continue
             }
+            let known = Providers.builtIn.name(for: name)
+            if name != "*", known != name {
+                let remedy = known.map { "write \"\($0)\"" } ?? "use a name such as \"google\" or \"microsoft\""
+                providers.addWarning(name, "no provider has this name, so these limits apply to no mail; \(remedy)")
+            }
             guard let limits = providers.section(name, keys: ["rate", "maximumConnections"]) else { continue }
             let found = ProviderLimits(
                 rates: rates(limits), maximumConnections: limits.integer("maximumConnections", in: 1...10_000))

@@ -150,6 +150,8 @@ struct ConfigurationRoutingTests {
             "since: line 3: expected a date such as \"2026-12-01\", got \"2026-02-29\""
         ),
         (#"perProvider: { "Google!": { rate: "1/s" } }"#, "", "", "expected a provider name such as \"google\""),
+        (#"perProvider: { gmail: { rate: "1/s" } }"#, "", "", "gmail: line 3: no provider has this name"),
+        (#"perProvider: { "gmail.com": { rate: "1/s" } }"#, "", "", "apply to no mail; write \"google\""),
         (#"perProvider: { google: {} }"#, "", "", "perProvider.google: line 3: expected { rate"),
         (#"perProvider: { google: { rates: "1/s" } }"#, "", "", "rates: line 3: unknown key; did you mean rate?"),
         ("", #"{ client: "10.0.0.0/33", upstreams: ["own"] }"#, "", "client: line 5: expected an address or range"),
@@ -179,6 +181,12 @@ struct ConfigurationRoutingTests {
     func problem(upstream: String, routes: String, rest: String, message: String) {
         let found = problems(file(upstream: upstream, routes: routes, rest: rest))
         #expect(found.contains { $0.contains(message) }, "\(found)")
+    }
+
+    @Test("limits for known providers raise no warning")
+    func knownProviders() {
+        let limits = #"perProvider: { google: { rate: "1/s" }, other: { rate: "1/s" }, "*": { rate: "1/s" } }"#
+        #expect(problems(file(upstream: limits)).isEmpty)
     }
 
     @Test("keys of applications are users, too")

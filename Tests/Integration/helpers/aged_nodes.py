@@ -223,6 +223,8 @@ class AgedNode:
     def measure_once(self, reading, turn):
         request = reading.request.format(**self.samples(reading, turn))
         self.drop_caches()
+        # Periodic work, such as the review of complaints, then spoils at most one turn, which the median ignores.
+        until(self.is_asleep, "the node has finished its background work", PATIENCE)
         # Resets the peak of the resident memory (proc(5)).
         Path(f"/proc/{self.node.process.pid}/clear_refs").write_text("5")
         seconds, bytes_read, peak = self.cpu_seconds(), self.bytes_read(), self.peak_memory()
@@ -240,6 +242,15 @@ class AgedNode:
             with closing(sqlite3.connect(f"{self.node.data}/{name}/store.db", timeout=60)) as file:
                 version, = file.execute("PRAGMA user_version").fetchone()
                 file.executescript(f"PRAGMA synchronous = OFF; PRAGMA user_version = {version};")
+
+    def is_asleep(self):
+        """Whether no thread runs, or waits for a CPU or the disk."""
+        try:
+            return all("\nState:\tS" in (task / "status").read_text()
+                       for task in Path(f"/proc/{self.node.process.pid}/task").iterdir())
+        except (FileNotFoundError, ProcessLookupError):
+            # A thread has just ended.
+            return False
 
     def cpu_seconds(self):
         # The id of another process's CPU clock, as clock_getcpuclockid(3) computes it.

@@ -63,19 +63,16 @@ struct BurstTests {
         return (deliveries.map { ($0.at - world.start).inSeconds }.sorted(), world.servers.hits.count)
     }
 
-    @Test(
-        "an account's batch leaves at about its rate, with few refusals",
-        arguments: [1, 3], scaled([20], full: [3, 20]))
+    @Test("an account's batch leaves at about its rate, with few refusals", arguments: [1, 3], [3, 20])
     func batch(nodes: Int, connections: Int) throws {
-        for seed: UInt64 in scaled([1], full: [1, 2, 3]) {
+        for seed: UInt64 in 1...3 {
             let (times, refusals) = try run(Self.account, nodes: nodes, connections: connections, seed: seed)
             #expect(refusals <= 100 && times[594] < 75)
         }
     }
 
     @Test(
-        "any other takes at most twice the limit's own time, or three times on three nodes",
-        arguments: others, scaled([1], full: [1, 3]))
+        "any other takes at most twice the limit's own time, or three times on three nodes", arguments: others, [1, 3])
     func other(burst: Burst, nodes: Int) throws {
         for seed: UInt64 in scaled([1], full: [1, 2, 3]) {
             let (times, refusals) = try run(burst, nodes: nodes, seed: seed)
@@ -84,7 +81,7 @@ struct BurstTests {
         }
     }
 
-    @Test("a limit of 30 a minute takes at most half as long again", arguments: scaled([1], full: [1, 3]))
+    @Test("a limit of 30 a minute takes at most half as long again", arguments: [1, 3])
     func minuteLimit(nodes: Int) throws {
         for seed: UInt64 in scaled([1], full: [1, 2, 3]) {
             let (times, refusals) = try run(Self.perMinute, nodes: nodes, seed: seed)

@@ -5,7 +5,7 @@ import Testing
 @testable import Node
 
 @Suite(.timeLimited) struct SenderWatchTests {
-    @Test(arguments: 0..<scaled(2, full: 10), [0, 3, 10, 50, 1000, 20_000])
+    @Test(arguments: 0..<10, [0, 3, 10, 50, 1000, 20_000])
     func aLoopIsHeldWithin100Copies(seed: Int, milliseconds: Int) {
         var watches = Watches(seed)
         for number in 0..<100 {
@@ -17,7 +17,7 @@ import Testing
         #expect(watches.isHeld)
     }
 
-    @Test(arguments: 0..<scaled(1, full: 3)) func anAlertMailboxAndABacklogAreNoLoop(seed: Int) {
+    @Test(arguments: 0..<3) func anAlertMailboxAndABacklogAreNoLoop(seed: Int) {
         var watches = Watches(seed)
         for minute in Int32(0)..<1440 { watches.copy("queued by the client", date: minute * 60) }
         for host in 0..<5000 { watches.copy("host \(host % 1000) is down") }
@@ -49,7 +49,7 @@ import Testing
     }
 
     /// The reports come at once and hours later, among a trickle of other mail, after the sending node has restarted.
-    @Test(arguments: 0..<scaled(1, full: 5)) func aNewsletterWithThreePercentBouncesPasses(seed: Int) {
+    @Test(arguments: 0..<5) func aNewsletterWithThreePercentBouncesPasses(seed: Int) {
         var (watches, bounces) = (Watches(seed), [WallTime]())
         for _ in 0..<200 {
             bounces += watches.send(250, reported: 0.03, on: 0)

@@ -55,6 +55,10 @@ def renamed():
                 submit(node, MESSAGE)
             succeed(node, "reload")
             equal("reload-refused" in node.problems(), is_used, f"a refusal among {node.problems()}")
+            shown = subprocess.run([BATON, "status", "--config", node.path],
+                                   capture_output=True, text=True, check=False)
+            equal(("systemctl restart" in shown.stdout, "do not restart" in shown.stdout), (not is_used, is_used),
+                  f"the advice: {shown.stdout}{shown.stderr}")
             done = subprocess.run([BATON, "config", "check", node.path], capture_output=True, text=True, check=False)
             equal((done.returncode, "been used" in done.stdout), (int(is_used), is_used), f"the check: {done.stdout}")
 

@@ -379,13 +379,16 @@ private struct UnappliedSettings: ProblemSource {
         }
         guard !keysAwaitingRestart.isEmpty else { return }
         let names = keysAwaitingRestart.joined(separator: ", ")
+        let step: Problem.Step =
+            savedFileFault == nil
+            ? .step("restart the nodes one after another", run: "systemctl restart baton")
+            : .step("do not restart until the saved configuration is corrected", run: "baton config check")
         status.problems.append(
             Problem(
                 .restartNeeded, severity: .warning,
                 summary: "these changed settings take effect at the next start: \(names)",
                 effect: "the node uses their previous values; all other changes were applied",
-                automaticAction: "lists them until the restart",
-                remedy: [.step("restart the nodes one after another", run: "systemctl restart baton")]))
+                automaticAction: "lists them until the restart", remedy: [step]))
     }
 }
 

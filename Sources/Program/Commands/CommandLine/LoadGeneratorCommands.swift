@@ -25,7 +25,7 @@ let loadGeneratorCommands = [
             OptionSpec(
                 "resend-unanswered", nil, "also resends if the final dot got no reply, which may cause duplicates"),
             OptionSpec("timeout", "60s", "how long to wait for a reply"),
-            OptionSpec("give-up", "60s", "how long to continue while no message is accepted"),
+            OptionSpec("give-up", "60s", "how long to go on while nothing is accepted; at least --timeout"),
             OptionSpec("pipelining", "HOW", "off, envelope (default) or ahead"),
             OptionSpec("tls", nil, "uses implicit TLS, as on port 465; the certificate is not verified"),
             OptionSpec("starttls", nil, "uses STARTTLS, as on port 587; the certificate is not verified"),

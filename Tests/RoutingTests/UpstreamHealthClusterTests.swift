@@ -141,14 +141,14 @@ struct UpstreamHealthClusterTests {
         cluster.run(.seconds(20))
         cluster.cutOff = [2]
         cluster.run(.seconds(10))
-        #expect(cluster.nodes[2].isDownOnlyOnThisNode(at: cluster.now))
         #expect(cluster.nodes[2].problem(at: cluster.now) == .unreachableHere(working: ["node-0", "node-1"]))
         #expect(cluster.nodes[0].isUsable && cluster.nodes[1].isUsable)
-        #expect(
-            cluster.nodes[0].problem(at: cluster.now) == nil && !cluster.nodes[0].isDownOnlyOnThisNode(at: cluster.now))
+        #expect(cluster.nodes[0].problem(at: cluster.now) == nil)
         #expect(cluster.nodes[0].peerReports().filter(\.isDown).map(\.node) == ["node-2"])
         cluster.run(.minutes(2))
-        #expect(cluster.nodes[2].isDownOnlyOnThisNode(at: cluster.now), "as long as it lasts")
+        #expect(
+            cluster.nodes[2].problem(at: cluster.now) == .unreachableHere(working: ["node-0", "node-1"]),
+            "as long as it lasts")
         #expect(cluster.mostProbesInASecond(since: cluster.now + .minutes(-2)) <= 1)
         cluster.cutOff = []
         let returned = cluster.now
@@ -163,7 +163,7 @@ struct UpstreamHealthClusterTests {
         cluster.isUp = false
         for _ in 0..<60 {
             cluster.run(.seconds(1))
-            for node in cluster.nodes { #expect(!node.isDownOnlyOnThisNode(at: cluster.now)) }
+            for node in cluster.nodes { #expect([nil, .unreachable].contains(node.problem(at: cluster.now))) }
         }
         #expect(cluster.nodes[0].problem(at: cluster.now) == .unreachable)
     }

@@ -1,7 +1,8 @@
 import Primitives
-import SMTP
 import TestSupport
 import Testing
+
+@testable import SMTP
 
 @Suite("The trace field (RFC 5321 §4.4)", .timeLimited)
 struct ReceivedFieldTests {
@@ -124,7 +125,7 @@ struct ReceivedFieldTests {
             let time = WallTime(
                 milliseconds: Int64.random(in: -62_000_000_000_000...250_000_000_000_000, using: &random))
             var bytes: [UInt8] = []
-            bytes.appendDate(time)
+            bytes.append(atMost: 40) { $0.append(date: time) }
             #expect(String(decoding: bytes, as: UTF8.self) == time.rfc5322)
         }
     }

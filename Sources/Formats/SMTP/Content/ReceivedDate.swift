@@ -1,12 +1,9 @@
-package import Primitives
+internal import Primitives
 
 extension [UInt8] {
     mutating func append(_ text: StaticString) {
         append(contentsOf: UnsafeBufferPointer(start: text.utf8Start, count: text.utf8CodeUnitCount))
     }
-
-    /// Appends `Tue, 24 Nov 2026 12:04:31 +0000` (RFC 5322 §3.3).
-    package mutating func appendDate(_ time: WallTime) { append(atMost: 40) { $0.append(date: time) } }
 }
 
 extension TextSink {

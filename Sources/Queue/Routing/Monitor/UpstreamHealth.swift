@@ -106,10 +106,6 @@ package struct UpstreamHealth: Sendable {
         isUsable ? averages.healthFactor(at: now) : 0
     }
 
-    /// Whether the fault is specific to this node: the upstream has been down here for some seconds, while peers
-    /// reached it.
-    package func isDownOnlyOnThisNode(at now: Instant) -> Bool { !workingPeers(at: now).isEmpty }
-
     package func problem(at now: Instant) -> Problem? {
         if let loginRefusal { return .loginFailed(reply: loginRefusal) }
         guard case .down = condition else { return nil }

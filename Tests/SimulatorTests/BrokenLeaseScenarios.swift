@@ -1,11 +1,13 @@
 import Primitives
 
+@testable import Simulator
+
 /// Deliberately breaks the assumptions behind leases, so that a journal has two owners. The only permitted consequence
 /// is a duplicate delivery (`protocol.md`, 'Process death' and 'Names').
 extension Simulation {
     /// A network device resets the owner's peer connections and refuses new ones, during an SMTP dialogue. Another node
     /// takes over the journal while the owner is alive and still holds its lease.
-    package static func forgedDeathScenario(after time: Duration) -> Simulation {
+    static func forgedDeathScenario(after time: Duration) -> Simulation {
         let simulation = makeThreeNodeCluster {
             $0.faults = [.forgedDeath]
             $0.meanClusterFaultInterval = .hours(1)
@@ -23,7 +25,7 @@ extension Simulation {
 
     /// The owner's clock runs at less than half the speed of the others', and it is partitioned during an SMTP
     /// dialogue. Its lease has expired by their clocks, but not by its own.
-    package static func slowClockScenario(cutOffAfter time: Duration) -> Simulation {
+    static func slowClockScenario(cutOffAfter time: Duration) -> Simulation {
         let simulation = makeThreeNodeCluster {
             $0.exceedsClockDriftBound = true
             $0.clockRates = [0.5, 1.4, 1.5]

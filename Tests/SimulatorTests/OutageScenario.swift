@@ -1,21 +1,23 @@
 import Node
 import Primitives
 
+@testable import Simulator
+
 /// A network outage as clients see it that never retry.
 extension Simulation {
-    package struct OutageResult: Sendable {
-        package var sent = 0
-        package var refused = 0
+    struct OutageResult: Sendable {
+        var sent = 0
+        var refused = 0
         /// The messages that a takeover dropped, and that their sessions submitted again.
-        package var resubmitted = 0
+        var resubmitted = 0
         /// The messages that did not arrive exactly once, although their clients got a 250.
-        package var misdelivered = 0
+        var misdelivered = 0
     }
 
     /// Sends 50 messages a second to random nodes, from a second before the outage until a second after it.
     ///
     /// - Parameter isolated: The nodes that lose all their links.
-    package func runOutage(of isolated: Set<Int>, lasting length: Duration) -> OutageResult {
+    func runOutage(of isolated: Set<Int>, lasting length: Duration) -> OutageResult {
         let (before, start) = (totals, scheduler.now + .seconds(1))
         scheduler.after(.seconds(1)) { [unowned self] in isolate(isolated) }
         scheduler.after(.seconds(1) + length) { [unowned self] in cutOff([]) }

@@ -199,8 +199,8 @@ struct SalvageTests {
         }
     }
 
-    @Test("punched bodies are explained by the end of their message only")
-    func punched() throws {
+    @Test("a body of zeros damages its message, unless that is finished")
+    func zeroedBody() throws {
         var recorded = RecordedJournal()
         recorded.append(.body(StreamID(4), [UInt8](repeating: 66, count: 100)))
         let long = AcceptRecord(
@@ -212,11 +212,10 @@ struct SalvageTests {
         recorded.append(outcome(1, 1, .delivered))
         for byte in 32..<133 { recorded.bytes[byte] = 0 }
         for (bytes, isFinished) in [(recorded.bytes, true), (Array(recorded.bytes[..<unfinished]), false)] {
-            let scanned = try scan(bytes)
+            let scanned = try scan(bytes, .resynchronize)
             var salvage = Salvage()
             for frame in scanned.frames { salvage.add(frame) }
             let report = salvage.finish(scanned.result, tail: .damaged)
-            #expect(report.unexplainedPunches == (isFinished ? [] : [0..<133]))
             #expect(report.messagesWithDamagedContent == (isFinished ? [] : [message(1)]) && report.messages.isEmpty)
         }
     }

@@ -180,10 +180,9 @@ struct ScanTests {
                 return bytes[range] == recorded.bytes[range]
             }
             let scanned = try scan(bytes, .resynchronize, window: Int.random(in: 32...3000, using: &random))
-            let found = scanned.frames.filter { !$0.isPunched }
-            #expect(found.map(\.offset) == intact.map { recorded.offsets[$0] }, "seed \(seed)")
+            #expect(scanned.offsets == intact.map { recorded.offsets[$0] }, "seed \(seed)")
             let isWhole = bytes[..<recorded.bytes.count] == recorded.bytes[...]
-            if !isWhole { #expect(scanned.result.damage != nil || scanned.frames.contains { $0.isPunched }) }
+            if !isWhole { #expect(scanned.result.damage != nil) }
             // The gaps and the frames cover the file once, up to the zeros.
             var position: UInt64 = 0
             let ranges =
@@ -238,27 +237,22 @@ struct ScanTests {
         #expect(scanned.offsets == [recorded.offsets[1]])
     }
 
-    @Test("a body that was given back is a punched frame; zeros in place of any other body are damage")
-    func punched() throws {
+    @Test("zeros in place of any frame's body are damage")
+    func zeroedBody() throws {
         let recorded = RecordedJournal.ofAllKinds(seed: 7, rounds: 1)
-        for (index, record) in recorded.records.enumerated() {
+        for index in recorded.records.indices {
             var bytes = recorded.bytes
             let body = Int(recorded.offsets[index]) + 32..<Int(recorded.offsets[index + 1])
             guard !body.isEmpty else { continue }
             for byte in body { bytes[byte] = 0 }
             let scanned = try scan(bytes, .resynchronize)
-            if record.kind == FrameKind.body.rawValue {
-                #expect(scanned.result.damagedRanges.isEmpty && scanned.offsets == recorded.offsets.dropLast())
-                #expect(scanned.frames.filter(\.isPunched).map(\.offset) == [recorded.offsets[index]])
-                #expect(scanned.frames[index].record == .body(StreamID(0), []))
-            } else {
-                #expect(scanned.result.damage?.reason == .badBody && scanned.frames.allSatisfy { !$0.isPunched })
-            }
+            #expect(scanned.result.damage?.reason == .badBody)
+            #expect(scanned.result.intactPrefixEnd == recorded.offsets[index])
         }
     }
 
-    @Test("zeros in place of the last frames' bodies are a torn write, not a punch")
-    func punchedTail() throws {
+    @Test("zeros in place of the last frames' bodies are a torn write")
+    func zeroedTail() throws {
         var recorded = RecordedJournal()
         recorded.append(.seal)
         for _ in 0..<3 { recorded.append(.body(StreamID(1), [1, 2, 3])) }
@@ -273,16 +267,16 @@ struct ScanTests {
                 scanned.offsets == [0] && scanned.result.intactPrefixEnd == 32
                     && scanned.result.lastIntactFrameEnd == 32)
             #expect(scanned.result.damage?.reason == .badBody && scanned.result.damage?.startOffset == 32)
-            #expect(scanned.result.damage?.lostFrameKinds == [16, 16, 16])
+            #expect(scanned.result.damage?.lostFrameKinds == (mode == .stop ? [16] : [16, 16, 16]))
         }
     }
 
-    @Test("a body frame's zeros that its checksum covers are no punch")
+    @Test("a body frame's zeros that its checksum covers are no damage")
     func zerosAsContent() throws {
         var recorded = RecordedJournal()
         recorded.append(.body(StreamID(0), [UInt8](repeating: 0, count: 5000)))
         let scanned = try scan(recorded.bytes)
-        #expect(scanned.frames.map(\.isPunched) == [false])
+        #expect(scanned.result.damage == nil)
         #expect(scanned.frames.first?.contentRange == 33..<5033)
     }
 

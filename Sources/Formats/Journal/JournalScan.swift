@@ -9,10 +9,6 @@ package struct ScannedFrame: Hashable, Sendable {
     package var record: Record
     /// The offsets of the content of a `body` frame, or of an `accept` frame with inline content.
     package var contentRange: Range<UInt64>?
-    /// Whether this is a `body` frame with a valid header and a body of zeros, followed by intact frames.
-    /// `PunchedBodyVerifier` checks whether the zeros come from freeing disk space (hole punching). In a punched frame,
-    /// `record` has no valid stream number.
-    package var isPunched = false
 
     /// Where the next frame begins.
     package var end: UInt64 { offset + UInt64(header.frameLength) }
@@ -117,9 +113,7 @@ package func scanJournal(
             position = scanned.end
             scanner.epoch = scanned.header.epoch
             try progress.accept(scanned, frame)
-        case .end:
-            progress.treatPunchedAsDamage()
-            break scan
+        case .end: break scan
         case .bad(let reason, let kind, let next):
             progress.recordDamage(at: position, reason, kind)
             if case .newerFormat = reason { break scan }
@@ -173,27 +167,17 @@ func skimFrames(
     return (position, next.allSatisfy { $0 == 0 })
 }
 
-/// The scan's result so far, and the damage and punched frames that cannot be reported until the next intact frame is found.
+/// The scan's result so far, and the damage that cannot be reported until the next intact frame is found.
 private struct Progress {
     var result: ScanResult
     /// The current damaged range, whose end is not known yet.
     var currentDamage: Damage?
-    /// Punched frames (zeroed bodies) that no intact frame follows yet. Space is freed only after a later frame has finished the
-    /// message, so if no such frame follows, the zeros come from a torn write.
-    private var pendingPunchedFrames: [ScannedFrame] = []
-
-    init(result: ScanResult) { self.result = result }
 
     mutating func accept(_ scanned: ScannedFrame, _ frame: (ScannedFrame) throws -> Void) throws {
-        guard !scanned.isPunched else { return pendingPunchedFrames.append(scanned) }
         if var currentDamage {
-            currentDamage.end = pendingPunchedFrames.first?.offset ?? scanned.offset
+            currentDamage.end = scanned.offset
             result.damagedRanges.append(currentDamage)
             self.currentDamage = nil
-        }
-        if !pendingPunchedFrames.isEmpty {
-            for earlier in pendingPunchedFrames { try frame(earlier) }
-            pendingPunchedFrames = []
         }
         result.lastIntactFrameEnd = scanned.end
         if result.damagedRanges.isEmpty { result.intactPrefixEnd = scanned.end }
@@ -201,7 +185,6 @@ private struct Progress {
     }
 
     mutating func recordDamage(at position: UInt64, _ reason: Damage.Reason, _ kind: UInt8?) {
-        treatPunchedAsDamage()
         if currentDamage == nil {
             currentDamage = Damage(
                 startOffset: position, end: position, reason: reason, lostFrameKinds: kind.map { [$0] })
@@ -210,12 +193,6 @@ private struct Progress {
         } else {
             currentDamage?.lostFrameKinds = nil
         }
-    }
-
-    mutating func treatPunchedAsDamage() {
-        let lost = pendingPunchedFrames
-        pendingPunchedFrames = []
-        for frame in lost { recordDamage(at: frame.offset, .badBody, frame.header.kind) }
     }
 }
 
@@ -278,10 +255,14 @@ private struct Scanner {
         }
         guard let index = try load(position, header.frameLength, read) else { return nil }
         let body = index + FrameHeader.size..<index + header.frameLength
+        return matchesChecksum(body, header, position) ? ByteReader(bytes, in: body) : nil
+    }
+
+    private func matchesChecksum(_ body: Range<Int>, _ header: FrameHeader, _ position: UInt64) -> Bool {
         let checksum = bytes.withUnsafeBytes {
             FrameHeader.bodyChecksum(UnsafeRawBufferPointer(rebasing: $0[body]), journal: journal, offset: position)
         }
-        return checksum == header.bodyChecksum ? ByteReader(bytes, in: body) : nil
+        return checksum == header.bodyChecksum
     }
 
     private mutating func examineBody(_ header: FrameHeader, _ position: UInt64, _ read: Read) throws -> FrameReadResult
@@ -299,20 +280,8 @@ private struct Scanner {
         }
         let body = index + FrameHeader.size..<index + header.frameLength
         let bodyOffset = position + UInt64(FrameHeader.size)
-        let (isIntact, isZero) = bytes.withUnsafeBytes { all in
-            let body = UnsafeRawBufferPointer(rebasing: all[body])
-            let checksum = FrameHeader.bodyChecksum(body, journal: journal, offset: position)
-            let isIntact = checksum == header.bodyChecksum
-            return (isIntact, !isIntact && !body.isEmpty && body.allSatisfy { $0 == 0 })
-        }
         let end = position + UInt64(header.frameLength)
-        guard isIntact else {
-            guard isZero, header.kind == FrameKind.body.rawValue, header.flags == 0 else {
-                return .bad(.badBody, kind: header.kind, next: end)
-            }
-            return .frame(
-                ScannedFrame(offset: position, header: header, record: .body(StreamID(0), []), isPunched: true))
-        }
+        guard matchesChecksum(body, header, position) else { return .bad(.badBody, kind: header.kind, next: end) }
         guard header.flags == 0 else {
             return .frame(ScannedFrame(offset: position, header: header, record: .unknown(kind: header.kind)))
         }

@@ -43,7 +43,6 @@ package struct SalvageReport: Hashable, Sendable {
     package var messagesWithLostAccept: [MessageID] = []
     /// Frame kinds that this version does not know. If there are any, only a newer version may salvage the journal.
     package var unknownFrameKinds: Set<UInt8> = []
-    package var unexplainedPunches: [Range<UInt64>] = []
 }
 
 /// How to interpret bad bytes after the last intact frame. A torn write and a flipped bit in the last frame look the
@@ -85,13 +84,11 @@ package struct Salvage: Sendable {
     private var recipientsWithoutAccept: [MessageID: Set<UInt32>] = [:]
     /// Maps the start offset of each intact `body` frame's content to its end.
     private var bodyEndsByOffset: [UInt64: UInt64] = [:]
-    private var punched = PunchedBodyVerifier()
     private var unknownFrameKinds: Set<UInt8> = []
 
     package init() {}
 
     package mutating func add(_ frame: ScannedFrame) {
-        punched.add(frame)
         switch frame.record {
         case .accept(let accept): begin(accept, at: frame.offset)
         case .attempt(let attempt): begin(attempt, at: frame.offset)
@@ -114,9 +111,7 @@ package struct Salvage: Sendable {
         case .discard(let command): applyDiscardOrResend(command, isResent: false, frame.offset)
         case .resend(let command, _): applyDiscardOrResend(command, isResent: true, frame.offset)
         case .body:
-            if let content = frame.contentRange, !frame.isPunched {
-                bodyEndsByOffset[content.lowerBound] = content.upperBound
-            }
+            if let content = frame.contentRange { bodyEndsByOffset[content.lowerBound] = content.upperBound }
         case .unknown(let kind): unknownFrameKinds.insert(kind)
         case .checkpoint(let ids):
             // Messages that the checkpoint omits are finished, even if compaction dropped the frames that say so.
@@ -131,8 +126,7 @@ package struct Salvage: Sendable {
 
     /// Produces the report from the added frames and the damage that the scan found.
     package consuming func finish(_ scan: ScanResult, tail: TailInterpretation) -> SalvageReport {
-        var report = SalvageReport(
-            unknownFrameKinds: unknownFrameKinds, unexplainedPunches: punched.framesOfUnfinishedMessages)
+        var report = SalvageReport(unknownFrameKinds: unknownFrameKinds)
         report.messagesWithLostAccept = recipientsWithoutAccept.filter { !$0.value.isEmpty }.keys.sorted()
         let gaps = scan.damagedRanges.filter { gap in
             gap.mayContainDeliveryFrame && (tail == .damaged || gap.startOffset < scan.lastIntactFrameEnd)
@@ -249,7 +243,7 @@ package struct Salvage: Sendable {
         }
         guard message.unfinishedCount > 0 || !message.keptRecipients.isEmpty else {
             finished.insert(id)
-            return punched.markFinished(message.accept.content)
+            return
         }
         messages[id] = message
     }

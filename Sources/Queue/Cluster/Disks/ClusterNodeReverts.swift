@@ -172,15 +172,16 @@ extension ClusterNode {
     private mutating func deleteJournalsUnknownToPeers(
         _ unknown: [JournalID], reportedBy peer: ReplicaID, _ turn: inout ClusterEventContext
     ) {
-        let candidates = unknown.filter(mayHaveLostCopy)
-        revertWatch?.unknownJournalsByPeer[peer.node] = Set(candidates)
-        for journal in candidates
-        where currentDisksByNode.keys.allSatisfy({ revertWatch?.unknownJournalsByPeer[$0]?.contains(journal) == true })
-        {
+        revertWatch?.unknownJournalsByPeer[peer.node] = Set(unknown)
+        for journal in unknown where mayHaveLostCopy(journal) && isUnknownToPeers(journal) {
             guard journals[journal]?.mayHaveLostFrames == true else { continue }
             journals[journal]?.markObsolete(rescuing: true, &turn)
             deleteJournalIfRetired(journal, &turn)
         }
+    }
+
+    func isUnknownToPeers(_ journal: JournalID) -> Bool {
+        currentDisksByNode.keys.allSatisfy { revertWatch?.unknownJournalsByPeer[$0]?.contains(journal) == true }
     }
 
     // MARK: Storing

@@ -34,6 +34,15 @@ extension ClusterNode {
         replaceWithTombstone(journal, disks: [], for: nil, &turn)
     }
 
+    /// Whether a non-voting copy has missed its journal's burial, because another disk had taken this one's place. A copy whose
+    /// replicas have mostly been lost may be the last of its mail, so it stays.
+    func isLeftOverFromRetiredJournal(_ journal: JournalID) -> Bool {
+        guard let replica = journals[journal], replica.isOutsideReplicaSet, isUnknownToPeers(journal) else {
+            return false
+        }
+        return replica.replicas.count { currentDisksByNode[$0.node] == $0 } > replica.replicas.count / 2
+    }
+
     mutating func handleBuryRequest(
         _ journal: JournalID, _ disks: [ReplicaID], by sender: ReplicaID, _ turn: inout ClusterEventContext
     ) {

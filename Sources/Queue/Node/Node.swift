@@ -125,6 +125,7 @@ package struct Node: ~Copyable, Sendable {
         turn.advance(to: time)
         turn.swapEffectBuffer(&effects)
         defer { turn.swapEffectBuffer(&effects) }
+        if clock.detectSetback(now) { queue.recordClockSetback() }
         if let step = clock.detectStep(now) {
             waits.review.recordClockStep(queue)
             turn.log(.clockStepped(by: step))

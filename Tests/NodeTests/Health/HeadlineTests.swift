@@ -233,6 +233,37 @@ struct HeadlineTests: TwoTiers {
         #expect(probe.status.flow.all.waiting >= 3 && probe.merged.verdict == .healthy, "\(probe.status.queue)")
     }
 
+    @Test("old mail is no harmless backlog as soon as a hanging upstream replies", arguments: [true, false])
+    func backlogAfterHang(hangs: Bool) throws {
+        let probe = single { $0.upstreams[0].maximumConnections = 1 }
+        for _ in 0..<60 { probe.submit() }
+        while let wanted = probe.wanted.first { try probe.connect(wanted) }
+        func deliver(for seconds: Int) throws {
+            for _ in 0..<seconds / 2 {
+                probe.advance(.seconds(2))
+                probe.end(try probe.transaction(), .delivered)
+            }
+        }
+        if hangs { probe.advance(.seconds(60)) } else { try deliver(for: 60) }
+        try deliver(for: 4)
+        #expect(probe.merged.verdict == (hangs ? .degraded : .healthy), "\(probe.status.flow)")
+        try deliver(for: 40)
+        #expect(probe.merged.verdict == .healthy && probe.status.queue.messages > 0, "\(probe.status.flow)")
+    }
+
+    @Test("mail is overdue by its true age after the clock was set back", arguments: [20, 49, 90, 86_400])
+    func clockSetback(seconds: Int) throws {
+        let probe = single()
+        try send(probe, to: "ann@b.example", main: outage)
+        probe.advance(.seconds(10))
+        probe.stepWallClock(.seconds(-seconds))
+        try send(probe, to: "bob@b.example", main: outage)
+        for overdue in [0, 1, 2] {
+            probe.advance(.seconds(11))
+            #expect(probe.status.flow.all.waiting == overdue)
+        }
+    }
+
     @Test("a large sender's overdue mail is estimated, and a small one's is still counted")
     func sampling() throws {
         let probe = single()

@@ -52,6 +52,7 @@ struct OverdueClassifier {
     private let overdueThreshold: Duration
     private let notOverdueStartTimes: ClosedRange<WallTime>
     private let hasClockStepped: Bool
+    private let clockSetback: Duration
     private let lanes: [LaneState]
     private let journals: Set<JournalID>
     private var providers: Providers
@@ -62,6 +63,7 @@ struct OverdueClassifier {
         overdueThreshold = node.router.overdueThreshold
         notOverdueStartTimes = (now.wall + (.zero - overdueThreshold))...(now.wall + overdueThreshold)
         hasClockStepped = node.flow.hasClockStepped(at: now)
+        clockSetback = node.clock.setback(at: now)
         providers = node.router.providers
         var lanes: [LaneState] = []
         for lane in node.outbound.upstreamIDs {
@@ -87,16 +89,17 @@ struct OverdueClassifier {
     }
 
     mutating func count(_ message: borrowing Message, of node: borrowing Node, into overdue: inout OverdueMail) {
-        // A start in the future means that the clock has stepped back, and the true age is unknown.
-        guard !notOverdueStartTimes.contains(message.earliestSendTime), !message.isOwnMail
-        else { return }
+        var start = message.earliestSendTime
+        if message.predatesClockSetback, start == message.accepted { start = start + (.zero - clockSetback) }
+        // A start in the future means that the clock was set back before this process began, and the true age is unknown.
+        guard !notOverdueStartTimes.contains(start), !message.isOwnMail else { return }
         if message.isScheduled, message.nextTry ?? now.instant > now.instant { return }
         let weight = overdue.nextSampleWeight(message.fairQueueUserHash)
         guard weight > 0, journals.contains(message.journal) else { return }
         let sender = message.flowSender
         var doubt: (outcome: MessageOutcome, dueAt: Instant)?
         for recipient in message.recipients where !recipient.isFinished && recipient.state != .held {
-            let age = now.wall - recipient.dueSince(start: message.earliestSendTime)
+            let age = now.wall - recipient.dueSince(start: start)
             guard age > overdueThreshold || message.accepted > now.wall else { continue }
             let dueAt = now.instant + (.zero - (hasClockStepped ? .zero : max(age, overdueThreshold)))
             func add(_ reason: FlowCounts.Reason, to flows: inout SenderFlows, isStuck: Bool) {
@@ -185,7 +188,7 @@ struct OverdueClassifier {
         }
         let lane = lanes[index]
         var reason = FlowCounts.Reason(text: "no connection is ready", upstream: lane.name)
-        var isMoving = node.router.monitor.results[index].hasDelivered(since: now.instant + (.zero - overdueThreshold))
+        var isMoving = node.router.monitor.hasMovedSteadily(index, since: now.instant + (.zero - overdueThreshold))
         if node.jobs.waitsForLimit(job, at: index) {
             reason.text = "a sending limit is reached"
             isMoving = true

@@ -16,6 +16,7 @@ struct Message: ~Copyable, Sendable {
         static let restored = Traits(rawValue: 8)
         static let noSenderReports = Traits(rawValue: 16)
         static let bypassesComplaints = Traits(rawValue: 32)
+        static let predatesClockSetback = Traits(rawValue: 64)
     }
 
     // The properties are ordered to avoid padding: a queue can have a million messages.
@@ -143,6 +144,9 @@ struct Message: ~Copyable, Sendable {
     var isEightBit: Bool { traits.contains(.eightBit) }
     var isInternationalized: Bool { traits.contains(.internationalized) }
     var isRestored: Bool { traits.contains(.restored) }
+    /// Whether the wall clock has been set back since `accepted`.
+    var predatesClockSetback: Bool { traits.contains(.predatesClockSetback) }
+    mutating func recordClockSetback() { traits.insert(.predatesClockSetback) }
     /// See `StoredField.silent`.
     var suppressesSenderReports: Bool { traits.contains(.noSenderReports) }
     /// See `StoredField.bypass`.

@@ -31,6 +31,12 @@ struct MessageQueue: ~Copyable, Sendable {
         messages.forEach(in: places, body)
     }
 
+    mutating func recordClockSetback() {
+        var keys: [MessageKey] = []
+        messages.forEach { key, _ in keys.append(key) }
+        for key in keys { self[key].recordClockSetback() }
+    }
+
     /// Applies the frame of a command: on the owner as it appends it, and on a replica as it reads it.
     mutating func apply(_ frame: Record, to key: MessageKey, _ now: Now) {
         if case .hold(let command) = frame, command.restorableUntil != nil { cancelled.append(key) }

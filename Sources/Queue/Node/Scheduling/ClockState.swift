@@ -11,10 +11,21 @@ struct ClockState: Sendable {
     private let began: Instant
     private var steppedAt: Instant?
     private var wallTimeAtMonotonicZero: WallTime
+    private var originBeforeSetbacks: WallTime?
 
     init(at now: Now) { (began, wallTimeAtMonotonicZero) = (now.instant, now.monotonicOrigin) }
 
     mutating func setAgreed(_ isAgreed: Bool) { self.isAgreedByMajority = isAgreed }
+
+    /// Whether the wall clock has been set back by over a second, which need not be a jump. Call it before `detectStep`.
+    mutating func detectSetback(_ now: Now) -> Bool {
+        guard now.monotonicOrigin.milliseconds + 1000 < wallTimeAtMonotonicZero.milliseconds else { return false }
+        originBeforeSetbacks = max(wallTimeAtMonotonicZero, originBeforeSetbacks ?? .epoch)
+        return true
+    }
+
+    /// How far the wall clock has been set back in all. For mail that arrived between two steps, that is too much.
+    func setback(at now: Now) -> Duration { originBeforeSetbacks.map { max(.zero, $0 - now.monotonicOrigin) } ?? .zero }
 
     /// Returns the size of the jump, if the wall clock has jumped since the last call. Slow drift is never reported as a jump.
     mutating func detectStep(_ now: Now) -> Duration? {

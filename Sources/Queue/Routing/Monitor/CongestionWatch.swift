@@ -22,6 +22,8 @@ package struct CongestionWatch: Sendable {
     package fileprivate(set) var congestedUntil = Instant(nanoseconds: 0)
     /// The longest wait for a reply, if at least half of the connections had stalled at the last review.
     package fileprivate(set) var stalledFor: Duration?
+    /// When `stalledFor` was last at least the target delay.
+    fileprivate var lastLongStallAt: Instant?
     /// Since when jobs have been waiting without interruption.
     fileprivate var waitingSince: Instant?
     private var transactionDurations = RecentDurations()
@@ -71,6 +73,7 @@ extension UpstreamMonitor {
             waiting: sample.waitingJobCount, hasReady: sample.readyJobCount > 0, at: now)
         congestion[upstream].stalledFor =
             sample.stallDurations.count * 2 >= sample.connections ? sample.stallDurations.max() : nil
+        if congestion[upstream].stalledFor ?? .zero >= targetDelay { congestion[upstream].lastLongStallAt = now }
         guard !directUpstreams.has(upstream: upstream) else { return false }
         if sample.readyJobCount > 0, sample.connections > 0, sample.stallDurations.count == sample.connections {
             health[upstream].recordAllStalled(open: sample.connections)
@@ -91,6 +94,11 @@ extension UpstreamMonitor {
         guard isHanging || isImpaired, now - since >= maximumWaitWhenCongested else { return false }
         congestion[upstream].congestedUntil = now + UpstreamMonitor.congestionAvoidancePeriod
         return true
+    }
+
+    /// Whether the upstream's queue has kept moving. The first deliveries after a long stall do not show that.
+    package func hasMovedSteadily(_ upstream: UpstreamID, since then: Instant) -> Bool {
+        results[upstream].hasDelivered(since: then) && congestion[upstream].lastLongStallAt.map { $0 <= then } ?? true
     }
 
     package func isCongested(_ upstream: UpstreamID, at now: Instant) -> Bool {

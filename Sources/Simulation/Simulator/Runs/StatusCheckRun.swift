@@ -49,11 +49,12 @@ package struct StatusCheckRun {
             simulation.run(for: max(pollInterval, plan.duration / 500))
             simulation.checkMailDelayIsReported()
         }
-        checkRecovery(of: simulation)
+        checkRecovery(of: simulation, releasingSenders: true)
         return simulation
     }
 
-    private static func checkRecovery(of simulation: Simulation) {
+    /// - Parameter releasingSenders: For clients that send to so many dead addresses that Baton may rightly hold their mail.
+    private static func checkRecovery(of simulation: Simulation, releasingSenders: Bool = false) {
         for index in simulation.upstreams.indices {
             simulation.upstreams[index].incident = nil
             simulation.upstreams[index].senderRefusal = nil
@@ -61,6 +62,7 @@ package struct StatusCheckRun {
             simulation.upstreams[index].barriers = [:]
         }
         simulation.healAndRunToCompletion()
+        if releasingSenders { simulation.endAutomaticHolds() }
         simulation.run(for: Simulation.maximumStatusLag)
         // Rejections count until mail is delivered again, or the operator says that the fault is repaired.
         if simulation.clusterStatus()?.outcome?.delivery != .normal {

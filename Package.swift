@@ -162,7 +162,7 @@ let service: [Target] = [
         name: "Configuration",
         dependencies: [
             "Primitives", "SMTP", "Routing", "Authentication", "Feedback", "MailHistory", "Platform", "EventLoop",
-            "DNS", "HTTP",
+            "DNS", "HTTP", "Cluster",
         ], path: "Sources/Service/Configuration", swiftSettings: unoptimised),
     .target(
         name: "Logging",

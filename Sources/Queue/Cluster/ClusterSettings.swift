@@ -1,12 +1,18 @@
 package import Primitives
 
+package enum ClusterDefaults {
+    package static let lease = Duration.seconds(2)
+    package static let healAfter = Duration.minutes(15)
+    package static let healRate = ByteCount.mebibytes(50)
+}
+
 /// This node's identity and the protocol's timing parameters (`protocol.md`, 'Names' and 'Who claims').
 package struct ClusterSettings: Sendable {
     package var me: ReplicaID
     /// Identifies this process. It is higher than that of every earlier process on this disk.
     package var incarnation: UInt64
     /// The lease duration `L` that this node's claims request. Existing promises keep their own duration.
-    package var lease: Duration = .seconds(2)
+    package var lease = ClusterDefaults.lease
     /// The shortest lease that was configured earlier. Promises made with that lease still need its faster heartbeat rate.
     private var formerLease: Duration?
     /// Whether a proved process death ends a promise before it expires.
@@ -14,7 +20,7 @@ package struct ClusterSettings: Sendable {
     /// How many bytes of a journal file are sent in one message. A longer frame is sent on its own.
     package var chunkSize: UInt64 = 256 << 10
     /// The rate, in bytes per second, at which an owner copies a journal to a joining replica.
-    package var healRate: UInt64 = 50 << 20
+    package var healRate = ClusterDefaults.healRate.bytes
     package var disks = DiskConditions()
     /// Safety checks that a test has disabled. Always empty in production.
     package var mutations: Set<Mutation> = []

@@ -14,13 +14,13 @@ package struct NodeConfiguration: Hashable, Sendable {
     /// The size of the replica set of each journal that this node opens.
     package var replicas = 1
     package var listedNodes = 1
-    package var lease = Duration.seconds(2)
+    package var lease = ClusterDefaults.lease
     /// Whether a replica ends its promise to an owner as soon as the owner's process is proved dead, without waiting for the lease.
     package var isFastFailover = true
     /// A node that is silent for longer than this is replaced in the replica sets, if a replacement is available.
-    package var healAfter = Duration.minutes(15)
+    package var healAfter = ClusterDefaults.healAfter
     /// The bytes per second that each node copies to replace lost replicas.
-    package var healRate = ByteCount.mebibytes(50)
+    package var healRate = ClusterDefaults.healRate
     package var zone = ""
     /// The cluster versions that this build supports, and the version that the disk is marked with.
     package var versions = VersionGate()
@@ -30,9 +30,9 @@ package struct NodeConfiguration: Hashable, Sendable {
     package var upstreams: [Upstream]
     package var routes: [Route]
     /// The retry intervals after the first, second, … failed try. The last one repeats.
-    package var retry = NodeConfiguration.defaultRetry
-    package var lifetime = Duration.days(3)
-    package var nullSenderLifetime = Duration.days(1)
+    package var retry = DeliveryDefaults.retry
+    package var lifetime = DeliveryDefaults.lifetime
+    package var nullSenderLifetime = DeliveryDefaults.nullSenderLifetime
     /// How long a message is queued before its sender gets a delay warning; nil for no warnings.
     package var delayWarning: Duration?
     package var uncertain = UncertainPolicy.resend

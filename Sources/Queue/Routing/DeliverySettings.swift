@@ -1,5 +1,13 @@
 package import Primitives
 
+package enum DeliveryDefaults {
+    package static let retry: [Duration] = [
+        .minutes(1), .minutes(5), .minutes(15), .minutes(30), .hours(1), .hours(2), .hours(4),
+    ]
+    package static let lifetime = Duration.days(3)
+    package static let nullSenderLifetime = Duration.days(1)
+}
+
 /// What to do with a message that may have been delivered already (`queue.md`, 'Uncertain').
 package enum UncertainPolicy: String, Hashable, Sendable { case resend, hold }
 

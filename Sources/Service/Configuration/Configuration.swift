@@ -1,3 +1,4 @@
+internal import Cluster
 package import DNS
 package import EventLoop
 package import HTTP
@@ -38,13 +39,13 @@ package struct Configuration: Hashable, Sendable {
         package var secretFiles: [String] = []
         /// The number of copies of each message.
         package var replicas = 1
-        package var lease = Duration.seconds(2)
+        package var lease = ClusterDefaults.lease
         /// Whether a node's leases end at once when its process is proved dead.
         package var fastFailover = true
         /// A node that is unreachable for longer is replaced among a journal's replicas, if a spare node exists.
-        package var healAfter = Duration.minutes(15)
+        package var healAfter = ClusterDefaults.healAfter
         /// The bytes per second that each node may copy to replace such replicas.
-        package var healRate = ByteCount.mebibytes(50)
+        package var healRate = ClusterDefaults.healRate
     }
 
     /// The settings of the SMTP server that accepts mail from clients.
@@ -145,11 +146,9 @@ package struct Configuration: Hashable, Sendable {
     }
 
     package struct Delivery: Hashable, Sendable {
-        package var retry: [Duration] = [
-            .minutes(1), .minutes(5), .minutes(15), .minutes(30), .hours(1), .hours(2), .hours(4),
-        ]
-        package var lifetime = Duration.days(3)
-        package var nullSenderLifetime = Duration.days(1)
+        package var retry = DeliveryDefaults.retry
+        package var lifetime = DeliveryDefaults.lifetime
+        package var nullSenderLifetime = DeliveryDefaults.nullSenderLifetime
         /// The delay after which a sender is warned that mail is still queued. Nil disables the warnings.
         package var delayWarning: Duration?
         package var uncertain = UncertainPolicy.resend

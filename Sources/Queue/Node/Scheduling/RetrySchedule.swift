@@ -2,10 +2,6 @@ internal import Primitives
 internal import Routing
 
 extension NodeConfiguration {
-    static let defaultRetry: [Duration] = [
-        .minutes(1), .minutes(5), .minutes(15), .minutes(30), .hours(1), .hours(2), .hours(4),
-    ]
-
     /// The retry interval after this many tries on a route, with ±10 % jitter.
     ///
     /// - Parameter age: The message's age. It caps the interval, so that extra tries, as after a reload, do not lengthen the wait.

@@ -24,7 +24,7 @@ extension Peers {
         package init(
             cluster: String, localReplica: ReplicaID, incarnation: UInt64, previousIncarnation: UInt64,
             listen: SocketAddress,
-            advertise: String? = nil, seeds: [HostPort] = [], lease: Duration = .seconds(2)
+            advertise: String? = nil, seeds: [HostPort] = [], lease: Duration = ClusterDefaults.lease
         ) {
             self.cluster = cluster
             self.localReplica = localReplica

@@ -108,7 +108,7 @@ extension ClusterNode {
             journals[item.journal]?.completeIfRenewed(&turn)
         }
         for lost in reply.lostLeases { journals[lost.journal]?.handleFenced(lost.epoch, by: lost.promisedEpoch, &turn) }
-        let leftOver = reply.progress?.unknownJournals.filter(isLeftOverFromRetiredJournal) ?? []
+        let leftOver = reply.progress?.unknownJournals.filter { isLeftOverFromRetiredJournal($0, at: turn.now) } ?? []
         for journal in reply.unwantedCopies + leftOver where reportWaitEnd(at: turn.now) == nil {
             if settings.has(.removedBuries) { handleBuried(journal, from: sender, &turn) }
             journals[journal]?.deleteUnwantedCopy(askedAt: reply.sentAt, &turn)

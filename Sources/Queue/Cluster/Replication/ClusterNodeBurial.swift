@@ -36,10 +36,11 @@ extension ClusterNode {
 
     /// Whether a non-voting copy has missed its journal's burial, because another disk had taken this one's place. A copy whose
     /// replicas have mostly been lost may be the last of its mail, so it stays.
-    func isLeftOverFromRetiredJournal(_ journal: JournalID) -> Bool {
-        guard let replica = journals[journal], replica.isOutsideReplicaSet, isUnknownToPeers(journal) else {
-            return false
-        }
+    func isLeftOverFromRetiredJournal(_ journal: JournalID, at now: Instant) -> Bool {
+        // The wait lets a peer that still has a tombstone ask for the burial.
+        guard let replica = journals[journal], replica.isOutsideReplicaSet, replica.isLongOwnerless(at: now),
+            isUnknownToPeers(journal)
+        else { return false }
         return replica.replicas.count { currentDisksByNode[$0.node] == $0 } > replica.replicas.count / 2
     }
 

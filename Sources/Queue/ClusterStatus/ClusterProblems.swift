@@ -139,7 +139,9 @@ package struct ClusterProblems {
     }
 
     private var ownerlessJournals: ProblemAnswer? {
-        let journals = status.journals.filter { $0.owner == nil && $0.unfinished > 0 && $0.copies.count > 1 }
+        let journals = status.journals.filter {
+            $0.owner == nil && $0.handingOver == nil && $0.unfinished > 0 && $0.copies.count > 1
+        }
         // Without a majority no journal has an owner, and `no-majority` says so.
         guard status.copies.majority, !journals.isEmpty else { return nil }
         let messages = journals.reduce(0) { $0 + $1.unfinished }

@@ -32,6 +32,8 @@ extension StatusAnswer {
         package var joining: Copy?
         /// True if it holds the position of an unfinished broadcast.
         package var broadcast: Bool?
+        /// True for a second after its owner has released it to another node.
+        package var handingOver: Bool?
     }
 }
 
@@ -62,6 +64,7 @@ extension StatusAnswer.JournalAnswer {
         committed = journal.committed
         unfinished = journal.unfinished
         whole = journal.isCopyIntact
+        handingOver = journal.isHandingOver ? true : nil
         func answer(_ copy: NodeStatus.JournalStatus.Copy) -> Copy {
             let disk = copy.replica.disk.description
             return Copy(

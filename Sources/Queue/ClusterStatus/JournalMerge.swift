@@ -48,6 +48,7 @@ struct JournalMerge {
         var result = best
         if result.owner == nil { result.owner = other.owner }
         result.broadcast = best.broadcast ?? other.broadcast
+        result.handingOver = best.handingOver ?? other.handingOver
         // Unless the preferred view is an owner's, use the higher count, because a replica's or a claimant's copy may lag.
         if rank(best).0 == rank(other).0 || rank(best).0 == 2 {
             result.unfinished = max(best.unfinished, other.unfinished)

@@ -457,6 +457,18 @@ struct ClusterStatusTests {
         #expect(status.journals.map(\.owner) == ["a", nil, "c"] && status.nodes.map(\.journals) == [1, 0, 1])
     }
 
+    @Test("a journal without an owner is a problem, unless it has just been handed over", arguments: [true, false])
+    func handover(isRecent: Bool) async throws {
+        let cluster = FixedCluster()
+        cluster["b"].state.withLock {
+            $0.status.journals[1].role = .replica
+            $0.status.journals[1].unfinished = 1
+            $0.status.journals[1].isHandingOver = isRecent
+        }
+        for name in ["a", "c"] { cluster[name].state.withLock { $0.status.journals[1].unfinished = 1 } }
+        #expect(try await status(cluster).problems.map(\.name).contains("journal-ownerless") == !isRecent)
+    }
+
     @Test("/readyz tells of the cluster's problems without asking anybody")
     func readiness() async throws {
         let cluster = FixedCluster()

@@ -70,6 +70,8 @@ struct HeldJournal: Sendable {
     private(set) var acceptingNodeIndex = 0
     /// The offset up to which the journal's accepts are recorded in `RecentAccepts`.
     private(set) var recordedAcceptsEnd: UInt64 = 0
+    /// When this node last released the journal to another owner.
+    private(set) var releasedAt: Instant?
     /// Whether this copy has the `retire` frame, which proves that all its accepts were committed.
     private(set) var hasRetireFrame = false
     private(set) var role = Role.replica
@@ -202,6 +204,8 @@ struct HeldJournal: Sendable {
     }
 
     mutating func recordRefusal(of message: MessageID) { refusedSubmissions.insert(message) }
+
+    mutating func recordRelease(at now: Instant) { releasedAt = now }
 
     mutating func disown() {
         role = .replica

@@ -100,6 +100,7 @@ extension Node {
         orphanTransactions(of: id, epoch)
         journals.disown(id)
         if reason != .buried, let end = journals[id]?.end { scanAgain(id, upTo: end) }
+        if reason == .released { journals[id]?.recordRelease(at: turn.now.instant) }
         ensureCurrentJournal()
     }
 

@@ -29,7 +29,8 @@ extension NodeStatus.JournalStatus {
             committed: replica?.committedOffset ?? held.appliedOffset, unfinished: held.unfinishedMessageCount,
             copies: copies,
             replacementCopy: joining,
-            isCopyIntact: replica?.copy.isUndamaged ?? false, hasProducer: !held.producer.cursor.value.isEmpty)
+            isCopyIntact: replica?.copy.isUndamaged ?? false, hasProducer: !held.producer.cursor.value.isEmpty,
+            isHandingOver: held.releasedAt.map { now.instant - $0 < .seconds(1) } ?? false)
     }
 
     private static func role(of held: HeldJournal, _ replica: Replica?, isTakingOver: Bool) -> Role {

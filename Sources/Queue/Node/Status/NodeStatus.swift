@@ -58,6 +58,8 @@ package struct NodeStatus: Sendable {
         package var isCopyIntact: Bool
         /// Whether it holds the position of a producer, such as a broadcast that has not finished.
         package var hasProducer = false
+        /// Whether this node has just released it, so that its successor may not own it yet.
+        package var isHandingOver = false
     }
 
     /// A peer's state, according to gossip.

@@ -45,6 +45,14 @@ struct FailedLoginTests {
         #expect(try probe.deliverAll(for: .seconds(62)) == ["up": 2])
     }
 
+    @Test("new mail does not make old mail cause as many as if it were new", arguments: [wrong, later])
+    func oldAndNewMail(reply: Reply) throws {
+        for _ in 0..<5 { probe.submit() }
+        _ = try refuse(reply, seconds: 7200)
+        probe.submit()
+        #expect(try (3...4).contains(refuse(reply, seconds: 900)))
+    }
+
     @Test("a new password is tried within a minute")
     func newPassword() throws {
         probe.submit()

@@ -7,6 +7,8 @@ internal import SMTP
 /// They have no jobs, which would double their memory. When an upstream recovers or fails again, all are checked, in
 /// batches over several turns because there may be a million.
 struct StalledMessages: Sendable {
+    private static let sampleSize = 100
+
     /// The stalled messages in order of arrival. Some may have been finished or tried since.
     private var messages = Deque<MessageKey>()
     /// The number of messages that wait for each upstream.
@@ -24,6 +26,21 @@ struct StalledMessages: Sendable {
     mutating func addUpstream() { countsByUpstream.append(0) }
 
     func count(for upstream: UpstreamID) -> Int { countsByUpstream[upstream] }
+
+    /// The time between attempts if each message that waits for the upstream were retried by itself; nil if none waits. It is
+    /// estimated from the latest ones.
+    func retryInterval(for upstream: UpstreamID, _ queue: borrowing MessageQueue, _ now: Now) -> Duration? {
+        guard count(for: upstream) > 0 else { return nil }
+        var (sampled, attemptsPerSecond) = (0, 0.0)
+        for index in messages.count - min(messages.count, Self.sampleSize)..<messages.count {
+            let key = messages[index]
+            guard queue.contains(key), queue[key].stalledBy.has(upstream: upstream) else { continue }
+            sampled += 1
+            let age = now.wall - queue[key].earliestSendTime
+            attemptsPerSecond += 1 / UpstreamHealth.usualRetryInterval(atAge: age).inSeconds
+        }
+        return sampled == 0 ? .zero : .seconds(Double(sampled) / attemptsPerSecond) / count(for: upstream)
+    }
 
     mutating func append(_ key: MessageKey, of queue: inout MessageQueue) {
         messages.append(key)

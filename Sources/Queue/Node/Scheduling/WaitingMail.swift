@@ -49,7 +49,7 @@ struct WaitingMail: Sendable {
             allowed
             & ~(router.usableUpstreams(for: job, queue) | job.tried | job.incapableUpstreams)
         guard missed != 0 else { return }
-        router.monitor.recordDemand(for: missed, at: now.instant)
+        if !job.isRetry { router.monitor.recordDemand(for: missed, at: now.instant) }
         upstreams.recordMissedFailover(missed)
         upstreams.add(key, of: &queue, awaiting: missed)
     }
@@ -69,7 +69,7 @@ struct WaitingMail: Sendable {
         let awaited = job.tried & ~(isOfSite ? router.monitor.directUpstreams : 0)
         upstreams.add(settlement.message, of: &queue, awaiting: awaited)
         if found.isAccessRefused { upstreams.scheduleProbes(of: awaited, among: router.upstreams.upstreamIDs, now) }
-        awaitUnusableUpstreams(for: job, &queue, &router, now)
+        if !found.failoverCandidates.isEmpty { awaitUnusableUpstreams(for: job, &queue, &router, now) }
         if found.blamesDestination {
             router.monitor.recordDeferral(by: job.fairKey.destination, among: job.tried, at: now.instant)
         }

@@ -62,8 +62,6 @@ package struct UpstreamHealth: Sendable {
     package private(set) var loginRefusal: String?
     /// How many rounds of logins in a row got 4xx.
     private var loginDeferralCount = 0
-    /// When new mail last needed the upstream while it refused sessions.
-    private var lastDemandAt: Instant?
     /// Whether the upstream has refused many transactions in a row.
     package internal(set) var isRefusing = false
     /// Why `allowedConnections` was last lowered, and when it is back at the maximum at the latest.
@@ -290,24 +288,29 @@ package struct UpstreamHealth: Sendable {
         failingStage = nil
         loginRefusal = nil
         loginDeferralCount = 0
-        lastDemandAt = nil
         probes.outageEnded()
     }
 
     // MARK: Probes
 
     /// Postpones the next probe until new mail needs the upstream, because it counts attempts against this client. Meanwhile the
-    /// probes come about as often as the waiting messages would be retried.
-    mutating func awaitDemand(waitingMessages: Int, at now: Instant) {
+    /// probes come as often as the waiting messages would be retried; without any, as if one had waited since the outage began.
+    mutating func awaitDemand(retryInterval: Duration?, at now: Instant) {
         guard case .down(let since, _) = condition, probes.idleProbeAt == nil else { return }
-        let retryInterval = max(.minutes(1), (now - (lastDemandAt ?? since)) * 3)
-        probes.idleProbeAt = now + min(retryInterval / max(1, waitingMessages), Self.longestIdleProbeInterval)
+        var interval = retryInterval ?? Self.usualRetryInterval(atAge: now - since)
+        // One early probe finds the end of a brief fault. More would risk the account for no message.
+        if retryInterval == nil, failingStage == .login, now - since >= Self.loginRetryInterval {
+            interval = Self.longestIdleProbeInterval
+        }
+        probes.idleProbeAt = now + min(interval, Self.longestIdleProbeInterval)
         condition = .down(since: since, nextProbe: probes.nextProbeTime(at: now))
     }
 
+    /// About how long a relay waits before it tries a message of this age again.
+    package static func usualRetryInterval(atAge age: Duration) -> Duration { max(.minutes(1), age * 3) }
+
     mutating func recordDemand(at now: Instant) {
         probes.idleProbeAt = nil
-        lastDemandAt = now
         rescheduleProbe(at: now)
     }
 

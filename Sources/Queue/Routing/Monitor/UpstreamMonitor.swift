@@ -106,8 +106,8 @@ package struct UpstreamMonitor: Sendable {
     }
 
     /// Spares an upstream that is down the probes that no mail needs, because it has refused a login, or throttles or blocks this client.
-    package mutating func awaitDemand(for upstream: UpstreamID, waitingMessages: Int, at now: Instant) {
-        health[upstream].awaitDemand(waitingMessages: waitingMessages, at: now)
+    package mutating func awaitDemand(for upstream: UpstreamID, retryInterval: Duration?, at now: Instant) {
+        health[upstream].awaitDemand(retryInterval: retryInterval, at: now)
         upstreamsAwaitingDemand |= .only(upstream)
     }
 

@@ -49,7 +49,8 @@ extension Node {
         case .outage(let cause):
             markUpstreamDown(lane, failure.description, stage: failure.stage, cause)
             if failure.reply != nil, cause != .unreachable, cause != .connectionLimit {
-                router.monitor.awaitDemand(for: lane, waitingMessages: waits.stalled.count(for: lane), at: now.instant)
+                let interval = waits.stalled.retryInterval(for: lane, queue, now)
+                router.monitor.awaitDemand(for: lane, retryInterval: interval, at: now.instant)
             }
         }
     }

@@ -64,8 +64,11 @@ package struct StatusCheckRun {
         simulation.healAndRunToCompletion()
         if releasingSenders { simulation.endAutomaticHolds() }
         simulation.run(for: Simulation.maximumStatusLag)
-        // Rejections count until mail is delivered again, or the operator says that the fault is repaired.
-        if simulation.clusterStatus()?.outcome?.delivery != .normal {
+        // Rejections and refused logins count until mail tries again, or the operator says that the fault is repaired.
+        let status = simulation.clusterStatus()
+        if status?.outcome?.delivery != .normal
+            || status?.allProblems.contains(where: { $0.name == "upstream-login-failed" }) == true
+        {
             // An event is handled only in a turn, and an idle node may have none.
             simulation.scheduler.after(.zero) { [unowned simulation] in
                 for machine in simulation.liveMachines {

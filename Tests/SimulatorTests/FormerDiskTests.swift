@@ -26,14 +26,15 @@ struct FormerDiskTests {
     }
 
     private func hasCopy(of journal: JournalID, _ simulation: Simulation) -> Bool {
-        simulation.status(of: 2)?.journals.contains { $0.id == journal && $0.bytes.bytes > 0 } ?? false
+        simulation.machines[2].disk.files[journal]?.syncedByteCount ?? 0 > 0
     }
 
     /// Restarts all nodes, so that none remembers a burial.
-    private func restartWithFormerDisk(_ simulation: Simulation) throws {
+    private func restartWithFormerDisk(_ simulation: Simulation, holding journal: JournalID) throws {
         for node in 0..<3 { simulation.kill(node) }
         let machine = simulation.machines[2]
         (machine.disk, machine.formerDisk) = (try #require(machine.formerDisk), machine.disk)
+        try #require(hasCopy(of: journal, simulation))
         for node in 0..<3 { simulation.start(node) }
         simulation.run(for: .seconds(15))
     }
@@ -43,7 +44,7 @@ struct FormerDiskTests {
         let (simulation, journal) = try clusterWithShelvedCopy()
         simulation.setFaults("up1", [:])
         simulation.run(for: .minutes(15))
-        try restartWithFormerDisk(simulation)
+        try restartWithFormerDisk(simulation, holding: journal)
         #expect(!hasCopy(of: journal, simulation) && simulation.clusterStatus()?.verdict == .healthy)
         #expect(simulation.violation == nil && simulation.totals.deliveries == 1)
     }
@@ -52,7 +53,7 @@ struct FormerDiskTests {
     func lastCopy() throws {
         let (simulation, journal) = try clusterWithShelvedCopy()
         for node in 0...1 { simulation.wipe(node) }
-        try restartWithFormerDisk(simulation)
+        try restartWithFormerDisk(simulation, holding: journal)
         #expect(hasCopy(of: journal, simulation))
     }
 }

@@ -89,13 +89,6 @@ extension Simulation {
         enqueueEvent(machine, .record(ticket, key: key, value: value, expiry: nil))
     }
 
-    func endAutomaticHolds() {
-        guard let machine = liveMachines.first else { return }
-        for rule in status(of: machine.index)?.rules ?? [] where rule.isAutomatic {
-            scheduler.after(.zero) { [unowned self] in write(record: rule.key, nil, at: machine) }
-        }
-    }
-
     func handleRecordResult(_ ticket: Ticket, _ refused: String?, _ machine: Machine) {
         // Ignore the result of a producer's write: the producer rereads its cursor either way.
         if machine.producerTickets.remove(ticket) != nil { return }

@@ -49,12 +49,11 @@ package struct StatusCheckRun {
             simulation.run(for: max(pollInterval, plan.duration / 500))
             simulation.checkMailDelayIsReported()
         }
-        checkRecovery(of: simulation, releasingSenders: true)
+        checkRecovery(of: simulation)
         return simulation
     }
 
-    /// - Parameter releasingSenders: For clients that send to so many dead addresses that Baton may rightly hold their mail.
-    private static func checkRecovery(of simulation: Simulation, releasingSenders: Bool = false) {
+    private static func checkRecovery(of simulation: Simulation) {
         for index in simulation.upstreams.indices {
             simulation.upstreams[index].incident = nil
             simulation.upstreams[index].senderRefusal = nil
@@ -62,13 +61,9 @@ package struct StatusCheckRun {
             simulation.upstreams[index].barriers = [:]
         }
         simulation.healAndRunToCompletion()
-        if releasingSenders { simulation.endAutomaticHolds() }
         simulation.run(for: Simulation.maximumStatusLag)
-        // Rejections and refused logins count until mail tries again, or the operator says that the fault is repaired.
-        let status = simulation.clusterStatus()
-        if status?.outcome?.delivery != .normal
-            || status?.allProblems.contains(where: { $0.name == "upstream-login-failed" }) == true
-        {
+        // Rejections count until mail is delivered again, or the operator says that the fault is repaired.
+        if simulation.clusterStatus()?.outcome?.delivery != .normal {
             // An event is handled only in a turn, and an idle node may have none.
             simulation.scheduler.after(.zero) { [unowned simulation] in
                 for machine in simulation.liveMachines {

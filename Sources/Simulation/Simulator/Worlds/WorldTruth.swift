@@ -21,8 +21,6 @@ struct WorldTruth {
 
     private static let severalMessages = 5
     private static let longestNormalWait = Duration.seconds(20)
-    /// The manual counts mail as failed that is greylisted for longer.
-    private static let longestGreylisting = Duration.minutes(30)
     private static let lag = Simulation.maximumStatusLag
 
     private let world: World
@@ -107,9 +105,6 @@ struct WorldTruth {
                 let isNoise = lastHits[message.number] == nil && !isDeliverable(message.mail, to: address)
                 if recipient.finalState != nil { return isNoise || isRepaired }
                 if isGreylistedAfterOutage(message.mail, to: address, troubled) { return false }
-                if isGreylisted(message.mail, to: address), now - message.mail.at > Self.longestGreylisting {
-                    return false
-                }
                 // Such mail may wait untried, behind other mail for its domain.
                 return isNoise && !troubledDomains.contains(World.domain(of: address))
                     || now - message.mail.at < Self.longestNormalWait
@@ -120,13 +115,9 @@ struct WorldTruth {
     /// Such mail is late because of the outage, although the only reply that it has got is greylisting.
     private func isGreylistedAfterOutage(_ mail: World.Mail, to address: String, _ troubled: [WorldServers.Hit]) -> Bool
     {
-        isGreylisted(mail, to: address) && troubled.contains { $0.step.stage.isBeforeMail && $0.step.at > mail.at }
-    }
-
-    private func isGreylisted(_ mail: World.Mail, to address: String) -> Bool {
         world.troubles.contains {
             $0.fittingLabel == "greylisted" && $0.covers(sender: mail.sender, recipients: [address], isSpam: false)
-        }
+        } && troubled.contains { $0.step.stage.isBeforeMail && $0.step.at > mail.at }
     }
 
     /// A domain that takes no connections needs no reply to be identified.

@@ -136,7 +136,7 @@ package enum FailoverPolicy {
             result.objection = .sender
             result.action = .failOver(.sender, isPermanent: isFinal)
         case _ where concernsRecipient, _ where isDirect && meaning.replyClass == .sizeOrLimits:
-            result.action = isFinal ? bounceAction(for: meaning.replyClass) : .retryLater
+            result.action = isFinal ? bounceAction(for: meaning.replyClass, at: stage) : .retryLater
         case _
         where reply.isTransient && stage != .mail
             && (isDirect && !context.hasOtherUpstream || meaning.isCertainGreylisting):
@@ -157,8 +157,10 @@ package enum FailoverPolicy {
         return result
     }
 
-    private static func bounceAction(for replyClass: ReplyClass) -> Action {
+    private static func bounceAction(for replyClass: ReplyClass, at stage: Stage) -> Action {
         switch replyClass {
+        // The server has not heard of a recipient yet, so it is the sender that it does not know.
+        case _ where stage == .mail: .bounce
         case .badRecipient: .bounceUnknownUser
         case .badDomain: .bounceUnknownDomain
         default: .bounce

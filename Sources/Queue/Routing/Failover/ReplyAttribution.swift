@@ -14,7 +14,7 @@ extension Classification {
 
     /// Whether the reply says that the address or its domain does not exist.
     package func callsRecipientBad(_ reply: Reply, at stage: Stage, isDirect: Bool) -> Bool {
-        (replyClass == .badRecipient || replyClass == .badDomain)
+        (replyClass == .badRecipient || replyClass == .badDomain) && stage != .mail
             && (stage == .rcpt || concernsRecipient(reply, at: stage, isDirect: isDirect))
     }
 

@@ -114,7 +114,7 @@ extension Node {
         }
         guard failed.isUnknownUser else { return .failed(reply) }
         if !isChecked { router.monitor.record(.uncheckedUnknownUser(recipient.address), of: lane, at: now.instant) }
-        return verdict(forUnknownUser: recipient.address, reply, of: job, at: lane)
+        return verdict(forUnknownUser: recipient.address, reply, at: failed.failure.stage, of: job, by: lane)
     }
 
     /// Also withdraws the suppressions that the storm's first rejections have caused.
@@ -128,9 +128,15 @@ extension Node {
     }
 
     /// Bounces and suppresses an unknown address, unless an outage of its provider explains the reply.
-    mutating func verdict(forUnknownUser address: Address, _ reply: Reply, of job: Job, at lane: UpstreamID)
+    mutating func verdict(
+        forUnknownUser address: Address, _ reply: Reply, at stage: Stage, of job: Job, by lane: UpstreamID
+    )
         -> Verdict
     {
+        // One reply for several recipients does not say which of them is unknown.
+        guard stage == .rcpt || job.recipients.count == 1 else {
+            return isInProviderOutage(address, job.provider) ? .deferred(reply) : .failed(reply)
+        }
         let isConfirmed = confirmUnknownUser(
             address, reply, job.provider, upstream: outbound[lane].upstream.name,
             user: queue[job.message].userName)

@@ -30,8 +30,7 @@ extension Node {
         _ address: Address, _ reply: Reply, _ provider: ProviderID, upstream: String, user: String,
         submitted: WallTime? = nil, isConfirmed: Bool = false
     ) -> Bool {
-        let name = provider == .other ? address.domainKey : router.providers.name(provider)
-        let isOutage = records.outage(at: name, now) != nil
+        let (name, isOutage) = (providerName(of: address, provider), isInProviderOutage(address, provider))
         let finding = outages.recordRejection(
             of: address, reply, provider, named: name, submitted: submitted, isOutage: isOutage, now)
         if finding == .newOutage { beginOutage(at: name, reply) }
@@ -43,6 +42,14 @@ extension Node {
             address, reply, upstream: upstream, user: user, isConfirmed: isConfirmed,
             expiry: limit.map { min($0, configuration.suppressions.expiry) })
         return true
+    }
+
+    func isInProviderOutage(_ address: Address, _ provider: ProviderID) -> Bool {
+        records.outage(at: providerName(of: address, provider), now) != nil
+    }
+
+    private func providerName(of address: Address, _ provider: ProviderID) -> String {
+        provider == .other ? address.domainKey : router.providers.name(provider)
     }
 
     private mutating func beginOutage(at provider: String, _ reply: Reply) {

@@ -206,7 +206,7 @@ extension Node {
         let isUnknownUser = meaning.replyClass == .badRecipient && stage != .mail
         switch judgement.action {
         case .bounce: return .failed(reply)
-        case .bounceUnknownUser: return verdict(forUnknownUser: address, reply, of: job, at: lane)
+        case .bounceUnknownUser: return verdict(forUnknownUser: address, reply, at: stage, of: job, by: lane)
         case .bounceUnknownDomain:
             countBounce(to: address, of: job, isDomainDead: true)
             return .failed(reply)

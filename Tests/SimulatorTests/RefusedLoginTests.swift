@@ -28,4 +28,15 @@ struct RefusedLoginTests {
         #expect(nodes.filter(isRefused) == [])
         #expect(simulation.unfinishedMessageCount == 0 && simulation.violation == nil)
     }
+
+    @Test("a refused login is only a warning while a peer can log in", arguments: [1, 3])
+    func severity(refusedNodes: Int) throws {
+        let simulation = FailoverTests.simulation()
+        for node in 0..<refusedNodes { simulation.setBarrier(.badCredentials, from: node, to: "up1") }
+        simulation.send(to: ["r@example.net"])
+        simulation.run(for: .seconds(80))
+        let problem = try #require(simulation.status()?.problems.first { $0.name == "upstream-login-failed" })
+        #expect(problem.severity == (refusedNodes == 1 ? .warning : .degraded))
+        #expect(simulation.unfinishedMessageCount == (refusedNodes == 1 ? 0 : 1))
+    }
 }

@@ -111,6 +111,12 @@ package struct UpstreamHealth: Sendable {
         return working.isEmpty ? .unreachable : .unreachableHere(working: working)
     }
 
+    /// Whether the upstream refuses this node's login, but has since accepted a peer's.
+    package var refusesOnlySomeNodes: Bool {
+        guard case .down(let since, _) = condition, loginRefusal != nil else { return false }
+        return probes.hasWorkingPeer(since: since)
+    }
+
     private func workingPeers(at now: Instant) -> [String] {
         guard case .down(let since, _) = condition, loginRefusal == nil else { return [] }
         return probes.workingPeers(since: since, at: now)

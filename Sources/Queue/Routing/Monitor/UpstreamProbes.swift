@@ -17,6 +17,10 @@ struct UpstreamProbes: Hashable, Sendable {
         var lastProbe: Instant?
         var stage: Stage?
         var reason = ""
+
+        func hasWorked(since: Instant) -> Bool {
+            downSince == nil && lastContact.map { $0 > since + UpstreamProbes.inFlightSuccessGrace } ?? false
+        }
     }
 
     static let shortProbeInterval = Duration.milliseconds(1100)
@@ -134,10 +138,12 @@ struct UpstreamProbes: Hashable, Sendable {
     /// The sorted names of the peers that have had a reply from the upstream since this node's outage began.
     func workingPeers(since: Instant, at now: Instant) -> [String] {
         guard now - since >= UpstreamProbes.localFaultThreshold else { return [] }
-        return peerReports.filter { _, view in
-            isFresh(view, now) && view.downSince == nil
-                && (view.lastContact.map { $0 > since + UpstreamProbes.inFlightSuccessGrace } ?? false)
-        }.keys.sorted()
+        return peerReports.filter { isFresh($1, now) && $1.hasWorked(since: since) }.keys.sorted()
+    }
+
+    /// Like `workingPeers`, but also counts a live peer that has been idle since, and so has reported nothing new.
+    func hasWorkingPeer(since: Instant) -> Bool {
+        liveNodeNames.contains { peerReports[$0]?.hasWorked(since: since) == true }
     }
 
     // MARK: Gossip

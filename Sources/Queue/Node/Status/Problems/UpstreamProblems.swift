@@ -49,12 +49,15 @@ extension UpstreamSnapshot {
             next = "in \(max(.zero, probe - now.instant).shortDescription)"
         }
         let others = hasOtherUsableUpstream
-        let severity: Problem.Severity = isBlip || others && stalledMessageCount == 0 ? .warning : .degraded
+        let hasWayOut = others || health.refusesOnlySomeNodes
+        let severity: Problem.Severity = isBlip || hasWayOut && stalledMessageCount == 0 ? .warning : .degraded
         let messages = stalledMessageCount > 0 ? stalledMessageCount : nil
         let effect =
             stalledMessageCount > 0
             ? "messages wait for it; none bounces before its lifetime ends"
-            : others ? "its mail uses the other upstreams" : "new mail will wait for it"
+            : others
+                ? "its mail uses the other upstreams"
+                : hasWayOut ? "new mail moves to a node that can log in" : "new mail will wait for it"
         switch problem {
         case .unreachable:
             // Settings that have worked are not the cause.

@@ -212,6 +212,17 @@ struct LosingStreakTests: TwoTiers {
         #expect(probe.merged.outcome?.delivery == .stopped)
     }
 
+    @Test("long greylisting is an outage, unless the sender's other mail leaves", arguments: [false, true])
+    func longGreylisting(othersLeave: Bool) throws {
+        let probe = single()
+        let greylisted = upstreamResult(450, "4.2.0", "Greylisted, see http://postgrey.schweikert.ch/help/", at: .rcpt)
+        for number in 0..<3 { try send(probe, to: "r\(number)@b.example", main: greylisted) }
+        probe.advance(.minutes(1))
+        if othersLeave { try send(probe, to: "ann@c.example", main: .delivered) }
+        probe.advance(.minutes(30))
+        #expect(probe.merged.verdict == (othersLeave ? .healthy : .degraded))
+    }
+
     @Test("a few bounces that follow a newsletter are no illness")
     func trickle() throws {
         let probe = single()

@@ -158,6 +158,8 @@ struct OverdueClassifier {
         let place = isDirect ? recipient.address.domainHash : recipient.address.mailboxHash
         switch delay == .unjudged ? judge(reply, node) : delay {
         case .greylisting where age < Self.longestGreylisting: return .doubtful(reason, .greylisted, place: place)
+        // While the sender's other mail leaves, it is the recipient's server that is slow to relent.
+        case .greylisting where hasDelivered(for: message, within: age, node): return .expected
         case .lowPriority: return .expected
         case .rateLimit: return .backlog(reason)
         case .possibleGreylisting where age < Self.longestGreylisting, .recipient:
@@ -188,7 +190,8 @@ struct OverdueClassifier {
         }
         let lane = lanes[index]
         var reason = FlowCounts.Reason(text: "no connection is ready", upstream: lane.name)
-        var isMoving = node.router.monitor.hasMovedSteadily(index, since: now.instant + (.zero - overdueThreshold))
+        let lately = now.instant + (.zero - overdueThreshold)
+        var isMoving = node.router.monitor.hasMovedSteadily(index, since: lately)
         if node.jobs.waitsForLimit(job, at: index) {
             reason.text = "a sending limit is reached"
             isMoving = true
@@ -201,11 +204,16 @@ struct OverdueClassifier {
             let connections = node.jobs[sites: index].connections(to: position.site)
             if !connections.isEmpty, connections.allSatisfy({ isHanging($0, node) }) { isMoving = false }
         }
+        if lane.isDirect, let site = job.hostsHash, node.flow.hasHung(site, since: lately) { isMoving = false }
         guard lane.isWorking, isMoving else {
             return lane.isDirect ? .doubtful(reason, place: address.domainHash) : .overdue(reason)
         }
         if job.priority < 0 { return .expected }
         return job.isRetry ? .overdue(reason) : .backlog(reason)
+    }
+
+    private func hasDelivered(for message: borrowing Message, within period: Duration, _ node: borrowing Node) -> Bool {
+        node.flow.log.lastDelivery(of: message.flowSender.key).map { now.instant - $0 < period } ?? false
     }
 
     private func isHanging(_ id: ConnectionID, _ node: borrowing Node) -> Bool {

@@ -33,6 +33,8 @@ struct RecentFlow: Sendable {
     /// A late bounce counts at the time when its mail left.
     private var recipients = RecentCounts()
     private var lastLostRecipient: (at: Instant, upstream: String?)?
+    /// When a transaction last ended that had hung at an MX site, by the hash of the site.
+    private var hangs: [UInt64: Instant] = [:]
 
     mutating func record(_ outcome: MessageOutcome, of sender: FlowSender, at now: Now) {
         log.add(outcome, of: sender.key, named: sender.name, at: now.instant)
@@ -56,6 +58,13 @@ struct RecentFlow: Sendable {
         lastLostRecipient = (now, outcome.reason?.upstream)
         if outcome.fate == .failed { recipients.add(.failedAfterAcceptance, at: sent) }
     }
+
+    mutating func recordHang(of site: UInt64, at now: Instant) {
+        hangs = hangs.filter { now - $0.value < Self.window }
+        hangs[site] = now
+    }
+
+    func hasHung(_ site: UInt64, since then: Instant) -> Bool { hangs[site].map { $0 > then } ?? false }
 
     /// `baton upstreams reset`. Losses that involved no upstream, such as suppressions, are forgotten too.
     mutating func forgetLosses(by upstream: String, at now: Instant) {

@@ -35,6 +35,11 @@ extension Node {
         settlement.facts = DeliveryLogDetails(
             queueDuration: assignment.began - assignment.queued, transactionDuration: now.instant - assignment.began,
             provider: assignment.provider)
+        if source.isDirect, now.instant - assignment.began > router.overdueThreshold,
+            let site = jobs.job(assignment.job).hostsHash
+        {
+            flow.recordHang(of: site, at: now.instant)
+        }
         var reason = isStale ? nil : reasonToRepeat(results, of: assignment.job, at: lane)
         if !isStale, let id = transaction?.connection,
             replaceUsedUpSession(id, after: results, of: assignment.job, source)

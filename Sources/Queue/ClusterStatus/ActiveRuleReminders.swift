@@ -28,10 +28,8 @@ struct ActiveRuleReminders {
 
     private func heldSenderProblem(_ rule: RuleAnswer) -> ProblemAnswer? {
         guard let scope = rule.sender else { return nil }
-        // Nobody has decided that this sender's urgent mail, such as password resets, may wait.
-        let needsOperator = rule.automatic == true && scope == scope.wholeSenderScope
         var held = problem(
-            .senderHeld, severity: needsOperator ? .degraded : .warning,
+            .senderHeld, severity: rule.needsOperator ? .degraded : .warning,
             "\(rule.subject) is held \(origin(of: rule))",
             effect: "its queued and new mail is kept, but not delivered",
             remedy: [

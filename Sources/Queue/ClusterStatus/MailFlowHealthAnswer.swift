@@ -20,7 +20,10 @@ package struct MailFlowHealthAnswer: Codable, Hashable, Sendable {
         delayedSenders = found.delayedSenders.compactMap(\.sender)
         let kinds = found.problems.map(\.kind)
         acceptance = !found.status.ready ? .stopped : kinds.contains(.submissionsDeferred) ? .impaired : .normal
-        delivery = kinds.contains(.deliveryStalled) ? .stopped : kinds.contains(.deliveryLate) ? .impaired : .normal
+        let isLate =
+            kinds.contains(.deliveryLate)
+            || found.status.queue.held > 0 && found.status.rules.contains(where: \.needsOperator)
+        delivery = kinds.contains(.deliveryStalled) ? .stopped : isLate ? .impaired : .normal
     }
 
     /// For the headline, such as `accepting, not delivering`.

@@ -21,6 +21,9 @@ package struct RuleAnswer: Codable, Hashable, Sendable {
     /// Nil if it never expires.
     package var until: String?
 
+    /// Whether Baton itself holds all mail of a sender. Nobody has then decided that urgent mail, such as password resets, may wait.
+    var needsOperator: Bool { automatic == true && sender.map { $0 == $0.wholeSenderScope } == true }
+
     package init(_ rule: MailRule) {
         (mail, value, provider) = rule.subject.selectorFields
         action = rule.action.keyword

@@ -22,6 +22,14 @@ struct HeldSenderTests {
         #expect(status.problems.map(\.name) == ["sender-held"])
     }
 
+    @Test("mail is late only while Baton's own hold keeps some", arguments: [0, 1], [false, true])
+    func headline(heldMessages: Int, isAutomatic: Bool) async throws {
+        let manual = MailRule(.sender(shop), .hold, by: "ann", reason: "", at: FixedSource.time)
+        let status = try await status(
+            with: [(isAutomatic ? automaticHold(on: shop) : manual).write], held: heldMessages)
+        #expect(status.outcome?.delivery == (isAutomatic && heldMessages > 0 ? .impaired : .normal))
+    }
+
     @Test("Baton's hold on a campaign or a loop is a warning")
     func campaign() async throws {
         var (list, tag) = (shop, shop)
@@ -61,8 +69,9 @@ struct HeldSenderTests {
         MailRule(automaticHoldOn: .sender(scope), reason: "bounces", at: time)
     }
 
-    private func status(with writes: [RecordWrite]) async throws -> StatusAnswer {
+    private func status(with writes: [RecordWrite], held: Int = 0) async throws -> StatusAnswer {
         let source = FixedSource()
+        source.state.withLock { $0.status.queue.held = held }
         #expect(await source.write(writes) == .done)
         return try await get("/api/v1/status", AdminAPI(source.features, requestOrigin: .unixSocket)).decoded()
     }

@@ -51,8 +51,8 @@ extension Router {
 
     /// Tells the monitor which upstreams the mail would have tried: those of its route's tiers, as far as the chosen one's.
     private mutating func recordDemand(of request: RoutingRequest, upTo chosen: UpstreamID?, at now: Instant) {
-        // Deferred mail has made its demand at its first failover.
-        guard !request.wasRefused || request.triedUpstreams == 0 else { return }
+        // Only new mail counts, because Baton retries some deferred mail far more often than its schedule says.
+        guard !request.wasRefused else { return }
         for tier in table.tiers(of: request.route) {
             monitor.recordDemand(for: tier.reduce(0) { $0 | .only($1) }, at: now)
             if let chosen, tier.contains(chosen) { return }

@@ -113,9 +113,11 @@ package struct UpstreamHealth: Sendable {
 
     /// Whether the upstream refuses this node's login, but has since accepted a peer's.
     package var refusesOnlySomeNodes: Bool {
-        guard case .down(let since, _) = condition, loginRefusal != nil else { return false }
+        guard case .down(let since, _) = condition, hasFailedLogin else { return false }
         return probes.hasWorkingPeer(since: since)
     }
+
+    private var hasFailedLogin: Bool { loginRefusal != nil || loginDeferralCount > 0 }
 
     private func workingPeers(at now: Instant) -> [String] {
         guard case .down(let since, _) = condition, loginRefusal == nil else { return [] }
@@ -373,8 +375,8 @@ package struct UpstreamHealth: Sendable {
             let contact = view.lastContact, contact > probes.lastProbeAt ?? since
         else { return }
         let lastAttempt = probes.lastProbeAt ?? since
-        if loginRefusal == nil {
-            guard failedRecoveryCount == 0, loginDeferralCount == 0 else { return }
+        if !hasFailedLogin {
+            guard failedRecoveryCount == 0 else { return }
             probes.outOfTurnProbeAt = max(now, lastAttempt + .seconds(1))
         } else {
             // A peer that has worked all along says nothing new about this node's password or address.

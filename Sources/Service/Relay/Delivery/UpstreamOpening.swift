@@ -61,7 +61,7 @@ extension UpstreamConnection {
         if isQuitting { return true }
         mxFailures.connectionError = nil
         let began = Clock.instant()
-        hasOtherAddress = others.contains { !failingAddresses.isSilent($0.displayName, at: began) }
+        hasOtherAddress = others.contains { failingAddresses.isWorthSecondSession($0.displayName, at: began) }
         var opening = await open(target, tls: mode)
         // Opportunistic TLS falls back to plaintext (RFC 7435).
         if opening == .tlsFailed, mode == .opportunistic, !isQuitting { opening = await open(target, tls: .off) }

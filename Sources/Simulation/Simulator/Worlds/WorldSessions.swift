@@ -94,6 +94,6 @@ extension Simulation {
         let now = link.machine.now(clock).instant
         let failing = link.machine.node?.failingAddresses(of: upstreams[link.upstreamIndex].name, for: nil, at: now)
         return link.target == nil
-            && link.untriedHosts.contains { failing?.isSilent(link.remoteName($0), at: now) == false }
+            && link.untriedHosts.contains { failing?.isWorthSecondSession(link.remoteName($0), at: now) == true }
     }
 }

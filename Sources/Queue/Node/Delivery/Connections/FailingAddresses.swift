@@ -31,8 +31,9 @@ package struct FailingAddresses: Sendable {
 
     package func contains(_ address: String, at now: Instant) -> Bool { entry(address, at: now) != nil }
 
-    package func isSilent(_ address: String, at now: Instant) -> Bool {
-        entry(address, at: now)?.failure.cause == .silence
+    /// False for an address that would keep the mail waiting, or count another failed login.
+    package func isWorthSecondSession(_ address: String, at now: Instant) -> Bool {
+        entry(address, at: now).map { $0.failure.cause == .deferral } ?? true
     }
 
     /// The working addresses in their order, then the others: the silent ones last, and otherwise the oldest failure first.

@@ -40,7 +40,8 @@ struct UnknownUserTests {
         #expect(try suppressedCount(isDirect: isDirect, at: .rcpt, hasSeveralRecipients: true) == 2)
     }
 
-    @Test("a reply to the message suppresses only a sole recipient", arguments: [false, true], [Stage.data, .finalDot])
+    @Test(
+        "a reply to the message suppresses only a sole recipient", arguments: [false, true], [Stage.data, .finalDot])
     func message(isDirect: Bool, stage: Stage) throws {
         #expect(try suppressedCount(isDirect: isDirect, at: stage, hasSeveralRecipients: false) == 1)
         #expect(try suppressedCount(isDirect: isDirect, at: stage, hasSeveralRecipients: true) == 0)

@@ -24,23 +24,35 @@ package struct AddressFailure: Hashable, Sendable {
 
 /// The addresses of an upstream, or of its MX hosts, that come last when a connection is opened. Each is named `host[address]:port`.
 package struct FailingAddresses: Sendable {
+    private struct Entry: Sendable {
+        let failure: AddressFailure
+        let until: Instant
+        /// Whether the address had already failed in this way.
+        let isRepeated: Bool
+    }
+
     private static let period = Duration.minutes(5)
     private static let maximumCount = 10_000
 
-    private var entries: [String: (failure: AddressFailure, until: Instant)] = [:]
+    private var entries: [String: Entry] = [:]
 
     package func contains(_ address: String, at now: Instant) -> Bool { entry(address, at: now) != nil }
 
-    /// False for an address that would keep the mail waiting, or count another failed login.
+    /// False for an address that would keep the mail waiting, or that keeps refusing the login.
     package func isWorthSecondSession(_ address: String, at now: Instant) -> Bool {
-        entry(address, at: now).map { $0.failure.cause == .deferral } ?? true
+        guard let entry = entry(address, at: now) else { return true }
+        return switch entry.failure.cause {
+        case .silence: false
+        case .failedLogin: !entry.isRepeated
+        case .deferral: true
+        }
     }
 
     /// The working addresses in their order, then the others: the silent ones last, and otherwise the oldest failure first.
     package func ordered<Target>(_ targets: [Target], named name: (Target) -> String, at now: Instant) -> [Target] {
         func rank(_ target: Target) -> (Int, Instant) {
-            guard let (failure, until) = entry(name(target), at: now) else { return (0, now) }
-            return (failure.cause == .silence ? 2 : 1, until)
+            guard let entry = entry(name(target), at: now) else { return (0, now) }
+            return (entry.failure.cause == .silence ? 2 : 1, entry.until)
         }
         return targets.sorted { rank($0) < rank($1) }
     }
@@ -56,7 +68,8 @@ package struct FailingAddresses: Sendable {
             entries = entries.filter { now < $0.value.until }
             if entries.count >= Self.maximumCount / 2 { entries = [:] }
         }
-        entries[address] = (failure, now + Self.period)
+        let isRepeated = entry(address, at: now)?.failure.cause == failure.cause
+        entries[address] = Entry(failure: failure, until: now + Self.period, isRepeated: isRepeated)
     }
 
     /// A session says nothing about an address that defers the mail.
@@ -67,7 +80,7 @@ package struct FailingAddresses: Sendable {
     mutating func remove(_ address: String) { entries[address] = nil }
     mutating func removeAll() { entries = [:] }
 
-    private func entry(_ address: String, at now: Instant) -> (failure: AddressFailure, until: Instant)? {
+    private func entry(_ address: String, at now: Instant) -> Entry? {
         entries[address].flatMap { now < $0.until ? $0 : nil }
     }
 }

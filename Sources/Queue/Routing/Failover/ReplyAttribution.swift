@@ -108,6 +108,14 @@ extension Reply {
         enhanced.map { (1...2).contains($0.subject) && (1...2).contains($0.detail) } ?? false
     }
 
+    /// Whether the address that it rejects is the sender's. Many servers, such as Postfix, say so only in reply to RCPT.
+    package func concernsSender(_ sender: Address?, ratherThan recipient: Address) -> Bool {
+        func quotes(_ address: Address) -> Bool { mentions("<\(address.description.lowercased())>") }
+        // RFC 3463 §3.2: X.1.7 and X.1.8 are about the sender's address.
+        return enhanced.map { $0.subject == 1 && (7...8).contains($0.detail) } == true
+            || mentions("sender address rejected") || sender.map(quotes) == true && !quotes(recipient)
+    }
+
     package var containsIPAddress: Bool {
         text.split(whereSeparator: " []()".utf8.contains).contains {
             IPAddress(withoutInterface: String(decoding: $0, as: UTF8.self)) != nil

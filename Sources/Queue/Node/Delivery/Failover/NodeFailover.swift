@@ -139,7 +139,7 @@ extension Node {
         }
         let isConfirmed = confirmUnknownUser(
             address, reply, job.provider, upstream: outbound[lane].upstream.name,
-            user: queue[job.message].userName)
+            user: queue[job.message].userName, sender: queue[job.message].reversePath)
         if isConfirmed { countBounce(to: address, of: job) }
         return isConfirmed ? .failed(reply) : .deferred(reply)
     }

@@ -28,8 +28,9 @@ extension Node {
     @discardableResult
     mutating func confirmUnknownUser(
         _ address: Address, _ reply: Reply, _ provider: ProviderID, upstream: String, user: String,
-        submitted: WallTime? = nil, isConfirmed: Bool = false
+        sender: Address? = nil, submitted: WallTime? = nil, isConfirmed: Bool = false
     ) -> Bool {
+        guard !reply.concernsSender(sender, ratherThan: address) else { return true }
         let (name, isOutage) = (providerName(of: address, provider), isInProviderOutage(address, provider))
         let finding = outages.recordRejection(
             of: address, reply, provider, named: name, submitted: submitted, isOutage: isOutage, now)

@@ -65,10 +65,17 @@ struct Gate: Sendable {
         // An attempt that did not keep the gap says nothing about it.
         guard refusal.began >= refusedAt + gap else { return }
         if refusal.isFirstTry, deliveredAt.map({ $0 > refusedAt }) == true { greylistingSigns += 1 }
-        let isSearching = deliveredAt == nil && retriesEarly(at: now)
+        let isSearching = deliveredAt == nil && (retriesEarly(at: now) || wording.namesOutage)
         gap = min(gap * (isSearching ? Self.searchGrowth : Self.growth), Self.longestGap)
+        outlast(refusal, at: now)
         usedAt = now
         refusedAt = now
+    }
+
+    /// An unreachable destination may take long to fail. A shorter gap would let its attempts occupy all connections.
+    mutating func outlast(_ refusal: GateRefusal, at now: Instant) {
+        guard wording.namesOutage, deliveredAt.map({ $0 < refusal.began }) ?? true else { return }
+        gap = min(max(gap, now - refusal.began), Self.longestGap)
     }
 
     mutating func recordDelivery(isFirstTry: Bool, at now: Instant) {
@@ -101,6 +108,7 @@ struct GateWording: Sendable {
 
     var asksToWait: Bool { balance > 0 }
     var namesRate: Bool { asksToWait && lastReason == .throttling }
+    var namesOutage: Bool { asksToWait && lastReason == .unavailable }
 
     mutating func add(_ kind: GateRefusal.Kind) {
         balance = kind == .unexplained ? max(balance - 1, -Self.memory) : min(balance + 1, Self.memory)

@@ -6,7 +6,7 @@ internal import SMTP
 extension Node {
     /// A message that is refused again and again is itself the cause, all the more if the server names none.
     private static let maximumEarlyTries: UInt32 = 8
-    private static let maximumEarlyTriesWithoutReason: UInt32 = 3
+    static let maximumEarlyTriesWithoutReason: UInt32 = 3
 
     /// - Parameter repeated: The recipients that get another session with this upstream, and so have no result yet.
     mutating func recordAtGates(
@@ -82,10 +82,10 @@ extension Node {
         // `ReputationBlocks` covers a known provider's block.
         case .upstream: return refusal(isDirect && job.provider == .other ? .unavailable : .unexplained)
         case .destination, .domain:
-            // X.4 is network and routing (RFC 3463 §3). A relay host has a fault of its own if it says so for every domain, or if
-            // its directory server fails (X.4.3).
-            let isRouting = reply.enhanced.map { $0.subject == 4 && $0.detail != 3 } == true
-            let isUnreachable = isRouting && narrowest != .account && !router.monitor.results[lane].defersEverything
+            // A relay host has a fault of its own if it says so for every domain.
+            let isUnreachable =
+                reply.saysDestinationIsUnreachable && narrowest != .account
+                && !router.monitor.results[lane].defersEverything
             return isUnreachable ? refusal(.unavailable, upTo: .domain) : refusal(.unexplained)
         case .nothing, .connection: return refusal(.unexplained)
         case .recipient, .message, .forbidden, .sender, .access, .account: return nil

@@ -37,11 +37,13 @@ struct GateQueue: Sendable {
     private var retries = PriorityQueue<Entry>()
     private var isTurnOfRetries = false
     private var deferred = Deque<Entry>()
+    /// Mail that may have only one early retry left. It goes first, because a limit has most room just after the gap has grown.
+    private var lastChance: Entry?
     /// When there are this many held entries, the void ones are dropped.
     private var compactionCount = 64
 
     var hasHeldMail: Bool { !firstTries.isEmpty || !retries.isEmpty }
-    var hasDeferredMail: Bool { !deferred.isEmpty }
+    var hasDeferredMail: Bool { !deferred.isEmpty || lastChance != nil }
 
     func heldCount(in queue: borrowing MessageQueue) -> Int {
         firstTries.count { $0.isValid(in: queue) } + retries.count { $0.isValid(in: queue) }
@@ -60,6 +62,9 @@ struct GateQueue: Sendable {
     }
 
     mutating func addDeferred(_ entry: Entry) {
+        if case .deferred(Node.maximumEarlyTriesWithoutReason) = entry.wait, lastChance == nil {
+            return lastChance = entry
+        }
         if deferred.count == Self.maximumDeferred { _ = deferred.popFirst() }
         deferred.append(entry)
     }
@@ -77,7 +82,7 @@ struct GateQueue: Sendable {
     }
 
     mutating func popDeferred(_ queue: borrowing MessageQueue) -> Entry? {
-        while let entry = deferred.popFirst() {
+        while let entry = lastChance.take() ?? deferred.popFirst() {
             if entry.isValid(in: queue) { return entry }
         }
         return nil

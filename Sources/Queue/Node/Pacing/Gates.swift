@@ -116,7 +116,7 @@ struct Gates: Sendable {
                 guard gap(of: scope) > .zero else {
                     if isNew { suspect(scope, refusal, entry, at: now) }
                     suspicions[scope]?.recordOrigin(index == 0 ? nil : scopes[index - 1], in: scope)
-                    closeIfConfirmed(scope, path, refusal.reply, at: now)
+                    closeIfConfirmed(scope, path, refusal, at: now)
                     continue
                 }
                 if isNew { slowDown(scope, refusal, entry, at: now) }
@@ -136,13 +136,16 @@ struct Gates: Sendable {
         suspicions[scope]?.recordRefusal(refusal.kind, of: entry, at: now)
     }
 
-    private mutating func closeIfConfirmed(_ scope: GateScope, _ path: GatePath, _ reply: Reply, at now: Instant) {
+    private mutating func closeIfConfirmed(
+        _ scope: GateScope, _ path: GatePath, _ refusal: GateRefusal, at now: Instant
+    ) {
         guard suspicions[scope]?.isConfirmed(for: scope) == true, all.count < Self.maximumGates,
             let suspicion = suspicions.removeValue(forKey: scope)
         else { return }
-        let gate = Gate(suspicion.wording, deliveredAt: suspicion.deliveredAt, at: now)
+        var gate = Gate(suspicion.wording, deliveredAt: suspicion.deliveredAt, at: now)
+        gate.outlast(refusal, at: now)
         // A gate that has opened may still be releasing its mail.
-        if all[scope] == nil { all[scope] = State(gate: gate, path: path, lastReply: reply.shortened) }
+        if all[scope] == nil { all[scope] = State(gate: gate, path: path, lastReply: refusal.reply.shortened) }
         update(scope, at: now) { state in
             state.gate = gate
             for entry in suspicion.deferred { state.waiting.addDeferred(entry) }

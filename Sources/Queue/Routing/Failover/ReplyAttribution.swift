@@ -108,6 +108,11 @@ extension Reply {
         enhanced.map { (1...2).contains($0.subject) && (1...2).contains($0.detail) } ?? false
     }
 
+    /// X.4 is network and routing (RFC 3463 §3), but X.4.3 is a failure of the server's own directory. Some servers send no status.
+    package var saysDestinationIsUnreachable: Bool {
+        enhanced.map { $0.subject == 4 && $0.detail != 3 } ?? mentions("no answer from", "no route to", "unreachable")
+    }
+
     /// Whether the address that it rejects is the sender's. Many servers, such as Postfix, say so only in reply to RCPT.
     package func concernsSender(_ sender: Address?, ratherThan recipient: Address) -> Bool {
         func quotes(_ address: Address) -> Bool { mentions("<\(address.description.lowercased())>") }

@@ -109,6 +109,13 @@ struct MembershipTests {
         #expect(advice.contains("baton resume") && simulation.owner(of: id) != nil)
     }
 
+    @Test("mail whose client got no reply from a dying node is listed", .fullOnly)
+    func deathBeforeReply() {
+        for delay in Simulation.delaysWithinAccept {
+            #expect(Simulation.deathBeforeReplyScenario(after: delay).violation == nil)
+        }
+    }
+
     @Test(
         "each safeguard is missed", .fullOnly,
         arguments: [

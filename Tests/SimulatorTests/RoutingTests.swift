@@ -105,7 +105,10 @@ struct RoutingTests {
 
     @Test("five providers block one upstream at the final dot: all mail arrives by the other, and none bounces")
     func blockedAtDot() {
-        let simulation = Simulation(scenario: Plan.configuration(upstreams: 2, seed: 8))
+        var configuration = Plan.configuration(upstreams: 2, seed: 8)
+        // Without this setting, a vague rejection by a host that accepts the sender's other mail counts as a filter's verdict.
+        configuration.upstreams[0].isAuthoritative = false
+        let simulation = Simulation(scenario: configuration)
         var left: [String: Int] = [:]
         var arrived = 0
         simulation.onDelivery = { _, address, upstream in
@@ -154,10 +157,10 @@ struct RoutingTests {
         #expect(run.simulation.isFinished(first) && run.simulation.totals.bounces == 0)
         run.simulation.block("up3", at: "gmail.com", with: RoutingTests.refusal)
         run.simulation.send(to: ["b@gmail.com"])
-        // The block may concern only this node's address, so the other nodes get a turn first.
-        run.simulation.run(for: .seconds(5))
+        // A block is believed only if it is repeated an hour later, while the upstream accepts other mail.
+        run.traffic(to: ["example.net"], every: .seconds(30), for: .minutes(55))
         #expect(run.simulation.totals.bounces == 0)
-        run.simulation.run(for: .minutes(30))
+        run.traffic(to: ["example.net"], every: .seconds(30), for: .minutes(70))
         #expect(run.simulation.totals.bounces == 1)
         run.simulation.healAndRunToCompletion()
         #expect(run.simulation.violation == nil)

@@ -12,7 +12,8 @@ struct WaitingClientTests {
     func shortOutage(nodes: Int, isolated: Set<Int>) {
         for seed in 1...UInt64(scaled(2, full: 30)) {
             let simulation = FailoverTests.simulation(seed: seed, nodes: nodes)
-            let result = simulation.runOutage(of: isolated, lasting: .milliseconds(1800 + seed % 4 * 900))
+            // Each outage outlasts the lease of 2 s, so that there is a takeover.
+            let result = simulation.runOutage(of: isolated, lasting: .milliseconds(2400 + seed % 4 * 700))
             #expect(result.refused == 0 && result.misdelivered == 0, "seed \(seed): \(result)")
             #expect(result.resubmitted > 0 || isolated.count == nodes, "seed \(seed): no takeover dropped a message")
             #expect(simulation.violation == nil, "seed \(seed)")

@@ -31,11 +31,15 @@ extension Simulation {
             }
         case .cursorForgotten, .cursorUnchecked:
             (1...40).lazy.map { producerScenario(seed: $0, nodes: 3, mutant: mutant) }.first { $0.violation != nil }
-        case .minorityAccepts, .minorityForgets, .forgottenAwaited, .zonesUnbalanced, .unansweredUnlisted:
+        case .minorityAccepts, .minorityForgets, .forgottenAwaited, .zonesUnbalanced:
             (1...200).lazy.map { MembershipRun.run(seed: $0, nodes: $0 % 2 == 0 ? 3 : 5, mutant: mutant) }
                 .first { $0.violation != nil }
         case .releaseEndsAll, .stopsCheckedOnce, .cancelLeavesKept:
             (1...100).lazy.map { StopRun.run(seed: $0, mutant: mutant) }.first { $0.violation != nil }
+        case .unansweredUnlisted:
+            delaysWithinAccept.lazy.map { deathBeforeReplyScenario(after: $0, [.unansweredUnlisted]) }.first {
+                $0.violation != nil
+            }
         case .twinUnlisted: lostReplyScenario(retryAt: 1, [.twinUnlisted])
         case .versionUnready:
             (1...40).lazy.map { slowDiskFinalizeScenario([.versionUnready], seed: $0) }.first { $0.violation != nil }
@@ -57,6 +61,23 @@ extension Simulation {
         let simulation = Simulation(plan)
         simulation.start()
         simulation.run(for: .seconds(3))
+        return simulation
+    }
+
+    package static let delaysWithinAccept = (0..<30).map { Duration.microseconds(200 * $0) }
+
+    /// The owner dies while it accepts a message. A client without a reply may send it again, in a form that no node recognises.
+    package static func deathBeforeReplyScenario(after delay: Duration, _ mutations: Set<Mutation> = []) -> Simulation {
+        let simulation = makeThreeNodeCluster(mutations)
+        guard let id = simulation.send(to: ["r@example.net"]) else { return simulation }
+        simulation.run(for: delay)
+        simulation.kill(0)
+        simulation.run(for: .seconds(10))
+        if let message = simulation.oracle.messages[id], message.answer == .unknown,
+            simulation.deliveryCount(of: id) > 0, !message.recipients[0].isMarkedUncertain
+        {
+            simulation.fail("I16: \(id.abbreviation) was delivered without a 250 to its client, and it is not listed")
+        }
         return simulation
     }
 

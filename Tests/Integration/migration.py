@@ -49,6 +49,8 @@ class OldNode:
 
     def start_with(self, *rules):
         """Starts the node under these rules of faults.c. Returns its exit status, or None once it listens."""
+        # This process may be killed, and a delivery that it had begun would then rightly be repeated.
+        self.upstream.script = lambda _, step, __: "421 4.3.2 Not yet" if step == "connect" else None
         write_file(self.stage, "faults", "".join(f"{rule}\n" for rule in rules))
         Path(self.node.log_path).write_text("")
         with preloading(self.stage, "faults"):
@@ -64,6 +66,7 @@ class OldNode:
 
     def check_whole(self):
         """Starts the node, which must have all its data as soon as it is ready."""
+        self.upstream.script = lambda *_: None
         node = self.node.start(PATIENCE)
         equal((data_format(node.data), unmigrated(node.data)), (FORMAT, []), "the format, and unmigrated files")
         equal(rcpt(node, *addresses(2), self.suppressed[-1]), [250, 550, 550], "replies for suppressed addresses")

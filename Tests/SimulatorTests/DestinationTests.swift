@@ -34,8 +34,8 @@ struct DestinationTests {
         simulation.onTransaction = { if deadIDs.contains($0.messageStatus) { run.deadTries += 1 } }
         for number in 0..<1000 {
             if number < 100 {
-                for index in 0..<dead / 100 {
-                    if let id = simulation.send(to: ["r\(number).\(index)@dead.example"]) { deadIDs.insert(id) }
+                for _ in 0..<dead / 100 {
+                    if let id = simulation.send(to: ["r\(number)@dead.example"]) { deadIDs.insert(id) }
                 }
             }
             let since = simulation.clock

@@ -20,6 +20,18 @@ struct WaitingClientTests {
         }
     }
 
+    @Test(
+        "an outage that ends just before the lease fails no send",
+        arguments: [(3, [0, 1, 2]), (3, [2]), (5, [3, 4])] as [(Int, Set<Int>)])
+    func outageWithinLease(nodes: Int, isolated: Set<Int>) {
+        for seed in stride(from: 4, through: UInt64(scaled(4, full: 28)), by: 4) {
+            let simulation = FailoverTests.simulation(seed: seed, nodes: nodes)
+            let result = simulation.runOutage(of: isolated, lasting: .milliseconds(1800))
+            #expect(result.refused == 0 && result.misdelivered == 0, "seed \(seed): \(result)")
+            #expect(simulation.violation == nil, "seed \(seed)")
+        }
+    }
+
     @Test("a long outage refuses the clients of the node that is cut off, and loses nothing")
     func longOutage() {
         let simulation = FailoverTests.simulation()

@@ -28,8 +28,10 @@ class Build(enum.Enum):
     def make(self, products: set[Product], test_targets: list[str]) -> None:
         """Without `test_targets`, the program of the tests has all of them."""
         swift = ["swift", "build", "--scratch-path", str(Path(self.value).parent)]
+        # No debugger reads CI's build.
+        debug_info = ["-debug-info-format", "none"] if os.environ.get("CI") else []
         command = {
-            Build.DEBUG: swift,
+            Build.DEBUG: [*swift, *debug_info],
             Build.OPTIMISED: ["ops/unit", "build"],
             Build.RELEASE: [*swift, "-c", "release", "--static-swift-stdlib"],
         }[self]

@@ -401,3 +401,10 @@ final class FixedCluster: Sendable {
         }
     }
 }
+
+extension AdminUsers {
+    /// A single user with every permission.
+    convenience init(token: [UInt8]) {
+        self.init([User(name: "admin", role: .administer, token: Sensitive(token))])
+    }
+}

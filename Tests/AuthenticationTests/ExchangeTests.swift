@@ -144,3 +144,7 @@ struct StoredPasswordTests {
     @Test("an unknown user with a name of any length gets a decoy")
     func longName() { #expect(!decoy.password(of: String(repeating: "a", count: 100_000)).matches("password")) }
 }
+
+extension StoredPassword {
+    fileprivate func matches(_ password: String) -> Bool { match(password, among: [self]) != nil }
+}

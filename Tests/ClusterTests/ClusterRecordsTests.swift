@@ -333,3 +333,11 @@ extension ClusterRecords {
         while let file = takeNextFileWrite() { markStored(through: file.mark) }
     }
 }
+
+extension ClusterRecords {
+    mutating func set(
+        _ key: String, to value: [UInt8]?, expiry: WallTime?, at now: WallTime
+    ) throws(RecordsError) -> RecordVersion {
+        try set([RecordWrite(key: key, value: value, expiry: expiry)], at: now)
+    }
+}

@@ -166,3 +166,9 @@ extension Certificates {
         try TLSServerContext(certificateFile: certificate, keyFile: key)
     }
 }
+
+extension TLSServerContext {
+    convenience init(certificateFile: String, keyFile: String) throws(TLSConfigurationError) {
+        try self.init([CertificateFiles(certificate: certificateFile, key: keyFile)])
+    }
+}

@@ -60,10 +60,8 @@ package struct StoredPassword: Hashable, Sendable {
         return "\(StoredPassword.scheme)$\(iterations):\(base64(salt))$\(base64(storedKey)):\(base64(serverKey))"
     }
 
-    /// Verifies a password. The time taken does not reveal whether it is correct.
-    package func matches(_ password: String) -> Bool { match(password, among: [self]) != nil }
-
     /// Returns the candidate that matches the password. The password is hashed only once, so all candidates must use `self.salt`.
+    /// The time taken does not reveal whether it is correct.
     package func match(_ password: String, among candidates: [StoredPassword]) -> StoredPassword? {
         guard let keys = Keys(password, salt: salt, iterations: iterations) else { return nil }
         return candidates.first { constantTimeEqual(keys.stored, $0.storedKey) }

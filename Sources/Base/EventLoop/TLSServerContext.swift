@@ -45,10 +45,6 @@ package final class TLSServerContext: Sendable {
         return TLSServerContext(pairs, profile)
     }
 
-    package convenience init(certificateFile: String, keyFile: String) throws(TLSConfigurationError) {
-        try self.init([CertificateFiles(certificate: certificateFile, key: keyFile)])
-    }
-
     var defaultContext: TLSContext { contexts[0] }
 
     /// The context whose certificate has this name, or a wildcard that covers its first label (RFC 6125 §6.4.3).

@@ -131,18 +131,10 @@ package struct ClusterRecords: Sendable {
 
     // MARK: Writing
 
-    /// Writes a record; nil or an empty value removes it. Pass the returned version to `isStored` to await replication.
-    ///
-    /// - Parameter expiry: When the value expires; nil for never. A removal marker never expires before its version's
-    ///   time.
-    package mutating func set(
-        _ key: String, to value: [UInt8]?, expiry: WallTime?, at now: WallTime
-    ) throws(RecordsError) -> RecordVersion {
-        try set([RecordWrite(key: key, value: value, expiry: expiry)], at: now)
-    }
-
     /// Writes several records atomically. They share one version, so that thousands of writes do not push the version
     /// ahead of the clock. Of two writes to one key, the later wins.
+    ///
+    /// Pass the returned version to `isStored` to await replication. A removal marker never expires before that version's time.
     package mutating func set(_ writes: [RecordWrite], at now: WallTime) throws(RecordsError) -> RecordVersion {
         var above = max(currentTable.latestWriteTime(me), highestOwnVersionAtPeers)
         var growth = RecordsTable.Usage()

@@ -16,11 +16,6 @@ package final class AdminUsers: Sendable {
 
     package init(_ users: [User]) { self.users = Mutex(users) }
 
-    /// A single user with every permission.
-    package convenience init(token: [UInt8]) {
-        self.init([User(name: "admin", role: .administer, token: Sensitive(token))])
-    }
-
     package func replace(by new: [User]) { users.withLock { $0 = new } }
 
     /// Compares hashes in constant time, so timing reveals neither a token's bytes nor its length. Users who share a

@@ -1,5 +1,4 @@
 internal import Primitives
-internal import SMTP
 
 /// AWS Signature Version 4 of a request, as Amazon's SDKs make it for SES.
 package struct RequestSignature: Hashable, Sendable {

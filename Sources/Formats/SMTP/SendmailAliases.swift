@@ -1,5 +1,3 @@
-internal import Primitives
-
 /// An aliases(5) file: `root: ann@example.com, bob`. Baton is a relay, so it does not deliver to programs or files.
 package struct SendmailAliases {
     /// Why a file cannot be included.

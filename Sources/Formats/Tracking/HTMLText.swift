@@ -1,5 +1,3 @@
-internal import Primitives
-
 /// Converts the visible content of a UTF-8 HTML document to plain text. Each link's URL is written after its text.
 package struct HTMLText {
     /// The spaces and invisible characters with which mail fills its preview line and its empty cells.

@@ -1,6 +1,3 @@
-internal import CommandSupport
-internal import Primitives
-
 /// Something about an imported file that only its owner knows.
 package struct ImportQuestion: Sendable {
     package enum AnswerKind: Sendable {

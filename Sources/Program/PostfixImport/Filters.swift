@@ -1,5 +1,3 @@
-internal import Primitives
-
 /// Milters and content filters, which may stop any message.
 extension Converter {
     /// Whether a service in master.cf overrides `content_filter`, as one must to take filtered mail back.

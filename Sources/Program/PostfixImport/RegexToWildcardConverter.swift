@@ -1,5 +1,3 @@
-internal import Primitives
-
 /// Converts regular expressions to patterns with `*`. Supports literals, anchors, `.*`, and groups of alternatives.
 package enum RegexToWildcardConverter {
     package struct Alternative: Hashable {

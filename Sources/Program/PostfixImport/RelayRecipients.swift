@@ -1,5 +1,3 @@
-internal import Primitives
-
 /// The addresses in `relay_domains` that Postfix's SMTP servers accept, according to `relay_recipient_maps`.
 struct RelayRecipients {
     private let converter: Converter

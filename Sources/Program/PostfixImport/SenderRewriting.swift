@@ -1,5 +1,4 @@
 internal import Primitives
-internal import SMTP
 
 /// Turns canonical maps, masquerading and generic maps into `rewrite` rules for the envelope sender and From.
 struct SenderRewriting {

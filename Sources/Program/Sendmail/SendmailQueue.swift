@@ -1,6 +1,5 @@
 internal import CLinux
 internal import CommandSupport
-internal import EventLoop
 internal import Glibc
 internal import Primitives
 

@@ -1,6 +1,5 @@
 internal import EventLoop
 internal import Glibc
-internal import Primitives
 internal import SMTP
 
 /// Submits one message over one connection, without TLS: the server is on this machine or its network.

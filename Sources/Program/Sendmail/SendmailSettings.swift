@@ -3,7 +3,6 @@ internal import CommandSupport
 internal import Configuration
 internal import EventLoop
 internal import Glibc
-internal import Platform
 internal import Primitives
 internal import SMTP
 

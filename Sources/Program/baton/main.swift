@@ -4,7 +4,6 @@ internal import Commands
 internal import EventLoop
 internal import Glibc
 internal import Platform
-internal import Relay
 
 SystemCABundle.exportToEnvironment()
 

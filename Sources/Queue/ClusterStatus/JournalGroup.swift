@@ -1,5 +1,3 @@
-internal import Primitives
-
 extension StatusAnswer {
     /// Journals that differ only in their ids and numeric fields, in the compact form that nodes exchange.
     ///

@@ -1,4 +1,3 @@
-internal import Cluster
 internal import Node
 internal import Primitives
 

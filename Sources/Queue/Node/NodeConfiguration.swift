@@ -1,6 +1,4 @@
 package import Cluster
-internal import Crashes
-internal import Journal
 package import Primitives
 package import Routing
 package import SMTP

@@ -1,4 +1,3 @@
-internal import HTTP
 package import MailHistory
 
 extension Endpoints {

@@ -1,5 +1,4 @@
 package import HTTP
-internal import Primitives
 internal import Relay
 internal import Store
 internal import Synchronization

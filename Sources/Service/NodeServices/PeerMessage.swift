@@ -1,4 +1,3 @@
-internal import Cluster
 internal import EventLoop
 internal import FoundationEssentials
 package import HTTP

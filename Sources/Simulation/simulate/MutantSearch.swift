@@ -1,5 +1,4 @@
 import Cluster
-import Primitives
 import Simulator
 import Synchronization
 

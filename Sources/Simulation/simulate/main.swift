@@ -1,7 +1,5 @@
 import CJemalloc
 import Glibc
-import Primitives
-import Simulator
 
 // Runs seeds until one violates an invariant, then prints the command that reproduces it.
 

@@ -1,5 +1,3 @@
-internal import Primitives
-
 /// Reads the fields of a JSON object by name. `rejectUnreadFields()` rejects unread fields, because ignoring one could
 /// change the mail.
 package struct ObjectReader {

@@ -1,4 +1,3 @@
-internal import Primitives
 internal import SMTP
 internal import Synchronization
 

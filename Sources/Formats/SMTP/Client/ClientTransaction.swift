@@ -1,5 +1,3 @@
-internal import Primitives
-
 /// One transaction of a `ClientSession`: which reply it expects next, and what each reply decides.
 ///
 /// Replies arrive in the order `RSET? MAIL RCPT… DATA .`, and `step` says which is next. With pipelining all commands

@@ -1,5 +1,4 @@
 internal import CIDN2
-internal import Primitives
 
 /// The lower-case ASCII form of a domain: `bücher.example` becomes `xn--bcher-kva.example` (RFC 5891, by libidn2). Nil
 /// if it is not a valid host name.

@@ -3,7 +3,6 @@ internal import Authentication
 internal import Configuration
 internal import NodeServices
 internal import Platform
-internal import Primitives
 
 let userCommands = [
     CommandSpec(

@@ -5,7 +5,6 @@ internal import EventLoop
 internal import Glibc
 internal import NodeServices
 internal import Primitives
-internal import Relay
 
 let checkCommands = [
     CommandSpec(

@@ -2,7 +2,6 @@ internal import AdminTypes
 internal import FoundationEssentials
 internal import Glibc
 internal import NodeServices
-internal import Primitives
 
 let clusterCommands = [
     CommandSpec(

@@ -4,7 +4,6 @@ internal import EventLoop
 internal import Glibc
 internal import NodeServices
 internal import Primitives
-internal import Relay
 
 private let changeReasonOption = OptionSpec("reason", "TEXT", "a reason to record with the change")
 

@@ -3,7 +3,6 @@ internal import Configuration
 internal import Glibc
 internal import Migration
 internal import NodeServices
-internal import Primitives
 
 /// `baton cluster finalize` on a host whose node does not run. It migrates this host's data directory.
 struct OfflineFinalization {

@@ -1,7 +1,6 @@
 internal import AdminTypes
 internal import Configuration
 internal import FoundationEssentials
-internal import Platform
 internal import Primitives
 
 /// `baton config rollback` on a host whose node does not run. It restores this host's files.

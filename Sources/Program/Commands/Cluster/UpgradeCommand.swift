@@ -3,7 +3,6 @@ internal import Cluster
 internal import ClusterStatus
 internal import Configuration
 internal import NodeServices
-internal import Relay
 
 let upgradeCommands = [
     CommandSpec(

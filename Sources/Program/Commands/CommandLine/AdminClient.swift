@@ -2,7 +2,6 @@ internal import FoundationEssentials
 internal import Glibc
 internal import HTTP
 internal import NodeServices
-internal import Primitives
 
 /// A blocking client of a node's admin API.
 struct AdminClient: Sendable {

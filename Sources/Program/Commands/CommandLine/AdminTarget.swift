@@ -1,8 +1,6 @@
 internal import Configuration
 internal import EventLoop
 internal import Platform
-internal import Primitives
-internal import Relay
 
 extension AdminClient {
     /// Selects the node by `--node`, `--socket`, `--data`, `--config`, in this order; otherwise the default data directory.

@@ -1,7 +1,6 @@
 internal import Configuration
 internal import NodeServices
 internal import Primitives
-internal import Relay
 
 /// One option of a command, as its help shows it.
 struct OptionSpec: Equatable, Sendable {

@@ -1,5 +1,4 @@
 internal import Configuration
-internal import Relay
 
 /// One command of `baton`. Dispatch, help, completions and ops/docs/reference/commands.md are generated from the table of commands.
 /// A command's description is in Sources/Program/help.md.

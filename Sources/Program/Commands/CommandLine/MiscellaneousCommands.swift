@@ -1,7 +1,6 @@
 internal import ClusterStatus
 internal import Configuration
 internal import FoundationEssentials
-internal import Relay
 internal import Sendmail
 
 let miscellaneousCommands = [

@@ -1,6 +1,5 @@
 internal import Configuration
 internal import Glibc
-internal import Relay
 internal import SMTP
 internal import SenderDomains
 

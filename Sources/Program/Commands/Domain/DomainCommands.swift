@@ -2,7 +2,6 @@ internal import Accounts
 internal import AdminTypes
 internal import NodeServices
 internal import Platform
-internal import Primitives
 internal import SMTP
 internal import SenderDomains
 internal import Submission

@@ -1,4 +1,3 @@
-internal import Accounts
 internal import ClusterHistory
 internal import EventLoop
 internal import Glibc

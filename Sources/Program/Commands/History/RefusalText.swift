@@ -1,5 +1,4 @@
 internal import ClusterHistory
-internal import Primitives
 internal import Submission
 
 extension WithRefusals<MailSearchAnswer> {

@@ -1,7 +1,6 @@
 internal import ClusterHistory
 internal import Glibc
 internal import NodeServices
-internal import Primitives
 
 let reportCommands = [
     CommandSpec(

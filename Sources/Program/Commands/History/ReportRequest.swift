@@ -1,5 +1,4 @@
 internal import ClusterHistory
-internal import EventLoop
 internal import NodeServices
 internal import Platform
 internal import Primitives

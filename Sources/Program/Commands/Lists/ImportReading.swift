@@ -1,7 +1,6 @@
 internal import Glibc
 internal import ListFiles
 internal import Logging
-internal import Primitives
 
 let encodingOption = OptionSpec("encoding", "NAME", "the encoding of files, such as windows-1252 (default: UTF-8)")
 

@@ -1,6 +1,5 @@
 internal import Campaigns
 internal import NodeServices
-internal import Primitives
 
 let segmentCommands = [
     CommandSpec(

@@ -1,7 +1,6 @@
 internal import Backup
 internal import FoundationEssentials
 internal import Glibc
-internal import NodeServices
 internal import QueueControl
 
 /// The content of an exported `ID.json` file: the keys of `queue show --json`, plus the key `stored`.

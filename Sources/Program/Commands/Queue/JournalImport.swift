@@ -5,7 +5,6 @@ internal import Glibc
 internal import NodeServices
 internal import Platform
 internal import QueueControl
-internal import Relay
 
 let importCommand = CommandSpec(
     ["journal", "import"], "queues the output of journal export or queue export", arguments: "DIR",

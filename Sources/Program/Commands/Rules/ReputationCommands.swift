@@ -1,6 +1,5 @@
 internal import AdminTypes
 internal import NodeServices
-internal import Primitives
 internal import QueueControl
 
 private let scopeOptions = [

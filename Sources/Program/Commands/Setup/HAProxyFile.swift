@@ -1,6 +1,4 @@
-internal import Configuration
 internal import EventLoop
-internal import Primitives
 
 /// The balancer's configuration that `baton setup` prints. cluster/examples/haproxy.cfg gives the reasons for its settings.
 struct HAProxyFile {

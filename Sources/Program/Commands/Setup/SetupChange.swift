@@ -3,7 +3,6 @@ internal import Configuration
 internal import FoundationEssentials
 internal import Glibc
 internal import NodeServices
-internal import Primitives
 
 /// Brings a draft of `baton setup` onto the disk, and with `--start` into effect.
 ///

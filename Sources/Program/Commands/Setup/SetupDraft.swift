@@ -1,6 +1,5 @@
 internal import Configuration
 internal import Glibc
-internal import Platform
 internal import PostfixImport
 internal import Primitives
 

@@ -4,7 +4,6 @@ internal import EventLoop
 internal import Glibc
 internal import NodeServices
 internal import Primitives
-internal import Relay
 
 /// Prints the result of `baton doctor` for each upstream, and whatever else needs attention on this node.
 func runDoctorOnNewNode(at data: String) {

@@ -1,5 +1,4 @@
 internal import Compression
-internal import Primitives
 
 package struct UnreadableFile: Error {
     package let text: String

@@ -1,5 +1,3 @@
-internal import Primitives
-
 /// The cells of a workbook's sheet that are not empty, as people see them. Columns without any are left out.
 struct SheetCells: RowSource {
     enum CellType {

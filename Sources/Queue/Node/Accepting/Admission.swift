@@ -1,4 +1,3 @@
-internal import Primitives
 package import SMTP
 
 /// What a node tells a client that asks to proceed (`protocol.md`, 'Admission').

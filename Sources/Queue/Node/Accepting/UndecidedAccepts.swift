@@ -1,4 +1,3 @@
-internal import Journal
 internal import Primitives
 
 /// The accepts whose journal this node lost before their commit. Their clients wait until a takeover has kept or dropped them.

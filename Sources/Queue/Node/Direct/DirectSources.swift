@@ -1,6 +1,5 @@
 internal import Primitives
 internal import Routing
-internal import SMTP
 
 /// Finds the connections and source addresses that a direct job may use.
 extension Node {

@@ -1,7 +1,6 @@
 internal import Cluster
 internal import Journal
 internal import Primitives
-internal import SMTP
 
 /// What is wrong with the journals on this disk, and the progress of salvaging them.
 struct DiskDamage: Sendable {

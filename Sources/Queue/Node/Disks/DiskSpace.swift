@@ -1,8 +1,5 @@
 internal import Cluster
-internal import Journal
 package import Primitives
-internal import Routing
-internal import SMTP
 
 /// Whether this node's disk has room for new mail (`architecture.md`, 'Storage rules').
 struct DiskSpace: Sendable {

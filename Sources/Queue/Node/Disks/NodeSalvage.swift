@@ -1,7 +1,6 @@
 internal import Cluster
 internal import Journal
 internal import Primitives
-internal import SMTP
 
 /// Salvages a single node's damaged journal: its readable messages are accepted again, with their ids, into the current
 /// journal (`queue.md`, 'Recovery').

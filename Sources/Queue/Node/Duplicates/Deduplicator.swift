@@ -1,7 +1,6 @@
 internal import Cluster
 internal import Journal
 internal import Primitives
-internal import SMTP
 
 /// Recognises messages that clients submit again, at this node or another (`protocol.md`, 'Repeated messages').
 struct Deduplicator: Sendable {

@@ -1,7 +1,6 @@
 internal import Cluster
 internal import Journal
 internal import Primitives
-internal import SMTP
 
 /// Recognises messages that clients resubmit because they never received the 250 (`RecentAccepts`).
 extension Node {

@@ -1,4 +1,3 @@
-internal import Cluster
 internal import Journal
 internal import Primitives
 

@@ -1,7 +1,6 @@
 internal import Cluster
 internal import Primitives
 internal import Routing
-internal import SMTP
 
 /// The journals that change owners because their mail is stranded (`protocol.md`, 'Egress failover').
 struct JournalTransfers: Sendable {

@@ -1,7 +1,6 @@
 internal import Cluster
 internal import Primitives
 internal import Routing
-internal import SMTP
 
 /// Hands journals with stranded mail to a peer that can deliver it (`protocol.md`, 'Egress failover').
 ///

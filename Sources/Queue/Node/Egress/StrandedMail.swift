@@ -1,4 +1,3 @@
-internal import Cluster
 internal import Primitives
 internal import Routing
 internal import SMTP

@@ -1,5 +1,4 @@
 internal import Cluster
-internal import Journal
 internal import Primitives
 
 /// Frames are the only record of events until the collector has stored the events. Until then, the owner neither drops those frames

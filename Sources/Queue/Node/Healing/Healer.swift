@@ -1,5 +1,4 @@
 internal import Cluster
-internal import Journal
 internal import Primitives
 
 /// Replaces lost copies of journals (`protocol.md`, 'Healing').

@@ -1,7 +1,5 @@
 internal import Cluster
-internal import Journal
 internal import Primitives
-internal import SMTP
 
 /// What the queue needs to know about journals and their copies.
 extension ClusterNode {

@@ -1,5 +1,4 @@
 internal import Cluster
-internal import Journal
 internal import Primitives
 
 /// The compaction that this node's disk is working on, and when the next may start.

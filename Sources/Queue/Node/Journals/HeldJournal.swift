@@ -2,7 +2,6 @@ internal import Cluster
 internal import Journal
 internal import Primitives
 internal import Routing
-internal import SMTP
 
 /// The action to take when a frame is committed.
 enum CommitAction: Sendable {

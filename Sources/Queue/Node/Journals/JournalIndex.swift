@@ -1,8 +1,6 @@
 internal import Cluster
-internal import Crashes
 internal import Journal
 internal import Primitives
-internal import SMTP
 
 /// The messages of each journal, and the journals that this node reports on.
 extension JournalTable {

@@ -1,7 +1,6 @@
 internal import Cluster
 internal import Journal
 internal import Primitives
-internal import SMTP
 
 /// The journals that this node holds. They are in a slab for in-place access: as dictionary values, each change would
 /// cost three allocations (measured 2026-11).

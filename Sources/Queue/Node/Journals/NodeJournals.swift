@@ -1,7 +1,6 @@
 internal import Cluster
 internal import Journal
 internal import Primitives
-internal import SMTP
 
 /// Opens this node's own journals, appends to them, and acts on their commits.
 extension Node {

@@ -1,7 +1,6 @@
 package import Cluster
 package import Journal
 package import Primitives
-internal import SMTP
 
 /// Start-up: rebuilds the queue from the frames on disk, and claims each journal (`protocol.md`, 'Restart').
 extension Node {

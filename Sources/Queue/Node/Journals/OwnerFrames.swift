@@ -1,9 +1,7 @@
 internal import Cluster
-internal import Crashes
 internal import Journal
 internal import Primitives
 internal import Routing
-internal import SMTP
 
 /// The frames of commands, streams and producers that an owner appends.
 extension JournalTable {

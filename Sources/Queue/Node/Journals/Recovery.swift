@@ -1,7 +1,6 @@
 internal import Cluster
 internal import Journal
 internal import Primitives
-internal import SMTP
 
 /// What start-up must do with a journal's file before the node starts.
 package enum JournalFileRepair: Hashable, Sendable {

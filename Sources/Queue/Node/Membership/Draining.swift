@@ -1,7 +1,3 @@
-internal import Cluster
-internal import Journal
-internal import Primitives
-
 /// The progress of this node's drain.
 struct Draining: Sendable {
     private(set) var haveSessionsEnded = false

@@ -1,5 +1,4 @@
 internal import Cluster
-internal import Journal
 internal import Primitives
 
 /// What this node knows of the cluster's members as a whole (`protocol.md`, 'Members').

@@ -1,5 +1,3 @@
-internal import Cluster
-internal import Journal
 internal import Primitives
 
 /// The peers that gossip last reported alive, and those whose processes were proved dead.

@@ -2,7 +2,6 @@ internal import Cluster
 internal import Journal
 internal import Primitives
 internal import Routing
-internal import SMTP
 
 /// Operator commands on messages and upstreams (`queue.md`, 'Commands').
 extension Node {

@@ -1,4 +1,3 @@
-internal import Cluster
 internal import Primitives
 
 /// The keys of cluster records. They must not change, because other versions read them.

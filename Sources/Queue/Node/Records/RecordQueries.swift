@@ -1,7 +1,5 @@
 internal import Cluster
 internal import Primitives
-internal import Routing
-internal import SMTP
 
 extension ClusterRecords {
     /// Nil if the record is missing, removed or expired.

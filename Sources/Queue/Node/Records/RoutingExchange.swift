@@ -1,5 +1,4 @@
 internal import Cluster
-internal import Journal
 internal import Primitives
 internal import Routing
 

@@ -1,5 +1,3 @@
-internal import Cluster
-internal import Crashes
 internal import Journal
 internal import Primitives
 internal import Routing

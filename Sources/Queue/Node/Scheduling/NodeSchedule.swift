@@ -1,8 +1,6 @@
 internal import Crashes
-internal import Journal
 internal import Primitives
 internal import Routing
-internal import SMTP
 
 /// Starts the tries that are due.
 extension Node {

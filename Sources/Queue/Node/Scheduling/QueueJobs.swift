@@ -1,6 +1,4 @@
 internal import Cluster
-internal import Crashes
-internal import Journal
 internal import Primitives
 internal import Routing
 internal import SMTP

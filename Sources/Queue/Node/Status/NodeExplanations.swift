@@ -1,4 +1,3 @@
-internal import Journal
 package import Primitives
 package import Routing
 internal import SMTP

@@ -1,5 +1,4 @@
 internal import Journal
-internal import Primitives
 
 /// The queued messages that bounce storms have left behind. They are counted from the queue, so that a restart hides none.
 struct StormMail: Sendable {

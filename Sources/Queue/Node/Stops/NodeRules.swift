@@ -1,7 +1,5 @@
 internal import Cluster
-internal import Journal
 package import Primitives
-internal import Routing
 package import SMTP
 
 /// Reads the mail rules, and applies them at submission.

@@ -1,5 +1,4 @@
 package import Journal
-internal import Primitives
 
 /// Which stops a release ends. No release ends an opt-out, a broadcast's pause, `recipients.allow` or a quarantine that is in force.
 package enum ReleaseScope: Sendable {

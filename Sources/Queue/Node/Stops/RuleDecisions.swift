@@ -1,7 +1,5 @@
 internal import Cluster
-internal import Journal
 internal import Primitives
-internal import Routing
 internal import SMTP
 
 extension MailRules {

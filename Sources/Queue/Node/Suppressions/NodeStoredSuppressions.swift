@@ -1,5 +1,4 @@
 package import Cluster
-internal import Primitives
 package import SMTP
 
 /// What a lookup in the store found, including removed and expired entries.

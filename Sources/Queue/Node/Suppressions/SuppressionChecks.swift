@@ -1,5 +1,3 @@
-internal import Cluster
-internal import Primitives
 internal import SMTP
 
 /// Looks addresses up in the suppression list, and among those who have unsubscribed.

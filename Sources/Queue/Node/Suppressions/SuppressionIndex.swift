@@ -1,5 +1,4 @@
 internal import Primitives
-internal import Routing
 internal import SMTP
 
 /// What a node knows about the suppressions in the store without reading the disk.

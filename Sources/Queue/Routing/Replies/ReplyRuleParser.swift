@@ -1,5 +1,3 @@
-internal import SMTP
-
 package struct ReplyRuleError: Error, Hashable, Sendable, CustomStringConvertible {
     package var file: String
     /// Counted from 1.

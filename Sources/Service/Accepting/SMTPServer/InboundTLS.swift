@@ -1,6 +1,5 @@
 package import Configuration
 package import EventLoop
-internal import Primitives
 internal import SMTP
 
 /// The TLS settings for clients: the server's certificates, how client certificates are checked, and which client certificates

@@ -2,7 +2,6 @@ internal import Crashes
 package import Configuration
 package import EventLoop
 internal import Logging
-internal import Node
 package import Platform
 package import Primitives
 internal import SMTP

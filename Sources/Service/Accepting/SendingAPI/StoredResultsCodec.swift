@@ -1,6 +1,5 @@
 internal import FoundationEssentials
 internal import MailAPI
-internal import Primitives
 
 /// The results of a request with an idempotency key, in the form that `StoredResponse` stores. Recipients are omitted, because a
 /// retry supplies the same ones.

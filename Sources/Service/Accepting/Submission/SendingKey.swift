@@ -1,6 +1,5 @@
 internal import Authentication
 internal import EventLoop
-internal import Node
 package import Primitives
 internal import Synchronization
 

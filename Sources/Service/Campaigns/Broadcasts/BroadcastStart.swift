@@ -2,7 +2,6 @@ internal import Contacts
 internal import MailAPI
 internal import NodeServices
 internal import Primitives
-internal import Relay
 internal import SendingAPI
 internal import Submission
 

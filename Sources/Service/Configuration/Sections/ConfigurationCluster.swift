@@ -1,7 +1,6 @@
 import EventLoop
 internal import Glibc
 package import Platform
-import Primitives
 
 extension Configuration {
     /// More than 7 copies would cost every message more syncs, and protect only against unlikely failures.

@@ -1,5 +1,4 @@
 internal import Platform
-import Primitives
 import Routing
 import SMTP
 

@@ -1,6 +1,5 @@
 internal import HTTP
 internal import Authentication
-internal import EventLoop
 internal import Primitives
 import Routing
 

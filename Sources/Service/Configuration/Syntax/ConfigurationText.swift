@@ -1,5 +1,3 @@
-internal import Primitives
-
 /// A configuration file, or one entry in it, as it was written: with its comments, layout and unexpanded variables.
 package struct ConfigurationText: Sendable {
     /// The entry's key; empty for an item of a list.

@@ -1,4 +1,3 @@
-internal import EventLoop
 internal import EventStore
 internal import Feedback
 internal import Logging

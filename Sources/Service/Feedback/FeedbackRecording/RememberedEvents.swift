@@ -1,6 +1,5 @@
 internal import Feedback
 internal import MailHistory
-internal import Primitives
 internal import Routing
 internal import SMTP
 

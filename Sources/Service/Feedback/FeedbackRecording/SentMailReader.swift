@@ -8,7 +8,6 @@ internal import MailHistory
 internal import Node
 internal import Platform
 internal import Primitives
-internal import Routing
 internal import SMTP
 internal import Synchronization
 

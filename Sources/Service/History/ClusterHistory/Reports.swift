@@ -3,7 +3,6 @@ package import MailHistory
 internal import Node
 package import NodeServices
 package import Primitives
-internal import Relay
 
 /// Reports. Several nodes hold each segment of the totals, but only the node with the most complete copy counts the segment.
 extension HistoryService {

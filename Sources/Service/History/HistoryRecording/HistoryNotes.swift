@@ -1,4 +1,3 @@
-internal import EventLoop
 package import EventStore
 package import MailHistory
 internal import Platform

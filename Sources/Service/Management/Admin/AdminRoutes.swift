@@ -11,7 +11,6 @@ internal import Mailboxes
 internal import NodeServices
 internal import Primitives
 internal import QueueControl
-internal import Relay
 
 /// Binds a handler to each endpoint of the admin API. Those shared with the sending API are in `CampaignRoutes.swift`.
 /// `ops/reference` generates the tables of http.md and lists.md in this order.

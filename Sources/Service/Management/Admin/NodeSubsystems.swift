@@ -6,13 +6,9 @@ package import Campaigns
 internal import Canaries
 internal import ClusterHistory
 internal import EventAPI
-internal import EventLoop
-internal import MailHistory
 internal import Mailboxes
 internal import Node
 package import NodeServices
-internal import Primitives
-internal import Relay
 internal import Routing
 
 /// The features of one node, with the state that outlives a request.

@@ -1,9 +1,7 @@
 internal import ClusterHistory
-internal import HTTP
 internal import MailHistory
 internal import NodeServices
 internal import Primitives
-internal import Relay
 
 /// Finds the recipients whose mail this cluster has delivered, failed or cancelled, so that a restore does not queue it again.
 ///

@@ -6,7 +6,6 @@ package import Node
 package import NodeServices
 internal import Platform
 internal import Primitives
-internal import Relay
 internal import Synchronization
 
 /// Requeues the messages that exist only in this node's `*.rescued` files, and holds them (`protocol.md`, 'Reverted disk').

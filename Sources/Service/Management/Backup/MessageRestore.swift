@@ -5,7 +5,6 @@ internal import Node
 internal import NodeServices
 internal import Primitives
 internal import QueueControl
-internal import Relay
 internal import SMTP
 internal import SQLiteDatabase
 internal import Submission

@@ -5,7 +5,6 @@ internal import HTTP
 internal import MailHistory
 package import NodeServices
 internal import Primitives
-internal import Relay
 internal import SQLiteDatabase
 
 /// The node's side of `baton restore`. Every part can be applied twice, so an interrupted restore is simply repeated.

@@ -1,4 +1,3 @@
-internal import Cluster
 internal import Node
 package import NodeServices
 internal import Primitives

@@ -1,4 +1,3 @@
-internal import EventLoop
 internal import Node
 package import NodeServices
 internal import Primitives

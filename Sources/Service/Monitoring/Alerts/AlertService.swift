@@ -2,7 +2,6 @@ internal import Cluster
 internal import ClusterStatus
 internal import Configuration
 internal import EventStore
-internal import MailAPI
 internal import MailEvents
 package import NodeServices
 internal import Platform

@@ -1,6 +1,5 @@
 internal import Cluster
 internal import ClusterStatus
-internal import Node
 internal import Primitives
 internal import Submission
 

@@ -2,7 +2,6 @@ internal import Crashes
 internal import Authentication
 internal import EventLoop
 internal import FeedbackRecording
-internal import Journal
 internal import Node
 internal import Platform
 internal import Primitives

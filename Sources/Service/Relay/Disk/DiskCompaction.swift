@@ -1,4 +1,3 @@
-internal import Cluster
 internal import DataDirectory
 internal import HistoryRecording
 internal import Journal

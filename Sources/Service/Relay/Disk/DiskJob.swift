@@ -1,6 +1,5 @@
 internal import Cluster
 internal import DataDirectory
-internal import Journal
 internal import Primitives
 
 extension DiskThread {

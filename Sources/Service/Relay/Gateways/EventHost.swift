@@ -12,7 +12,6 @@ internal import Platform
 internal import Primitives
 internal import SQLiteDatabase
 internal import Store
-internal import Submission
 internal import Synchronization
 
 /// Runs the event log on a node : replication, event collection, webhook delivery and maintenance (`events.md`).

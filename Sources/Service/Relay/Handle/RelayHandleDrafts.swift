@@ -3,7 +3,6 @@ internal import DataDirectory
 internal import EventLoop
 internal import Node
 internal import Platform
-internal import Primitives
 internal import Routing
 internal import SMTP
 

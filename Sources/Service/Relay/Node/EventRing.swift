@@ -1,4 +1,3 @@
-internal import Cluster
 internal import EventLoop
 package import Logging
 internal import Node

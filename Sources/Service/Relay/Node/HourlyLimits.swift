@@ -1,5 +1,4 @@
 internal import Authentication
-internal import Cluster
 internal import EventLoop
 internal import Node
 internal import Primitives

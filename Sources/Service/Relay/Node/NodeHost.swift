@@ -9,7 +9,6 @@ internal import Logging
 package import Node
 internal import Platform
 internal import Primitives
-internal import Routing
 package import SMTP
 internal import SMTPServer
 internal import Store

@@ -1,7 +1,6 @@
 internal import Cluster
 internal import EventLoop
 internal import FeedbackRecording
-internal import Node
 internal import Platform
 internal import Primitives
 

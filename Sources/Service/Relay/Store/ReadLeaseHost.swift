@@ -1,11 +1,9 @@
-internal import Cluster
 internal import Coordination
 internal import EventLoop
 internal import Logging
 internal import Node
 internal import Platform
 internal import Primitives
-internal import SMTP
 internal import Store
 internal import Submission
 

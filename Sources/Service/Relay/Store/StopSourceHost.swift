@@ -1,4 +1,3 @@
-internal import Cluster
 internal import DataDirectory
 internal import EventLoop
 internal import Logging

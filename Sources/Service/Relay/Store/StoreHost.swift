@@ -1,7 +1,5 @@
-internal import Cluster
 internal import EventLoop
 internal import EventStore
-internal import Logging
 internal import Node
 internal import Primitives
 internal import SQLiteDatabase

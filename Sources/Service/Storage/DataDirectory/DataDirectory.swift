@@ -1,5 +1,4 @@
 package import Cluster
-internal import EventLoop
 internal import Glibc
 package import Platform
 package import Primitives

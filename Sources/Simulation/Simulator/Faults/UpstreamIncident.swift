@@ -1,5 +1,4 @@
 import Primitives
-import Routing
 import SMTP
 
 /// A fault of an upstream that still accepts connections.

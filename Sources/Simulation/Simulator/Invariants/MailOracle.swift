@@ -1,5 +1,4 @@
 import Journal
-import Node
 import Primitives
 import SMTP
 

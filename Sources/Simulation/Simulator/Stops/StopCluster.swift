@@ -1,5 +1,4 @@
 import Cluster
-import Journal
 import Node
 import Primitives
 

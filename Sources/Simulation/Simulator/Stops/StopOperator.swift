@@ -1,4 +1,3 @@
-import Journal
 import Node
 import Primitives
 

@@ -1,7 +1,5 @@
 import Node
-import Primitives
 import Routing
-import SMTP
 
 /// A small user's day: a setup, its mail, the usual noise, and a few troubles. It says nothing about what a relay does.
 struct World {

@@ -1,5 +1,4 @@
 import Primitives
-import SMTP
 
 /// Baton's results in a `World` beside the plain relay's. It knows what the servers did and why, and nothing of what Baton made of
 /// it.

@@ -1,7 +1,5 @@
 import Node
 import Primitives
-import Routing
-import SMTP
 
 /// Runs a `World` through Baton and through the `PlainRelay`, and compares the results (`ops/docs/concepts/guarantees.md`, 'Baton
 /// holds mail back only for a while'). Meanwhile it checks what `status` says.

@@ -1,8 +1,6 @@
-internal import Crashes
 internal import Journal
 internal import Primitives
 internal import Routing
-internal import SMTP
 
 /// The connections to the upstreams, and their transactions.
 struct Outbound: ~Copyable, Sendable {

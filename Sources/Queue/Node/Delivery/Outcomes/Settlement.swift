@@ -1,5 +1,4 @@
 internal import Journal
-internal import Primitives
 internal import SMTP
 
 /// The decision about one recipient, to be written to an outcome frame.

@@ -1,7 +1,6 @@
 internal import EventLoop
 internal import Glibc
 internal import Journal
-internal import Platform
 internal import Primitives
 
 /// Finds the recipients of many messages whose mail was delivered, has failed or is cancelled, in a node's journals and

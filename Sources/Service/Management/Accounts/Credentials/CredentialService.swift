@@ -2,7 +2,6 @@ package import Campaigns
 internal import Cluster
 internal import Configuration
 package import NodeServices
-internal import Relay
 
 /// The API keys, SMTP users and DKIM keys of the cluster.
 package struct CredentialService: Service {

@@ -4,7 +4,6 @@ package import Node
 package import NodeServices
 internal import Platform
 internal import Primitives
-internal import Relay
 internal import SMTP
 internal import Submission
 internal import Synchronization

@@ -1,8 +1,6 @@
 internal import Configuration
 internal import Node
-internal import NodeServices
 internal import Platform
-internal import Primitives
 internal import Relay
 
 /// Counts the cluster's runs of `config apply` and `config rollback`, as far as this node's settings include them.

@@ -1,6 +1,5 @@
 internal import AdminTypes
 internal import Configuration
-internal import HTTP
 internal import NodeServices
 
 extension Endpoints {

@@ -4,7 +4,6 @@ internal import FoundationEssentials
 internal import HTTP
 internal import Node
 internal import NodeServices
-internal import Primitives
 internal import Relay
 
 /// Changes of the configuration. Nothing is replicated: each node checks, writes and reloads its own file.

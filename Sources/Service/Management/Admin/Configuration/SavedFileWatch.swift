@@ -1,6 +1,5 @@
 internal import Configuration
 internal import Glibc
-internal import Platform
 internal import Primitives
 
 /// Decides when to check that the saved configuration would start. A check reads every named file, which may take

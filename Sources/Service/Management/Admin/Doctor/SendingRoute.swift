@@ -1,7 +1,5 @@
 internal import AdminTypes
-internal import Configuration
 internal import NodeServices
-internal import Primitives
 internal import SMTP
 
 extension AdminAPI {

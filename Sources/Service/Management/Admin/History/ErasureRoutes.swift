@@ -1,5 +1,4 @@
 internal import AdminTypes
-internal import Cluster
 internal import ClusterHistory
 internal import ClusterStatus
 internal import HTTP

@@ -1,4 +1,3 @@
-internal import Accounts
 internal import ClusterHistory
 internal import NodeServices
 internal import Primitives

@@ -1,7 +1,6 @@
 internal import AdminTypes
 internal import Campaigns
 internal import Cluster
-internal import MailAPI
 internal import Node
 internal import NodeServices
 internal import Primitives

@@ -14,6 +14,8 @@ struct MailboxTests {
             ("team: A <a@x.test>, b@x.test;, nobody:;", ["team: A|a@x.test", "|b@x.test"]),
             ("=?utf-8?q?J=C3=BCrgen?= <j@x.test", ["Jürgen|j@x.test"]), ("Bob :( <b@x.test>", ["|b@x.test"]),
             ("x@[a,<b>] <b@x.test>", ["x@[a,<b>]|b@x.test"]), (" , ", []),
+            ("<a@x.test (>), b@x.test", ["|a@x.test", "|b@x.test"]),
+            ("A <a@x.test (>)>, <@r.test,@s.test:b@x.test>", ["A|a@x.test", "|b@x.test"]),
         ])
     func accepted(text: String, expected: [String]) throws {
         #expect(try Mailbox.parseList(text, "to").map { "\($0.name)|\($0.address)" } == expected)
@@ -23,7 +25,7 @@ struct MailboxTests {
         "what a header field would tolerate is rejected",
         arguments: [
             "a@x.test; b@x.test", "<a@x.test> <b@x.test>", "a@x.test, (nobody)", "a@x.test, <>",
-            "a@x.test (Ann, b@x.test", "Smith, Ann <a@x.test>", "<a@x.test (>), b@x.test",
+            "a@x.test (Ann, b@x.test", "Smith, Ann <a@x.test>",
         ])
     func rejected(text: String) {
         #expect(throws: RequestError.self) { try Mailbox.parseList(text, "to") }

@@ -81,11 +81,15 @@ package enum MailboxList {
         private var isAfterAddress = false
         /// The text has an unquoted `@`, so it is not the name of a group.
         private var hasAtSign = false
+        /// A comment in the angle brackets has a `>`, as in `<a@x (>)`, so a comma after it ends the item.
+        private var isBracketClosedInComment = false
 
         init(commentsEnd: Int = .max) { self.commentsEnd = commentsEnd }
 
         var unclosedComment: Int? { commentDepth > 0 ? commentStart : nil }
-        var isAtTopLevel: Bool { commentDepth == 0 && closingQuote == nil && openBracket == nil }
+        var isAtTopLevel: Bool {
+            commentDepth == 0 && closingQuote == nil && (openBracket == nil || isBracketClosedInComment)
+        }
 
         mutating func consume(_ byte: UInt8, at index: Int) {
             if byte == 0x0d || byte == 0x0a { return isAfterSpace = closingQuote == nil }
@@ -119,6 +123,7 @@ package enum MailboxList {
             if byte == closingQuote { closingQuote = nil }
             if commentDepth > 0, byte == 0x28 { commentDepth += 1 }
             if commentDepth > 0, byte == 0x29 { commentDepth -= 1 }
+            if commentDepth > 0, byte == 0x3e, openBracket != nil { isBracketClosedInComment = true }
         }
 
         private mutating func appendToAddress(_ byte: UInt8, at index: Int) {
@@ -137,7 +142,7 @@ package enum MailboxList {
                 )
             }
             (text, openBracket, isAfterAddress, hasAtSign) = ([], nil, false, false)
-            displayName = []
+            (displayName, isBracketClosedInComment) = ([], false)
         }
     }
 }

@@ -8,12 +8,12 @@ final class ReadLeaseCluster {
     /// If false, a majority confirms a change, and any node in the majority accepts requests.
     var usesLeases = true
     /// The pairs of nodes that cannot reach each other.
-    var brokenLinks: Set<Set<Int>> = []
+    var brokenLinks: Set<Set<Int>> = [] { didSet { knownLiveNodes = [:] } }
     /// Nodes that take this long to fetch anything.
     var slowness: [Int: Duration] = [:]
     var failedNodes: Set<Int> = []
     /// False while a long `cluster.lease` keeps the nodes from noticing broken links.
-    var noticesBrokenLinks = true
+    var noticesBrokenLinks = true { didSet { knownLiveNodes = [:] } }
 
     private(set) var disks: [Set<Int>]
     private(set) var confirmed: Set<Int> = []
@@ -26,6 +26,8 @@ final class ReadLeaseCluster {
     private var waiting: [[(id: Int, since: Instant, number: UInt64?)]]
     private var clockRates: [Double] = []
     private var lastChange = 0
+    /// By the node that is down, and then by the observer. Finding them anew at each step would triple a run's time.
+    private var knownLiveNodes: [Int?: [Set<Int>]] = [:]
 
     init(seed: UInt64) {
         cluster = FaultyCluster(seed: seed)
@@ -151,8 +153,15 @@ final class ReadLeaseCluster {
 
     // MARK: Gossip
 
-    /// Gossip is relayed, so any path will do.
     private func live(at node: Int) -> Set<Int> {
+        if let known = knownLiveNodes[cluster.down] { return known[node] }
+        let found = cluster.nodes.map(reachable)
+        knownLiveNodes[cluster.down] = found
+        return found[node]
+    }
+
+    /// Gossip is relayed, so any path will do.
+    private func reachable(from node: Int) -> Set<Int> {
         var reached: Set = [node]
         for _ in cluster.nodes {
             reached.formUnion(

@@ -65,7 +65,7 @@ struct BurstTests {
 
     @Test("an account's batch leaves at about its rate, with few refusals", arguments: [1, 3], [3, 20])
     func batch(nodes: Int, connections: Int) throws {
-        for seed: UInt64 in 1...3 {
+        for seed: UInt64 in scaled([1], full: [1, 2, 3]) {
             let (times, refusals) = try run(Self.account, nodes: nodes, connections: connections, seed: seed)
             #expect(refusals <= 100 && times[594] < 75)
         }

@@ -260,7 +260,7 @@ let service: [Target] = [
         name: "Campaigns",
         dependencies: [
             "Primitives", "Crashes", "Platform", "EventLoop", "HTTP", "SQLiteDatabase", "Journal", "MailEvents",
-            "Templates", "Contacts", "MailAPI", "Node", "Store", "MailHistory", "EventStore", "Submission",
+            "Templates", "Contacts", "MailAPI", "Node", "Store", "MailHistory", "Submission",
             "SendingAPI", "Relay", "NodeServices", "ClusterHistory", "Configuration", "Coordination", "QueueControl",
             "Suppressions",
         ], path: "Sources/Service/Campaigns", swiftSettings: strict),
@@ -290,7 +290,7 @@ let service: [Target] = [
         name: "Backup",
         dependencies: [
             "Primitives", "Platform", "EventLoop", "HTTP", "SQLiteDatabase", "SMTP", "Journal", "Cluster", "Routing",
-            "Node", "MailHistory", "Logging", "Submission", "Relay", "NodeServices", "QueueControl", "ClusterHistory",
+            "Node", "MailHistory", "Logging", "Submission", "NodeServices", "QueueControl", "ClusterHistory",
             "Store", "DataDirectory", "Suppressions",
         ], path: "Sources/Service/Management/Backup", swiftSettings: strict),
     .target(
@@ -343,7 +343,7 @@ let programs: [Target] = [
         dependencies: ["Primitives", "SMTP", "Contacts", "CommandSupport", "Compression", "CArchive", "CExpat"],
         path: "Sources/Program/ListFiles", swiftSettings: strict),
     .target(
-        name: "LoadGenerator", dependencies: ["Primitives", "Platform", "EventLoop", "CommandSupport", "CLinux"],
+        name: "LoadGenerator", dependencies: ["Primitives", "EventLoop", "CommandSupport", "CLinux"],
         path: "Sources/Program/LoadGenerator", swiftSettings: strict),
     .target(
         name: "Sendmail",
@@ -353,10 +353,10 @@ let programs: [Target] = [
     .target(
         name: "Commands",
         dependencies: [
-            "Primitives", "SMTP", "Journal", "Cluster", "Node", "Routing", "Authentication", "Platform", "EventLoop",
+            "Primitives", "SMTP", "Cluster", "Node", "Routing", "Authentication", "Platform", "EventLoop",
             "DNS", "HTTP", "Configuration", "Logging", "Relay", "CEmbeddedFiles", "MailHistory", "SQLiteDatabase",
-            "EventStore", "Submission", "Templates", "PostfixImport", "MailAPI", "MailEvents", "Contacts",
-            "CommandSupport", "ListFiles", "LoadGenerator", "Sendmail", "CLinux", "NodeServices", "QueueControl",
+            "Submission", "Templates", "PostfixImport", "MailAPI", "MailEvents", "Contacts",
+            "CommandSupport", "ListFiles", "LoadGenerator", "Sendmail", "NodeServices", "QueueControl",
             "ClusterHistory", "Campaigns", "EventAPI", "Accounts", "Backup", "ClusterStatus", "Alerts", "AdminTypes",
             "SenderDomains", "Canaries", "DataDirectory", "Migration", "FeedbackAPI",
         ], path: "Sources/Program/Commands", swiftSettings: unoptimised),

@@ -1,6 +1,5 @@
 internal import Primitives
 
-
 /// A pass over the queue after a change that may affect any message. Each turn of the event loop does part of the pass.
 struct QueueReview: Sendable {
     /// The most slots checked in one turn.

@@ -10,6 +10,7 @@ package struct ParsedJSON {
     }
 
     package var items: [ParsedJSON]? { node.items?.map(ParsedJSON.init(node:)) }
+    package var isNull: Bool { if case .null = node { true } else { false } }
     package var boolean: Bool? { if case .boolean(let flag) = node { flag } else { nil } }
     package var text: String? { if case .text(let text) = node { text.string } else { nil } }
 }

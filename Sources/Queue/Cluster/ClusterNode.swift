@@ -99,6 +99,9 @@ package struct ClusterNode: Sendable {
 
     package mutating func adapt(to disks: DiskConditions) { settings.disks = disks }
 
+    /// Lets claims succeed without a grant from these disks.
+    package mutating func setForgottenDisks(_ disks: Set<ReplicaID>) { settings.forgottenDisks = disks }
+
     /// The number that identifies the peer's current process, which increases with each restart; nil until it has connected.
     package func incarnation(of peer: ReplicaID) -> UInt64? { incarnations[peer] }
 

@@ -22,6 +22,8 @@ package struct ClusterSettings: Sendable {
     /// The rate, in bytes per second, at which an owner copies a journal to a joining replica.
     package var healRate = ClusterDefaults.healRate.bytes
     package var disks = DiskConditions()
+    /// The disks that `baton node forget` has removed. No node accepts their connections.
+    package var forgottenDisks: Set<ReplicaID> = []
     /// Safety checks that a test has disabled. Always empty in production.
     package var mutations: Set<Mutation> = []
 

@@ -41,7 +41,8 @@ struct JournalMerge {
             case "taking over": (3, journal.epoch)
             case "claiming": (2, journal.epoch)
             case "blind": (0, journal.epoch)
-            default: (1, journal.epoch)
+            // An empty copy does not know the other replicas.
+            default: (journal.copies.isEmpty ? 0 : 1, journal.epoch)
             }
         }
         let (best, other) = rank(a) >= rank(b) ? (a, b) : (b, a)
@@ -49,6 +50,7 @@ struct JournalMerge {
         if result.owner == nil { result.owner = other.owner }
         result.broadcast = best.broadcast ?? other.broadcast
         result.handingOver = best.handingOver ?? other.handingOver
+        result.whole = best.whole && other.whole
         // Unless the preferred view is an owner's, use the higher count, because a replica's or a claimant's copy may lag.
         if rank(best).0 == rank(other).0 || rank(best).0 == 2 {
             result.unfinished = max(best.unfinished, other.unfinished)

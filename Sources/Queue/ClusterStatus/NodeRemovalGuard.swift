@@ -107,12 +107,14 @@ package struct NodeRemovalGuard {
             return "all copies of some mail may be on \(holders.sorted().joinedAsList()); \(advice)"
         }
         // A surviving copy may lack the journal's last messages, so even one that looks empty counts.
+        // So does a damaged one, until an owner has repaired it.
         let stuck = journals(on: name).filter { journal in
             journal.copies.count { $0.alive && !$0.lost } <= journal.copies.count / 2
+                || journal.owner == nil && !journal.whole
         }
         guard !stuck.isEmpty else { return nil }
         let messages = stuck.reduce(0) { $0 + $1.unfinished }
-        return "journals with \(messages) or more messages have no majority of copies without \(name); \(advice)"
+        return "journals with \(messages) or more messages have no majority of whole copies without \(name); \(advice)"
     }
 
     private func node(_ name: String) -> StatusAnswer.NodeAnswer? { status.nodes.first { $0.name == name } }

@@ -25,6 +25,8 @@ struct Claim: Sendable {
     let lease: Duration
     /// The replicas to ask: the journal's replica set, as far as this node's copy knows it.
     var replicas: [ReplicaID]
+    /// The disks that the operator has removed from the cluster.
+    let forgottenDisks: Set<ReplicaID>
     var stage: Stage
     /// The claim is abandoned if the current stage has not ended by this time.
     var deadline: Instant
@@ -43,7 +45,7 @@ struct Claim: Sendable {
 
     var isMajorityImpossible: Bool { replicas.count - promiseTimeLeftByRefuser.count <= replicas.count / 2 }
 
-    /// Whether the grants suffice for `set`: from a majority with whole (undamaged) copies, or from all members.
+    /// Whether the grants suffice for `set`: from a majority with whole (undamaged) copies, or from all remaining members.
     ///
     /// - Parameter witnesses: Nodes that may have joined the set without this copy knowing. Grants from all members suffice only
     ///   after these have answered. Nil if the cluster's current nodes are not known.
@@ -72,7 +74,11 @@ struct Claim: Sendable {
         }?.key
     }
 
-    func isGranted(byAll set: [ReplicaID]) -> Bool { set.allSatisfy { grants[$0] != nil } }
+    /// Whether all members have granted, apart from a minority of forgotten disks. Their frames can never be fetched.
+    func isGranted(byAll set: [ReplicaID]) -> Bool {
+        let missing = set.filter { grants[$0] == nil }
+        return missing.count * 2 < set.count && missing.allSatisfy(forgottenDisks.contains)
+    }
 
     /// Returns the granting replica with the best copy: the highest (last epoch, end). This node wins a tie.
     func bestReplica(_ me: ReplicaID, _ settings: ClusterSettings) -> ReplicaID {

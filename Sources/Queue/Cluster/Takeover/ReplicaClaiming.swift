@@ -20,8 +20,8 @@ extension Replica {
             return resumeOldEpoch(&turn)
         }
         let claim = Claim(
-            epoch: epoch, lease: turn.settings.lease, replicas: members, stage: .probing(would: [me]),
-            deadline: turn.now + turn.settings.claimTimeout, probedAt: turn.now)
+            epoch: epoch, lease: turn.settings.lease, replicas: members, forgottenDisks: turn.settings.forgottenDisks,
+            stage: .probing(would: [me]), deadline: turn.now + turn.settings.claimTimeout, probedAt: turn.now)
         role = .claiming(claim)
         guard probesFirst, members.count > 1 else { return promiseSelf(claim, &turn) }
         for replica in members where replica != me {
@@ -32,8 +32,8 @@ extension Replica {
     /// For the mutant `resume-epoch`: a restarted owner continues in its old epoch.
     private mutating func resumeOldEpoch(_ turn: inout ClusterEventContext) {
         var claim = Claim(
-            epoch: promisedEpoch, lease: turn.settings.lease, replicas: replicas, stage: .syncingCopy,
-            deadline: .distantFuture, probedAt: turn.now)
+            epoch: promisedEpoch, lease: turn.settings.lease, replicas: replicas, forgottenDisks: [],
+            stage: .syncingCopy, deadline: .distantFuture, probedAt: turn.now)
         for replica in replicas where replica != me {
             claim.grantValidUntil[replica] = turn.now + ClusterSettings.driftAdjustedLease(claim.lease)
         }
@@ -136,7 +136,8 @@ extension Replica {
             // Exactly half of an even-sized set also overlaps every majority, unless the replica set has since changed.
             let isLastCopy = claim.grants.merging(claim.witnessOffers) { grant, _ in grant }
                 .allSatisfy { $0.key == me || $0.value.end == 0 }
-            if wasDiskReverted, empty.count > half || isLastCopy && empty.count * 2 == replicas.count {
+            let forgotten = replicas.count { claim.grants[$0] == nil && claim.forgottenDisks.contains($0) }
+            if wasDiskReverted, empty.count > half || isLastCopy && (empty.count + forgotten) * 2 >= replicas.count {
                 return markObsolete(rescuing: true, &turn)
             }
         }

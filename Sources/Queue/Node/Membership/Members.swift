@@ -20,7 +20,9 @@ struct Members: Sendable {
     private(set) var zones = Zones()
     /// The disks whose copies `baton node remove` is moving away.
     private(set) var leaving: Set<ReplicaID> = []
-    private(set) var forgottenNames: Set<String> = []
+    private var forgottenDisks: Set<ReplicaID> = []
+
+    var forgottenNames: Set<String> { Set(forgottenDisks.map(\.node)) }
 
     /// - Parameter announced: The values of `gossipKey`. They tell a new node of the members that it cannot reach.
     mutating func updateMajority(alive: Set<String>, announced: Set<[UInt8]>) {
@@ -35,10 +37,8 @@ struct Members: Sendable {
     mutating func loadRemovals(_ records: borrowing ClusterRecords, about disks: [ReplicaID], at now: WallTime) {
         leaving = Set(
             disks.filter { records.value(Node.removalKey($0.node), at: now) == Array($0.disk.description.utf8) })
-        forgottenNames = Set(
-            records.records(prefix: RecordKey.forgottenDiskPrefix, at: now).compactMap {
-                $0.key.removing(prefix: RecordKey.forgottenDiskPrefix)?.split(atLast: "/")?.before
-            })
+        let forgotten = records.records(prefix: RecordKey.forgottenDiskPrefix, at: now)
+        forgottenDisks = Set(forgotten.compactMap { RecordKey.disk(forgottenBy: $0.key) })
     }
 
     mutating func place(in zones: Zones) { self.zones = zones }
@@ -55,6 +55,7 @@ struct Members: Sendable {
         cluster.publishGossip(Members.partnersGossipKey, Members.announcement(of: partners))
         recountMajority(cluster, peers)
         loadRemovals(records, about: disks, at: now.wall)
+        cluster.setForgottenDisks(forgottenDisks)
         place(in: cluster.zones)
     }
 

@@ -1,8 +1,9 @@
 import Node
 import Primitives
-import Simulator
 import TestSupport
 import Testing
+
+@testable import Simulator
 
 @Suite("what an upstream answers after its owner lost the journal", .timeLimited, .fullOnly)
 struct LateOutcomeTests {
@@ -11,6 +12,38 @@ struct LateOutcomeTests {
         let simulation = Simulation(Plan(seed: 1866, nodes: 3))
         simulation.run()
         #expect(simulation.violation == nil)
+    }
+
+    /// Node a hands its journal over while the upstream has yet to answer a final dot. The operator holds and releases the message.
+    private func releaseDuringWait() throws -> (Simulation, MessageID) {
+        let simulation = Simulation.makeThreeNodeCluster()
+        simulation.delayFinalDotReplies(by: .seconds(20))
+        let id = try #require(simulation.send(to: ["r@example.net"]))
+        simulation.run(for: .milliseconds(500))
+        for event in [NodeEvent.drain, .drainTimedOut] { simulation.enqueueEvent(simulation.machines[0], event) }
+        simulation.processInbox(simulation.machines[0])
+        simulation.run(for: .seconds(2))
+        simulation.issueCommand(.hold, id)
+        simulation.run(for: .seconds(1))
+        try #require(simulation.owner(of: id) != 0 && simulation.messageStatus(id)?.state == .held)
+        simulation.issueCommand(.release, id)
+        simulation.run(for: .seconds(1))
+        return (simulation, id)
+    }
+
+    @Test("a hold and its release do not end the wait for the outcome")
+    func releaseKeepsWait() throws {
+        let (simulation, id) = try releaseDuringWait()
+        simulation.run(for: .seconds(25))
+        #expect(simulation.isFinished(id) && simulation.deliveryCount(of: id) == 1 && simulation.violation == nil)
+    }
+
+    @Test("released mail is retried as soon as the former owner dies")
+    func releaseThenDeath() throws {
+        let (simulation, id) = try releaseDuringWait()
+        simulation.kill(0)
+        simulation.run(for: .seconds(25))
+        #expect(simulation.isFinished(id) && simulation.violation == nil)
     }
 
     /// Found by seed 115620 of three nodes: it stayed held, and a person who released it sent it again.

@@ -64,6 +64,12 @@ struct HeldJournal: Sendable {
         var framesReplicatedDuringScan: [ScannedFrame] = []
     }
 
+    /// The attempts that the predecessor left open when it released the journal. It may still report their outcomes.
+    struct LateOutcomeWait: Sendable {
+        let end: Instant
+        let recipients: [MessageKey: [Int]]
+    }
+
     let id: JournalID
     /// The index in `RecentAccepts` of the node that opened the journal.
     private(set) var acceptingNodeIndex = 0
@@ -107,6 +113,7 @@ struct HeldJournal: Sendable {
     /// When this node became the owner, and how the previous ownership ended.
     private(set) var ownedSince = Instant(nanoseconds: 0)
     private(set) var predecessor = PreviousOwnerExit.gone
+    private(set) var lateOutcomeWait: LateOutcomeWait?
     /// The name of the node that wrote the journal's last epoch.
     private(set) var lastWriter = ""
     /// The messages whose submissions this node rejected when it lost the journal. They remain in this node's copy, but clients may
@@ -176,6 +183,7 @@ struct HeldJournal: Sendable {
         events.resetBarrier()
         ownedSince = now
         self.predecessor = predecessor
+        lateOutcomeWait = nil
     }
 
     mutating func completeTakeover() {
@@ -184,7 +192,14 @@ struct HeldJournal: Sendable {
         usage.discardUnreferencedBodies()
     }
 
-    mutating func forgetPredecessor() { predecessor = .gone }
+    mutating func begin(_ wait: LateOutcomeWait) { lateOutcomeWait = wait }
+
+    /// Returns the wait that this ends.
+    mutating func forgetPredecessor() -> LateOutcomeWait? {
+        predecessor = .gone
+        return lateOutcomeWait.take()
+    }
+
     mutating func awaitFirstDelivery(takenFrom node: String) { reclaimedFrom = node }
     mutating func recordFirstDelivery() { reclaimedFrom = nil }
 

@@ -140,17 +140,7 @@ extension Node {
 
     private mutating func handleDeath(_ peer: ReplicaID) {
         if peers.recordDeath(of: peer) { turn.log(.peerDown(peer, isProved: true)) }
-        // A dead process sends no late outcomes, so stop waiting for them.
-        for id in journals.all where journals[id]?.predecessor == .released(peer) {
-            journals[id]?.forgetPredecessor()
-            guard cluster.isActiveOwner(id) else { continue }
-            for key in journals.unfinished(in: id, queue) where queue.contains(key) && queue.hasOpenAttempt(key) {
-                for position in queue.recipientsWithOpenAttempt(key) {
-                    queue[key].wait(position, until: now.instant)
-                }
-                if state == .serving { beginTry(key) }
-            }
-        }
+        for id in journals.all where journals[id]?.predecessor == .released(peer) { stopAwaitingLateOutcomes(in: id) }
     }
 
     /// Updates the set of live peers from gossip, and logs the changes.

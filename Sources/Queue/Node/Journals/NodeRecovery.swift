@@ -93,12 +93,7 @@ extension Node {
         // Apply late outcomes to all messages, including those that a former owner has held as uncertain.
         for key in keys where queue.contains(key) { commitLateOutcomes(key) }
         if case .released = held.predecessor, !isMutationEnabled(.releasedResent) {
-            // The former owner's process is alive, and may still send late outcomes.
-            for key in uncertain where queue.contains(key) {
-                for position in queue.recipientsWithOpenAttempt(key) {
-                    queue[key].wait(position, until: now.instant + Node.lateOutcomeTimeout)
-                }
-            }
+            awaitLateOutcomes(of: uncertain.filter { queue.contains($0) }, in: id)
         }
         // Only a known refusal or twin can hold a message: the other clients may well have got their 250.
         var doubled = held.refusedSubmissions

@@ -80,6 +80,7 @@ extension Node {
     ) {
         let answer = PendingCommandAnswer(ticket: pending.submissionTicket, answer: .done)
         journals.append(.release, pending.command, changes, of: key, answer, &queue, now)
+        delayIfAwaitingLateOutcome(key)
         beginTry(key)
     }
 }

@@ -88,6 +88,35 @@ extension Node {
 
     // MARK: As the current owner
 
+    /// Delays the retry of these messages' open attempts. Their former owner has released the journal, and is still running.
+    mutating func awaitLateOutcomes(of keys: [MessageKey], in id: JournalID) {
+        let recipients = Dictionary(uniqueKeysWithValues: keys.map { ($0, queue.recipientsWithOpenAttempt($0)) })
+        let wait = HeldJournal.LateOutcomeWait(end: now.instant + Node.lateOutcomeTimeout, recipients: recipients)
+        journals[id]?.begin(wait)
+        for key in keys { delayIfAwaitingLateOutcome(key) }
+    }
+
+    /// Also needed after a hold has ended, because a release makes a recipient due at once.
+    mutating func delayIfAwaitingLateOutcome(_ key: MessageKey) {
+        guard let wait = journals[queue[key].journal]?.lateOutcomeWait, wait.end > now.instant else { return }
+        for position in wait.recipients[key] ?? [] where queue[key].recipients.state(position).isWaiting {
+            queue[key].wait(position, until: wait.end)
+        }
+    }
+
+    /// Retries the open attempts, because a dead process sends no late outcomes.
+    mutating func stopAwaitingLateOutcomes(in id: JournalID) {
+        guard let wait = journals[id]?.forgetPredecessor(), cluster.isActiveOwner(id) else { return }
+        for key in journals.unfinished(in: id, queue) where queue.contains(key) {
+            guard let positions = wait.recipients[key] else { continue }
+            for position in positions {
+                guard case .waiting(until: wait.end) = queue[key].recipients.state(position) else { continue }
+                queue[key].wait(position, until: now.instant)
+            }
+            if state == .serving { beginTry(key) }
+        }
+    }
+
     mutating func lateOutcomeReceived(_ outcome: LateOutcome) {
         guard cluster.isActiveOwner(outcome.journal), journals[outcome.journal]?.scan == nil,
             let key = queue.key(of: outcome.message), queue[key].journal == outcome.journal

@@ -187,9 +187,11 @@ extension Simulation {
         }
         let kept = Set(
             oracle.messages.values.flatMap { $0.recipients.compactMap { $0.keptForResend?.attempt.journal } })
-        let journals = machine.disk.journals.count {
-            journalOracles[$0]?.committedFrames.isEmpty == false && !kept.contains($0)
+        var journals: Int {
+            machine.disk.journals.count { journalOracles[$0]?.committedFrames.isEmpty == false && !kept.contains($0) }
         }
+        // A new owner keeps a finished journal for 8 s (`protocol.md`, 'Admission').
+        if journals > 3 * machines.count { run(for: .seconds(9)) }
         if journals > 3 * machines.count {
             fail("\(machine.name) is left with \(journals) journals, though everything is finished")
         }

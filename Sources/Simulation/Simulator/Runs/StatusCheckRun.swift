@@ -61,6 +61,10 @@ package struct StatusCheckRun {
             simulation.upstreams[index].barriers = [:]
         }
         simulation.healAndRunToCompletion()
+        // Only the operator ends Baton's hold on a sender.
+        simulation.scheduler.after(.zero) { [unowned simulation] in
+            for hold in simulation.senderHolds { simulation.write(record: hold.key, nil, at: simulation.machines[0]) }
+        }
         simulation.run(for: Simulation.maximumStatusLag)
         // Rejections count until mail is delivered again, or the operator says that the fault is repaired.
         if simulation.clusterStatus()?.outcome?.delivery != .normal {
@@ -166,6 +170,10 @@ package struct StatusCheckRun {
         default:
             for upstream in simulation.upstreams {
                 simulation.setBarrier(.refused, from: machine.index, to: upstream.name)
+            }
+            // A node whose connections stayed open could not know of the barrier.
+            for id in simulation.links.keys.sorted() where id.machine == machine.index {
+                if let link = simulation.links[id] { simulation.hangUp(link) }
             }
         }
     }

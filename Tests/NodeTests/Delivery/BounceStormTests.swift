@@ -52,6 +52,21 @@ struct BounceStormTests: TwoTiers {
         #expect(probe.status.upstreams[0].failed == 5)
     }
 
+    @Test("a streak is degraded only if it is most of the mail", arguments: [0, 3])
+    func amongGreylisting(greylistedPerRejection: Int) throws {
+        let probe = NodeProbe("main") { $0.bounces.send = false }.started()
+        let greylisting = upstreamResult(451, "4.7.1", "Greylisting in action, try again later", at: .rcpt)
+        for number in 0..<5 {
+            try send(probe, to: "ann@firm\(number).example", main: rejection)
+            for other in 0..<greylistedPerRejection {
+                try send(probe, to: "user\(number)-\(other)@grey.example", main: greylisting)
+            }
+        }
+        let problem = try #require(probe.status.problems.first { $0.kind == .bounceStorm })
+        #expect(problem.severity == (greylistedPerRejection == 0 ? .degraded : .warning))
+        #expect(probe.status.upstreams[0].failed == 4)
+    }
+
     @Test("a release retries it at once, and leaves other deferred mail alone")
     func release() throws {
         let probe = try storm()

@@ -39,7 +39,7 @@ extension Problem {
             summary: storm.map {
                 "\(name) rejects nearly all mail: \($0.results) results are 5xx replies that do not clearly concern a recipient"
             }
-                ?? "\(name) rejected nearly all mail for a while, and that mail is still \(held > 0 ? "held" : "deferred")",
+                ?? "\(name) rejected many messages in a row, and that mail is still \(held > 0 ? "held" : "deferred")",
             remoteReply: storm?.reply, affectedMessageCount: mail.map { $0.deferred + $0.held },
             effect: held > 0
                 ? "not bounced; \(held) of them stay held until you release them"

@@ -17,6 +17,8 @@ package struct RecentResults: Sendable {
         /// of their domains.
         fileprivate var uncheckedRejectionCount = 0
         fileprivate var rejectedDomains: Set<UInt64> = []
+        /// The number of other results since the first of those rejections, such as greylisting.
+        fileprivate var otherResultCount = 0
         /// The addresses that the unchecked rejections reported as unknown users.
         var unknownUsers: [Address] = []
         /// The number of deferred first tries, and up to `minimumDistinctDomains` of their domains.
@@ -70,10 +72,11 @@ package struct RecentResults: Sendable {
     /// Records a recipient's result. An unexplained one is a 5xx reply that does not clearly concern the recipient.
     mutating func add(isUnexplained: Bool, at now: Instant) {
         if now - lastResultAt > RecentResults.retention {
-            (unexplainedRejectionBits, count, failureStreak.uncheckedRejectionCount, failureStreak.rejectedDomains) = (
-                0, 0, 0, []
-            )
+            (unexplainedRejectionBits, count) = (0, 0)
+            (failureStreak.uncheckedRejectionCount, failureStreak.otherResultCount) = (0, 0)
+            failureStreak.rejectedDomains = []
         }
+        if !isUnexplained, failureStreak.uncheckedRejectionCount > 0 { failureStreak.otherResultCount += 1 }
         lastResultAt = now
         unexplainedRejectionBits =
             (unexplainedRejectionBits << 1 | (isUnexplained ? 1 : 0)) & (1 << RecentResults.resultWindowSize - 1)
@@ -98,9 +101,18 @@ package struct RecentResults: Sendable {
     /// Whether the upstream permanently rejects an implausibly large share of mail. Rejected mail is then deferred, not bounced.
     package func isBounceStorm(at now: Instant) -> Bool {
         now - lastResultAt <= RecentResults.retention
-            && (unexplainedRejectionBits.nonzeroBitCount > RecentResults.resultWindowSize / 2
+            && (isWindowMostlyRejections
                 || failureStreak.uncheckedRejectionCount >= RecentResults.bounceStormStreakThreshold
                     && failureStreak.rejectedDomains.count >= RecentResults.minimumDistinctDomains)
+    }
+
+    /// False while a storm is only a precaution: a few dead addresses among greylisted mail are a streak too.
+    package var rejectsMostMail: Bool {
+        isWindowMostlyRejections || failureStreak.uncheckedRejectionCount > failureStreak.otherResultCount
+    }
+
+    private var isWindowMostlyRejections: Bool {
+        unexplainedRejectionBits.nonzeroBitCount > RecentResults.resultWindowSize / 2
     }
 
     /// A summary such as `71 of the last 100`.

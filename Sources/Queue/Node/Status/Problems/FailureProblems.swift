@@ -141,10 +141,11 @@ extension UpstreamSnapshot {
         }
     }
 
-    /// Nil unless a bounce storm has deferred mail, and still lasts.
+    /// Nil unless a bounce storm has deferred mail, still lasts, and concerns most mail.
     var bounceStorm: (results: String, reply: String?)? {
         let results = router.monitor.results[lane]
-        guard results.lastBounceStormDeferralAt != nil, results.isBounceStorm(at: now.instant) else { return nil }
+        guard results.lastBounceStormDeferralAt != nil, results.isBounceStorm(at: now.instant), results.rejectsMostMail
+        else { return nil }
         return (results.rejectionSummary, results.failureStreak.lastReply?.description)
     }
 

@@ -151,6 +151,7 @@ extension Simulation {
                 !upstream.everLackedRequiredCapability(message) && nodes.contains { upstream.barriers[$0] == nil }
                     && message.recipients.contains {
                         $0.finalState == nil && !$0.isHeld && !$0.resentFromUpstreams.contains(upstream.name)
+                            && [nil, upstream.name].contains($0.filteringUpstream)
                     }
             }
         }

@@ -48,6 +48,8 @@ struct TrackedMessage {
         var tries: UInt32 = 0
         /// The last deferral by an upstream or a domain.
         var deferral: (upstream: String, reply: Reply, isGreylisting: Bool, isFailover: Bool)?
+        /// The upstream whose last 5xx reply may be a filter's verdict, which no other upstream may evade.
+        var filteringUpstream: String?
         /// The actual delivery result at each upstream that sends feedback, by upstream name.
         var resultsByUpstream: [String: UpstreamFeedbackReport.DeliveryResult] = [:]
         var keptForResend: (attempt: AttemptKey, upstream: String, since: WallTime)?
@@ -282,6 +284,10 @@ extension MailOracle {
                 let reply = Reply(Int(result.code), enhanced, text: result.reply)
                 messages[outcome.message]?.recipients[index].deferral =
                     (outcome.upstream, reply, result.greylistedSource != nil, result.status == .notSent)
+            }
+            if result.code >= 500 {
+                let isVerdict = result.pendingRejection?.onlyUpstream == outcome.upstream
+                messages[outcome.message]?.recipients[index].filteringUpstream = isVerdict ? outcome.upstream : nil
             }
             if result.isKeptForResend {
                 messages[outcome.message]?.recipients[index].keptForResend = (key, outcome.upstream, outcome.time)

@@ -44,6 +44,8 @@ extension Simulation {
             cursor = ProducerCursorRecord()
         } else if !status.cursor.isPaused {
             let count = min(random.number(1...4), Int(Simulation.messagesPerProducer - last), status.remainingCapacity)
+            // Empty appends would keep the journal busy, so that the run never settles and held mail is never released.
+            if count == 0, areFaultsHealed { return }
             for number in (0..<UInt8(count)).map({ last + $0 + 1 }) {
                 guard let submission = makeProducedSubmission(number, machine) else { return }
                 messages.append(ProducedMessage(submission, cursor: [number]))

@@ -61,9 +61,11 @@ package struct StatusCheckRun {
             simulation.upstreams[index].barriers = [:]
         }
         simulation.healAndRunToCompletion()
-        // Only the operator ends Baton's hold on a sender.
-        simulation.scheduler.after(.zero) { [unowned simulation] in
-            for hold in simulation.senderHolds { simulation.write(record: hold.key, nil, at: simulation.machines[0]) }
+        // Random faults can bounce so much of a sender's mail that Baton rightly holds it, until the operator ends that.
+        for hold in simulation.senderHolds where !simulation.plan.faults.isEmpty {
+            simulation.scheduler.after(.zero) { [unowned simulation] in
+                simulation.write(record: hold.key, nil, at: simulation.machines[0])
+            }
         }
         simulation.run(for: Simulation.maximumStatusLag)
         // Rejections count until mail is delivered again, or the operator says that the fault is repaired.

@@ -115,7 +115,8 @@ extension SMTPSession {
 
     private func accept(_ message: ArrivingMessage, _ envelope: Envelope) async -> Reply {
         if let refusal = quarantine.refusal(ofMessageWithSize: message.receivedSize) { return refusal }
-        if login != nil, let refusal = await catchUpWithLogins() { return refusal }
+        // The node may have missed the login's removal, so it catches up first.
+        if login != nil, let refusal = await server.node.admit(.login) { return refusal }
         let account = login == nil ? nil : validLogin()?.user
         if login != nil, account == nil { return .userRemoved }
         let senders = account.map { PermittedSenders($0.senders) }
@@ -152,14 +153,8 @@ extension SMTPSession {
     private func readmissionRefusal() async -> Reply? {
         if let refusal = await server.node.admit(.message) { return refusal }
         guard login != nil else { return nil }
-        if let refusal = await catchUpWithLogins() { return refusal }
+        if let refusal = await server.node.admit(.login) { return refusal }
         return validLogin() == nil ? .userRemoved : nil
-    }
-
-    /// Waits until the node knows of every confirmed removal of a login. Returns the rejection if it cannot.
-    private func catchUpWithLogins() async -> Reply? {
-        if case .open = server.node.admission(for: .login) { return nil }
-        return await server.node.admit(.login)
     }
 
     /// - Parameter quota: Set to nil once the message is counted.

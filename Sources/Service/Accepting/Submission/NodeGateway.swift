@@ -71,10 +71,9 @@ package protocol NodeGateway: AnyObject {
 }
 
 extension NodeGateway {
-    /// Waits while the node cannot store a message and soon may. After such a wait the node also catches up, so that the caller
-    /// can see whether the client's key or login was revoked meanwhile.
+    /// Waits while the node cannot store a message and soon may. The node also catches up, so that the caller can see whether
+    /// the client's key or login was revoked meanwhile.
     func admitMessage() async -> Reply? {
-        if case .open = admission(for: .message) { return nil }
         if let refusal = await admit(.message) { return refusal }
         return await admit(.login)
     }

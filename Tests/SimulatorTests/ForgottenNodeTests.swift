@@ -67,12 +67,7 @@ struct ForgottenNodeTests {
     func revertedPastRetirement() throws {
         let id = try queueMessage()
         let snapshot = simulation.machines[0].disk.snapshot()
-        simulation.setFaults("up1", [:])
-        for node in 0..<3 {
-            simulation.kill(node)
-            simulation.start(node)
-            simulation.run(for: .seconds(10))
-        }
+        simulation.deliverAndRetireJournals()
         try loseAndForgetC()
         simulation.revert(simulation.machines[0], to: snapshot)
         simulation.start(0)

@@ -121,15 +121,20 @@ extension Simulation {
         let simulation = makeThreeNodeCluster(mutations)
         simulation.queueMessages(at: 0)
         let snapshot = simulation.machines[0].disk.snapshot()
-        simulation.setFaults("up1", [:])
-        for node in 0..<3 {
-            simulation.kill(node)
-            simulation.start(node)
-            simulation.run(for: .seconds(10))
-        }
+        simulation.deliverAndRetireJournals()
         simulation.revert(simulation.machines[0], to: snapshot)
         simulation.start(0)
         return simulation.runAndSettle(after: .seconds(10))
+    }
+
+    /// Repairs the upstream and restarts each node, so that the journals that are open now finish and are forgotten.
+    func deliverAndRetireJournals() {
+        setFaults("up1", [:])
+        for node in machines.indices {
+            kill(node)
+            start(node)
+            run(for: .seconds(10))
+        }
     }
 
     private func queueMessages(at node: Int) {

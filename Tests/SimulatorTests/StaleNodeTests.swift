@@ -1,6 +1,8 @@
-import Simulator
+import Node
 import TestSupport
 import Testing
+
+@testable import Simulator
 
 @Suite("Nodes that return with an old state", .timeLimited, .fullOnly)
 struct StaleNodeTests {
@@ -14,6 +16,28 @@ struct StaleNodeTests {
 
     @Test("a reverted node does not revive a retired journal")
     func retiredJournal() { #expect(Simulation.revertPastRetirementScenario().violation == nil) }
+
+    @Test("a node that missed a journal's retirement lists none of its mail while it buries its copy")
+    func burial() throws {
+        let simulation = Simulation.makeThreeNodeCluster()
+        simulation.setFaults("up1", [.refuseConnect: 1])
+        let id = try #require(simulation.send(to: ["r@example.net"], at: 0))
+        simulation.run(for: .seconds(3))
+        let journal = try #require(simulation.messageStatus(id)).journal
+        simulation.kill(2)
+        simulation.setFaults("up1", [:])
+        simulation.kill(0)
+        simulation.start(0)
+        simulation.run(for: .seconds(15))
+        try #require(simulation.deliveryCount(of: id) == 1)
+
+        simulation.delaySyncs(2, by: .milliseconds(100))
+        simulation.start(2)
+        let isQueued = { simulation.status(of: 2)?.queue.messages != 0 }
+        let hasCopy = { simulation.status(of: 2)?.journals.contains { $0.id == journal } != false }
+        try #require(simulation.run(until: { !isQueued() }) && hasCopy())
+        #expect(simulation.run(until: { isQueued() || !hasCopy() }) && !isQueued())
+    }
 
     @Test("an emptied file and a stale node do not outvote the intact copy")
     func emptiedFile() { #expect(Simulation.emptiedFileScenario().violation == nil) }

@@ -18,6 +18,9 @@ extension ClusterNode {
         !settings.has(.retiredForgotten) && (tombstones[journal] != nil || recentlyDeletedJournals.contains(journal))
     }
 
+    /// Whether the copy's tombstone is being synced.
+    package func isBurying(_ journal: JournalID) -> Bool { pendingDeletions[journal] != nil }
+
     /// Buries a single-replica journal in which start-up found no frame, and which therefore never accepted a message.
     ///
     /// This would be unsafe with several replicas, because the others may hold frames that this disk has lost.

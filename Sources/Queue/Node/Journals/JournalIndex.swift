@@ -20,7 +20,8 @@ extension JournalTable {
 
     func isReportedHere(_ id: JournalID, at now: Now, _ cluster: ClusterNode) -> Bool {
         if isOwned(id) { return true }
-        guard let replica = cluster.journals[id] else { return true }
+        // The core has no replica of a journal that awaits salvage, or of one that it is burying, whose mail is finished.
+        guard let replica = cluster.journals[id] else { return !cluster.isBurying(id) }
         // A copy outside the replica set may be outdated, since its journal may have retired without this disk.
         guard replica.replicas.contains(cluster.settings.me) else { return false }
         guard let owner = replica.promise?.owner, owner != cluster.settings.me else { return true }

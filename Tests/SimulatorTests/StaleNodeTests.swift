@@ -51,6 +51,7 @@ struct StaleNodeTests {
             ("an acknowledgement from before a revert commits a frame", 559, 5),
             ("a slow witness reports a revert that a later repair has covered", 3199, 5),
             ("a revert revives a retired journal with two replicas", 3531, 5),
+            ("a torn write after a repaired revert makes a live journal look retired", 288_711_596, 3),
         ] as [(String, UInt64, Int)])
     func regressions(_: String, seed: UInt64, nodes: Int) {
         var plan = Plan(seed: seed, nodes: nodes)

@@ -32,8 +32,8 @@ extension ClusterNode {
     private mutating func startClaim(_ journal: JournalID, _ turn: inout ClusterEventContext) {
         let present = otherNodes
         journals[journal]?.currentNodes = present
-        let isReverted = mayHaveLostCopy(journal)
-        journals[journal]?.wasDiskReverted = isReverted
+        let mayBeRestored = mayHaveRestoredCopy(journal)
+        journals[journal]?.mayBeRestored = mayBeRestored
         journals[journal]?.startClaim(&turn)
     }
 

@@ -53,6 +53,11 @@ extension ClusterNode {
         return journal.ulid.time < time || journal.ulid.time.agrees(with: time)
     }
 
+    /// Whether this disk's last revert may have brought the copy back. It has not if the copy was whole again before this start.
+    func mayHaveRestoredCopy(_ journal: JournalID) -> Bool {
+        mayHaveLostCopy(journal) && journals[journal]?.copy.isNewlyDamaged == false
+    }
+
     // MARK: Waiting for witnesses
 
     /// The end of the wait for absent peers' reports; nil if the node is not waiting.
@@ -173,7 +178,7 @@ extension ClusterNode {
         _ unknown: [JournalID], reportedBy peer: ReplicaID, _ turn: inout ClusterEventContext
     ) {
         revertWatch?.unknownJournalsByPeer[peer.node] = Set(unknown)
-        for journal in unknown where mayHaveLostCopy(journal) && isUnknownToPeers(journal) {
+        for journal in unknown where mayHaveRestoredCopy(journal) && isUnknownToPeers(journal) {
             guard journals[journal]?.mayHaveLostFrames == true else { continue }
             journals[journal]?.markObsolete(rescuing: true, &turn)
             deleteJournalIfRetired(journal, &turn)
@@ -224,6 +229,7 @@ extension Replica {
 
     /// Marks a copy on a reverted disk as damaged, unless an owner has confirmed it since this process started.
     mutating func markDamagedUnlessCaughtUp(_ turn: inout ClusterEventContext) {
+        copy.isNewlyDamaged = false
         guard caughtUpAt == nil, copy.isUndamaged else { return }
         if isClaiming { abandonClaim(&turn) }
         copy.isUndamaged = false

@@ -10,6 +10,8 @@ package struct JournalCopyIndex: Sendable {
     /// False from when start-up finds a bad frame until the copy has caught up with the owner. Start-up persists this flag before
     /// it truncates the bad frame away, because the next start could no longer detect the damage.
     package var isUndamaged = true
+    /// Whether this start-up found the first damage in the copy, and no revert has been detected since.
+    package var isNewlyDamaged = false
     /// Counts truncations. Bytes that were read under an earlier generation may be stale.
     package private(set) var truncationGeneration: UInt64 = 0
     package private(set) var retireFrameEnd: UInt64?

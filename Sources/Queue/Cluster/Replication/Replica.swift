@@ -59,8 +59,8 @@ package struct Replica: Sendable {
     var appendedAt = Instant(nanoseconds: .min)
     /// When this process last saw that the copy had all of an owner's frames, or became the owner itself.
     var caughtUpAt: Instant?
-    /// Whether this disk was reverted after the journal was opened, as of the start of the last claim.
-    var wasDiskReverted = false
+    /// Whether a revert of this disk may have brought the copy back, as of the start of the last claim.
+    var mayBeRestored = false
     /// The other replicas have buried and forgotten the journal.
     var isDeletedByPeers = false
     /// The replica set of a journal that is being opened and has no `open` frame yet.

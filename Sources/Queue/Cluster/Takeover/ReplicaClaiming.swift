@@ -137,7 +137,7 @@ extension Replica {
             let isLastCopy = claim.grants.merging(claim.witnessOffers) { grant, _ in grant }
                 .allSatisfy { $0.key == me || $0.value.end == 0 }
             let forgotten = replicas.count { claim.grants[$0] == nil && claim.forgottenDisks.contains($0) }
-            if wasDiskReverted, empty.count > half || isLastCopy && (empty.count + forgotten) * 2 >= replicas.count {
+            if mayBeRestored, empty.count > half || isLastCopy && (empty.count + forgotten) * 2 >= replicas.count {
                 return markObsolete(rescuing: true, &turn)
             }
         }

@@ -61,6 +61,8 @@ struct Recovery: Sendable {
         // Check the configuration too: a copy that has lost its `open` frame does not name its replicas.
         let isAlone = configuration.replicas == 1 && found[id]?.copy.replicas?.count ?? 1 == 1
         guard isAlone else {
+            let wasWhole = found[id]?.copy.isUndamaged == true
+            found[id]?.copy.isNewlyDamaged = wasWhole
             found[id]?.copy.isUndamaged = false
             return (.truncate(to: scan.intactPrefixEnd, isMarked: true), nil)
         }

@@ -35,6 +35,8 @@ struct KeptMail: Sendable {
     private(set) var finishedButKeptCount = 0
     /// Nil while nothing is kept and no upstream reports back.
     private(set) var nextReview: Instant?
+    /// Whether this process has kept a recipient, as the owner or as a replica.
+    private(set) var hasKeptMail = false
 
     private static let reviewInterval = Duration.milliseconds(500)
 
@@ -64,6 +66,7 @@ struct KeptMail: Sendable {
         }
         entriesByJournal[queue[key].journal] = line
         nextReview = nextReview ?? now
+        hasKeptMail = true
     }
 
     mutating func stopKeeping(_ position: Int, of key: MessageKey, in queue: inout MessageQueue) {

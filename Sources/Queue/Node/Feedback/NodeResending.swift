@@ -58,11 +58,14 @@ extension Node {
     private func journal(deciding report: RecipientReport) -> JournalID? {
         if let key = queue.key(of: report.message) { return queue[key].journal }
         // Leave the decision to the owner: this copy may be lagging, and recording a bounce by mistake would lose the mail.
-        guard report.event.kind == .bounced, isResendingConfigured else { return nil }
+        guard report.event.kind == .bounced, mayOwnerKeepMail else { return nil }
         return report.journal.flatMap { journals.contains($0) ? $0 : nil }
     }
 
-    private var isResendingConfigured: Bool { configuration.keep.duration != nil && outbound.upstreamIDs.count > 1 }
+    /// Kept mail outlasts a reload that leaves one upstream, and the owner may not have had that reload.
+    private var mayOwnerKeepMail: Bool {
+        kept.hasKeptMail || configuration.keep.duration != nil && outbound.upstreamIDs.count > 1
+    }
 
     mutating func decide(_ report: RecipientReport, _ ticket: Ticket) {
         func respond(_ answer: CommandAnswer) { turn.emit(.commandAnswer(ticket, answer)) }

@@ -251,6 +251,18 @@ struct HeadlineTests: TwoTiers {
         #expect(probe.merged.verdict == .healthy && probe.status.queue.messages > 0, "\(probe.status.flow)")
     }
 
+    @Test("a small step of the clock does not hide whether mail has left since one failed", arguments: [true, false])
+    func orderAfterSmallStep(failsLast: Bool) throws {
+        let probe = single()
+        for fails in [!failsLast, failsLast] {
+            try send(probe, to: "ann@b.example", main: fails ? outage : .delivered)
+            probe.advance(.seconds(3))
+        }
+        probe.stepWallClock(.seconds(10))
+        probe.advance(.seconds(60))
+        #expect(probe.merged.verdict == (failsLast ? .degraded : .healthy), "\(probe.status.flow)")
+    }
+
     @Test("mail is overdue by its true age after the clock was set back", arguments: [20, 49, 90, 86_400])
     func clockSetback(seconds: Int) throws {
         let probe = single()

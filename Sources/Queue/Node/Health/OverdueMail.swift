@@ -99,9 +99,11 @@ struct OverdueClassifier {
         let sender = message.flowSender
         var doubt: (outcome: MessageOutcome, dueAt: Instant)?
         for recipient in message.recipients where !recipient.isFinished && recipient.state != .held {
-            let age = now.wall - recipient.dueSince(start: start)
+            let dueSince = recipient.dueSince(start: start)
+            let age = now.wall - dueSince
             guard age > overdueThreshold || message.accepted > now.wall else { continue }
-            let dueAt = now.instant + (.zero - (hasClockStepped ? .zero : max(age, overdueThreshold)))
+            let dueByAge = now.instant + (.zero - (hasClockStepped ? .zero : max(age, overdueThreshold)))
+            let dueAt = max(dueByAge, node.flow.instantAfterDeparture(before: dueSince) ?? dueByAge)
             func add(_ reason: FlowCounts.Reason, to flows: inout SenderFlows, isStuck: Bool) {
                 flows.update(sender.key, named: sender.name) {
                     $0.waiting += weight

@@ -81,6 +81,12 @@ struct RecentFlow: Sendable {
 
     var lastDepartureAt: Instant? { lastDeparture?.instant }
 
+    /// An instant just after the last departure, if that came before `time`. A wait that began at `time` began no earlier, even if
+    /// the wall clock has gained a little since.
+    func instantAfterDeparture(before time: WallTime) -> Instant? {
+        lastDeparture.flatMap { $0.wall < time ? $0.instant + .milliseconds(1) : nil }
+    }
+
     func outcomes(with overdue: OverdueMail, since start: Instant, at now: Instant) -> OutcomeReport {
         var report = log.report(with: overdue.log, since: start, at: now)
         report.recent.delivered = recipients.total(.sent, at: now)

@@ -1,3 +1,4 @@
+import ClusterStatus
 import Node
 import Primitives
 import Simulator
@@ -161,6 +162,21 @@ struct HealingTests {
         simulation.setFaults("up1", [:])
         simulation.healAndRunToCompletion()
         #expect(simulation.violation == nil && simulation.unfinishedMessageCount == 0)
+    }
+
+    @Test("an owner that returns after it was replaced stops counting its former mail")
+    func replacedOwner() {
+        let simulation = simulation(nodes: 4) { ($0.lease, $0.healAfter) = (.seconds(10), .seconds(10)) }
+        simulation.setFaults("up1", [.refuseConnect: 1])
+        for number in 0..<3 { simulation.send(to: ["r\(number)@example.net"], at: 0) }
+        simulation.run(for: .seconds(1))
+        simulation.kill(0)
+        simulation.run(for: .seconds(15))
+        #expect(heals(simulation, within: .seconds(30)))
+        simulation.start(0)
+        simulation.run(for: .seconds(5))
+        #expect(simulation.status(of: 0)?.queue.messages == 0)
+        #expect(simulation.clusterStatus()?.queue.messages == 3 && simulation.violation == nil)
     }
 
     @Test("the replica set changes only after the takeover is committed", .fullOnly)

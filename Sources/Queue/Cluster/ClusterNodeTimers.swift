@@ -168,7 +168,7 @@ extension Replica {
     fileprivate mutating func addRenewals(
         to renewals: inout [ReplicaID: [JournalEpoch]], acquainted: Set<ReplicaID>, isWithdrawn: Bool, at now: Instant
     ) {
-        if isOutsideReplicaSet || isLongOwnerless(at: now) {
+        if isOutsideReplicaSet || isLongOwnerless(at: now) || hasFailedToClaim(at: now) {
             // Epoch 0 is a query, not a renewal: it asks whether the journal was retired, or no longer needs this copy.
             for peer in acquainted { renewals[peer, default: []].append(JournalEpoch(journal, 0)) }
         }

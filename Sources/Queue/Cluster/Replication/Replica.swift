@@ -149,6 +149,12 @@ package struct Replica: Sendable {
         return now - ended >= promise.lease
     }
 
+    /// Whether this node has no owner to follow, and its claim has failed. The journal may have gone on without this disk.
+    func hasFailedToClaim(at now: Instant) -> Bool {
+        guard backOff.hasFailed, case .follower = role, !copy.isEmpty else { return false }
+        return promiseEndedAt(now) != nil
+    }
+
     package var isClaiming: Bool {
         if case .claiming = role { true } else { false }
     }

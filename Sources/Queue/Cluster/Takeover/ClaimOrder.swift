@@ -37,6 +37,8 @@ package enum ClaimOrder {
 package struct ClaimBackoff: Hashable, Sendable {
     private var failures = 0
 
+    var hasFailed: Bool { failures > 0 }
+
     package mutating func reset() { failures = 0 }
 
     /// The delay after a probe was refused only because of a promise that expires in `expiresIn`: 25, 50, 100 ms …, but

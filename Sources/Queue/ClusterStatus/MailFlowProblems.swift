@@ -32,7 +32,8 @@ struct MailFlowProblems {
     private var hasNoWayOut: Bool {
         let usable = status.upstreams.filter { !$0.isOutOfService }
         guard status.copies.liveNodes >= status.copies.quorum, !usable.isEmpty else { return true }
-        return !outcomes.all.hasDeliveries && status.queue.retrying > 0 && usable.allSatisfy { $0.bounceStorm != nil }
+        return outcomes.all.hasFailedSinceDelivery && status.queue.retrying > 0
+            && usable.allSatisfy { $0.bounceStorm != nil }
     }
 
     private func lateProblems(_ records: [OutcomeRecord]) -> [Problem] {

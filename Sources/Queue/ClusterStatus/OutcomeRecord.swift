@@ -41,7 +41,7 @@ struct OutcomeRecord {
 
     static func lowestHealthyShare(of sender: String?) -> Double { sender == nil ? 0.9 : 0.5 }
 
-    var hasDeliveries: Bool { counts.departedCount > 0 }
+    var hasFailedSinceDelivery: Bool { overdueInRow + rejectedInRow > 0 }
     var failedCount: Int { counts.overdueOrRejectedCount }
 
     private var overdueInRow: Int { losses.count { $0.fate == .failed && $0.isOverdue == true } }

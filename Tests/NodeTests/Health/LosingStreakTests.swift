@@ -60,6 +60,19 @@ struct LosingStreakTests: TwoTiers {
         #expect(probe.status.queue.retrying == 2)
     }
 
+    @Test("after a bounce storm, delivery counts as stopped only if the latest message has failed")
+    func stormIsOver() throws {
+        let probe = single()
+        for number in 0..<100 { try send(probe, to: "ann@b\(number).example", main: rejection) }
+        probe.advance(.seconds(1))
+        try send(probe, to: "bob@b.example", main: .delivered)
+        probe.advance(.minutes(1))
+        try #require(probe.merged.upstreams[0].bounceStorm != nil)
+        #expect(probe.merged.outcome?.delivery != .stopped)
+        try send(probe, to: "cy@b.example", main: rejection)
+        #expect(probe.merged.outcome?.delivery == .stopped)
+    }
+
     @Test("one sender's streak outlasts other senders' deliveries, until a reset")
     func oneSender() throws {
         let probe = single()

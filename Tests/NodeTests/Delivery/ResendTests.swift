@@ -13,13 +13,7 @@ struct ResendTests: TwoTiers {
         let probe = tiers { $0.upstreams[0].hasBounceMailbox = true }
         let id = probe.submit(to: "r@b.example").id
         try probe.deliver(id)
-
-        let block = FeedbackEvent(
-            .bounced, of: id, upstream: "main", recipient: Address(parsed: Array("r@b.example".utf8)), code: 554,
-            text: Array("Client host [192.0.2.1] blocked using zen.spamhaus.org".utf8))
-        probe.feed(
-            .report(Ticket(1001), RecipientReport(block, message: id, recipient: 0, journal: nil, mayResend: true)))
-        probe.advance(.zero)
+        reportBlock(of: id, to: probe)
         var capabilities = NodeProbe.everything
         capabilities.sizeLimit = limit
         try probe.connect("spare", capabilities)
@@ -27,5 +21,32 @@ struct ResendTests: TwoTiers {
 
         #expect(probe.results(id) == ["sent", result])
         #expect(probe.message(id) == nil)
+    }
+
+    @Test("a full queue defers new mail, but not the resend of accepted mail")
+    func fullQueue() throws {
+        let probe = tiers {
+            $0.upstreams[0].hasBounceMailbox = true
+            $0.maximumQueuedMessages = 1
+        }
+        let id = probe.submit(to: "r@b.example").id
+        try probe.deliver(id)
+        #expect(probe.answer(probe.submit(to: "other@b.example").ticket) == 250)
+        #expect(probe.answer(probe.submit(to: "third@b.example").ticket) == 452)
+
+        reportBlock(of: id, to: probe)
+        #expect(probe.status.queue.messages == 2)
+        try probe.connect("spare")
+        for transaction in probe.runningTransactions { probe.end(transaction, .delivered) }
+        #expect(probe.results(id) == ["sent", "sent"])
+    }
+
+    private func reportBlock(of id: MessageID, to probe: NodeProbe) {
+        let block = FeedbackEvent(
+            .bounced, of: id, upstream: "main", recipient: Address(parsed: Array("r@b.example".utf8)), code: 554,
+            text: Array("Client host [192.0.2.1] blocked using zen.spamhaus.org".utf8))
+        probe.feed(
+            .report(Ticket(1001), RecipientReport(block, message: id, recipient: 0, journal: nil, mayResend: true)))
+        probe.advance(.zero)
     }
 }

@@ -251,6 +251,37 @@ struct HeadlineTests: TwoTiers {
         #expect(probe.merged.verdict == .healthy && probe.status.queue.messages > 0, "\(probe.status.flow)")
     }
 
+    enum Backlog: CaseIterable { case ordinary, bulk, limited, acceptedAfterRestart }
+
+    @Test("a backlog that a restart leaves unexplained counts as late for three minutes", arguments: Backlog.allCases)
+    func backlogAfterRestart(backlog: Backlog) throws {
+        let before = single {
+            $0.upstreams[0].maximumConnections = 1
+            if backlog == .limited { $0.upstreams[0].rates = [Rate(1, .messages, per: .seconds(4))] }
+        }
+        func submit(to probe: NodeProbe) {
+            for _ in 0..<200 { probe.submit { $0.envelope.options.priority = backlog == .bulk ? -4 : 0 } }
+            probe.recordAnswers()
+        }
+        if backlog != .acceptedAfterRestart { submit(to: before) }
+        let probe = try before.restarted(after: .minutes(10))
+        if backlog == .acceptedAfterRestart { submit(to: probe) }
+        func deliver(for seconds: Int) throws {
+            for _ in 0..<seconds / 2 {
+                while let wanted = probe.wanted.first { try probe.connect(wanted) }
+                probe.advance(.seconds(2))
+                if let transaction = probe.runningTransactions.first { probe.end(transaction, .delivered) }
+            }
+        }
+        for seconds in [10, 160] {
+            try deliver(for: seconds)
+            #expect(
+                probe.merged.outcome?.delivery == (backlog == .ordinary ? .impaired : .normal), "\(probe.status.flow)")
+        }
+        try deliver(for: 20)
+        #expect(probe.merged.verdict == .healthy && probe.status.queue.messages > 10, "\(probe.status.flow)")
+    }
+
     @Test("a small step of the clock does not hide whether mail has left since one failed", arguments: [true, false])
     func orderAfterSmallStep(failsLast: Bool) throws {
         let probe = single()

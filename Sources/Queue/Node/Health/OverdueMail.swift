@@ -45,6 +45,10 @@ struct OverdueClassifier {
     /// Greylisting that lasts longer than the first three retries is a refusal.
     private static let longestGreylisting = Duration.minutes(30)
 
+    /// How long a backlog counts as an outage's after a restart or a node's death, since no journal says why its mail has waited.
+    /// It is too short for the alert `BatonDegraded`.
+    private static let doubtAfterTakeover = Duration.minutes(3)
+
     /// Classifying takes time, and a turn must be short.
     private static let mostRepliesJudged = 200
 
@@ -145,7 +149,7 @@ struct OverdueClassifier {
             return .overdue(.init(text: awaited?.failure ?? "no upstream is usable", upstream: awaited?.name))
         case .busy(let job) where node.jobs.contains(job):
             if delay == .unexpected || delay == .unjudged, recipient.tries <= 1 || reply.isEmpty,
-                let wait = waitCause(of: node.jobs.job(job), in: message, to: recipient.address, node)
+                let wait = waitCause(of: node.jobs.job(job), in: message, to: recipient.address, age: age, node)
             {
                 return wait
             }
@@ -175,9 +179,9 @@ struct OverdueClassifier {
     }
 
     /// The wait of a first try; nil if the job is at no upstream.
-    private func waitCause(of job: Job, in message: borrowing Message, to address: Address, _ node: borrowing Node)
-        -> WaitCause?
-    {
+    private func waitCause(
+        of job: Job, in message: borrowing Message, to address: Address, age: Duration, _ node: borrowing Node
+    ) -> WaitCause? {
         let index: UpstreamID
         switch job.phase {
         case .ready(let lane), .dequeued(let lane): index = lane
@@ -193,14 +197,14 @@ struct OverdueClassifier {
         let lane = lanes[index]
         var reason = FlowCounts.Reason(text: "no connection is ready", upstream: lane.name)
         let lately = now.instant + (.zero - overdueThreshold)
-        var isMoving = node.router.monitor.hasMovedSteadily(index, since: lately)
-        if node.jobs.waitsForLimit(job, at: index) {
+        var isLimited = node.jobs.waitsForLimit(job, at: index)
+        if isLimited {
             reason.text = "a sending limit is reached"
-            isMoving = true
         } else if job.hasLimitReservation || job.phase != .ready(upstream: index) {
-            // Behind a very low limit, the previous delivery is long ago.
-            isMoving = isMoving || node.jobs.hasRateLimitedJobs(at: index)
+            isLimited = node.jobs.hasRateLimitedJobs(at: index)
         }
+        // Behind a very low limit, the previous delivery is long ago.
+        var isMoving = isLimited || node.router.monitor.hasMovedSteadily(index, since: lately)
         // Deliveries to other sites do not bring its turn any closer.
         if case .site(let position) = job.queuePosition, case .ready = job.phase {
             let connections = node.jobs[sites: index].connections(to: position.site)
@@ -211,7 +215,14 @@ struct OverdueClassifier {
             return lane.isDirect ? .doubtful(reason, place: address.domainHash) : .overdue(reason)
         }
         if job.priority < 0 { return .expected }
-        return job.isRetry ? .overdue(reason) : .backlog(reason)
+        if job.isRetry { return .overdue(reason) }
+        return !isLimited && wasJustTakenOver(message, age: age, node) ? .overdue(reason) : .backlog(reason)
+    }
+
+    /// The handover of `baton drain` does not count, because maintenance during a newsletter should cause no alert.
+    private func wasJustTakenOver(_ message: borrowing Message, age: Duration, _ node: borrowing Node) -> Bool {
+        guard let journal = node.journals[message.journal], journal.predecessor == .gone else { return false }
+        return now.instant - journal.ownedSince < min(age, Self.doubtAfterTakeover)
     }
 
     private func hasDelivered(for message: borrowing Message, within period: Duration, _ node: borrowing Node) -> Bool {

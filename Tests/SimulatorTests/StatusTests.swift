@@ -38,6 +38,23 @@ struct StatusTests {
         #expect(status.summary == "degraded: the state of most mail is unknown · no response from b and c")
     }
 
+    @Test("a silent node's queue is not called healthy, unless other mail leaves", arguments: [true, false])
+    func silentOwner(otherMailLeaves: Bool) throws {
+        let simulation = cluster()
+        simulation.upstreams[0].senderRefusal = Refusal(stage: .mail, reply: Reply(451, 4, 3, 0, "Not now"))
+        simulation.upstreams[0].refusedSenders = [Array("app@small.example".utf8)]
+        simulation.send(from: "app@small.example", to: ["r@example.org"], at: 1)
+        simulation.run(for: Simulation.maximumStatusLag)
+        if otherMailLeaves { simulation.send(to: ["other@example.org"], at: 0) }
+        simulation.pause(1, for: .seconds(3))
+        simulation.run(for: .seconds(1))
+        let status = try #require(simulation.clusterStatus())
+        let words =
+            otherMailLeaves ? "healthy, 1 warning: accepting and delivering" : "degraded: accepting, delivery unknown"
+        #expect(status.summary == "\(words) · no response from b")
+        #expect(!status.problems.contains { $0.isDegraded })
+    }
+
     @Test(
         "nodes that only pause cause no degraded problem, and one of them leaves the cluster healthy", arguments: 1...2)
     func briefPause(count: Int) throws {
@@ -51,6 +68,26 @@ struct StatusTests {
         #expect(simulation.clusterStatus()?.summary.hasSuffix("1 node may fail") == true)
         simulation.checkHealthy("after a brief pause")
         #expect(simulation.violation == nil)
+    }
+
+    @Test("a backlog is late after its node's death, but not after a drain", arguments: [true, false])
+    func inheritedBacklog(isDrained: Bool) throws {
+        var configuration = Plan.configuration(upstreams: 1, seed: 1)
+        (configuration.replicas, configuration.lease) = (3, .seconds(4))
+        configuration.upstreams[0].maximumConnections = 3
+        let simulation = Simulation(scenario: configuration, nodes: 3)
+        simulation.delayFinalDotReplies(by: .seconds(2))
+        for number in 0..<150 { simulation.send(to: ["r\(number)@example.org"], at: 1) }
+        simulation.run(for: .seconds(40))
+        #expect(simulation.clusterStatus()?.outcome?.delivery == .normal)
+        if isDrained {
+            simulation.write(record: "drain/b", [1], at: simulation.machines[1])
+        } else {
+            simulation.kill(1)
+        }
+        simulation.run(for: .seconds(20))
+        let status = try #require(simulation.clusterStatus())
+        #expect(status.queue.messages > 30 && status.outcome?.delivery == (isDrained ? .normal : .impaired))
     }
 
     @Test("rejections add up across the nodes, and a delivery at any node ends them")

@@ -109,6 +109,13 @@ package struct StatusAnswer: Codable, Hashable, Sendable {
     /// Whether silent nodes leave too little in sight to call the cluster healthy.
     package var isMostlyUnknown: Bool { !silentLiveNodes.isEmpty && !hasRespondingMajority }
 
+    /// Whether a silent node has queued mail, while no other node shows that mail leaves.
+    package var isDeliveryUnknown: Bool {
+        let silentOwners = silentLiveNodes
+        return flow.all.departedCount == 0
+            && journals.contains { $0.unfinished > 0 && $0.owner.map(silentOwners.contains) == true }
+    }
+
     /// Also the problems that are folded into their causes.
     package var allProblems: [ProblemAnswer] { problems.flatMap { [$0] + ($0.includes ?? []) } }
 }

@@ -301,7 +301,7 @@ package struct StatusMerge {
         if isOne, reports[0].verdict != .healthy { return reports[0].verdict }
         if all.problems.contains(where: { $0.severity == "degraded" }) { return .degraded }
         // `no-answer` stays a warning, so that slow responses page nobody. If the nodes have failed, `no-majority` follows.
-        if all.ready { return all.isMostlyUnknown ? .degraded : .healthy }
+        if all.ready { return all.isMostlyUnknown || all.isDeliveryUnknown ? .degraded : .healthy }
         return reports.allSatisfy { $0.verdict == .starting } ? .starting : .degraded
     }
 }

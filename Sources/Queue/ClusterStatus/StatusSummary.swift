@@ -18,8 +18,9 @@ struct StatusSummary {
     private var isWarned: Bool { status.verdict == .healthy && status.warnings > 0 }
 
     private var mailText: String {
-        let isNormal = outcome.acceptance == .normal && outcome.delivery == .normal
-        return isNormal && status.isMostlyUnknown ? "the state of most mail is unknown" : outcome.summary
+        guard outcome.acceptance == .normal, outcome.delivery == .normal else { return outcome.summary }
+        if status.isMostlyUnknown { return "the state of most mail is unknown" }
+        return status.isDeliveryUnknown ? "accepting, delivery unknown" : outcome.summary
     }
 
     private var faultToleranceText: String {

@@ -160,16 +160,20 @@ struct ClusterStatusTests {
         #expect(status.problems[0].effect == "new mail gets 2 copies instead of 3")
     }
 
-    @Test("one that is alive but does not answer is named, and not waited for")
-    func silent() async throws {
+    @Test("one that is alive but does not answer is named, and not waited for", arguments: [5, 0])
+    func silent(deliveredByOthers: Int) async throws {
         let cluster = FixedCluster()
         cluster["a"].state.withLock { $0.peers["b"] = nil }
+        cluster["c"].state.withLock { $0.status.flow.all.inTime = deliveredByOthers }
         let status = try await status(cluster)
         #expect(status.silent == ["b"])
         #expect(status.nodes[1].state == "no answer" && status.nodes[1].seenBy == ["a", "c"])
         #expect(status.problems.map(\.name) == ["no-answer"])
-        #expect(status.verdict == .healthy && status.warnings == 1)
-        #expect(status.summary == "healthy, 1 warning: accepting and delivering · no response from b")
+        #expect(status.verdict == (deliveredByOthers > 0 ? .healthy : .degraded) && status.warnings == 1)
+        let words =
+            deliveredByOthers > 0
+            ? "healthy, 1 warning: accepting and delivering" : "degraded: accepting, delivery unknown"
+        #expect(status.summary == "\(words) · no response from b")
     }
 
     @Test("while a node is silent no other may stop, but that node itself may")

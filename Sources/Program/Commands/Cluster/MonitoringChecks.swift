@@ -91,8 +91,9 @@ struct MonitoringChecks {
         let details =
             problem.flatMap { flow.overdueOrRejectedCount == 0 ? "\($0.summary); \($0.effect)" : nil } ?? words
         let reply = (flow.reasons.commonest?.text ?? problem?.says).map { ": \($0)" } ?? ""
+        let isUnknown = status.isMostlyUnknown || status.isDeliveryUnknown
         return switch outcome.delivery {
-        case .normal: (status.isMostlyUnknown ? .warning : .ok, words + silentNodesSuffix, share)
+        case .normal: (isUnknown ? .warning : .ok, words + silentNodesSuffix, share)
         case .impaired: (.warning, "mail is late or fails; \(details)\(reply)", share)
         case .stopped: (.critical, "not delivering; \(details)\(reply)", share)
         }

@@ -31,7 +31,7 @@ extension Simulation {
         totals.statusReadsDuringDelays += 1
         for machine in liveMachines {
             guard let status = clusterStatus(at: machine.index), status.verdict == .healthy else { continue }
-            fail("\(mailDelayDescription), but \(machine.name) says '\(status.summary)'")
+            fail("\(mailDelayDescription), but \(machine.name) says '\(status.summary)': \(status.flow.all)")
         }
     }
 

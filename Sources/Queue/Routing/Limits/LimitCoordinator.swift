@@ -62,6 +62,8 @@ struct LimitCoordinator: Sendable {
     private var allocations: [UInt64: Allocation] = [:]
     private var memberNames: [String] = []
     private let me: String
+    /// How much longer than with the default heartbeat a grant takes to reach its node.
+    var heartbeatScaleFactor = 1.0
 
     init(term: UInt64, me: String, at now: Instant) {
         self.term = term
@@ -393,7 +395,8 @@ struct LimitCoordinator: Sendable {
         let least = total >= 4 * wants.count ? 1 : 0
         let sizes = wants.map { min(total, max(least, $0?.wantedConnections ?? 0)) }
         let wanting = sizes.indices.filter { sizes[$0] > 0 }
-        let turn = LimitCoordinator.turnDuration(of: total, among: wanting.count)
+        // A turn must not end before its node has heard of it.
+        let turn = LimitCoordinator.turnDuration(of: total, among: wanting.count) * heartbeatScaleFactor
         func isInTurn(_ index: Int) -> Bool { holdings[index].granted > 0 && now - holdings[index].heldSince < turn }
         let order = wanting.sorted { one, another in
             let keep = (isInTurn(one), isInTurn(another))

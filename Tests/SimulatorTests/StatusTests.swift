@@ -82,10 +82,14 @@ struct StatusTests {
         #expect(simulation.clusterStatus()?.outcome?.delivery == .normal)
         if isDrained {
             simulation.write(record: "drain/b", [1], at: simulation.machines[1])
-        } else {
-            simulation.kill(1)
+            for _ in 0..<10 {
+                simulation.run(for: .seconds(1))
+                let status = try #require(simulation.clusterStatus())
+                #expect(status.outcome?.delivery == .normal, "\(status.flow)")
+            }
         }
-        simulation.run(for: .seconds(20))
+        simulation.kill(1)
+        simulation.run(for: .seconds(15))
         let status = try #require(simulation.clusterStatus())
         #expect(status.queue.messages > 30 && status.outcome?.delivery == (isDrained ? .normal : .impaired))
     }

@@ -251,6 +251,42 @@ struct HeadlineTests: TwoTiers {
         #expect(probe.merged.verdict == .healthy && probe.status.queue.messages > 0, "\(probe.status.flow)")
     }
 
+    @Test(
+        "an outage in the middle of a backlog stops delivery, unlike retries of old failures", arguments: [true, false])
+    func outageDuringBacklog(failsLast: Bool) throws {
+        let probe = single {
+            $0.upstreams[0].maximumConnections = 1
+            $0.retry = [.seconds(20)]
+        }
+        for number in 0..<8 { probe.submit(to: "r@shop\(number).example") }
+        for result in failsLast ? [.delivered, outage] : [outage, .delivered] {
+            for _ in 0..<4 {
+                while let wanted = probe.wanted.first { try probe.connect(wanted) }
+                probe.advance(.milliseconds(100))
+                probe.end(try probe.transaction(), result)
+            }
+        }
+        for _ in 0..<70 {
+            probe.advance(.seconds(1))
+            try answerAll(probe, outage)
+        }
+        #expect(probe.status.queue.messages == 4)
+        #expect(probe.merged.outcome?.delivery == (failsLast ? .stopped : .impaired), "\(probe.status.flow)")
+    }
+
+    @Test("after a restart, delivery counts as stopped only once the first message has had its time")
+    func firstDeliveryAfterRestart() throws {
+        let before = single { $0.upstreams[0].maximumConnections = 1 }
+        for _ in 0..<10 { before.submit() }
+        before.recordAnswers()
+        let probe = try before.restarted(after: .minutes(1))
+        try probe.connect("main")
+        probe.advance(.seconds(13))
+        #expect(probe.merged.outcome?.delivery == .impaired, "\(probe.status.flow)")
+        probe.advance(.seconds(20))
+        #expect(probe.merged.outcome?.delivery == .stopped, "\(probe.status.flow)")
+    }
+
     enum Backlog: CaseIterable { case ordinary, bulk, limited, acceptedAfterRestart }
 
     @Test("a backlog that a restart leaves unexplained counts as late for three minutes", arguments: Backlog.allCases)

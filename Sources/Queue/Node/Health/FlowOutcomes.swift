@@ -20,11 +20,12 @@ struct FlowFindings {
     /// Notes a recipient's failure. Also marks a deferral with its cause.
     mutating func addFailure(
         _ result: Journal.RecipientResult, _ meaning: Classification, of key: MessageKey, at lane: UpstreamID?,
-        _ queue: inout MessageQueue, _ router: Router
+        _ queue: inout MessageQueue, _ router: Router, _ now: Instant
     ) {
         let isRecipientsFault = meaning.pointsAtRecipient(result.smtpReply)
         if result.status == .deferred {
             queue[key].judgeDelay(of: Int(result.recipientIndex), meaning.delayCause(result.smtpReply))
+            if result.attemptCount <= 1 { queue[key].recordFirstDeferral(of: Int(result.recipientIndex), at: now) }
         }
         if result.isSuppressed {
             suppressedCount += 1

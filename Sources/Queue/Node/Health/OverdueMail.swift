@@ -10,6 +10,7 @@ struct OverdueMail: Sendable {
     var backlog = SenderFlows()
     /// Each sender's latest overdue messages, also those that seem to wait because of their recipients.
     var log = OutcomeLog()
+    fileprivate var hasLoggedInheritedMail = false
     /// The old messages so far, by a hash of their sender.
     private var countsBySenderHash = [Int](repeating: 0, count: 64)
 
@@ -38,6 +39,8 @@ struct OverdueClassifier {
         case expected
         case overdue(FlowCounts.Reason)
         case backlog(FlowCounts.Reason)
+        /// The node has just taken the message over, and has had no time to deliver any mail.
+        case inherited(FlowCounts.Reason, isLate: Bool)
         /// The reply blames the recipient, or direct mail waits for a small domain.
         case doubtful(FlowCounts.Reason, MessageOutcome.Fate = .doubtful, place: UInt64)
     }
@@ -101,13 +104,15 @@ struct OverdueClassifier {
         let weight = overdue.nextSampleWeight(message.fairQueueUserHash)
         guard weight > 0, journals.contains(message.journal) else { return }
         let sender = message.flowSender
-        var doubt: (outcome: MessageOutcome, dueAt: Instant)?
+        var doubt: (outcome: MessageOutcome, failedAt: Instant)?
         for recipient in message.recipients where !recipient.isFinished && recipient.state != .held {
             let dueSince = recipient.dueSince(start: start)
             let age = now.wall - dueSince
             guard age > overdueThreshold || message.accepted > now.wall else { continue }
             let dueByAge = now.instant + (.zero - (hasClockStepped ? .zero : max(age, overdueThreshold)))
-            let dueAt = max(dueByAge, node.flow.instantAfterDeparture(before: dueSince) ?? dueByAge)
+            // Mail of a backlog fails at its first try, which may come long after the deliveries of younger mail.
+            let failedAt = max(
+                dueByAge, node.flow.instantAfterDeparture(before: dueSince) ?? dueByAge, recipient.firstDeferredAt)
             func add(_ reason: FlowCounts.Reason, to flows: inout SenderFlows, isStuck: Bool) {
                 flows.update(sender.key, named: sender.name) {
                     $0.waiting += weight
@@ -119,24 +124,35 @@ struct OverdueClassifier {
             case .expected: continue
             case .backlog(let reason): return add(reason, to: &overdue.backlog, isStuck: false)
             case .overdue(let reason):
-                add(reason, to: &overdue.overdueBySender, isStuck: node.flow.lastDepartureAt.map { $0 < dueAt } ?? true)
+                add(
+                    reason, to: &overdue.overdueBySender,
+                    isStuck: node.flow.lastDepartureAt.map { $0 < failedAt } ?? true)
                 return log(
-                    MessageOutcome(.failed, of: message.id, reason: reason), of: sender, dueAt: dueAt, node, &overdue)
+                    MessageOutcome(.failed, of: message.id, reason: reason), of: sender, failedAt: failedAt, node,
+                    &overdue)
+            case .inherited(let reason, let isLate):
+                if isLate { add(reason, to: &overdue.overdueBySender, isStuck: false) }
+                // One failure keeps the cluster from being healthy if nothing leaves. Three would page after every restart.
+                guard !overdue.hasLoggedInheritedMail else { return }
+                overdue.hasLoggedInheritedMail = true
+                return log(
+                    MessageOutcome(.failed, of: message.id, reason: reason), of: sender, failedAt: failedAt, node,
+                    &overdue)
             case .doubtful(let reason, let fate, let place):
-                doubt = doubt ?? (MessageOutcome(fate, of: message.id, place: place, reason: reason), dueAt)
+                doubt = doubt ?? (MessageOutcome(fate, of: message.id, place: place, reason: reason), failedAt)
             }
         }
-        if let doubt { log(doubt.outcome, of: sender, dueAt: doubt.dueAt, node, &overdue) }
+        if let doubt { log(doubt.outcome, of: sender, failedAt: doubt.failedAt, node, &overdue) }
     }
 
     private func log(
-        _ outcome: MessageOutcome, of sender: FlowSender, dueAt: Instant, _ node: borrowing Node,
+        _ outcome: MessageOutcome, of sender: FlowSender, failedAt: Instant, _ node: borrowing Node,
         _ overdue: inout OverdueMail
     ) {
-        guard node.flow.log.lastDelivery(of: sender.key).map({ $0 < dueAt }) ?? true else { return }
+        guard node.flow.log.lastDelivery(of: sender.key).map({ $0 < failedAt }) ?? true else { return }
         var outcome = outcome
         outcome.isOverdue = true
-        overdue.log.add(outcome, of: sender.key, named: sender.name, at: dueAt)
+        overdue.log.add(outcome, of: sender.key, named: sender.name, at: failedAt)
     }
 
     private mutating func waitCause(
@@ -211,18 +227,22 @@ struct OverdueClassifier {
             if !connections.isEmpty, connections.allSatisfy({ isHanging($0, node) }) { isMoving = false }
         }
         if lane.isDirect, let site = job.hostsHash, node.flow.hasHung(site, since: lately) { isMoving = false }
+        // The handover of `baton drain` raises no doubt, because maintenance during a newsletter should cause no alert.
+        let isInDoubt =
+            wasTakenOver(message, within: min(age, Self.doubtAfterTakeover), node) && !isLimited
+            && node.journals[message.journal]?.wasHandedOver == false
         guard lane.isWorking, isMoving else {
-            return lane.isDirect ? .doubtful(reason, place: address.domainHash) : .overdue(reason)
+            if lane.isDirect { return .doubtful(reason, place: address.domainHash) }
+            let isTooEarly =
+                lane.isWorking && !job.isRetry && wasTakenOver(message, within: min(age, overdueThreshold), node)
+            return isTooEarly ? .inherited(reason, isLate: isInDoubt && job.priority >= 0) : .overdue(reason)
         }
         if job.priority < 0 { return .expected }
-        if job.isRetry { return .overdue(reason) }
-        return !isLimited && wasJustTakenOver(message, age: age, node) ? .overdue(reason) : .backlog(reason)
+        return job.isRetry || isInDoubt ? .overdue(reason) : .backlog(reason)
     }
 
-    /// The handover of `baton drain` does not count, because maintenance during a newsletter should cause no alert.
-    private func wasJustTakenOver(_ message: borrowing Message, age: Duration, _ node: borrowing Node) -> Bool {
-        guard let journal = node.journals[message.journal], journal.predecessor == .gone else { return false }
-        return now.instant - journal.ownedSince < min(age, Self.doubtAfterTakeover)
+    private func wasTakenOver(_ message: borrowing Message, within period: Duration, _ node: borrowing Node) -> Bool {
+        node.journals[message.journal].map { now.instant - $0.ownedSince < period } ?? false
     }
 
     private func hasDelivered(for message: borrowing Message, within period: Duration, _ node: borrowing Node) -> Bool {

@@ -113,6 +113,8 @@ struct HeldJournal: Sendable {
     /// When this node became the owner, and how the previous ownership ended.
     private(set) var ownedSince = Instant(nanoseconds: 0)
     private(set) var predecessor = PreviousOwnerExit.gone
+    /// Whether the predecessor was still running at the takeover, even if it has stopped since.
+    private(set) var wasHandedOver = false
     private(set) var lateOutcomeWait: LateOutcomeWait?
     /// The name of the node that wrote the journal's last epoch.
     private(set) var lastWriter = ""
@@ -183,6 +185,7 @@ struct HeldJournal: Sendable {
         events.resetBarrier()
         ownedSince = now
         self.predecessor = predecessor
+        wasHandedOver = predecessor != .gone
         lateOutcomeWait = nil
     }
 

@@ -65,6 +65,7 @@ extension Recipient {
         var lastDeferral: KeptMail.DeferralReason?
         var delayCause = DelayCause.unexpected
         var becameDueAgainAt = WallTime(milliseconds: 0)
+        var firstDeferredAt = Instant(nanoseconds: 0)
         var failedUpstreams: [String] = []
     }
 
@@ -108,6 +109,13 @@ extension Recipient {
 
     /// Begins the wait to leave anew, at the opening of a delivery window, a release or a resend.
     mutating func becomeDue(at time: WallTime) { updateRareState { $0.becameDueAgainAt = time } }
+
+    /// When its first try was deferred; 0 if this process has not seen that.
+    var firstDeferredAt: Instant { rareState?.firstDeferredAt ?? Instant(nanoseconds: 0) }
+
+    mutating func recordFirstDeferral(at time: Instant) {
+        if firstDeferredAt.nanoseconds == 0 { updateRareState { $0.firstDeferredAt = time } }
+    }
 
     /// When an upstream first denied relaying to this recipient, blocked it, or rejected this report to it.
     var accessRefusedSince: Instant? {

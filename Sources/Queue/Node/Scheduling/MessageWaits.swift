@@ -28,6 +28,11 @@ extension Message {
             recipients[position].delayCause = cause
         }
     }
+
+    mutating func recordFirstDeferral(of position: Int, at now: Instant) {
+        recipients[position].recordFirstDeferral(at: now)
+    }
+
     mutating func markWarned() { isDelayWarningDone = true }
 
     // MARK: Waiting for upstreams

@@ -195,7 +195,7 @@ extension Node {
             if result.code >= 400 {
                 let meaning = router.classify(
                     result.smtpReply, at: nil, provider, key, result.recipientIndex, queue, configuration)
-                found.addFailure(result, meaning, of: key, at: lane, &queue, router)
+                found.addFailure(result, meaning, of: key, at: lane, &queue, router, now.instant)
                 if queue[key].originalMessageID != nil {
                     droppedReports.record(result, meaning, to: recipient, wasTried: lane != nil, at: now.instant)
                 }

@@ -189,6 +189,25 @@ struct HeadlineTests: TwoTiers {
         #expect(probe.merged.outcome?.delivery == (othersLeave || domains == 3 ? .normal : .stopped))
     }
 
+    @Test("the dead domains of a mailing are no outage, although they fail after its last delivery")
+    func deadDomainsFailLast() throws {
+        let probe = single { ($0.upstreams[0].kind, $0.upstreams[0].addresses) = (.mx, []) }
+        probe.advance(.seconds(1))
+        probe.submit(to: "r@fine.example")
+        for number in 0..<25 { probe.submit(to: "r@typo\(number).example") }
+        probe.advance(.seconds(1))
+        try probe.connect(for: "fine.example")
+        probe.end(try probe.transaction(), .delivered)
+        probe.advance(.seconds(1))
+        while let domain = probe.wantedDomains.first(where: { $0.hasPrefix("typo") }) {
+            try probe.fail(domain, DomainFailure(Reply(451, 4, 4, 1, "no answer"), gotNoResponse: true))
+        }
+        // So many failures make the node test its network.
+        try probe.connect(for: "fine.example")
+        probe.advance(.minutes(5))
+        #expect(probe.status.queue.retrying == 25 && probe.merged.outcome?.delivery == .normal)
+    }
+
     @Test("scheduled and held mail waits only from when it is due")
     func notDue() throws {
         let probe = single()

@@ -104,15 +104,13 @@ struct OverdueClassifier {
         let weight = overdue.nextSampleWeight(message.fairQueueUserHash)
         guard weight > 0, journals.contains(message.journal) else { return }
         let sender = message.flowSender
-        var doubt: (outcome: MessageOutcome, failedAt: Instant)?
+        var doubt: (outcome: MessageOutcome, dueAt: Instant)?
         for recipient in message.recipients where !recipient.isFinished && recipient.state != .held {
             let dueSince = recipient.dueSince(start: start)
             let age = now.wall - dueSince
             guard age > overdueThreshold || message.accepted > now.wall else { continue }
             let dueByAge = now.instant + (.zero - (hasClockStepped ? .zero : max(age, overdueThreshold)))
-            // Mail of a backlog fails at its first try, which may come long after the deliveries of younger mail.
-            let failedAt = max(
-                dueByAge, node.flow.instantAfterDeparture(before: dueSince) ?? dueByAge, recipient.firstDeferredAt)
+            let dueAt = max(dueByAge, node.flow.instantAfterDeparture(before: dueSince) ?? dueByAge)
             func add(_ reason: FlowCounts.Reason, to flows: inout SenderFlows, isStuck: Bool) {
                 flows.update(sender.key, named: sender.name) {
                     $0.waiting += weight
@@ -124,6 +122,9 @@ struct OverdueClassifier {
             case .expected: continue
             case .backlog(let reason): return add(reason, to: &overdue.backlog, isStuck: false)
             case .overdue(let reason):
+                // Mail of a backlog fails at its first try, which may follow the deliveries of younger mail. Doubtful mail keeps
+                // its place, because a mailing's dead domains always time out last.
+                let failedAt = max(dueAt, recipient.firstDeferredAt)
                 add(
                     reason, to: &overdue.overdueBySender,
                     isStuck: node.flow.lastDepartureAt.map { $0 < failedAt } ?? true)
@@ -136,13 +137,13 @@ struct OverdueClassifier {
                 guard !overdue.hasLoggedInheritedMail else { return }
                 overdue.hasLoggedInheritedMail = true
                 return log(
-                    MessageOutcome(.failed, of: message.id, reason: reason), of: sender, failedAt: failedAt, node,
+                    MessageOutcome(.failed, of: message.id, reason: reason), of: sender, failedAt: dueAt, node,
                     &overdue)
             case .doubtful(let reason, let fate, let place):
-                doubt = doubt ?? (MessageOutcome(fate, of: message.id, place: place, reason: reason), failedAt)
+                doubt = doubt ?? (MessageOutcome(fate, of: message.id, place: place, reason: reason), dueAt)
             }
         }
-        if let doubt { log(doubt.outcome, of: sender, failedAt: doubt.failedAt, node, &overdue) }
+        if let doubt { log(doubt.outcome, of: sender, failedAt: doubt.dueAt, node, &overdue) }
     }
 
     private func log(

@@ -62,8 +62,8 @@ struct LimitCoordinator: Sendable {
     private var allocations: [UInt64: Allocation] = [:]
     private var memberNames: [String] = []
     private let me: String
-    /// How much longer than with the default heartbeat a grant takes to reach its node.
-    var heartbeatScaleFactor = 1.0
+    /// Grants and their acknowledgements travel with heartbeats.
+    var heartbeatInterval = Duration.zero
 
     init(term: UInt64, me: String, at now: Instant) {
         self.term = term
@@ -395,8 +395,9 @@ struct LimitCoordinator: Sendable {
         let least = total >= 4 * wants.count ? 1 : 0
         let sizes = wants.map { min(total, max(least, $0?.wantedConnections ?? 0)) }
         let wanting = sizes.indices.filter { sizes[$0] > 0 }
-        // A turn must not end before its node has heard of it.
-        let turn = LimitCoordinator.turnDuration(of: total, among: wanting.count) * heartbeatScaleFactor
+        // If rounds go on before a grant can be acknowledged, a short turn would end before its node has heard of it.
+        let stretch = max(1, heartbeatInterval * 2 / LimitCoordinator.acknowledgementTimeout)
+        let turn = LimitCoordinator.turnDuration(of: total, among: wanting.count) * stretch
         func isInTurn(_ index: Int) -> Bool { holdings[index].granted > 0 && now - holdings[index].heldSince < turn }
         let order = wanting.sorted { one, another in
             let keep = (isInTurn(one), isInTurn(another))

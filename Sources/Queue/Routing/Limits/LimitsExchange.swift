@@ -148,7 +148,7 @@ extension Limits {
         let keys = Dictionary(limiters.map { ($0.id, $0.key) }, uniquingKeysWith: { first, _ in first })
         let rates = Dictionary(
             limiters.filter { $0.kind == .rate }.map { ($0.id, $0.perSecond) }, uniquingKeysWith: min)
-        coordinator.heartbeatScaleFactor = heartbeatScaleFactor
+        coordinator.heartbeatInterval = heartbeatInterval
         _ = coordinator.allocate(
             to: members, known: knownNodeCount, quorum: quorum, rates: rates,
             elsewhere: { id, day in
